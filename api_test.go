@@ -32,6 +32,7 @@ var (
 	_ func(...string) mosaik.Option             = mosaik.WithTags
 	_ func(...string) mosaik.Option             = mosaik.WithDHTRouters
 	_ func() mosaik.Option                      = mosaik.WithoutDHT
+	_ func() mosaik.Option                      = mosaik.WithoutMDNS
 	_ func() mosaik.Option                      = mosaik.WithoutPortMapping
 	_ func(string) mosaik.Option                = mosaik.WithSecret
 	_ func(string) mosaik.Option                = mosaik.WithFormerSecret

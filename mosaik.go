@@ -55,7 +55,7 @@ const (
 	// user's runtime directory. It is the default.
 	Host Reach = iota + 1
 	// LAN makes a node listen on all interfaces. It finds others on the same links, such as those on one switch or Wi-Fi,
-	// by the network's name, with Multicast DNS.
+	// by the network's name, with Multicast DNS; see [WithoutMDNS].
 	LAN
 	// Internet is for nodes that must be reached from anywhere. It listens like [LAN], and finds others through the mainline
 	// DHT, see [WithDHTRouters].
@@ -140,6 +140,9 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 		if err := addRouters(&cfg, os.Getenv(DHTRoutersEnv)); err != nil {
 			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", DHTRoutersEnv, err)
 		}
+	}
+	if err := applyMDNSEnv(&cfg, os.Getenv(MDNSEnv)); err != nil {
+		return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", MDNSEnv, err)
 	}
 	secret, set := os.LookupEnv(SecretEnv)
 	if cfg.Secret == "" && secret != "" {

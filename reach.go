@@ -11,7 +11,7 @@ import (
 // sources returns the ways to find peers by the network's name that the reach of a node allows, besides the same-host
 // registry. A node that keeps to its host has none, and sends nothing beyond it.
 func sources(c *node.Config) (out []agent.Source) {
-	if c.Reach >= transport.ReachLAN {
+	if c.Reach >= transport.ReachLAN && !c.WithoutMDNS {
 		out = append(out, lan.New(c.Network, append([]string{c.Secret}, c.FormerSecrets...)...))
 	}
 	if c.Reach == transport.ReachInternet && !c.WithoutDHT {

@@ -15,6 +15,7 @@ import (
 type networkFlags struct {
 	reach, secret string
 	listen, peers []string
+	noMDNS        bool
 }
 
 func (f *networkFlags) add(cmd *cobra.Command) {
@@ -24,6 +25,7 @@ func (f *networkFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.listen, "listen", nil, "`address` to listen on, such as :4001; may be repeated")
 	cmd.Flags().StringArrayVar(&f.peers, "peer", nil, "`address` of another node: host, host:port or DNS name; may be repeated (default $"+mosaik.PeersEnv+")")
 	mayBeEmpty(cmd, "peer")
+	cmd.Flags().BoolVar(&f.noMDNS, "no-mdns", false, "do not use Multicast DNS to announce the node or to find nodes on the LAN (same as "+mosaik.MDNSEnv+"=off)")
 }
 
 // options returns the options of the node. What is not set is left to the environment and the defaults.
@@ -47,6 +49,9 @@ func (f *networkFlags) options() ([]mosaik.Option, error) {
 	}
 	if len(f.peers) > 0 {
 		opts = append(opts, flagged("peer", mosaik.WithPeers(f.peers...)))
+	}
+	if f.noMDNS {
+		opts = append(opts, mosaik.WithoutMDNS())
 	}
 	return opts, nil
 }

@@ -29,6 +29,7 @@ type spec struct {
 	Former    string   `json:",omitempty"`
 	Peers     []string `json:",omitempty"`
 	Advertise string   `json:",omitempty"`
+	NoMDNS    bool     `json:",omitempty"`
 }
 
 // report is what a node says several times a second.
@@ -65,6 +66,9 @@ func runNode(text string) error {
 	}
 	if s.Advertise != "" {
 		opts = append(opts, mosaik.WithAdvertise(s.Advertise))
+	}
+	if s.NoMDNS {
+		opts = append(opts, mosaik.WithoutMDNS())
 	}
 	net, err := mosaik.New(context.Background(), s.Network, opts...)
 	if err != nil {

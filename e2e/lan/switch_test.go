@@ -62,6 +62,37 @@ func TestSecretOnLAN(t *testing.T) {
 	}
 }
 
+// Nodes without Multicast DNS connect to their listed peers. They stay apart from an installation on the same LAN that
+// has the same network name and uses Multicast DNS.
+func TestWithoutMDNS(t *testing.T) {
+	t.Parallel()
+	s := newSwitch(t, 4)
+	quiet := spec{Network: "two installations", NoMDNS: true, Peers: []string{"10.0.0.1"}}
+	all := []*node{start(t, s, 0, quiet), start(t, s, 1, quiet)}
+	all[1].until(20*time.Second, "the listed peer answers", reaches(1))
+	all = append(all, start(t, s, 2, spec{Network: quiet.Network}), start(t, s, 3, spec{Network: quiet.Network}))
+	for i, n := range all {
+		partner := all[i^1].ready()
+		n.until(20*time.Second, "its partner answers", func(r report) bool { return r.Peers[partner] != "" })
+	}
+	for i, n := range all {
+		if r := n.report(); len(r.Known) != 1 {
+			t.Errorf("node %d knows %v", i, r.Known)
+		}
+	}
+	// An exclusive bind succeeds only if the node has not opened the port.
+	err := s.Inside(0, func() error {
+		c, err := net.ListenPacket("udp", ":5353")
+		if err == nil {
+			c.Close()
+		}
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 // A host gets another address from its DHCP server.
 func TestAddressChanges(t *testing.T) {
 	t.Parallel()

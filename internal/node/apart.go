@@ -9,6 +9,9 @@ func (n *Node) Apart() string {
 	case transport.ReachHost:
 		return "nodes of other machines or users are not looked for: set MOSAIK_REACH=lan for all of them, and MOSAIK_PEERS to the address of one"
 	case transport.ReachLAN:
+		if n.WithoutMDNS {
+			return "Multicast DNS is turned off, so each node needs the address of another one (MOSAIK_PEERS=host:4001); also " + compare
+		}
 		return compare + ", and open UDP port 5353; " +
 			"where the network carries no multicast, as in most clouds and VPNs, name the address of one node: MOSAIK_PEERS=host:4001"
 	default:

@@ -81,6 +81,8 @@ type Config struct {
 	DHTRouters []string
 	// WithoutDHT keeps a node that the internet may know of out of the DHT.
 	WithoutDHT bool
+	// WithoutMDNS turns Multicast DNS off.
+	WithoutMDNS bool
 	// Sources are other ways to find peers than the registry. Each belongs to this node alone.
 	Sources []agent.Source
 	// Unlisted keeps the node out of the catalogs of others: it sees them, and offers nothing.

@@ -26,6 +26,7 @@ type announcement struct {
 	Data      string    `json:"data,omitempty"` // directory; none: collections are in memory
 
 	noRegistry error // why programs of this machine do not find the node; nil: they do
+	noMDNS     bool  // Multicast DNS is turned off
 }
 
 // announce prints how to join, now and whenever the node's addresses have changed, until ctx ends.
@@ -62,6 +63,7 @@ func (d *daemon) describe() announcement {
 	}
 	a.Peers = dialled(a.Addrs)
 	a.noRegistry = d.net.Discovery().Status().Registry.Err
+	a.noMDNS = d.opened.WithoutMDNS
 	for _, k := range d.kept {
 		a.Kept = append(a.Kept, k.label())
 	}
@@ -113,6 +115,11 @@ func (a announcement) String() string {
 	}
 	if a.Reach == transport.ReachHost.String() {
 		fmt.Fprintln(&b, "  others        cannot reach it: start it with --reach lan, or MOSAIK_REACH=lan")
+	} else if a.noMDNS && a.Reach == transport.ReachLAN.String() {
+		fmt.Fprintln(&b, "  others        need its address, because Multicast DNS is turned off")
+		for _, address := range a.Peers {
+			fmt.Fprintf(&b, "                MOSAIK_REACH=lan MOSAIK_PEERS=%s\n", address)
+		}
 	} else {
 		fmt.Fprintf(&b, "  others        find it by the name with MOSAIK_REACH=%s\n", a.Reach)
 		for _, address := range a.Peers {

@@ -20,8 +20,11 @@ func TestAdvice(t *testing.T) {
 		{transport.ReachLAN, false, "UDP port 5353", "--reach lan"},
 		{transport.ReachInternet, false, "mosaik dht", "--reach lan"},
 	} {
-		if text := strings.Join(advice(c.reach, c.given), "\n"); !strings.Contains(text, c.want) || strings.Contains(text, c.none) {
+		if text := strings.Join(advice(c.reach, true, c.given), "\n"); !strings.Contains(text, c.want) || strings.Contains(text, c.none) {
 			t.Errorf("%v, %v: %s", c.reach, c.given, text)
+		}
+		if text := strings.Join(advice(c.reach, false, c.given), "\n"); !strings.Contains(text, "Multicast DNS is turned off") || strings.Contains(text, "same LAN") {
+			t.Errorf("%v, %v, without mDNS: %s", c.reach, c.given, text)
 		}
 	}
 }

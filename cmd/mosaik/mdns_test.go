@@ -1,0 +1,44 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+// Every command that takes a reach can turn Multicast DNS off.
+func TestNoMDNSFlag(t *testing.T) {
+	t.Parallel()
+	var check func(*cobra.Command)
+	check = func(cmd *cobra.Command) {
+		if cmd.Flags().Lookup("reach") != nil && cmd.Flags().Lookup("no-mdns") == nil {
+			t.Errorf("%s has no flag --no-mdns", cmd.CommandPath())
+		}
+		for _, sub := range cmd.Commands() {
+			check(sub)
+		}
+	}
+	check(rootCommand())
+
+	var flags networkFlags
+	cmd := new(cobra.Command)
+	flags.add(cmd)
+	if err := cmd.ParseFlags([]string{"--no-mdns"}); err != nil {
+		t.Fatal(err)
+	}
+	opts, err := flags.options()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var cfg node.Config
+	for _, o := range opts {
+		if err := o(&cfg); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !cfg.WithoutMDNS {
+		t.Error("--no-mdns has no effect")
+	}
+}
