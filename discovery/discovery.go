@@ -42,6 +42,8 @@ type Discovery struct {
 	sources    []*source
 	books      *books
 
+	unreachable unreachable
+
 	keepsToHost sync.Once // see checkReach
 	noAddress   sync.Once // see ownAddr
 

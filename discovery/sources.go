@@ -45,7 +45,7 @@ func (s *source) Knows(p PeerID) bool             { return s.d.store.known(p) }
 func (s *source) Found(a PeerAddr)                { s.d.found(a) }
 
 func (s *source) Identify(ctx context.Context, site transport.Site) (PeerID, error) {
-	return s.d.host.Identify(ctx, site)
+	return s.d.identifyAnnounced(ctx, s.Name(), site)
 }
 
 func (s *source) Trouble(err error) {

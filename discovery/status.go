@@ -41,9 +41,13 @@ type Status struct {
 	Duplicate *DuplicateStatus // another node with this identity; nil: none was noticed within the last minutes
 	Registry  RegistryStatus   // the same-host registry
 	Ways      []WayStatus      // other ways to find peers by the network's name; empty with mosaik.Host
+	// Unreachable are the addresses that these ways have found and at which no node was reached: the latest 64 that were
+	// dialed within the last minutes, oldest first.
+	Unreachable []UnreachableStatus
 
 	names    *names.Table
 	secluded bool // others cannot reach this node, and need to
+	isolated bool // Unreachable is not empty, and the node knows no peer on another host
 }
 
 // NeighbourStatus is a link to a neighbour.
@@ -135,6 +139,7 @@ func (d *Discovery) Status() Status {
 
 		Strangers: d.estranged.status(time.Now()),
 	}
+	d.describeUnreachable(&out, c)
 	outlook := d.host.Outlook()
 	out.Reach = describeOutlook(outlook, d.env.Names)
 	out.secluded = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Passing
@@ -277,6 +282,7 @@ func (s Status) Notes() []string {
 		note("no sign of life from %s, such as %s, last seen %s",
 			words.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), words.Moment(c.Seen))
 	}
+	out = append(out, s.unreachableNotes()...)
 	if len(s.Strangers) > 0 {
 		x := slices.MaxFunc(s.Strangers, func(a, b StrangerStatus) int { return a.Last.Compare(b.Last) })
 		note("%s; the latest was %s at %s", strangersNote(len(s.Strangers)), s.names.Describe(x.Peer), words.Moment(x.Last))

@@ -67,6 +67,10 @@ type Agent interface {
 	// has no address but those of loopback, and the registry of this host does not know it.
 	GoneHere(p id.PeerAddr) bool
 
+	// OnThisHost reports whether a peer is known to run on this host: the same-host registry lists it, or all its IP
+	// addresses other than loopback are also this node's.
+	OnThisHost(p id.PeerAddr) bool
+
 	// ObserveRTT records a round-trip time that a service has measured. Peers that are not in the catalog are ignored.
 	ObserveRTT(p id.PeerID, rtt time.Duration)
 

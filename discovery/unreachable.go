@@ -1,0 +1,176 @@
+package discovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/words"
+)
+
+// Limits of the record of unreachable addresses. Any host can announce any number of addresses.
+const (
+	maxUnreachable      = 64
+	maxUnreachableNotes = 4
+	unreachableAfter    = time.Second // an attempt that is in flight for this long is reported
+)
+
+// unreachableFor returns how long an address is kept after the last attempt. Within that time a source dials the address
+// again if it is still announced.
+func unreachableFor(way string) time.Duration {
+	if way == "lan" {
+		return 3 * time.Minute
+	}
+	return 15 * time.Minute
+}
+
+// UnreachableStatus is an address that is announced for this network, on the LAN or in the DHT, and at which this node
+// reaches no node. Announcements are not authenticated, and the DHT keeps them for some time after a node has stopped.
+type UnreachableStatus struct {
+	Way   string    // where the address is announced: lan or dht
+	Addrs []string  // multiaddrs of one IP address
+	Since time.Time // when the first attempt started
+	Err   error     // of the last attempt; nil if the first attempt has been in flight for more than a second
+}
+
+// Problem says in one sentence which address is not reached, and names the likely cause.
+func (u UnreachableStatus) Problem() string {
+	problem := transport.DialProblem(transport.Endpoint(u.Addrs[0]), u.Err)
+	if u.Way == "lan" {
+		return "a node of this network announces itself on the LAN, but " + problem +
+			": if it still runs, a firewall blocks that port for TCP and UDP"
+	}
+	return "the DHT lists a node of this network, but " + problem +
+		": the node has stopped, or a firewall or NAT router blocks that port"
+}
+
+// unreachable records the announced addresses that were dialed without success. It is safe for concurrent use.
+type unreachable struct {
+	mu       sync.Mutex
+	attempts []*announcedDial // oldest first
+}
+
+// announcedDial is the latest dial of an announced address.
+type announcedDial struct {
+	UnreachableStatus
+	last time.Time // when it started
+}
+
+// begin records that a dial starts. The caller passes its result to the returned function.
+func (u *unreachable) begin(way string, site transport.Site, now time.Time) (done func(error)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	a := &announcedDial{UnreachableStatus{Way: way, Addrs: slices.Clone(site), Since: now}, now}
+	if i := slices.IndexFunc(u.attempts, func(o *announcedDial) bool { return o.Way == way && slices.Equal(o.Addrs, a.Addrs) }); i >= 0 {
+		a = u.attempts[i]
+		a.last = now
+	} else {
+		if len(u.attempts) == maxUnreachable {
+			u.attempts = slices.Delete(u.attempts, 0, 1)
+		}
+		u.attempts = append(u.attempts, a)
+	}
+	return func(err error) {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		if a.Err = err; err == nil {
+			u.attempts = slices.DeleteFunc(u.attempts, func(o *announcedDial) bool { return o == a })
+		}
+	}
+}
+
+// status returns the addresses that are not reached. It forgets those that have expired, and those for which known is true.
+func (u *unreachable) status(now time.Time, known func(addr string) bool) (out []UnreachableStatus) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.attempts = slices.DeleteFunc(u.attempts, func(a *announcedDial) bool {
+		return now.Sub(a.last) > unreachableFor(a.Way) || slices.ContainsFunc(a.Addrs, known)
+	})
+	for _, a := range u.attempts {
+		if a.Err != nil || now.Sub(a.Since) > unreachableAfter {
+			s := a.UnreachableStatus
+			s.Addrs = slices.Clone(s.Addrs)
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// identifyAnnounced asks who is at an address that a source has found, and records the result for the status.
+func (d *Discovery) identifyAnnounced(ctx context.Context, way string, site transport.Site) (PeerID, error) {
+	if len(site) == 0 {
+		return d.host.Identify(ctx, site)
+	}
+	done := d.unreachable.begin(way, site, time.Now())
+	who, err := d.host.Identify(ctx, site)
+	done(err)
+	return who, err
+}
+
+// describeUnreachable adds the unreachable addresses to a status. It omits the addresses of this node and of the peers in the
+// catalog: a peer behind a firewall may have connected from its side.
+func (d *Discovery) describeUnreachable(out *Status, c Catalog) {
+	addrs := sync.OnceValue(func() map[string]bool {
+		all := make(map[string]bool)
+		for _, a := range out.Self.Addrs {
+			all[a] = true
+		}
+		for p := range c.Peers() {
+			for _, a := range p.Addr().Addrs {
+				all[a] = true
+			}
+		}
+		return all
+	})
+	out.Unreachable = d.unreachable.status(time.Now(), func(a string) bool { return addrs()[a] })
+	if len(out.Unreachable) == 0 {
+		return
+	}
+	for p := range c.Peers() {
+		if !(inner{d}).OnThisHost(p.Addr()) {
+			return
+		}
+	}
+	out.isolated = true
+}
+
+// OnThisHost implements [agent.Agent].
+func (d inner) OnThisHost(p PeerAddr) bool {
+	if d.registry != nil {
+		for _, reg := range d.registry.regs {
+			if f, ok := reg.Find(p.ID); ok && !f.Gone() {
+				return true
+			}
+		}
+	}
+	own, shared := d.host.Addr().Addrs, false
+	for _, a := range p.Addrs {
+		if onLoopback(a) {
+			continue
+		}
+		ip := transport.IPOf(a)
+		if !ip.IsValid() || !slices.ContainsFunc(own, func(o string) bool { return transport.IPOf(o) == ip }) {
+			return false
+		}
+		shared = true
+	}
+	return shared
+}
+
+// unreachableNotes returns the notes about unreachable addresses. A node that knows a peer on another host has none, because
+// stale announcements and nodes behind a NAT are normal in a working network.
+func (s Status) unreachableNotes() (notes []string) {
+	if !s.isolated {
+		return nil
+	}
+	for _, u := range s.Unreachable[:min(len(s.Unreachable), maxUnreachableNotes)] {
+		notes = append(notes, u.Problem())
+	}
+	if more := len(s.Unreachable) - len(notes); more > 0 {
+		notes = append(notes, fmt.Sprintf("%s cannot be reached either", words.Count(more, "other announced node")))
+	}
+	return notes
+}

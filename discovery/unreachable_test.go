@@ -1,0 +1,102 @@
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// announcements is a source that dials each address that it receives.
+type announcements struct {
+	way   string
+	sites chan transport.Site
+}
+
+func (a *announcements) Name() string { return a.way }
+
+func (a *announcements) Run(ctx context.Context, node agent.Seeker) {
+	for {
+		select {
+		case site := <-a.sites:
+			if who, err := node.Identify(ctx, site); err == nil {
+				node.Found(PeerAddr{ID: who, Addrs: site})
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// The status names an announced address that does not respond, until the cause is gone.
+func TestUnreachableAnnouncement(t *testing.T) {
+	for name, c := range map[string]struct {
+		way, want string
+		end       func(w *world, a, b *testNode, source *announcements)
+	}{
+		"the address responds": {"lan", "announces itself on the LAN", func(w *world, _, b *testNode, source *announcements) {
+			w.fabric.Heal()
+			source.sites <- b.host.Addr().Addrs
+		}},
+		"the peer connects from its side": {"lan", "firewall", func(w *world, a, b *testNode, _ *announcements) {
+			w.fabric.Heal()
+			if err := b.Dial(w.t.Context(), a.host.Addr()); err != nil {
+				w.t.Fatal(err)
+			}
+		}},
+		"the announcement is not repeated": {"dht", "the DHT lists", func(*world, *testNode, *testNode, *announcements) {
+			time.Sleep(unreachableFor("dht"))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				source := &announcements{c.way, make(chan transport.Site)}
+				a, b := w.start(nodeOptions{sources: []agent.Source{source}}), w.node()
+				w.fabric.Isolate(b.self)
+				source.sites <- b.host.Addr().Addrs
+				noted := func() bool {
+					return hasAll(strings.Join(a.Status().Notes(), "\n"), c.want, b.host.Addr().Addrs[0]+" does not respond")
+				}
+				eventually(t, 2*time.Second, "the dial in flight is noted", noted)
+				eventually(t, time.Minute, "the dial fails", func() bool { return a.Status().Unreachable[0].Err != nil })
+				if !noted() {
+					t.Errorf("the status after the failure:\n%v", a.Status())
+				}
+				c.end(w, a, b, source)
+				eventually(t, 5*time.Second, "the address is forgotten", func() bool { return len(a.Status().Unreachable) == 0 })
+			})
+		})
+	}
+}
+
+// A stale announcement is not worth a note on a node that has a peer on another host.
+func TestUnreachableAnnouncementInWorkingNetwork(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		source := &announcements{"dht", make(chan transport.Site)}
+		a := w.start(nodeOptions{sources: []agent.Source{source}})
+		meet(t, 10*time.Second, a, w.node(a))
+		source.sites <- transport.Site{"/memory/999"}
+		eventually(t, time.Minute, "the dial fails", func() bool { return len(a.Status().Unreachable) == 1 })
+		if notes := a.Status().Notes(); len(notes) > 0 {
+			t.Errorf("notes: %q", notes)
+		}
+	})
+}
+
+func TestUnreachableIsBounded(t *testing.T) {
+	t.Parallel()
+	var u unreachable
+	now := time.Now()
+	for i := range 3 * maxUnreachable {
+		u.begin("lan", transport.Site{fmt.Sprint("/memory/", i/2)}, now)(errors.New("timeout"))
+	}
+	s := Status{Unreachable: u.status(now, func(string) bool { return false }), isolated: true}
+	if notes := s.unreachableNotes(); len(s.Unreachable) != maxUnreachable || len(notes) != maxUnreachableNotes+1 {
+		t.Errorf("%d addresses, notes %q", len(s.Unreachable), notes)
+	}
+}
