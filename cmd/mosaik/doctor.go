@@ -17,7 +17,8 @@ func doctorCommand() *cobra.Command {
 		Long: `Checks this machine: file descriptors, UDP buffers, clock, registry directory, interfaces, packet
 size and port. With a network it also looks for its nodes, as a program with the same flags and
 environment would: names in DNS, firewalls, the secret, clocks of others, and whether all nodes
-reach each other.
+reach each other. It dials the nodes that are announced on the LAN or in the DHT, and names the
+addresses that do not respond.
 
 It changes nothing. The exit code is 1 if there is a problem.`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -45,6 +46,9 @@ func (v *view) silentNodes() (out []finding) {
 		f := finding{who: v.node(n.ID, ""), many: "nodes do not answer"}
 		f.Kind, f.Level, f.About = "node-silent", Warn, []string{aboutNode(n.ID)}
 		f.Text, f.Why, f.Todo = f.who+" does not answer", n.Problem, v.silenceTodo(n.Problem)
+		if at := transport.Endpoints(n.Addrs); at != "" && !strings.Contains(n.Problem, ProcessEnded) {
+			f.Todo += " The node listens at " + at + "."
+		}
 		f.over, f.manyOver, f.of = f.who+" answers again", "nodes answer again", n.ID
 		var groups, thin []string
 		for _, g := range member[n.ID] {

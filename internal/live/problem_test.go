@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -56,6 +57,9 @@ func TestProblems(t *testing.T) {
 		"a node cannot reach another": {func(s *scene) {
 			s.node("db2").Peers = []status.Peer{{ID: peerID("db3"), Lost: began}}
 		}, 2 * time.Second, "warn: db2 cannot reach db3; the connection broke", "Firewalls"},
+		"a firewall on the LAN": {func(s *scene) {
+			s.node("db2").Notes = []string{discovery.UnreachableStatus{Way: "lan", Addrs: []string{"/ip4/10.0.0.9/tcp/4001"}}.Problem()}
+		}, 2 * time.Second, "warn: db2 cannot reach a node on the LAN; a node of this network announces itself on the LAN, but 10.0.0.9:4001 does not respond", "firewall"},
 		"a slow machine": {func(s *scene) {
 			s.node("db2").Groups[0].Notes = []string{"the state machine has been applying command 7 for 12s"}
 		}, 2 * time.Second, "warn: the state machine of orders is slow on db2; the state machine has been applying", "Apply"},

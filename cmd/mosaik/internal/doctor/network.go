@@ -34,17 +34,22 @@ func (p *patient) network(ctx context.Context) []Result {
 	for i, c := range p.contacts() {
 		wait.Go(func() { reached[i] = p.contact(ctx, c) })
 	}
-	alone := look.Settle(ctx, p.net, p.cfg.Wait) != nil
-	ways := p.ways(ctx)
+	var ways ways
+	wait.Go(func() { ways = p.checkWays(ctx) })
+	_ = look.Settle(ctx, p.net, p.cfg.Wait) // The other checks may still find nodes.
 	wait.Wait()
+	own, said := look.Ask(ctx, p.net)
+	remote := slices.ContainsFunc(said, func(n status.Node) bool {
+		return !node.Of(p.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
+	})
 	for _, r := range reached {
 		out = append(out, r...)
 	}
-	out = append(append(out, p.admission()...), ways...)
-	if alone {
+	out = append(append(out, p.admission()...), p.wayResults(ways, remote)...)
+	if len(own.Peers) == 0 {
 		return append(out, p.notFound(out))
 	}
-	return append(out, p.nodes(ctx)...)
+	return append(out, p.nodes(own, said, remote)...)
 }
 
 // contacts returns the addresses that the node was given.
@@ -199,15 +204,14 @@ func (p *patient) notFound(before []Result) Result {
 	return r
 }
 
-// nodes asks all nodes of the network what they see.
-func (p *patient) nodes(ctx context.Context) (out []Result) {
-	own, said := look.Ask(ctx, p.net)
+// nodes judges what the nodes of the network see, as [look.Ask] returns it. remote says that a node on another host has
+// responded.
+func (p *patient) nodes(own status.Node, said []status.Node, remote bool) (out []Result) {
 	silent := make(map[mosaik.PeerID]string)
 	for _, n := range own.Peers {
 		if n.Problem != "" {
 			silent[n.ID] = n.Label()
-			out = append(out, Result{Problem, "node " + n.Label(), n.Problem,
-				"check that its machine is up, and open its port for TCP and UDP to this machine: " + strings.Join(n.Addrs, " ")})
+			out = append(out, Result{Problem, "node " + n.Label(), n.Problem, silenceRemedy(n)})
 		}
 	}
 	now := time.Now()
@@ -224,7 +228,7 @@ func (p *patient) nodes(ctx context.Context) (out []Result) {
 		for _, lost := range n.Peers { // those that it cannot reach
 			if silent[lost.ID] == "" && lost.ID != p.net.ID() && !lost.Lost.IsZero() {
 				out = append(out, Result{Problem, "node " + who, "it cannot reach " + lost.Label(),
-					"open the port for TCP and UDP between the two machines: " + strings.Join(lost.Addrs, " ")})
+					"open the port for TCP and UDP between the two machines: " + transport.Endpoints(lost.Addrs)})
 			}
 		}
 		if p.opened.Reach == transport.ReachInternet && n.Reach != "" {
@@ -239,6 +243,9 @@ func (p *patient) nodes(ctx context.Context) (out []Result) {
 		}
 	}
 	out = append(out, p.groups(own, said)...)
+	if len(said) > 0 && !remote && p.opened.Reach != transport.ReachHost {
+		return append(out, Result{Warning, "nodes", words.Count(len(said), "node") + " on this host responded, and none on another host", ""})
+	}
 	if !slices.ContainsFunc(out, func(r Result) bool { return r.State != OK }) {
 		found := words.Count(len(said), "node") + " answered"
 		if len(said) > 1 {
@@ -247,6 +254,19 @@ func (p *patient) nodes(ctx context.Context) (out []Result) {
 		out = append(out, Result{OK, "nodes", found, ""})
 	}
 	return out
+}
+
+// silenceRemedy returns what to do about a known node that does not respond.
+func silenceRemedy(n status.Peer) string {
+	remedy := "check that its machine is up, and open its port for TCP and UDP to this machine"
+	if at := transport.Endpoints(n.Addrs); at != "" {
+		remedy += ": " + at
+	}
+	if slices.ContainsFunc(n.Addrs, func(a string) bool { return strings.Contains(a, transport.ThroughRelay) }) {
+		return remedy + "; its relays do not reach it either"
+	}
+	return remedy + "; it has no relay, so if a NAT is in between or the hosts have no common network or IP version, " +
+		"set reach internet and run one node that both can dial"
 }
 
 // groups looks for groups that take no commands: most often their members have not found each other.

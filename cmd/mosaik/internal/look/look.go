@@ -5,6 +5,7 @@ package look
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"log/slog"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -147,7 +149,7 @@ func survey(ctx context.Context, net *mosaik.Network) status.Network {
 }
 
 // Ask asks all nodes that are known for their status. It returns that of this node, in which each peer that has not
-// answered has the reason, and the answers.
+// answered has the reason and the addresses that fail, and the answers.
 func Ask(ctx context.Context, net *mosaik.Network) (own status.Node, said []status.Node) {
 	own = net.Status()
 	answers := make([]*status.Node, len(own.Peers))
@@ -155,18 +157,21 @@ func Ask(ctx context.Context, net *mosaik.Network) (own status.Node, said []stat
 	var wg sync.WaitGroup
 	for i := range own.Peers {
 		p := &own.Peers[i]
-		if !p.Lost.IsZero() {
-			p.Problem = "not reached since " + p.Lost.Format(time.TimeOnly)
-			continue
-		}
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			if !p.Lost.IsZero() {
+				p.Problem = probe(ctx, net, p, "not reached since "+p.Lost.Format(time.TimeOnly))
+				return
+			}
+			ask, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
-			st, err := net.StatusOf(ctx, p.ID)
+			st, err := net.StatusOf(ask, p.ID)
 			if err != nil {
 				p.Problem = node.Silence(err, askTimeout)
+				if closed, ok := errors.AsType[*link.CloseError](err); !ok || !closed.Remote { // The network may be the cause.
+					p.Problem = probe(ctx, net, p, p.Problem)
+				}
 				return
 			}
 			answers[i] = &st

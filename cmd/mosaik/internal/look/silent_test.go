@@ -1,6 +1,7 @@
 package look
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,6 +25,8 @@ func TestSurveyWithSilentNodes(t *testing.T) {
 		for _, n := range view.Nodes {
 			if n.Answered {
 				answered++
+			} else if want := n.Addrs[0] + " does not respond"; !strings.Contains(n.Problem, want) {
+				t.Errorf("the problem is %q, want it to have %q", n.Problem, want)
 			}
 		}
 		if took := time.Since(begin); answered != nodes-silent-1 || took > askTimeout+time.Second {

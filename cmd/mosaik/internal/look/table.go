@@ -3,6 +3,8 @@ package look
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // lineWidth is where sentences break, and what tables should fit into.
@@ -79,15 +81,7 @@ func Address(addrs []string) string {
 	if len(addrs) == 0 {
 		return none
 	}
-	parts := strings.Split(addrs[0], "/")
-	if len(parts) < 5 {
-		return addrs[0]
-	}
-	host := parts[2]
-	if strings.Contains(host, ":") {
-		host = "[" + host + "]"
-	}
-	return host + ":" + parts[4]
+	return transport.Endpoint(addrs[0])
 }
 
 // fit cuts a label to a width, and keeps the id at its end.

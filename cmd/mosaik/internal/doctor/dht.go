@@ -1,0 +1,125 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/mainline"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/words"
+)
+
+const (
+	dhtFor      = 20 * time.Second // bounds the lookup
+	maxDHTNamed = 8                // addresses in one result
+)
+
+// dhtCheck is what a lookup in the DHT has found.
+type dhtCheck struct {
+	err             error        // why the lookup failed
+	asked, answered int          // nodes of the DHT
+	own             []netip.Addr // public addresses of this host
+	entries         []dhtEntry
+}
+
+// dhtEntry is an announced address, and the result of dialing it.
+type dhtEntry struct {
+	addr      string // a multiaddr; of the relay if the node is reached through one
+	responded bool   // a node is there, whichever network it is in
+	err       error  // nil: that node is a member
+}
+
+// checkDHT looks up the network in the DHT and dials the entries. The node then knows the members among them, even if its own
+// lookup has not finished.
+func (p *patient) checkDHT(ctx context.Context) *dhtCheck {
+	lookup, cancel := context.WithTimeout(ctx, dhtFor)
+	defer cancel()
+	view, err := mainline.Look(lookup, mainline.Config{
+		Network: p.opened.Network, Secret: p.opened.Secret, Former: p.opened.FormerSecrets, Routers: p.opened.DHTRouters,
+	})
+	entries := slices.DeleteFunc(view.Entries, func(e mainline.Entry) bool { return len(e.Addrs) == 0 })
+	c := &dhtCheck{err, view.Asked, view.Answered, view.Echo, make([]dhtEntry, len(entries))}
+	var wait sync.WaitGroup
+	for i, e := range entries {
+		wait.Go(func() { c.entries[i] = p.dial(ctx, e.PeerAddr) })
+	}
+	wait.Wait()
+	return c
+}
+
+// dial connects to an entry of the DHT, which has no identity unless the node is reached through a relay.
+func (p *patient) dial(ctx context.Context, to mosaik.PeerAddr) dhtEntry {
+	ctx, cancel := context.WithTimeout(ctx, askFor)
+	defer cancel()
+	e := dhtEntry{addr: to.Addrs[0]}
+	if to.ID.IsZero() {
+		if to.ID, e.err = node.Of(p.net).Host.Identify(ctx, to.Addrs); e.err != nil {
+			return e
+		}
+		e.responded = true
+	}
+	e.err = p.net.Discovery().SyncWith(ctx, to)
+	return e
+}
+
+// results judges the check. remote says that a node on another host has responded, so that a failure here is only a warning.
+func (c *dhtCheck) results(remote bool) []Result {
+	const (
+		check   = "finding peers by dht"
+		instead = "; or name the address of one other node: MOSAIK_PEERS=host:4001"
+		openUDP = "let UDP out to any address, and answers in" + instead
+	)
+	failed := Problem
+	if remote {
+		failed = Warning
+	}
+	if c.err != nil {
+		found := strings.ReplaceAll(c.err.Error(), "\n", "; ")
+		if _, ok := errors.AsType[*net.DNSError](c.err); ok {
+			return []Result{{failed, check, found, "check the name server of this host (/etc/resolv.conf), or give the IP address of a " +
+				"DHT node in " + mosaik.DHTRoutersEnv + instead}}
+		}
+		if errors.Is(c.err, context.DeadlineExceeded) {
+			found = "no node of the DHT answers within " + words.Span(dhtFor)
+		}
+		return []Result{{failed, check, found, openUDP}}
+	}
+	out := []Result{{OK, check, words.Number(c.answered) + " of " + words.Count(c.asked, "node") + " of the DHT answered", ""}}
+	if len(c.own) == 0 {
+		out[0].State, out[0].Remedy = Warning, openUDP
+		out[0].Found += ", and others do not find what this machine announces"
+	}
+	if problems := c.unreachable(); len(problems) > 0 {
+		out = append(out, Result{failed, check, "the DHT lists nodes of this network, and none on another host can be reached: " + strings.Join(problems, "; "),
+			"start the node there, and open its port for TCP and UDP in the firewall, or forward it in the NAT router; one node that " +
+				"all others can dial is enough. The DHT keeps the address of a stopped node for about an hour"})
+	}
+	return out
+}
+
+// unreachable returns a clause for each announced address of another host that does not respond. It returns nothing if a member
+// on another host responds, because nodes behind a NAT can then join through that member.
+func (c *dhtCheck) unreachable() (problems []string) {
+	for _, e := range c.entries {
+		problem := transport.DialProblem(transport.Endpoint(e.addr), e.err)
+		if strings.Contains(e.addr, transport.ThroughRelay) {
+			problem = "a node behind the relay " + transport.Endpoint(e.addr) + " does not respond"
+		}
+		switch {
+		case slices.Contains(c.own, transport.IPOf(e.addr)): // Many routers do not let a host dial its own public address.
+		case e.err == nil:
+			return nil
+		case !e.responded && len(problems) < maxDHTNamed && !slices.Contains(problems, problem):
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
