@@ -358,6 +358,9 @@ func (o *outside) Outside() (addrs []string, relays bool) {
 	if _, open := judge(fronts); !open || o.h.cfg.WithoutRelaying {
 		return nil, false
 	}
+	if onlyIPv6Tested(fronts) {
+		addrs = o.h.publicIPv4() // first, because peers publish only the first few
+	}
 	for _, f := range fronts {
 		for _, x := range f.ports {
 			if a, err := addrOf(f.ip, x); err == nil {

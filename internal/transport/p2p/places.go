@@ -28,25 +28,24 @@ func (o *outside) keepPlaces() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	fronts := o.sights.fronts()
-	known, open := judge(fronts)
-	if open {
+	_, open := judge(fronts)
+	needed := needsRelays(fronts, o.h.publicIPv4)
+	if open && !needed {
 		for _, p := range o.held {
 			p.stream.SetReadDeadline(time.Now()) // await ends it: under the mutex that could take long
 		}
 	}
-	if !known || open || o.h.cfg.Passing {
+	if !needed || o.h.cfg.Passing {
 		return true
 	}
 	if o.unmap == nil && !o.h.cfg.WithoutPortMapping && slices.ContainsFunc(fronts, func(f front) bool { return !f.own }) {
 		o.mapLocked()
 	}
-	if len(o.held) >= relaysWanted {
-		return true
-	}
-	if !o.seeking {
+	enough := len(o.held) >= relaysWanted
+	if !o.seeking && (!enough || o.lacksIPv4RelayLocked()) {
 		o.seeking = o.h.start(o.seek)
 	}
-	return false
+	return enough
 }
 
 // mapLocked begins to ask the router to let others in.
@@ -92,7 +91,10 @@ func (o *outside) seek() {
 			o.take(c)
 		}
 	}
-	for _, p := range o.h.strangers() {
+	o.mu.Lock()
+	onlyIPv4 := o.lacksIPv4RelayLocked()
+	o.mu.Unlock()
+	for _, p := range o.h.strangers(onlyIPv4) {
 		if !o.wantsPlace(p) {
 			continue
 		}
@@ -113,11 +115,12 @@ func (o *outside) seek() {
 func (o *outside) wantsPlace(p id.PeerID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.held) < relaysWanted && o.held[p] == nil && !o.muteLocked(p, time.Now()) && o.h.ctx.Err() == nil
+	return (len(o.held) < relaysWanted || o.lacksIPv4RelayLocked()) && o.held[p] == nil && !o.muteLocked(p, time.Now()) && o.h.ctx.Err() == nil
 }
 
-// strangers returns some peers without a connection that can perhaps be dialled directly.
-func (h *host) strangers() (out []id.PeerID) {
+// strangers returns some peers without a connection that can perhaps be dialled directly: over IPv4, if onlyIPv4 is
+// set.
+func (h *host) strangers(onlyIPv4 bool) (out []id.PeerID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	looked := 0
@@ -127,7 +130,7 @@ func (h *host) strangers() (out []id.PeerID) {
 		}
 		public := func(text string) bool {
 			a, err := parseDialled(text)
-			return err == nil && !isCircuit(a) && ipIn(a).IsValid() && farness(ipIn(a)) == 0
+			return err == nil && !isCircuit(a) && ipIn(a).IsValid() && farness(ipIn(a)) == 0 && (!onlyIPv4 || isPublicIPv4(a))
 		}
 		if len(st.usable) == 0 && slices.ContainsFunc(st.addrs, public) {
 			out = append(out, p)
@@ -158,12 +161,17 @@ func (o *outside) take(c *conn) {
 		err = errNoRelayAddress
 	}
 	o.mu.Lock()
-	if err != nil {
+	surplus := err == nil && len(o.held) >= relaysWanted && place.overIPv6Only()
+	if err != nil || surplus {
 		o.refusedLocked(c.peer)
 	} else {
 		o.held[c.peer] = place
 	}
 	o.mu.Unlock()
+	if surplus {
+		s.Abort(link.CodeSuccess)
+		return
+	}
 	if err != nil {
 		o.h.log.Debug("a peer does not relay for this node", "peer", c.peer, "err", err)
 		return
