@@ -42,14 +42,19 @@ type options struct {
 	votes    bool          // see Voter
 	tickets  bool          // see RequireTicket
 	groups   []groups.Option
+
+	given          string // the name before it was cleaned
+	twoSecrets     bool   // see WithChangingSecret
+	secretOptional bool   // see WithSecretOptional
 }
 
 func collect(name string, opts []Option) (options, error) {
-	o := options{name: input.Text(name), lease: leaseTime}
+	o := options{name: input.Text(name), given: name, lease: leaseTime}
 	o.key = groups.OpenKey("collection " + o.name).Formerly(groups.OpenKey("collection " + name))
 	if o.name == "" {
 		return o, errors.New("collections: the name is empty")
 	}
+	open := o.key
 	for i, opt := range opts {
 		if opt == nil {
 			return o, fmt.Errorf("collections: option %d is nil", i)
@@ -58,12 +63,13 @@ func collect(name string, opts []Option) (options, error) {
 			return o, err
 		}
 	}
-	return o, nil
+	err := o.acceptOpenKey(open)
+	return o, err
 }
 
 // WithSecret opens the collection that belongs to a secret. Only nodes that know the secret can join it.
 // Without this option, every node of the network can. Collections with the same name and different secrets
-// are independent.
+// are independent. To change the secret of an existing collection, see [WithChangingSecret] and [CreatedWith].
 func WithSecret(secret string) Option {
 	return func(o *options) error {
 		if input.Setting(secret) == "" {
@@ -80,12 +86,22 @@ func WithSecret(secret string) Option {
 // WithChangingSecret takes the place of [WithSecret] while a collection changes its secret from old to next: nodes
 // that know either of the two can join. Restart the nodes one after the other with it, and then once more with
 // [WithChangedSecret]. The collection keeps its content and works meanwhile.
+//
+// If old is not the secret that the collection was created with, also pass [CreatedWith]. Otherwise the handle refers to
+// another collection. It does not create that collection while a peer or the store has one of the same kind and name,
+// and Status reports why.
 func WithChangingSecret(old, next string) Option {
-	return changeSecret("WithChangingSecret", old, next, groups.Key.Changing)
+	change := changeSecret("WithChangingSecret", old, next, groups.Key.Changing)
+	return func(o *options) error {
+		o.twoSecrets = true
+		return change(o)
+	}
 }
 
 // WithChangedSecret takes the place of [WithSecret] for a collection that has changed its secret from old to next.
-// Only nodes that know next can join it. The program still needs old, because the collection's identity comes from it.
+// Only nodes that know next can join it. old must be the secret that the collection was created with, also after further
+// changes, because the collection's identity is derived from it. The option opens the same collection as WithSecret(next)
+// with CreatedWith(WithSecret(old)).
 func WithChangedSecret(old, next string) Option {
 	return changeSecret("WithChangedSecret", old, next, groups.Key.Changed)
 }
@@ -118,7 +134,7 @@ func (o *options) keepWith(k groups.Key) {
 
 // RequireTicket makes this node accept only members with a ticket that the validator accepts. Several
 // validators must all accept. All nodes must give the same validators in the same order; otherwise they open
-// different collections.
+// different collections. To change the validators of an existing collection, see [CreatedWith].
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
 		o.tickets = true

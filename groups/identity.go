@@ -36,6 +36,8 @@ func identityBy(key Key, validators []tickets.Validator, parts ...[]byte) id.ID 
 // earlier rules. A store has a group under the id that it had when it was first written there; package host looks for
 // it. held is all that the store has, nil if it cannot tell, and old what may be there in format 1.
 func formerly(key Key, machine id.ID, o *options, held, old []id.ID) (out []host.Former) {
+	origin := o.origin(key)
+	key, validators := origin.key, origin.validators
 	add := func(f host.Former) {
 		twice := slices.ContainsFunc(out, func(x host.Former) bool { return x.ID == f.ID })
 		if !twice && (held == nil || slices.Contains(held, f.ID)) {
@@ -45,18 +47,18 @@ func formerly(key Key, machine id.ID, o *options, held, old []id.ID) (out []host
 	keys := []Key{key}
 	for _, secret := range key.formerSecrets() {
 		keys = append(keys, Key{secret: secret})
-		add(host.Former{ID: identity(Key{secret: secret}, machine, o.validators)})
+		add(host.Former{ID: identity(Key{secret: secret}, machine, validators)})
 	}
 	given := settings1{o.consensus, o.expect, o.merge, o.available}
 	for _, k := range keys {
-		add(given.former(k, machine, o.validators))
+		add(given.former(k, machine, validators))
 	}
-	if len(out) > 0 || len(old) == 0 || slices.Contains(held, identity(key, machine, o.validators)) {
+	if len(out) > 0 || len(old) == 0 || slices.Contains(held, identity(key, machine, validators)) {
 		return out
 	}
 	for s := range given.near(o.asked) {
 		for _, k := range keys {
-			add(s.former(k, machine, o.validators))
+			add(s.former(k, machine, validators))
 		}
 	}
 	return out

@@ -62,6 +62,9 @@ func (k Key) Formerly(old Key) Key {
 //	old, next := groups.KeyFrom(oldText), groups.KeyFrom(newText)
 //	groups.Join(net, old.Changing(next), newMachine) // on all nodes, then
 //	groups.Join(net, old.Changed(next), newMachine)  // on all nodes, for as long as the group exists
+//
+// The group's id is derived from its first secret. For a later change, start from old.Changed(next), or pass the first
+// key to [CreatedWith].
 func (k Key) Changing(next Key) Key {
 	changed := k.Changed(next)
 	if !changed.IsZero() {
@@ -78,6 +81,14 @@ func (k Key) Changed(next Key) Key {
 		return Key{}
 	}
 	return Key{secret: next.secret, root: k.origin(), former: k.former}
+}
+
+// isChanging reports whether k accepts two secrets, see [Key.Changing].
+func (k Key) isChanging() bool { return !k.beside.IsZero() && k.beside != k.secret }
+
+// sameSecrets reports whether both keys accept the same secrets.
+func (k Key) sameSecrets(other Key) bool {
+	return k.secret == other.secret && cmp.Or(k.beside, k.secret) == cmp.Or(other.beside, other.secret)
 }
 
 // origin returns the secret from which the group's id comes.

@@ -137,8 +137,10 @@ type options struct {
 	expect     int
 	foundAlone bool
 	storage    logstore.Store
+	key        Key // as given to Join
 	validators []tickets.Validator
-	codec      any // a codec.Codec[C], or nil
+	created    *access // see CreatedWith; nil: key and validators
+	codec      any     // a codec.Codec[C], or nil
 	merge      core.MergePolicy
 	resolve    any           // a func(Divergence[C]) []C, or nil
 	available  time.Duration // zero: consistency first
@@ -340,9 +342,9 @@ func WithStorage(s logstore.Store) Option {
 }
 
 // RequireTicket makes members accept only peers with a ticket that the validator accepts. Repeated use adds up: all
-// validators must accept. Their signatures, in order, are part of the group's id. A bond ends when a ticket expires or
-// is withdrawn and no other replaces it. A node whose own ticket is refused, or that has none, is offline until it has
-// one that passes; Status reports that.
+// validators must accept. Their signatures, in order, are part of the group's id: use [CreatedWith] to change the
+// validators of an existing group. A bond ends when a ticket expires or is withdrawn and no other replaces it. A node
+// whose own ticket is refused, or that has none, is offline until it has one that passes; Status reports that.
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
 		if v == nil {

@@ -99,6 +99,9 @@ func (o *options) ignored(first *options) []string {
 			out = append(out, fmt.Sprintf("Consensus.%s %v", a[i].name, a[i].value))
 		}
 	}
+	if !o.sameAccess(first) {
+		out = append(out, "the secret of the key")
+	}
 	w, had := o.wish(), first.wish()
 	if parts := w.Unmet(had.Policy); parts != 0 {
 		out = append(out, host.PolicyText(w.Policy, parts))

@@ -42,7 +42,7 @@ func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...O
 			}
 		}
 		if m := newMachine(); !isNil(m) {
-			earlier = identity(key, m.Signature(), o.validators)
+			earlier = o.groupID(key, m.Signature())
 		}
 		return earlier
 	}

@@ -110,7 +110,7 @@ func (g *Group) reason(s *State, refused []bond.PeerRefusal) string {
 	return b.String()
 }
 
-// outlook returns that of the engine. It advises no recovery while voters run and are refused for their tickets.
+// outlook returns that of the engine. It advises no recovery while voters run and are refused for their tickets or secrets.
 func outlook(s *State, refused []bond.PeerRefusal) string {
 	if !strings.HasSuffix(s.Outlook, core.IfLost) {
 		return s.Outlook
@@ -119,8 +119,14 @@ func outlook(s *State, refused []bond.PeerRefusal) string {
 		return "" // unwelcome says what to do
 	}
 	for _, r := range refused {
-		if r.Code == link.CodeGroupNotAllowed && slices.ContainsFunc(s.Missing, func(m core.Missing) bool { return m.Peer == r.Peer }) {
+		if !slices.ContainsFunc(s.Missing, func(m core.Missing) bool { return m.Peer == r.Peer }) {
+			continue
+		}
+		switch r.Code {
+		case link.CodeGroupNotAllowed:
 			return "the group continues when enough voters have a ticket that passes"
+		case link.CodeGroupInvalidProof:
+			return remedy(r.Code)
 		}
 	}
 	return s.Outlook
@@ -164,7 +170,7 @@ func (g *Group) Note(s *State) string {
 	if parts == core.PartExpect { // counts only while a group begins
 		unmet = ""
 	}
-	for _, text := range []string{g.upgrading(s), unmet, g.impatient(s.Patient)} {
+	for _, text := range []string{g.namesakeWarning(), g.upgrading(s), unmet, g.impatient(s.Patient)} {
 		if text != "" {
 			notes = append(notes, text)
 		}
@@ -258,6 +264,9 @@ func (l *loop) obstacles() []core.Obstacle {
 	} else if l.svc.mesh.Judging(l.cfg.ID) {
 		add(true, true, "the group's validators are checking this node's own ticket")
 	}
+	if text := l.namesakeObstacle(); text != "" {
+		add(true, true, "%s", text)
+	}
 	disc := l.svc.node.Disc
 	strangers, unanswered := l.svc.absentees()
 	address := make(map[id.PeerID]string) // as this node was told
@@ -293,11 +302,15 @@ func (l *loop) obstacles() []core.Obstacle {
 		}
 	}
 	l.unbonded(func(p discovery.PeerInfo, r *bond.PeerRefusal) {
+		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
 		switch {
-		case r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote:
+		case denied && !l.cfg.ValidatorsMayDiffer:
 			// All members have the same validators: it is in no group with others, and founds none either.
 		case !l.cfg.Engine.Durable && l.svc.node.Agent.GoneHere(p.Addr()):
 			// What a member in memory had is gone with its process.
+		case denied:
+			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that passes the new ones",
+				disc.Describe(p.ID()), r)
 		case r != nil && r.Lasting():
 			add(true, true, "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
 			refused[len(refused)-1].Ticket = r.Code == link.CodeGroupNotAllowed
@@ -342,6 +355,8 @@ func remedy(code link.Code) string {
 		return "this node needs a ticket that passes"
 	case link.CodeGroupSchemaMismatch:
 		return "all members need the same type of commands"
+	case link.CodeGroupInvalidProof:
+		return "members need a secret in common: to change it, first restart all nodes with both the old and the new one"
 	default:
 		return "all members need the same version of the program"
 	}

@@ -1,0 +1,169 @@
+package host
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// A member that is restarted with another secret or other validators computes another group id, finds no group, and
+// bootstraps an empty one. The only visible sign of that mistake is a namesake: a group with the same name and another
+// id. Programs may have namesakes on purpose, so a namesake causes a warning. It prevents the bootstrap only while the
+// member's key is being changed, because such a key states that the group exists.
+
+// namesakeNoteTime is how long the status repeats the warning about a namesake.
+const namesakeNoteTime = time.Hour
+
+const namesakeAdvice = "if its secret or ticket validators were changed, pass the original ones to CreatedWith"
+
+// namesake is a group that a peer is in and this node is not.
+type namesake struct {
+	peer  id.PeerID
+	group id.ID
+}
+
+// namesakeIndex has the groups that peers are in and this node is not, by name. All unjoined members of a node read it
+// with each tick.
+type namesakeIndex struct {
+	mu      sync.Mutex
+	catalog discovery.Catalog // from which byName was built
+	builtAt time.Duration
+	byName  map[string][]peerGroups
+
+	warned sync.Map // default group names about which the log has a warning
+}
+
+// peerGroups is the groups of one peer that have the same name.
+type peerGroups struct {
+	peer   discovery.PeerInfo
+	groups []id.ID
+}
+
+// named returns the groups with a name. The result must not be modified.
+func (x *namesakeIndex) named(name string, catalog discovery.Catalog, now time.Duration) []peerGroups {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if catalog == x.catalog || now-x.builtAt < Tick/2 {
+		return x.byName[name]
+	}
+	x.catalog, x.builtAt, x.byName = catalog, now, make(map[string][]peerGroups)
+	local := catalog.Local()
+	for p := range catalog.Peers() {
+		for _, group := range p.Groups() {
+			if local.HasGroup(group) {
+				continue
+			}
+			called := p.NameOf(group)
+			list := x.byName[called]
+			if len(list) == 0 || list[len(list)-1].peer.ID() != p.ID() {
+				list = append(list, peerGroups{peer: p})
+			}
+			last := &list[len(list)-1]
+			last.groups = append(last.groups, group)
+			x.byName[called] = list
+		}
+	}
+	return x.byName[name]
+}
+
+// has reports whether this node is in a group. Its entry in the catalog can lag behind.
+func (s *Service) has(group id.ID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.groups[group] != nil
+}
+
+// findNamesake returns a namesake of the group. It skips peers that are in both groups, which is intentional.
+func (l *loop) findNamesake() (namesake, bool) {
+	for _, x := range l.svc.namesakes.named(l.cfg.Name, l.svc.node.Disc.Catalog(), l.svc.now()) {
+		if x.peer.HasGroup(l.cfg.ID) {
+			continue
+		}
+		for _, group := range x.groups {
+			if !l.svc.has(group) {
+				return namesake{x.peer.ID(), group}, true
+			}
+		}
+	}
+	return namesake{}, false
+}
+
+// intended reports whether this node or the peer has joined both groups since the namesake was found.
+func (l *loop) intended(x namesake) bool {
+	p, known := l.svc.node.Disc.Catalog().Get(x.peer)
+	return l.svc.has(x.group) || known && p.HasGroup(x.group) && p.HasGroup(l.cfg.ID)
+}
+
+func (l *loop) describeNamesake(x namesake) string {
+	return fmt.Sprintf("%s has %q with another group id (%s, here %s)",
+		l.svc.node.Names.Describe(x.peer), l.cfg.Name, x.group.Short(), l.cfg.ID.Short())
+}
+
+// namesakeWatch is the search for namesakes that a new member runs until it has joined or bootstrapped the group.
+type namesakeWatch struct {
+	since time.Duration // when the member was started; zero: the search has ended
+	found namesake      // the latest one, which is kept when its peer restarts
+}
+
+// namesakeNote is a warning that the status repeats.
+type namesakeNote struct {
+	text  string
+	until time.Duration
+}
+
+// watchNamesakes is called with each tick, before the engine can bootstrap the group. It warns once if the member has seen a
+// namesake and has not found its own group within the bootstrap delay.
+func (l *loop) watchNamesakes(now time.Duration) {
+	w := &l.namesakes
+	if w.since == 0 {
+		return
+	}
+	if l.State().Role != core.RoleUnjoined {
+		w.since = 0
+		return
+	}
+	if x, ok := l.findNamesake(); ok {
+		w.found = x
+	}
+	if w.found == (namesake{}) || now+Tick < w.since+l.cfg.Engine.BootstrapDelay || l.intended(w.found) {
+		return
+	}
+	w.since = 0
+	text := "this member found no existing data and starts empty, while " + l.describeNamesake(w.found) + ": " + namesakeAdvice
+	if l.cfg.Named {
+		l.namesakeNote.Store(&namesakeNote{text, now + namesakeNoteTime})
+	} else if _, again := l.svc.namesakes.warned.LoadOrStore(l.cfg.Name, true); again {
+		return // all groups with the same type of state machine have this name
+	}
+	l.log.Warn(text)
+}
+
+// namesakeWarning returns the warning of watchNamesakes while it is recent.
+func (g *Group) namesakeWarning() string {
+	if n := g.namesakeNote.Load(); n != nil && g.svc.now() < n.until {
+		return n.text
+	}
+	return ""
+}
+
+// namesakeObstacle returns why a member whose key is being changed must not bootstrap the group, or an empty string.
+func (l *loop) namesakeObstacle() string {
+	if !l.cfg.Named || !l.cfg.KeyChanging || l.awaits {
+		return ""
+	}
+	const changing = "the secret is being changed, but "
+	if x, ok := l.findNamesake(); ok {
+		return changing + l.describeNamesake(x) + ": " + namesakeAdvice
+	}
+	stored, _ := l.svc.stores.others(l.cfg.Storage)
+	for _, h := range stored {
+		if h.note.Name == l.cfg.Name {
+			return fmt.Sprintf("%sthe store has %s, and the group id here is %s: %s", changing, h, l.cfg.ID.Short(), namesakeAdvice)
+		}
+	}
+	return ""
+}
