@@ -48,7 +48,7 @@ type conn struct {
 	hanging atomic.Bool // hangUp was called
 
 	punching atomic.Bool // an attempt to connect directly is under way, which the peer has proposed
-	punches  int         // how many there were; guarded by punching
+	punches  punchCount  // owned by the goroutine of punch on the dialler; guarded by punching on the acceptor
 
 	mu      sync.Mutex           // guards all following fields; the host's comes first
 	closed  *link.CloseError     // why it ended

@@ -3,6 +3,7 @@ package p2p
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"time"
 
@@ -21,11 +22,17 @@ import (
 //
 //	dialler  -> offer{addresses}    where packets of its QUIC socket may come from
 //	acceptor -> offer{addresses}
-//	dialler  -> offer{}             now; it waits for half a round trip itself
+//	dialler  -> offer{role}         start, in this role; the dialler waits for half a round trip
 //
 // Both then dial. Over QUIC one of them is the client, and the other only sends packets that open its router. The roles
 // change from one attempt to the next, and the client also dials the other in the ordinary way, over TCP, too.
 const punchProtocol = "punch/1"
+
+// The acceptor's roles. The last message carries one in place of an address, where v0.3 ignores it.
+const (
+	roleClient = "client"
+	roleServer = "server"
+)
 
 const (
 	offerMax     = 12 // addresses
@@ -57,7 +64,7 @@ func (h *host) punch(c *conn) {
 			return
 		}
 		if h.directly(c.peer) == nil {
-			err := h.proposePunch(c, attempt%2 == 1)
+			err := h.proposePunch(c)
 			if err != nil {
 				h.log.Debug("no direct connection yet", "peer", c.peer, "err", err)
 			}
@@ -74,7 +81,7 @@ func (h *host) punch(c *conn) {
 }
 
 // proposePunch makes one attempt.
-func (h *host) proposePunch(c *conn, client bool) error {
+func (h *host) proposePunch(c *conn) error {
 	ctx, cancel := context.WithTimeout(h.ctx, punchMessage)
 	defer cancel()
 	s, err := c.open(ctx, punchProtocol)
@@ -84,23 +91,15 @@ func (h *host) proposePunch(c *conn, client bool) error {
 	defer s.Close()
 	s.SetReadDeadline(time.Now().Add(punchMessage))
 	s.SetWriteDeadline(time.Now().Add(punchMessage))
-	began := time.Now()
-	if err := link.Send(s, &offer{h.offered()}); err != nil {
-		return err
-	}
-	var theirs offer
-	if err := link.Receive(s, offerBytes, &theirs); err != nil {
-		return err
-	}
-	way := time.Since(began) / 2
-	if err := link.Send(s, new(offer)); err != nil {
+	plan, err := c.punches.propose(s, h.offered())
+	if err != nil {
 		return err
 	}
 	select {
-	case <-time.After(way):
+	case <-time.After(plan.delay):
 	case <-ctx.Done():
 	}
-	return h.dialHalfway(c.peer, theirs.addrs, client)
+	return h.dialHalfway(c.peer, plan.addrs, plan.client)
 }
 
 // answerPunch does the acceptor's part of an attempt.
@@ -114,23 +113,69 @@ func (h *host) answerPunch(st transport.Stream) {
 	defer c.punching.Store(false)
 	s.SetReadDeadline(time.Now().Add(punchMessage))
 	s.SetWriteDeadline(time.Now().Add(punchMessage))
-	var theirs, now offer
-	err := link.Receive(s, offerBytes, &theirs)
-	if err == nil {
-		err = link.Send(s, &offer{h.offered()})
-	}
-	if err == nil {
-		err = link.Receive(s, offerBytes, &now)
-	}
+	plan, err := c.punches.accept(s, h.offered())
 	if err != nil {
 		s.Abort(link.CodeOf(err))
 		return
 	}
 	s.Close()
-	c.punches++
-	if err := h.dialHalfway(c.peer, theirs.addrs, c.punches%2 == 1); err != nil {
+	if err := h.dialHalfway(c.peer, plan.addrs, plan.client); err != nil {
 		h.log.Debug("no direct connection yet", "peer", c.peer, "err", err)
 	}
+}
+
+// punchPlan is what the exchange of messages has determined for one side.
+type punchPlan struct {
+	addrs  []string      // of the peer
+	client bool          // this host is the QUIC client
+	delay  time.Duration // before dialling
+}
+
+// punchCount counts the exchanges on a connection that reached their last message. The acceptor is the client of the odd
+// ones. Acceptors of v0.3 ignore the role in that message and follow their own count, so the dialler must count as they
+// do: it does not count attempts that failed earlier or that it skipped.
+type punchCount int
+
+// propose runs the dialler's side of the exchange.
+func (n *punchCount) propose(s io.ReadWriter, own []string) (punchPlan, error) {
+	began := time.Now()
+	if err := link.Send(s, &offer{own}); err != nil {
+		return punchPlan{}, err
+	}
+	var theirs offer
+	if err := link.Receive(s, offerBytes, &theirs); err != nil {
+		return punchPlan{}, err
+	}
+	plan := punchPlan{addrs: theirs.addrs, client: *n%2 == 1, delay: time.Since(began) / 2}
+	role := roleClient
+	if plan.client {
+		role = roleServer
+	}
+	if err := link.Send(s, &offer{[]string{role}}); err != nil {
+		return punchPlan{}, err
+	}
+	*n++
+	return plan, nil
+}
+
+// accept runs the acceptor's side of the exchange.
+func (n *punchCount) accept(s io.ReadWriter, own []string) (punchPlan, error) {
+	var theirs, start offer
+	if err := link.Receive(s, offerBytes, &theirs); err != nil {
+		return punchPlan{}, err
+	}
+	if err := link.Send(s, &offer{own}); err != nil {
+		return punchPlan{}, err
+	}
+	if err := link.Receive(s, offerBytes, &start); err != nil {
+		return punchPlan{}, err
+	}
+	*n++
+	plan := punchPlan{addrs: theirs.addrs, client: *n%2 == 1} // diallers of v0.3 send no role
+	if len(start.addrs) > 0 {
+		plan.client = start.addrs[0] == roleClient
+	}
+	return plan, nil
 }
 
 // offered returns the addresses at which a peer may get through to this host while this host sends to it.
