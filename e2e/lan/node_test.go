@@ -30,6 +30,7 @@ type spec struct {
 	Peers     []string `json:",omitempty"`
 	Advertise string   `json:",omitempty"`
 	NoMDNS    bool     `json:",omitempty"`
+	Internet  bool     `json:",omitempty"` // reach Internet, without the DHT
 }
 
 // report is what a node says several times a second.
@@ -66,6 +67,9 @@ func runNode(text string) error {
 	}
 	if s.Advertise != "" {
 		opts = append(opts, mosaik.WithAdvertise(s.Advertise))
+	}
+	if s.Internet {
+		opts = append(opts, mosaik.WithReach(mosaik.Internet), mosaik.WithoutDHT())
 	}
 	if s.NoMDNS {
 		opts = append(opts, mosaik.WithoutMDNS())

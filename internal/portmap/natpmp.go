@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"iter"
 	"net"
 	"net/netip"
 	"os"
@@ -13,51 +14,96 @@ import (
 	"time"
 )
 
-// natPMP speaks NAT-PMP with a router.
-type natPMP struct{ router netip.AddrPort }
+// natPMP is a NAT-PMP client of one router.
+type natPMP struct {
+	router  netip.AddrPort
+	epoch   time.Duration // the age of the router's mapping table at the last check
+	checked time.Time     // zero before the first check
+}
 
 const (
 	natPMPPort  = 5351
-	natPMPFirst = 250 * time.Millisecond // that the router has to answer; each further attempt waits twice as long
+	natPMPFirst = 250 * time.Millisecond // timeout of the first attempt; it doubles with each further attempt
 	natPMPTries = 4
 )
 
-func findNATPMP(ctx context.Context) (way, error) {
-	gateway, err := defaultGateway()
-	if err != nil {
-		return nil, err
-	}
-	n := &natPMP{netip.AddrPortFrom(gateway, natPMPPort)}
-	_, err = n.ask(ctx, []byte{0, 0}, 12) // its outside address
-	return n, err
+func defaultNATPMP() (netip.AddrPort, error) {
+	ip, err := defaultGateway()
+	return netip.AddrPortFrom(ip, natPMPPort), err
 }
 
-func (n *natPMP) add(ctx context.Context, p Port, outside uint16) (uint16, error) {
-	return n.change(ctx, p, outside, lifetime)
+// findNATPMP returns a finder for the router at an address, which is looked up for each search.
+func findNATPMP(address func() (netip.AddrPort, error)) finder {
+	return func(ctx context.Context) iter.Seq[gateway] {
+		return func(yield func(gateway) bool) {
+			at, err := address()
+			if err != nil {
+				return
+			}
+			n := &natPMP{router: at}
+			if _, _, err := n.check(ctx); err == nil {
+				yield(n)
+			}
+		}
+	}
+}
+
+func (n *natPMP) check(ctx context.Context) (external netip.Addr, lost bool, err error) {
+	response, err := n.ask(ctx, []byte{0, 0}, 12)
+	if err != nil {
+		return netip.Addr{}, false, err
+	}
+	epoch, now := time.Duration(binary.BigEndian.Uint32(response[4:]))*time.Second, time.Now()
+	lost = !n.checked.IsZero() && epochJumped(epoch-n.epoch, now.Sub(n.checked))
+	n.epoch, n.checked = epoch, now
+	return specified(netip.AddrFrom4([4]byte(response[8:]))), lost, nil
+}
+
+// epochJumped reports whether the router's epoch has advanced differently from the local clock, with the tolerance of
+// RFC 6886, section 3.6. If it is behind, the router has restarted. If it is ahead, this host was suspended, and its
+// mappings may have expired.
+func epochJumped(advanced, elapsed time.Duration) bool {
+	return (advanced - elapsed).Abs() > elapsed/8+2*time.Second
+}
+
+// specified returns the invalid address for 0.0.0.0, which routers report while they are offline.
+func specified(ip netip.Addr) netip.Addr {
+	if ip.IsUnspecified() {
+		return netip.Addr{}
+	}
+	return ip
+}
+
+func (n *natPMP) add(ctx context.Context, p Port, preferred uint16) (lease, error) {
+	l, err := n.change(ctx, p, lease{preferred, requestedLifetime})
+	if err == nil && (l.external == 0 || l.lifetime == 0) {
+		err = fmt.Errorf("the router granted no mapping for %v", p)
+	}
+	return l, err
 }
 
 func (n *natPMP) remove(ctx context.Context, p Port, _ uint16) error {
-	_, err := n.change(ctx, p, 0, 0)
+	_, err := n.change(ctx, p, lease{})
 	return err
 }
 
-func (n *natPMP) change(ctx context.Context, p Port, outside uint16, lasts time.Duration) (uint16, error) {
+func (n *natPMP) change(ctx context.Context, p Port, want lease) (lease, error) {
 	operation := byte(2)
 	if p.UDP {
 		operation = 1
 	}
 	b := []byte{0, operation, 0, 0}
 	b = binary.BigEndian.AppendUint16(b, p.Number)
-	b = binary.BigEndian.AppendUint16(b, outside)
-	b = binary.BigEndian.AppendUint32(b, uint32(lasts.Seconds()))
-	answer, err := n.ask(ctx, b, 16)
+	b = binary.BigEndian.AppendUint16(b, want.external)
+	b = binary.BigEndian.AppendUint32(b, uint32(want.lifetime.Seconds()))
+	response, err := n.ask(ctx, b, 16)
 	if err != nil {
-		return 0, err
+		return lease{}, err
 	}
-	if got := binary.BigEndian.Uint16(answer[8:]); got != p.Number {
-		return 0, fmt.Errorf("the router answers for port %d, not %d", got, p.Number)
+	if got := binary.BigEndian.Uint16(response[8:]); got != p.Number {
+		return lease{}, fmt.Errorf("the router responded for port %d, not %d", got, p.Number)
 	}
-	return binary.BigEndian.Uint16(answer[10:]), nil
+	return lease{binary.BigEndian.Uint16(response[10:]), time.Duration(binary.BigEndian.Uint32(response[12:])) * time.Second}, nil
 }
 
 // ask sends a request until the router answers it, with so many bytes.

@@ -29,9 +29,8 @@ type outside struct {
 	asking  map[id.PeerID]bool
 	mute    map[id.PeerID]*retry.Attempts // peers that did not answer a question, or did not give a place
 	held    map[id.PeerID]*heldPlace
-	seeking bool               // a goroutine looks for relays
-	mapped  []port             // of a router, that lead to this host
-	unmap   context.CancelFunc // ends the mapping of ports; nil: none is kept
+	seeking bool // a goroutine looks for relays
+	mapping portMapping
 }
 
 const (
@@ -75,10 +74,7 @@ func (o *outside) forget() {
 	o.mu.Lock()
 	clear(o.sights)
 	clear(o.mute)
-	if o.unmap != nil {
-		o.unmap() // there may be another router
-		o.unmap, o.mapped = nil, nil
-	}
+	o.mapping.stop() // there may be another router
 	o.mu.Unlock()
 	o.wake()
 }
@@ -93,6 +89,7 @@ func (o *outside) run() {
 		case <-o.h.ctx.Done():
 			return
 		}
+		o.keepMapping()
 		o.survey()
 		o.review()
 		if o.keepPlaces() {
@@ -174,12 +171,18 @@ func (o *outside) refusedLocked(p id.PeerID) {
 
 // ask asks a peer how it sees this host, and whether it can dial it.
 func (o *outside) ask(c *conn) {
+	o.mu.Lock()
+	generation := o.mapping.generation
+	o.mu.Unlock()
 	s, err := o.question(c)
 	o.mu.Lock()
 	delete(o.asking, c.peer)
 	if err != nil {
 		o.refusedLocked(c.peer)
 	} else if s != nil {
+		if generation != o.mapping.generation {
+			s.outdate()
+		}
 		o.sights.add(c.peer, s)
 	}
 	o.mu.Unlock()
@@ -237,7 +240,7 @@ func (o *outside) ports() []port {
 	out := o.listening()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, x := range o.mapped {
+	for _, x := range o.mapping.ports() {
 		if !slices.Contains(out, x) && len(out) < portsMax {
 			out = append(out, x)
 		}
@@ -260,8 +263,7 @@ func (h *host) listening() []ma.Multiaddr {
 	return slices.DeleteFunc(h.stack.swarm.ListenAddresses(), isCircuit)
 }
 
-// addrs returns the addresses of this host that peers have dialled and that are none of its interfaces, and those that lead
-// through relays.
+// addrs returns the addresses of this host at its router, and those that lead through relays.
 func (o *outside) addrs() (direct []candidate, relayed []string) {
 	if o == nil {
 		return nil, nil
@@ -278,6 +280,7 @@ func (o *outside) addrs() (direct []candidate, relayed []string) {
 			}
 		}
 	}
+	direct = append(direct, o.mapping.unconfirmed(o.sights)...)
 	for _, p := range o.held {
 		relayed = append(relayed, p.addrs...)
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/portmap"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/relay"
 )
@@ -38,45 +37,11 @@ func (o *outside) keepPlaces() bool {
 	if !needed || o.h.cfg.Passing {
 		return true
 	}
-	if o.unmap == nil && !o.h.cfg.WithoutPortMapping && slices.ContainsFunc(fronts, func(f front) bool { return !f.own }) {
-		o.mapLocked()
-	}
 	enough := len(o.held) >= relaysWanted
 	if !o.seeking && (!enough || o.lacksIPv4RelayLocked()) {
 		o.seeking = o.h.start(o.seek)
 	}
 	return enough
-}
-
-// mapLocked begins to ask the router to let others in.
-func (o *outside) mapLocked() {
-	ctx, cancel := context.WithCancel(o.h.ctx)
-	o.unmap = cancel
-	var ports []portmap.Port
-	for _, x := range o.listening() {
-		ports = append(ports, portmap.Port{UDP: x.udp, Number: x.number})
-	}
-	if !o.h.start(func() {
-		portmap.Keep(ctx, ports, func(outside []portmap.Port, err error) { o.remap(ctx, outside, err) })
-	}) {
-		cancel()
-	}
-}
-
-// remap is told which ports of the router lead here. Peers are asked again whether they do.
-func (o *outside) remap(ctx context.Context, outside []portmap.Port, err error) {
-	o.h.log.Debug("asked the router to pass ports on", "ports", outside, "err", err)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if ctx.Err() != nil || len(outside) == 0 && len(o.mapped) == 0 {
-		return
-	}
-	o.mapped = nil
-	for _, x := range outside {
-		o.mapped = append(o.mapped, port{x.UDP, x.Number})
-	}
-	clear(o.sights)
-	o.wake()
 }
 
 // seek asks peers for places until there are enough, or none is left to ask.

@@ -1,0 +1,123 @@
+package portmap
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+const (
+	requestTime = 3 * time.Second
+	answerMax   = 256 << 10 // bytes of a description or a response, with its header
+)
+
+// result has the output arguments of all actions that this package calls.
+type result struct {
+	Status   string `xml:"NewConnectionStatus"`
+	External string `xml:"NewExternalIPAddress"`
+	Client   string `xml:"NewInternalClient"`
+	Port     string `xml:"NewInternalPort"`
+	Lifetime string `xml:"NewLeaseDuration"`
+}
+
+// call calls an action with its arguments, names and values in turn. Output arguments that are missing or malformed are
+// empty.
+func (u *upnp) call(ctx context.Context, action string, arguments ...string) (result, error) {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, `<?xml version="1.0"?><s:Envelope xmlns:s="http://schemas.xmlsoap.org/soap/envelope/" `+
+		`s:encodingStyle="http://schemas.xmlsoap.org/soap/encoding/"><s:Body><u:%s xmlns:u="%s">`, action, u.service)
+	for i := 0; i < len(arguments); i += 2 {
+		fmt.Fprintf(&b, "<%s>%s</%[1]s>", arguments[i], arguments[i+1])
+	}
+	fmt.Fprintf(&b, "</u:%s></s:Body></s:Envelope>", action)
+	body, err := do(ctx, http.MethodPost, u.control, u.service+"#"+action, b.Bytes())
+	var envelope struct {
+		Body struct {
+			Result result `xml:",any"`
+		}
+	}
+	if err != nil || unmarshal(body, &envelope) != nil {
+		return result{}, err
+	}
+	r := envelope.Body.Result
+	for _, text := range []*string{&r.Status, &r.External, &r.Client, &r.Port, &r.Lifetime} {
+		*text = strings.TrimSpace(*text)
+	}
+	return r, nil
+}
+
+// unmarshal parses XML in any encoding that extends ASCII. All values that this package reads are ASCII.
+func unmarshal(body []byte, v any) error {
+	d := xml.NewDecoder(bytes.NewReader(bytes.ToValidUTF8(body, []byte("?"))))
+	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
+	return d.Decode(v)
+}
+
+func hostPort(u *url.URL) string { return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80")) }
+
+// do sends a request and returns the body of the answer. The client of net/http would do the same, and put half a
+// megabyte of code, such as HTTP/2, into each program that has a node.
+func do(ctx context.Context, method string, at *url.URL, action string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTime)
+	defer cancel()
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", hostPort(at))
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.SetDeadline(time.Now()) })()
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: mosaik\r\nConnection: close\r\n", method, at.RequestURI(), at.Host)
+	if action != "" { // some routers mind the capitals
+		fmt.Fprintf(&b, "Content-Type: text/xml; charset=\"utf-8\"\r\nSOAPAction: \"%s\"\r\nContent-Length: %d\r\n", action, len(body))
+	}
+	b.WriteString("\r\n")
+	b.Write(body)
+	if _, err := c.Write(b.Bytes()); err != nil {
+		return nil, err
+	}
+	r := bufio.NewReader(io.LimitReader(c, answerMax))
+	answer, err := http.ReadResponse(r, nil)
+	for err == nil && answer.StatusCode == http.StatusContinue { // some send it unasked
+		answer, err = http.ReadResponse(r, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Body.Close()
+	got, err := io.ReadAll(answer.Body)
+	if err != nil {
+		return nil, err
+	}
+	if answer.StatusCode != http.StatusOK {
+		return nil, failure(answer.Status, got)
+	}
+	return got, nil
+}
+
+// refusal is an error that the router has described.
+type refusal struct {
+	Code int    `xml:"Body>Fault>detail>UPnPError>errorCode"`
+	Text string `xml:"Body>Fault>detail>UPnPError>errorDescription"`
+}
+
+func (r *refusal) Error() string {
+	return fmt.Sprintf("the router refuses with code %d of UPnP", r.Code)
+}
+
+func failure(status string, body []byte) error {
+	var why refusal
+	if unmarshal(body, &why) == nil && why.Code != 0 {
+		return &why
+	}
+	return fmt.Errorf("the router answers %.40q", status)
+}
