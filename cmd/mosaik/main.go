@@ -26,9 +26,12 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
 
 func main() {
+	p2p.DiscardLibraryLogs()
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // by nohup
 		signals = append(signals, syscall.SIGHUP)

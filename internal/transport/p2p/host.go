@@ -85,7 +85,6 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	cfg.Speaks = cmp.Or(cfg.Speaks, transport.Spoken)
-	routeLibraryLogs()
 	every, dead, err := cfg.Beats()
 	if err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)

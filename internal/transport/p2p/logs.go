@@ -2,17 +2,10 @@ package p2p
 
 import (
 	"log/slog"
-	"os"
-	"sync"
 
 	"github.com/libp2p/go-libp2p/gologshim"
 )
 
-// routeLibraryLogs keeps libp2p and quic-go from writing to standard error. What they have to say that matters to an
-// operator reaches this package as errors.
-var routeLibraryLogs = sync.OnceFunc(func() {
-	gologshim.SetDefaultHandler(slog.DiscardHandler)
-	if os.Getenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING") == "" {
-		os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
-	}
-})
+// DiscardLibraryLogs silences libp2p in the whole process, so only a main package may call it. The errors that matter to
+// an operator also reach the node's own log.
+func DiscardLibraryLogs() { gologshim.SetDefaultHandler(slog.DiscardHandler) }

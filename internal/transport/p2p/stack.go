@@ -173,7 +173,8 @@ func (s *stack) addQUIC(
 		}
 		return ctx, nil
 	}
-	reuse, err := quicreuse.NewConnManager(reset, token, quicreuse.VerifySourceAddress(limits.VerifySourceAddress), quicreuse.ConnContext(early))
+	reuse, err := quicreuse.NewConnManager(reset, token, quicreuse.VerifySourceAddress(limits.VerifySourceAddress), quicreuse.ConnContext(early),
+		quicreuse.OverrideListenUDP(listenUDP))
 	if err != nil {
 		return err
 	}
