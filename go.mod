@@ -23,7 +23,7 @@ require (
 	github.com/ulikunitz/xz v0.5.18 // LZMA in firmware, only in tickets/tdx/image: pure Go, no dependencies
 	github.com/zeebo/blake3 v0.2.4 // ids, fingerprints and hashes: fast on large input, no allocations
 	go.etcd.io/raft/v3 v3.7.0 // consensus, only in the engine, its messages, its simulator and the log stores: no I/O, with pre-vote, learners and ReadIndex
-	go.opentelemetry.io/otel v1.48.0 // tracing: attributes and codes of spans
+	go.opentelemetry.io/otel v1.48.0 // tracing: attributes, status codes and baggage
 	go.opentelemetry.io/otel/sdk v1.48.0 // tests and examples: records spans
 	go.opentelemetry.io/otel/trace v1.48.0 // tracing: the interface to the spans of programs; no exporter
 	go.uber.org/goleak v1.3.0 // tests: no goroutine outlives Close

@@ -238,9 +238,8 @@ func WithStorage(store logstore.Store) Option {
 // line at a time, and may use the network. The node does not wait for a handler that blocks, such as one that writes
 // into a full pipe: up to 1,024 lines wait, and further ones are dropped and counted.
 //
-// The first network of a program silences the libp2p library in the whole program, whatever the logger is. A program
-// that uses libp2p itself calls gologshim.SetDefaultHandler after [New]; loggers of libp2p that have written a line
-// before that keep their handler.
+// The libp2p library has one logger for the whole process, which mosaik does not change. By default it writes errors to
+// standard error; a program can replace it with gologshim.SetDefaultHandler.
 func WithLogger(l *slog.Logger) Option {
 	return func(c *node.Config) error {
 		c.Logger = l
@@ -262,8 +261,9 @@ func WithMetrics(r prometheus.Registerer) Option {
 // The default, also for nil, is not to trace.
 //
 // A call is traced if its context has a span that is sampled. So the program decides once, with the sampler of the span
-// that it begins for a request, and other nodes follow that decision. A call without a span is not traced. Nodes without
-// this option add no spans and do not pass the trace on.
+// that it begins for a request, and other nodes follow that decision. A call without a span is not traced. Function calls
+// and stream items also carry the context's baggage, and the ids of a span that is not sampled. Nodes without this option
+// add no spans and do not propagate the trace context.
 //
 // The global provider is not used by itself, so that a program can have networks that it does not trace, and so that
 // those that trace nothing do not pay for it. Pass otel.GetTracerProvider() for that one.

@@ -106,13 +106,14 @@ func (c *Consumer[T]) Recv(ctx context.Context) (v T, err error) {
 	return v, err
 }
 
-// RecvContext is Recv and also returns a context for the work on the item. If the producer's program traces the item, see
-// [mosaik.WithTracing], spans that begin with that context are in the trace of the Send; if ctx has a span already, they are
-// in the trace of that one, which has a link to the Send. Otherwise, and with an error, it is ctx.
+// RecvContext is Recv and also returns a context for the work on the item. If both nodes have [mosaik.WithTracing], that
+// context has the baggage of the Send, and continues its trace, whether or not the trace is sampled. If ctx has a span
+// already, the context stays in the trace of that span, which gets a link to a sampled Send. For an item without a trace
+// context, and with an error, the context is ctx.
 func (c *Consumer[T]) RecvContext(ctx context.Context) (v T, work context.Context, err error) {
 	var sent *engine.Sent
 	_, err = c.wait(ctx, &v, &sent)
-	return v, c.received(ctx, sent), err
+	return v, c.work(ctx, sent), err
 }
 
 // RecvFrom is Recv and also tells who has produced the item.

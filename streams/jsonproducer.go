@@ -102,6 +102,8 @@ func (p *JSONProducer) send(ctx context.Context, encode func(*jsonType) ([]byte,
 		var end func(error)
 		ctx, in, end = p.sending(ctx)
 		defer func() { end(err) }()
+	} else {
+		in = p.tracer.Parent(ctx)
 	}
 	ctx, done := within(ctx, p.life)
 	defer done()

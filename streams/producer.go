@@ -152,14 +152,14 @@ func (p *Producer[T]) StreamID() id.ID { return p.id }
 // [ErrEncode].
 func (p *Producer[T]) Send(ctx context.Context, v T) (err error) {
 	if !p.tracer.Traces(ctx) {
-		return p.send(ctx, v, nil)
+		return p.send(ctx, v, p.tracer.Parent(ctx))
 	}
 	ctx, in, end := p.sending(ctx)
 	defer func() { end(err) }()
 	return p.send(ctx, v, in)
 }
 
-// send sends an item, in a span if there is one.
+// send sends an item with its trace context, which may be nil.
 func (p *Producer[T]) send(ctx context.Context, v T, in *tracing.Parent) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -42,15 +42,28 @@ func (s *stream[T]) sending(ctx context.Context) (context.Context, *tracing.Pare
 	}
 }
 
-// received makes the span of the receipt of an item, which lasts from its arrival on this node until the program has taken
-// it. It returns ctx with that span, or ctx if the item is not traced.
+// work returns the context for the work on an item, which continues the item's trace unless ctx has a span.
+func (c *Consumer[T]) work(ctx context.Context, sent *engine.Sent) context.Context {
+	switch {
+	case sent == nil:
+		return ctx
+	case sent.Sampled():
+		return c.received(sent.WithBaggage(ctx), sent)
+	case trace.SpanContextFromContext(ctx).IsValid():
+		return sent.WithBaggage(ctx)
+	}
+	return sent.Context(ctx)
+}
+
+// received records the span of a sampled item, which lasts from its arrival on this node until the program takes it. It
+// returns ctx with that span, or ctx if the item is not sampled.
 func (c *Consumer[T]) received(ctx context.Context, sent *engine.Sent) context.Context {
-	if sent == nil {
+	if sent == nil || !sent.Sampled() {
 		return ctx
 	}
 	parent := ctx
 	if !c.tracer.Traces(ctx) {
-		parent = sent.Context(ctx)
+		parent = trace.ContextWithRemoteSpanContext(ctx, sent.SpanContext)
 	}
 	ctx, span := c.tracer.Start(parent, "receive "+c.label, trace.SpanKindConsumer, attributes("receive", c.label),
 		trace.WithTimestamp(sent.Arrived), trace.WithLinks(trace.Link{SpanContext: sent.SpanContext}))

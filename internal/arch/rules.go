@@ -117,7 +117,7 @@ var borders = []border{
 		"only programs that want a durable store should link one"},
 	{"github.com/spf13", nil, []string{"cmd/..."},
 		"the libraries are for programs with any command line"},
-	{"go.opentelemetry.io", []string{"go.opentelemetry.io/otel/trace", "go.opentelemetry.io/otel/attribute", "go.opentelemetry.io/otel/codes"}, []string{"internal/tracing/recorded", "examples/..."},
+	{"go.opentelemetry.io", []string{"go.opentelemetry.io/otel/trace", "go.opentelemetry.io/otel/attribute", "go.opentelemetry.io/otel/codes", "go.opentelemetry.io/otel/baggage"}, []string{"internal/tracing/recorded", "examples/..."},
 		"the library needs the interface alone; programs choose what exports their spans"},
 	{"golang.org/x/net", nil, []string{"internal/lan"}, "messages of DNS are for Multicast DNS"},
 	{"github.com/google/nftables", nil, []string{"internal/netlab"}, "for tests: it changes how the kernel passes packets on"},

@@ -3,55 +3,94 @@ package tracing
 import (
 	"context"
 
+	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/mosaik-go/mosaik/internal/fields"
 )
 
-// Parent is a span of another node, as messages name it: its ids, its flags, and what vendors have added to the trace.
-type Parent struct{ trace.SpanContext }
+// Parent is the trace context that a message carries to another node. It has a valid span context, baggage, or both.
+type Parent struct {
+	trace.SpanContext
+	Baggage string // in the form of the W3C header; empty if there is none
+}
 
 const (
-	// ParentMin is the least that an encoded Parent takes.
+	// ParentMin is the minimum size of an encoded Parent, in bytes.
 	ParentMin = 16 + 8 + 1 + 1
 
-	stateMost = 512 // bytes of what vendors have added; of more nothing is sent
+	// MaxBaggage is the size limit of the W3C header, in bytes. Larger baggage is not propagated.
+	MaxBaggage = 8192
+
+	maxTraceState = 512 // bytes; a larger trace state is not propagated
 )
 
-// Parent returns the span in ctx for a message, nil if it is not sampled or the node does not trace.
+// Parent returns the trace context of ctx, whether or not its span is sampled: a node that did not learn of the decision
+// would start a trace of its own. It returns nil if ctx has neither a span nor baggage, or if the node does not trace.
 func (t *Tracer) Parent(ctx context.Context) *Parent {
 	if t == nil {
 		return nil
 	}
-	if s := trace.SpanContextFromContext(ctx); s.IsSampled() && s.IsValid() {
-		return &Parent{s}
+	span, members := trace.SpanContextFromContext(ctx), ""
+	if b := baggage.FromContext(ctx); b.Len() > 0 {
+		if members = b.String(); len(members) > MaxBaggage {
+			members = ""
+		}
 	}
-	return nil
+	if !span.IsValid() && members == "" {
+		return nil
+	}
+	return &Parent{span, members}
 }
 
-// Context returns ctx with the span, for [Tracer.Start] to begin a child of it.
+// Sampled reports whether the receiver of the message records spans for it. It is false for nil.
+func (p *Parent) Sampled() bool { return p != nil && p.IsValid() && p.IsSampled() }
+
+// Context returns ctx with the span as the remote parent, and with the baggage.
 func (p *Parent) Context(ctx context.Context) context.Context {
-	return trace.ContextWithRemoteSpanContext(ctx, p.SpanContext)
+	if p.IsValid() {
+		ctx = trace.ContextWithRemoteSpanContext(ctx, p.SpanContext)
+	}
+	return p.WithBaggage(ctx)
 }
 
-// Fields implements [fields.Message]. What vendors have added and this program cannot read is left out.
+// WithBaggage returns ctx with the baggage in place of its own. It returns ctx if the baggage is empty or malformed.
+func (p *Parent) WithBaggage(ctx context.Context) context.Context {
+	if p.Baggage == "" {
+		return ctx
+	}
+	if b, _ := baggage.Parse(p.Baggage); b.Len() > 0 {
+		return baggage.ContextWithBaggage(ctx, b)
+	}
+	return ctx
+}
+
+// Fields implements [fields.Message] for the span context, which must be valid. A malformed trace state is dropped.
 func (p *Parent) Fields(c *fields.Cursor) {
+	if p.spanFields(c); !c.Writes() && !p.IsValid() {
+		c.Fail("a span without an id")
+	}
+}
+
+// FieldsWithBaggage encodes or decodes the span context, which may be invalid, and the baggage.
+func (p *Parent) FieldsWithBaggage(c *fields.Cursor) {
+	p.spanFields(c)
+	c.Text(&p.Baggage, MaxBaggage)
+}
+
+func (p *Parent) spanFields(c *fields.Cursor) {
 	traceID, spanID, flags, state := p.TraceID(), p.SpanID(), p.TraceFlags(), ""
 	if c.Writes() && p.TraceState().Len() > 0 {
-		if state = p.TraceState().String(); len(state) > stateMost {
+		if state = p.TraceState().String(); len(state) > maxTraceState {
 			state = ""
 		}
 	}
 	c.Array(traceID[:])
 	c.Array(spanID[:])
 	fields.Byte(c, &flags)
-	c.Text(&state, stateMost)
-	if c.Writes() {
-		return
-	}
-	added, _ := trace.ParseTraceState(state)
-	p.SpanContext = trace.NewSpanContext(trace.SpanContextConfig{TraceID: traceID, SpanID: spanID, TraceFlags: flags, TraceState: added, Remote: true})
-	if !p.IsValid() {
-		c.Fail("a span without an id")
+	c.Text(&state, maxTraceState)
+	if !c.Writes() {
+		parsed, _ := trace.ParseTraceState(state)
+		p.SpanContext = trace.NewSpanContext(trace.SpanContextConfig{TraceID: traceID, SpanID: spanID, TraceFlags: flags, TraceState: parsed, Remote: true})
 	}
 }

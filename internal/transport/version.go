@@ -18,10 +18,13 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // Spoken is what this release speaks.
-var Spoken = Versions{Min: 1, Max: 4}
+var Spoken = Versions{Min: 1, Max: 5}
 
 // VersionTraced is the first version whose functions/1 and streams/1 have frames that name spans.
 const VersionTraced = 4
+
+// VersionBaggage is the first version whose functions/1 and streams/1 have frames with baggage.
+const VersionBaggage = 5
 
 // Protocols has all protocols that nodes speak, each with the version that brought it. A test compares them with the
 // source. The hello, which tells the versions, stays as it is.

@@ -11,7 +11,6 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // idleLink is how long a link without calls stays open.
@@ -20,8 +19,8 @@ const idleLink = 5 * time.Minute
 // client is the link to a peer with functions. It implements peerlink.User.
 type client struct {
 	*peerlink.Link
-	svc    *Service
-	traces bool // the peer reads wire.KindTraced
+	svc     *Service
+	version uint8 // the peer's latest protocol version
 
 	mu       sync.Mutex // guards all following fields
 	next     uint64
@@ -48,8 +47,7 @@ type bound struct {
 // openClient returns the user of a new link. The service's lock is held.
 func (s *Service) openClient(l *peerlink.Link) *client {
 	l.Control((&wire.Frame{Kind: wire.KindPreface, Network: s.node.Network}).Append)
-	traces := l.Stream.Speaks().Max >= transport.VersionTraced
-	return &client{Link: l, svc: s, traces: traces, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound), used: time.Now()}
+	return &client{Link: l, svc: s, version: l.Stream.Speaks().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound), used: time.Now()}
 }
 
 // busy reports whether the link has calls or had one recently.
@@ -86,11 +84,7 @@ func (c *client) begin(ctx context.Context, sig unique.Handle[signature], p *pen
 		f.Timeout = uint64(max(1, deadline.Sub(c.used).Microseconds()))
 	}
 	c.mu.Unlock()
-	if c.traces {
-		if f.Parent = c.svc.node.Tracer.Parent(ctx); f.Parent != nil {
-			f.Kind = wire.KindTraced
-		}
-	}
+	c.propagate(ctx, &f)
 	if p.upload, err = sendMessage(ctx, c.Link, &f, request, nil); err != nil {
 		c.forget(number)
 		return 0, errTryOther

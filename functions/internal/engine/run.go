@@ -29,7 +29,7 @@ type Call struct {
 	types   any // result of HandlerConfig.Resolve
 	handler *Handler
 
-	parent  *tracing.Parent // the caller's span; nil: the call is not traced
+	parent  *tracing.Parent // the caller's trace context; nil if there is none
 	arrived time.Time       // set if parent is
 
 	credit credit

@@ -106,7 +106,7 @@ func (v *server) handle(f *wire.Frame) error {
 			delete(v.bindings, f.Binding)
 			v.texts -= wire.BindingSize(b.request, b.response)
 		}
-	case wire.KindCall, wire.KindTraced:
+	case wire.KindCall, wire.KindTraced, wire.KindBaggage:
 		b := v.bindings[f.Binding]
 		if b == nil {
 			return link.Violation("binding %d is unknown", f.Binding)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // Attributes of spans. The first three are those of the semantic conventions for remote procedure calls.
@@ -68,16 +69,35 @@ func (c *Caller) failed(ctx context.Context, k *candidate, err error) {
 		trace.WithAttributes(peerName.String(c.svc.called(k.peer)), attribute.String("reason", err.Error())))
 }
 
-// trace notes which span of the caller the call is part of; nil: none.
-func (c *Call) trace(parent *tracing.Parent, s *Service) {
-	if parent != nil && s.node.Tracer != nil {
-		c.parent, c.arrived = parent, time.Now()
+// propagate adds to the first frame of a call as much of the trace context as the peer can read.
+func (c *client) propagate(ctx context.Context, f *wire.Frame) {
+	if c.version < transport.VersionTraced {
+		return
+	}
+	switch p := c.svc.node.Tracer.Parent(ctx); {
+	case p == nil:
+	case p.Baggage != "" && c.version >= transport.VersionBaggage:
+		f.Kind, f.Parent = wire.KindBaggage, p
+	case p.IsValid():
+		f.Kind, f.Parent = wire.KindTraced, p
 	}
 }
 
-// serveTraced runs the program's function in a span that began when the request came. So the spans of the function continue
-// the trace of the caller.
+// trace stores the caller's trace context, which may be nil.
+func (c *Call) trace(parent *tracing.Parent, s *Service) {
+	if parent != nil && s.node.Tracer != nil {
+		if c.parent = parent; parent.Sampled() {
+			c.arrived = time.Now()
+		}
+	}
+}
+
+// serveTraced runs the program's function with the caller's trace context. If the trace is sampled, the function runs in a
+// span that starts when the request arrived.
 func (h *Handler) serveTraced(c *Call) (answer []byte, failure *wire.Failure) {
+	if !c.parent.Sampled() {
+		return h.cfg.Serve(c.parent.Context(&c.ctx), c)
+	}
 	ctx, s := h.svc.node.Tracer.Start(c.parent.Context(&c.ctx), h.cfg.Name, trace.SpanKindServer, attributesOf(h.cfg.Name),
 		trace.WithTimestamp(c.arrived), trace.WithAttributes(peerName.String(h.svc.called(c.caller))))
 	if c.unwait != nil {

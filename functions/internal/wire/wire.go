@@ -60,6 +60,7 @@ const (
 	KindClosed                  // h: the node closes: calls without an answer have not begun, and no further ones will
 	KindUnbind                  // c: removes Binding, which has no calls in progress
 	KindTraced                  // c: KindCall that is part of the span Parent; for nodes from transport.VersionTraced on
+	KindBaggage                 // c: KindTraced with the baggage of Parent; for nodes from transport.VersionBaggage on
 )
 
 // Frame is a frame of any kind. The method fields lists the fields of each kind.
@@ -150,7 +151,7 @@ func (f *Frame) Fields(c *fields.Cursor) {
 		fields.Uint(c, &f.Timeout)
 		fields.Uint(c, &f.Size)
 		c.Rest(&f.Body)
-	case KindTraced:
+	case KindTraced, KindBaggage:
 		fields.Uint(c, &f.Call)
 		fields.Uint(c, &f.Binding)
 		fields.Uint(c, &f.Timeout)
@@ -158,7 +159,11 @@ func (f *Frame) Fields(c *fields.Cursor) {
 		if !c.Writes() {
 			f.Parent = new(tracing.Parent)
 		}
-		f.Parent.Fields(c)
+		if f.Kind == KindBaggage {
+			f.Parent.FieldsWithBaggage(c)
+		} else {
+			f.Parent.Fields(c)
+		}
 		c.Rest(&f.Body)
 	case KindPart:
 		fields.Uint(c, &f.Call)

@@ -27,6 +27,7 @@ var samples = []Frame{
 	{Kind: KindFail, Call: 300, Load: 7, Failure: Failure{Outcome: Refused, Code: 5, Text: "no", Detail: 9, Details: "why"}},
 	{Kind: KindClosed},
 	{Kind: KindUnbind, Binding: 300},
+	{Kind: KindBaggage, Call: 1, Binding: 3, Size: 3, Parent: &tracing.Parent{SpanContext: parent.SpanContext, Baggage: "a=1"}, Body: []byte("abc")},
 	{Kind: KindTraced, Call: 300, Binding: 3, Timeout: 1e6, Size: 5, Parent: &parent, Body: []byte("abc")},
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/tracing/recorded"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams"
@@ -80,14 +79,7 @@ func TestEarlierVersion(t *testing.T) {
 	t.Parallel()
 	spans := recorded.New()
 	net := testnet.Loopback(t, 1, testnet.Nodes(mosaik.WithTracing(spans)))
-	net.Add(func(c *node.Config) error {
-		open := c.NewHost
-		c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-			cfg.Speaks = transport.Versions{Min: 1, Max: transport.VersionTraced - 1}
-			return open(cfg)
-		}
-		return nil
-	})
+	net.Add(speaksUpTo(transport.VersionTraced - 1))
 	net.DiscoverAll(t.Context())
 	_, err := functions.Serve(net.Node(1), "echo", func(_ context.Context, s string) (string, error) { return s, nil })
 	if err != nil {

@@ -35,7 +35,7 @@ func TestTraces(t *testing.T) { // not parallel: it counts allocations
 	if !tr.Traces(sampled) || tr.Traces(unsampled) || tr.Traces(t.Context()) || none.Traces(sampled) {
 		t.Errorf("traced: a sampled span %v, another %v, no span %v, without a tracer %v", tr.Traces(sampled), tr.Traces(unsampled), tr.Traces(t.Context()), none.Traces(sampled))
 	}
-	if tr.Parent(sampled) == nil || tr.Parent(unsampled) != nil || tr.Parent(t.Context()) != nil || none.Parent(sampled) != nil {
+	if tr.Parent(sampled) == nil || tr.Parent(unsampled) == nil || tr.Parent(t.Context()) != nil || none.Parent(sampled) != nil {
 		t.Error("a message names a span that it should not, or does not name one that it should")
 	}
 	ctx := t.Context()

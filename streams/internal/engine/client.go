@@ -33,8 +33,8 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 			return link.Violation("data: %w", err)
 		}
 		return c.data(&f)
-	case wire.KindTraces:
-		var f wire.Traces
+	case wire.KindTraces, wire.KindBaggage:
+		f := wire.Traces{Baggage: kind == wire.KindBaggage}
 		if err := f.Decode(body); err != nil {
 			return link.Violation("traces: %w", err)
 		}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/fan"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -28,7 +27,7 @@ type producerSide struct {
 	keys     map[uint64]struct{}
 	filtered bool
 	port     port
-	traces   bool // the consumer's node reads wire.KindTraces
+	version  uint8 // the latest protocol version of the consumer's node; zero for a consumer on this node
 	closed   atomic.Bool
 
 	mu        sync.Mutex // guards all following fields
@@ -54,10 +53,13 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fan.Limits, p p
 	keys := s.keySet(ch.Keys)
 	queue := s.cfg.Queue
 	queue.Items += s.cfg.History
-	v, remote := p.(*server)
+	var version uint8
+	if v, remote := p.(*server); remote {
+		version = v.Stream.Speaks().Max
+	}
 	o := &producerSide{
-		traces: remote && v.Stream.Speaks().Max >= transport.VersionTraced,
-		sink:   s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p,
+		version: version,
+		sink:    s, channel: ch, number: number, keys: keys, filtered: keys != nil, port: p,
 		lane: fan.NewLane(s.cfg.Policy, queue, window, keys),
 	}
 	ch.queued = func() int {
@@ -281,9 +283,7 @@ func (o *producerSide) Fill(out *link.Batch) (more bool) {
 		out.Frame(a.Append)
 	}
 	if pieces, b, ok := o.takeLocked(); ok {
-		if o.traces {
-			tellTraces(out, o.number, pieces)
-		}
+		o.sendTraces(out, pieces)
 		out.Frame(wire.Data{Channel: o.number, Last: b.Last, Lost: b.Lost}.Append)
 		for _, p := range pieces {
 			out.Extend(p.Bytes())

@@ -1,30 +1,39 @@
 package engine
 
 import (
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/fan"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// tellTraces tells the consumer in which spans the items of pieces were sent, which follow in one frame.
-func tellTraces(out *link.Batch, channel uint32, pieces []fan.Piece) {
-	var traces []fan.Trace
+// sendTraces sends the trace contexts of the items in the next data frame, as far as the consumer's node can read them.
+func (o *producerSide) sendTraces(out *link.Batch, pieces []fan.Piece) {
+	if o.version < transport.VersionTraced {
+		return
+	}
+	f := wire.Traces{Channel: o.number}
 	at := 0
 	for _, p := range pieces {
 		if p.Run.Traces != nil {
-			traces = p.Run.TracesOf(traces, p.From, p.To, at)
+			f.Items = p.Run.TracesOf(f.Items, p.From, p.To, at)
 		}
 		at += p.To - p.From
 	}
-	if len(traces) > 0 {
-		out.Frame(wire.Traces{Channel: channel, Items: traces[:min(len(traces), wire.MaxTraces)]}.Append)
+	f.Baggage = o.version >= transport.VersionBaggage && slices.ContainsFunc(f.Items, func(t fan.Trace) bool { return t.Of.Baggage != "" })
+	if !f.Baggage {
+		f.Items = slices.DeleteFunc(f.Items, func(t fan.Trace) bool { return !t.Of.IsValid() })
+	}
+	if len(f.Items) > 0 {
+		out.Frame(f.Append)
 	}
 }
 
-// Sent is the span in which an item was sent, and when the item came to this node.
+// Sent is the trace context of an item, and the time when the item arrived on this node.
 type Sent struct {
 	*tracing.Parent
 	Arrived time.Time
@@ -59,5 +68,5 @@ func (a *arrived) next() *Sent {
 	return &Sent{of, a.at}
 }
 
-// Sent returns the span of the item that Next returned last, nil if it is not traced. Calls must not overlap with Next.
+// Sent returns the trace context of the item that Next returned last, or nil. Calls must not overlap with Next.
 func (s *Source) Sent() *Sent { return s.sent }

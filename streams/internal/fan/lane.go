@@ -255,12 +255,18 @@ func (l *Lane) Take(dst []Piece, max int) ([]Piece, Batch, bool) {
 		l.lost = 0
 		return dst, b, true
 	}
+	var usage traceUsage
 	for l.items > 0 && b.Bytes < max && l.Ready() {
 		s := &l.queue[l.head]
 		if s.lost > 0 && b.Items > 0 {
 			break // is told before the batch that it is in front of
 		}
 		n := l.affordable(s, max-b.Bytes)
+		if s.run.Traces != nil {
+			if n = usage.fit(s.run, s.from, n); n == 0 {
+				break
+			}
+		}
 		size := s.run.size(s.from, s.from+n)
 		b.Lost += s.lost
 		b.Last = s.run.Number(s.from + n - 1)

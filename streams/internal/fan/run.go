@@ -5,11 +5,7 @@
 // them, not copies, so that one more consumer costs one more reference for each run.
 package fan
 
-import (
-	"encoding/binary"
-
-	"github.com/mosaik-go/mosaik/internal/tracing"
-)
+import "encoding/binary"
 
 // Run is a sequence of encoded items in the order of their numbers.
 type Run struct {
@@ -18,30 +14,13 @@ type Run struct {
 	Buf     []byte   // of each item its length as uvarint, and its bytes
 	Marks   []Mark   // one for each item
 	Keys    []uint64 // one for each item, or nil when the producer has no keys
-	Traces  []Trace  // of the items that are traced, in their order; nil for none
+	Traces  []Trace  // of the items that have a trace context, in their order; nil for none
 
 	head uint8 // bytes that the length of the last item took
 }
 
 // Next returns an empty run for the items behind this one.
 func (r *Run) Next() *Run { return &Run{First: r.Last() + 1, head: r.head} }
-
-// Trace says which span an item was sent in.
-type Trace struct {
-	Item int // index in the run, or in what is sent of it
-	Of   *tracing.Parent
-}
-
-// TracesOf returns the traces of the items from i to before j, with their indices counted from i, behind those in dst. The
-// first of the items will have the index at.
-func (r *Run) TracesOf(dst []Trace, i, j, at int) []Trace {
-	for _, t := range r.Traces {
-		if t.Item >= i && t.Item < j {
-			dst = append(dst, Trace{t.Item - i + at, t.Of})
-		}
-	}
-	return dst
-}
 
 // Mark is where an item ends.
 type Mark struct {

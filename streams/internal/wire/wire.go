@@ -39,7 +39,6 @@ const (
 	MaxKeys   = 256
 	MaxKey    = 256 // bytes of one key
 	MaxWindow = 1 << 30
-	MaxTraces = 1024 // items of one data frame whose spans are told
 
 	MaxDescription = 64 << 10 // bytes of the description of a type; a longer one is left out
 	MaxSchema      = MaxDescription + MaxCodec + 64
@@ -68,6 +67,7 @@ const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey
 //	retry     stream:32                             what stood against a subscription may be gone
 //	traces    channel (item:uvarint span)…          the spans in which items of the next data frame were sent, by their
 //	                                                index in it; for nodes from transport.VersionTraced on
+//	baggage   channel (item:uvarint span string)…   traces with baggage; for nodes from transport.VersionBaggage on
 //
 // A channel is a uvarint, a string a uvarint length and that many bytes. Items are to the end of the frame, each a
 // uvarint length and that many bytes. Numbers of items count from 1 in one epoch, which is one life of a producer.
@@ -86,6 +86,7 @@ const (
 	KindEnd
 	KindRetry
 	KindTraces
+	KindBaggage
 )
 
 // Schema says what the items of a stream are.
