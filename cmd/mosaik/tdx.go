@@ -42,8 +42,9 @@ func tdxCommand() *cobra.Command { return tdxCommandOn(tdxMachine{tdx.NewAtteste
 func tdxCommandOn(m tdxMachine) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tdx",
-		Short: "Explain and check proofs of Intel TDX: which program a machine runs",
-		Long: `Nodes in guests with Intel TDX can prove which program they run.
+		Short: "Explain and check proofs of Intel TDX: which program a machine runs (experimental)",
+		Long: `Nodes in guests with Intel TDX can prove which program they run. Attestation is experimental: it has
+never run on real hardware.
 
   mosaik tdx build ./cmd/orders ...           an image that runs one program and can prove it
   mosaik tdx inspect                          what this machine proves
@@ -52,7 +53,7 @@ func tdxCommandOn(m tdxMachine) *cobra.Command {
 The profile of a program says what it measures, and other nodes require it. docs/attestation.md
 has more.`,
 	}
-	cmd.AddCommand(tdxInspectCommand(m), tdxLearnCommand(m), tdxCheckCommand(m), tdxCollateralCommand(), tdxMeasureCommand(), tdxBuildCommand())
+	cmd.AddCommand(tdxInspectCommand(m), tdxLearnCommand(m), tdxCheckCommand(m), tdxCollateralCommand(time.Now), tdxMeasureCommand(), tdxBuildCommand())
 	return cmd
 }
 
@@ -172,6 +173,14 @@ func warnWithoutACPI(cmd *cobra.Command, p attest.Profile, remedy string) {
 	}
 }
 
+// warnACPIOff warns about the profile of an image that cannot run under TDX. A TDX guest has no 8259 interrupt controller,
+// and Linux sets up the timer of the local APIC only if it finds the APIC in the ACPI tables.
+func warnACPIOff(cmd *cobra.Command, p attest.Profile) {
+	if p.ACPI == attest.ACPIOff {
+		tdxWarn(cmd, `with acpi=off the image does not boot in a TDX guest, which then has no interrupt controller: use "mosaik tdx build --acpi confined"`)
+	}
+}
+
 // inspection is what "mosaik tdx inspect --json" prints.
 type inspection struct {
 	Version    int                      `json:"version"`
@@ -261,7 +270,7 @@ Run it on a machine of your own, where you know that the right program was boote
 what keeps the owner of another machine from changing the program through ACPI tables:
 
   off        the kernel's command line has acpi=off; this is checked only without QUOTE
-  confined   the kernel is changed so that code in the tables cannot access its memory
+  confined   the kernel does not run the code in the tables, or keeps that code from its memory
   measured   nothing else does: the tables become part of the profile. It then fits only
              machines whose memory size, number of processors and devices give the same tables`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -387,7 +396,8 @@ func tdxMeasureCommand() *cobra.Command {
 		Long: `Computes the profile of a machine that QEMU boots with these files, without such a machine. NAME
 is of the program and its version. The firmware is OVMF.fd of Debian 13 or later (package ovmf).
 
-With acpi=off in the command line, the profile says that ACPI tables cannot change the program.`,
+With acpi=off in the command line, the profile says that ACPI tables cannot change the program, but
+the guest gets no timer interrupts under TDX. See "mosaik tdx build --help".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch attest.ACPI(acpi) {
 			case "", attest.ACPIOff, attest.ACPIConfined:
@@ -420,7 +430,8 @@ With acpi=off in the command line, the profile says that ACPI tables cannot chan
 			if acpi != "" {
 				p.ACPI = attest.ACPI(acpi)
 			}
-			warnWithoutACPI(cmd, p, "add acpi=off to --append, or give --acpi confined")
+			warnWithoutACPI(cmd, p, "give --acpi confined if the kernel does not run the code in ACPI tables")
+			warnACPIOff(cmd, p)
 			return printProfile(cmd, p, key)
 		},
 	}

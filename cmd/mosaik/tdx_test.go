@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"encoding/hex"
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik/internal/tier"
 	"github.com/mosaik-go/mosaik/tickets/attest"
@@ -46,7 +48,11 @@ func intel(t *testing.T, change func(path string, h http.Header, body string) st
 	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, header, chain := "", "", ""
-		switch r.URL.RequestURI() {
+		uri, early := strings.CutSuffix(r.URL.RequestURI(), "update=early")
+		if early {
+			w.Header().Set("Early", "yes")
+		}
+		switch strings.TrimRight(uri, "?&") {
 		case "/tdx/certification/v4/tcb?fmspc=B0C06F000000":
 			body, header, chain = signed("tcbInfo", "tcb_info"), "TCB-Info-Issuer-Chain", f["tcb_info_issuer_chain"]
 		case "/tdx/certification/v4/qe/identity":
@@ -81,8 +87,11 @@ func TestTDXCollateral(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "collateral.json")
 	fetch := func(s *httptest.Server, more ...string) error {
-		_, err := run(t, append([]string{"tdx", "collateral", path, "--from", s.URL + "/", "--model", "b0c06f000000"}, more...)...)
-		return err
+		cmd := tdxCollateralCommand(func() time.Time { return time.Date(2025, 7, 1, 0, 0, 0, 0, time.UTC) })
+		cmd.SetArgs(append([]string{path, "--from", s.URL + "/", "--model", "b0c06f000000"}, more...))
+		cmd.SetOut(io.Discard)
+		cmd.SetErr(io.Discard)
+		return cmd.ExecuteContext(t.Context())
 	}
 	if err := fetch(intel(t, nil)); err != nil {
 		t.Fatal(err)
@@ -103,6 +112,15 @@ func TestTDXCollateral(t *testing.T) {
 	if err := fetch(s, "--root-crl", s.URL+"/root.der"); err != nil {
 		t.Error(err)
 	}
+	onlyEarly := intel(t, func(path string, h http.Header, body string) string {
+		if strings.HasPrefix(path, "/tdx/") && h.Get("Early") == "" {
+			return ""
+		}
+		return body
+	})
+	if early, standard := fetch(onlyEarly, "--update", "early"), fetch(onlyEarly); early != nil || standard == nil {
+		t.Errorf("from a service with only the early list: %v with --update early, %v without", early, standard)
+	}
 	for want, change := range map[string]func(string, http.Header, string) string{
 		"use --root-crl": noRoot,
 		"the signature is wrong": func(_ string, _ http.Header, body string) string {
@@ -117,10 +135,12 @@ func TestTDXCollateral(t *testing.T) {
 		}
 	}
 	for want, args := range map[string][]string{
-		"--from and --model": {"tdx", "collateral", path},
-		"FILE is missing":    {"tdx", "collateral"},
-		"12 hexadecimal":     {"tdx", "collateral", path, "--from", s.URL, "--model", "x"},
-		"neither platform":   {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--ca", "x"},
+		"--from and --model":    {"tdx", "collateral", path},
+		"FILE is missing":       {"tdx", "collateral"},
+		"12 hexadecimal":        {"tdx", "collateral", path, "--from", s.URL, "--model", "x"},
+		"neither standard":      {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--update", "x"},
+		"expired at 2025-07-19": {"tdx", "collateral", path, "--from", onlyEarly.URL, "--model", "b0c06f000000", "--update", "early"},
+		"neither platform":      {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--ca", "x"},
 	} {
 		if _, err := run(t, args...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", args, err, want)
@@ -287,4 +307,10 @@ func TestTDXBuild(t *testing.T) {
 			t.Errorf("%s differs", name)
 		}
 	}
+}
+
+// A real guest whose kernel did not measure its initrd has no profile, because every program would match it.
+func TestTDXLearnUnmeasured(t *testing.T) {
+	t.Parallel()
+	tdxFails(t, noTDX, "is all zeros", "learn", "orders", realTDX+"tdx_quote_outdated", "--acpi", "confined")
 }

@@ -16,11 +16,12 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/guest"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
 func tdxBuildCommand() *cobra.Command {
 	var s guest.Spec
-	var out, key string
+	var out, key, acpi string
 	var files []string
 	cmd := &cobra.Command{
 		Use:   "build PROGRAM",
@@ -31,8 +32,12 @@ profile that other nodes require, and run.sh to start it. PROGRAM is a Go packag
 later:
 
   apt-get download ovmf linux-image-6.12.117+deb13-cloud-amd64   # or a newer one
-  mosaik tdx build ./cmd/orders --name "orders 1.4.2" --out image \
+  mosaik tdx build ./cmd/orders --name "orders 1.4.2" --out image --acpi confined \
     --kernel linux-image-*.deb --firmware ovmf_*.deb
+
+The host supplies the ACPI tables, and Linux normally runs the code in them. With --acpi confined the
+kernel finds its interrupt controllers in the tables, but does not start the interpreter for that
+code. Without the flag the kernel runs with acpi=off, and the image boots only under emulation.
 
 The same input gives the same bytes, on every machine with the same version of Go. In the guest
 the program has an address by DHCP and no disk. The machine ends with the program. EMULATE=1
@@ -42,6 +47,15 @@ image/run.sh tries it.`,
 				if value == "" {
 					return fmt.Errorf("--%s is missing", flag)
 				}
+			}
+			switch attest.ACPI(acpi) {
+			case "":
+			case attest.ACPIConfined:
+				if s.Confined = true; !cmd.Flags().Changed("append") {
+					s.CommandLine = guest.BaseCommandLine
+				}
+			default:
+				return fmt.Errorf("--acpi: %q is not confined", acpi)
 			}
 			s.Files = make(map[string][]byte)
 			for _, f := range files {
@@ -68,7 +82,8 @@ image/run.sh tries it.`,
 			if err != nil {
 				return err
 			}
-			warnWithoutACPI(cmd, image.Profile, "add acpi=off to --append")
+			warnWithoutACPI(cmd, image.Profile, "give --acpi confined")
+			warnACPIOff(cmd, image.Profile)
 			profile, err := profileText(image.Profile, key)
 			if err != nil {
 				return err
@@ -88,6 +103,7 @@ image/run.sh tries it.`,
 	cmd.Flags().StringArrayVar(&s.Env, "env", nil, "variable for the program, as `NAME=VALUE`; may be repeated")
 	cmd.Flags().StringArrayVar(&files, "file", nil, "another file for the guest, as `PATH=FILE`; may be repeated")
 	cmd.Flags().StringVar(&s.CommandLine, "append", guest.CommandLine, "`text`: the kernel's command line")
+	cmd.Flags().StringVar(&acpi, "acpi", "", "\"`confined`\" replaces acpi=off, so that the image boots in a TDX guest")
 	mayBeEmpty(cmd, "append", "arg")
 	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key: sign the profile")
 	return cmd

@@ -25,7 +25,7 @@ import (
 // fetchTimeout bounds one request for a part of the collateral.
 const fetchTimeout = 30 * time.Second
 
-func tdxCollateralCommand() *cobra.Command {
+func tdxCollateralCommand(now func() time.Time) *cobra.Command {
 	s := &collateralService{client: &http.Client{Timeout: fetchTimeout}}
 	var model, authority string
 	var insecure bool
@@ -40,7 +40,11 @@ func tdxCollateralCommand() *cobra.Command {
     --root-crl https://certificates.trustedservices.intel.com/IntelSGXRootCA.der
 
 From a caching service (PCCS) of your own, --root-crl is not needed. Run it each day: the content
-is valid for 30 days. FILE is replaced only if Intel has signed the new content.`,
+is valid for 30 days. FILE is replaced only if Intel has signed the new content, and it has not
+expired.
+
+Intel publishes two lists of current firmware. The early list changes when a vulnerability is
+published, and the standard list follows it months later.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if s.from == "" || model == "" {
 				return errors.New("--from and --model are needed")
@@ -51,6 +55,9 @@ is valid for 30 days. FILE is replaced only if Intel has signed the new content.
 			if authority != "platform" && authority != "processor" {
 				return fmt.Errorf("--ca: %q is neither platform nor processor", authority)
 			}
+			if s.update != "standard" && s.update != "early" {
+				return fmt.Errorf("--update: %q is neither standard nor early", s.update)
+			}
 			if insecure {
 				s.client.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 			}
@@ -58,7 +65,7 @@ is valid for 30 days. FILE is replaced only if Intel has signed the new content.
 			if err != nil {
 				return err
 			}
-			if err := replaceCollateral(args[0], text); err != nil {
+			if err := replaceCollateral(args[0], text, now()); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: collateral for model %s\n", args[0], strings.ToLower(model))
@@ -69,17 +76,21 @@ is valid for 30 days. FILE is replaced only if Intel has signed the new content.
 	cmd.Flags().StringVar(&s.rootCRL, "root-crl", "", "`URL` of the keys that Intel's root has revoked, if the service has no copy")
 	cmd.Flags().StringVar(&model, "model", "", "`model` of the processor (FMSPC), 12 digits")
 	cmd.Flags().StringVar(&authority, "ca", "platform", "`authority` that issued the processor's key: platform, or processor")
+	cmd.Flags().StringVar(&s.update, "update", "standard", "`list` of current firmware: standard or early")
 	cmd.Flags().BoolVar(&insecure, "insecure", false, "accept any TLS certificate of the service; Intel's signatures are checked all the same")
 	return cmd
 }
 
 // replaceCollateral writes a file if its content can be used, and leaves the old one otherwise.
-func replaceCollateral(path string, text []byte) error {
+func replaceCollateral(path string, text []byte, now time.Time) error {
 	fresh := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new") // nodes that read the folder ignore it
 	if err := os.WriteFile(fresh, text, 0o644); err != nil {
 		return err
 	}
-	_, err := tdx.NewVerifier(tdx.Collateral(fresh))
+	v, err := tdx.NewVerifier(tdx.Collateral(fresh))
+	if err == nil {
+		err = v.(interface{ CheckCollateral(time.Time) error }).CheckCollateral(now)
+	}
 	if err == nil {
 		err = platform.Rename(fresh, path)
 	}
@@ -92,6 +103,7 @@ func replaceCollateral(path string, text []byte) error {
 // collateralService is Intel's service, or a cache with the same interface.
 type collateralService struct {
 	from, rootCRL string
+	update        string // "standard" or "early"
 	client        *http.Client
 }
 
@@ -99,9 +111,13 @@ type collateralService struct {
 func (s *collateralService) fetch(ctx context.Context, model, authority string) ([]byte, error) {
 	base := strings.TrimSuffix(s.from, "/")
 	out := make(map[string]string)
+	tcb, identity := "/tdx/certification/v4/tcb?fmspc="+model, "/tdx/certification/v4/qe/identity"
+	if s.update == "early" { // The services default to standard.
+		tcb, identity = tcb+"&update=early", identity+"?update=early"
+	}
 	for _, part := range []struct{ name, path, in, header string }{
-		{"tcb_info", "/tdx/certification/v4/tcb?fmspc=" + model, "tcbInfo", "TCB-Info-Issuer-Chain"},
-		{"qe_identity", "/tdx/certification/v4/qe/identity", "enclaveIdentity", "SGX-Enclave-Identity-Issuer-Chain"},
+		{"tcb_info", tcb, "tcbInfo", "TCB-Info-Issuer-Chain"},
+		{"qe_identity", identity, "enclaveIdentity", "SGX-Enclave-Identity-Issuer-Chain"},
 	} {
 		text, header, err := s.get(ctx, base+part.path)
 		if err != nil {

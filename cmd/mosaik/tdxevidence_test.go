@@ -128,7 +128,8 @@ func TestTDXWarnings(t *testing.T) {
 	tdxWarns(t, noTDX, "firmware and revoked keys are not checked", "check", writeEvidence(t, text), bootQuote)
 	measure := []string{"measure", "x", "--firmware", realImage + "firmware.fd", "--kernel", realImage + "kernel", "--initrd", realImage + "kernel"}
 	tdxWarns(t, noTDX, refused, measure...)
-	tdxWarns(t, noTDX, "", append(measure, "--append", "acpi=off")...)
+	tdxWarns(t, noTDX, "does not boot in a TDX guest", append(measure, "--append", "acpi=off")...)
+	tdxWarns(t, noTDX, "", append(measure, "--acpi", "confined")...)
 }
 
 // "build" names its steps, and does not claim acpi=off for a command line without it.

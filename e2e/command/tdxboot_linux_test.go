@@ -26,8 +26,9 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest/fake"
 )
 
-// A built image boots in an emulated machine, and its program joins a network outside it. The firmware measures what the
-// profile says. Firmware that finds a TPM writes the same digests into the TPM as into the registers of TDX.
+// A built image boots in an emulated machine that, like a TDX guest, has no 8259 and no SMM. Its program joins a network
+// outside it. The firmware measures what the profile says.
+// Firmware that finds a TPM writes the same digests into the TPM as into the registers of TDX.
 //
 // MOSAIK_DEBS is a folder with the packages linux-image-*-cloud-amd64 and ovmf of Debian 13, see .ci/guest.
 func TestTDXImageBoots(t *testing.T) {
@@ -70,7 +71,7 @@ func TestTDXImageBoots(t *testing.T) {
 	}
 	dir := filepath.Join(t.TempDir(), "image")
 	image := exec.Command("mosaik", "tdx", "build", "./examples/proven", "--name", "proven", "--out", dir, "--kernel", find("linux-image-*.deb"),
-		"--firmware", find("ovmf_*.deb"), "--arg=-program", "--arg=from the guest", "--env", "MOSAIK_REACH=lan",
+		"--firmware", find("ovmf_*.deb"), "--acpi", "confined", "--arg=-program", "--arg=from the guest", "--env", "MOSAIK_REACH=lan",
 		"--env", "MOSAIK_PEERS=10.0.2.2:"+port[1]) // The guest reaches this host at that address.
 	image.Dir = build.Root()
 	proctest.MustRun(t, image)

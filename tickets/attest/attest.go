@@ -1,6 +1,8 @@
 // Package attest issues and validates tickets that prove which program a node runs. The proof comes from the hardware of
 // a confidential virtual machine: it measures what the machine has booted, and signs that together with a ticket.
 //
+// Attestation is experimental: it has never run on real hardware.
+//
 // On the node that proves its program:
 //
 //	attester, err := tdx.NewAttester() // package tickets/tdx: Intel TDX; tickets/snp has AMD SEV-SNP

@@ -52,9 +52,10 @@ type Step struct {
 type ACPI string
 
 const (
-	// ACPIOff: the measured command line of the kernel has acpi=off, so the kernel ignores the tables.
+	// ACPIOff: the measured command line of the kernel has acpi=off, so the kernel ignores the tables. A guest with Intel TDX
+	// gets no timer interrupts then.
 	ACPIOff ACPI = "off"
-	// ACPIConfined: the measured kernel is changed so that code in the tables cannot access its memory.
+	// ACPIConfined: the measured kernel does not run the code in the tables, or keeps that code from accessing its memory.
 	ACPIConfined ACPI = "confined"
 	// ACPIMeasured: the tables are measured, and the profile has them as steps, or the register that they are in.
 	// SEV-SNP does not measure them, so profiles of kind "snp" cannot have this value.
@@ -108,6 +109,12 @@ func (p *Profile) check() error {
 	case p.Kind == "snp" && len(p.Registers["measurement"]) != snpDigest && len(p.Registers["id_key_digest"]) != snpDigest &&
 		len(p.Registers["author_key_digest"]) != snpDigest:
 		return fmt.Errorf(`%s: registers has no "measurement" of %d bytes, nor the digest of a key that has signed it: every program would fit`, p.Name, snpDigest)
+	}
+	for _, name := range []string{"rtmr1", "rtmr2"} {
+		if d := p.Registers[name]; p.Kind == "tdx" && len(d) > 0 && len(bytes.Trim(d, "\x00")) == 0 {
+			return fmt.Errorf("%s: %s is all zeros, so it was not measured and every program would match; "+
+				"boot the guest directly, with Linux 6.9 or later", p.Name, name)
+		}
 	}
 	for name, want := range p.Registers {
 		if unfit(name) || len(want) == 0 || len(want) > maxDigest {

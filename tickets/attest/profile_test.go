@@ -218,3 +218,14 @@ func FuzzParseProfile(f *testing.F) {
 		}
 	})
 }
+
+// A TDX register that is zero was never extended, so it matches every kernel or initrd.
+func TestUnmeasuredRegister(t *testing.T) {
+	t.Parallel()
+	for register, refused := range map[string]bool{"rtmr1": true, "rtmr2": true, "rtmr3": false} {
+		text := fmt.Sprintf(`{"name": "x", "kind": "tdx", "registers": {"mrtd": "01", %q: "%096d"}}`, register, 0)
+		if _, err := attest.ParseProfile([]byte(text)); (err != nil) != refused || refused && !strings.Contains(err.Error(), register+" is all zeros") {
+			t.Errorf("%s: %v", register, err)
+		}
+	}
+}

@@ -15,18 +15,20 @@ import (
 
 // Offsets in a report, the structure ATTESTATION_REPORT of AMD's publication 56860. Numbers are little-endian.
 const (
-	atPolicy      = 0x008
-	atVMPL        = 0x030
-	atAlgorithm   = 0x034
-	atSigner      = 0x048 // bits 2 to 4: the kind of key
-	atData        = 0x050
-	atReportedTCB = 0x180
-	atFamily      = 0x188 // of the processor, followed by its model; from version 3 on
-	atChip        = 0x1a0
-	atLaunchTCB   = 0x1f0
-	atSignature   = 0x2a0 // of all bytes before it: two numbers, and zeros
-	numberSize    = 72
-	reportSize    = 0x4a0
+	atPolicy       = 0x008
+	atVMPL         = 0x030
+	atAlgorithm    = 0x034
+	atCurrentTCB   = 0x038
+	atSigner       = 0x048 // bits 2 to 4: the kind of key
+	atData         = 0x050
+	atReportedTCB  = 0x180
+	atFamily       = 0x188 // of the processor, followed by its model; from version 3 on
+	atChip         = 0x1a0
+	atCommittedTCB = 0x1e0
+	atLaunchTCB    = 0x1f0
+	atSignature    = 0x2a0 // of all bytes before it: two numbers, and zeros
+	numberSize     = 72
+	reportSize     = 0x4a0
 
 	policyMigration = 1 << 18
 	policyDebug     = 1 << 19

@@ -1,6 +1,8 @@
 // Package snp proves and verifies which program runs in a virtual machine with AMD SEV-SNP, for tickets of package
 // tickets/attest. It knows the processors Milan, Genoa and Turin.
 //
+// Attestation is experimental: it has never run on real hardware.
+//
 //	verifier, err := snp.NewVerifier(snp.Collateral("amd"), snp.MinTCB("Genoa", snp.TCB{Bootloader: 10, SNP: 23, Microcode: 84}))
 //	proven, err := attest.Require(verifier, attest.Profiles("profiles"), attest.Publisher(key))
 //

@@ -84,7 +84,9 @@ func newVendor(product string) *vendor {
 	}
 	v.minimum = map[string]TCB{product: least}
 	v.body[0], v.body[10], v.body[0x34], v.body[0x90] = 3, 3, 1, 0x77
+	copy(v.body[0x038:], tcb)
 	copy(v.body[0x180:], tcb)
+	copy(v.body[0x1e0:], tcb)
 	copy(v.body[0x1f0:], tcb)
 	copy(v.body[0x1a0:], v.chip)
 	return v

@@ -105,7 +105,8 @@ var (
 //
 //   - it is signed by the VCEK for its processor and its TCB, the VCEK leads to a root certificate of AMD, and the ASK is not
 //     revoked (AMD does not revoke single VCEKs),
-//   - the firmware of the machine has at least the minimum, and had it when the guest started,
+//   - the firmware of the machine has at least the minimum, had it when the guest started, and cannot be rolled back
+//     below it,
 //   - the guest cannot be debugged, can have no migration agent, and has requested the report at VMPL 0, the highest
 //     privilege,
 //   - it contains the 64 bytes that bind it to the ticket.
@@ -202,6 +203,7 @@ func (v *verifier) Verify(e attest.Evidence, data [64]byte, now time.Time) (c at
 	}
 	k := r.signer()
 	level, launch := k.level(k.tcb), k.level([8]byte(r[atLaunchTCB:]))
+	current, committed := k.level([8]byte(r[atCurrentTCB:])), k.level([8]byte(r[atCommittedTCB:]))
 	switch least, listed := v.minimum[product]; {
 	case r.number(atPolicy)&policyDebug != 0:
 		return c, errors.New("the guest can be debugged: the owner of the machine can read its memory; start it without bit 19 in its policy")
@@ -215,6 +217,10 @@ func (v *verifier) Verify(e attest.Evidence, data [64]byte, now time.Time) (c at
 		return c, fmt.Errorf("this node has no MinTCB for %s: add one to accept the machine, which has %v", product, level)
 	case level.below(least):
 		return c, fmt.Errorf("the firmware of the machine is %s %v, want at least %v: update it", product, level, least)
+	case current.below(least):
+		return c, fmt.Errorf("the machine runs firmware %s %v, want at least %v: update it", product, current, least)
+	case committed.below(least):
+		return c, fmt.Errorf("the firmware is provisional and can be rolled back to %s %v, want at least %v: commit it", product, committed, least)
 	case launch.below(least):
 		return c, fmt.Errorf("the guest was started on firmware %s %v, want at least %v: restart the guest", product, launch, least)
 	}

@@ -85,12 +85,15 @@ func TestVerify(t *testing.T) {
 			v.collateral, v.revoked, v.listFrom = [][]byte{v.list()}, nil, v.from
 		}, "is revoked"},
 
-		"newer firmware":   {raise(func(m *TCB) { m.SNP-- }), ""},
-		"old bootloader":   {raise(func(m *TCB) { m.Bootloader++; m.Microcode-- }), "want at least"},
-		"old TEE":          {raise(func(m *TCB) { m.TEE++ }), "update it"},
-		"old SNP":          {raise(func(m *TCB) { m.SNP++ }), "update it"},
-		"old microcode":    {raise(func(m *TCB) { m.Microcode++; m.Bootloader-- }), "update it"},
-		"old at the start": {func(v *vendor) { v.body[0x1f7]-- }, "restart the guest"},
+		"newer firmware":               {raise(func(m *TCB) { m.SNP-- }), ""},
+		"old bootloader":               {raise(func(m *TCB) { m.Bootloader++; m.Microcode-- }), "want at least"},
+		"old TEE":                      {raise(func(m *TCB) { m.TEE++ }), "update it"},
+		"old SNP":                      {raise(func(m *TCB) { m.SNP++ }), "update it"},
+		"old microcode":                {raise(func(m *TCB) { m.Microcode++; m.Bootloader-- }), "update it"},
+		"old when running":             {func(v *vendor) { v.body[0x03f]-- }, "the machine runs firmware"},
+		"provisional":                  {func(v *vendor) { v.body[0x1e7]-- }, "can be rolled back"},
+		"provisional, both new enough": {func(v *vendor) { v.body[0x03f]++ }, ""},
+		"old at the start":             {func(v *vendor) { v.body[0x1f7]-- }, "restart the guest"},
 	} {
 		for _, product := range []string{"Milan", "Turin"} {
 			v := newVendor(product)

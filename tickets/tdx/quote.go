@@ -62,6 +62,7 @@ type body struct {
 	attributes       uint64 // of the guest
 	registers        map[string]attest.Digest
 	report           [64]byte
+	serviceTD        bool // MRSERVICETD, which only version 5 has, is not zero
 }
 
 // report is what the processor says about the quoting enclave.
@@ -158,6 +159,8 @@ func parseBody(b []byte) body {
 		out.registers[name] = bytes.Clone(c.cut(48))
 	}
 	copy(out.report[:], c.cut(64))
+	c.cut(16) // current version of the TDX module
+	out.serviceTD = len(bytes.Trim(c.cut(48), "\x00")) > 0
 	return out
 }
 

@@ -89,11 +89,15 @@ func TestRecordedQuotes(t *testing.T) {
 	v := newVerifier(t, ChainOnly())
 	recorded := read(t, "go-tdx-guest/tdx_prod_quote_SPR_E4.dat")
 	end := bytes.Index(recorded, []byte("\nextra bytes")) // which that package adds
-	for name, text := range map[string][]byte{"recorded": recorded[:end], "with its padding": read(t, "go-tdx-guest/cos-113-tdx-quote.dat")} {
-		c, err := v.Verify(attest.Evidence{Kind: Kind, Quote: text}, reportOf(t, text), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC))
-		if err != nil || c.Level != "unknown" || len(c.Registers["mrtd"]) != 48 {
-			t.Errorf("%s: %+v, %v", name, c, err)
-		}
+	verify := func(text []byte) (attest.Claims, error) {
+		return v.Verify(attest.Evidence{Kind: Kind, Quote: text}, reportOf(t, text), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC))
+	}
+	if c, err := verify(read(t, "go-tdx-guest/cos-113-tdx-quote.dat")); err != nil || c.Level != "unknown" || len(c.Registers["mrtd"]) != 48 {
+		t.Errorf("with its padding: %+v, %v", c, err)
+	}
+	// The attributes are checked after the signatures.
+	if _, err := verify(recorded[:end]); err == nil || !strings.Contains(err.Error(), "lacks the attribute SEPT_VE_DISABLE") {
+		t.Errorf("an early guest: %v", err)
 	}
 	if _, err := parseQuote(recorded); err == nil || !strings.Contains(err.Error(), "bytes behind its end") {
 		t.Errorf("with other bytes at the end: %v", err)

@@ -1,6 +1,8 @@
 // Package tdx proves and verifies which program runs in a virtual machine with Intel TDX, for tickets of package
 // tickets/attest.
 //
+// Attestation is experimental: it has never run on real hardware.
+//
 //	verifier, err := tdx.NewVerifier(tdx.Collateral("collateral.json"))
 //	proven, err := attest.Require(verifier, attest.Profiles("profiles"), attest.Publisher(key))
 //

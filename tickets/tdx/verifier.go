@@ -25,7 +25,11 @@ const Kind = "tdx"
 
 const (
 	attributeDebug     = 0xff    // one of these bits: the owner of the machine can read the guest's memory, or watch it run
+	attributeNoVE      = 1 << 28 // SEPT_VE_DISABLE: the host cannot cause exceptions in the guest by unmapping its pages
 	attributeMigration = 1 << 29 // the guest's memory can move to another machine
+
+	// attributesKnown are the bits that an accepted guest may have: SEPT_VE_DISABLE, PKS, KL and PERFMON.
+	attributesKnown uint64 = attributeNoVE | 1<<30 | 1<<31 | 1<<63
 )
 
 // Option configures a verifier.
@@ -115,6 +119,7 @@ var (
 //   - the quoting enclave and the TDX module are Intel's,
 //   - the firmware of the machine is UpToDate, or has a level of [AllowLevel],
 //   - the guest cannot be debugged, and cannot be moved to another machine,
+//   - the guest has the attribute SEPT_VE_DISABLE, no unknown attribute, and no service TD,
 //   - it contains the report.
 //
 // The verifier is a [tickets.Reviser]: peers that new collateral excludes are disconnected within a second.
@@ -166,6 +171,18 @@ func (v *verifier) Revision() uint64 {
 	return v.files.Settled(time.Now())
 }
 
+// CheckCollateral returns an error if a part of the collateral is not valid at the time now. "mosaik tdx collateral" calls it.
+func (v *verifier) CheckCollateral(now time.Time) error {
+	if v.files == nil {
+		return nil
+	}
+	all, err := v.files.Load(now)
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = expiry.Check(all[i].from, all[i].until, now)
+	}
+	return err
+}
+
 // Verify implements [attest.Verifier].
 func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c attest.Claims, err error) {
 	if e.Kind != Kind {
@@ -184,6 +201,12 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 		return c, errors.New("the guest can be debugged: the owner of the machine can read its memory")
 	case q.body.attributes&attributeMigration != 0:
 		return c, errors.New("the guest can be moved to another machine, with its memory")
+	case q.body.attributes&^attributesKnown != 0:
+		return c, fmt.Errorf("the guest has attributes that this version does not know: %#x", q.body.attributes&^attributesKnown)
+	case q.body.attributes&attributeNoVE == 0:
+		return c, errors.New("the guest lacks the attribute SEPT_VE_DISABLE: start it with sept-ve-disable=on")
+	case q.body.serviceTD:
+		return c, errors.New("a service TD is bound to the guest, and may be able to read its state")
 	case q.body.report != report:
 		return c, errors.New("the quote was made for another ticket")
 	}

@@ -1,6 +1,8 @@
 // Package image computes what a virtual machine with Intel TDX measures when it boots, from the files that it is started
 // with. So the profile of a program, see package tickets/attest, can be made without such a machine.
 //
+// Attestation is experimental: it has never run on real hardware.
+//
 // The result is for machines that QEMU starts directly with a kernel, an initrd and a command line, with the firmware OVMF
 // of Debian 13 or later. The formulas are tested with firmware and kernels of Debian, and with logs of real machines. No
 // machine with TDX has confirmed them together: compare one with "mosaik tdx check" first.

@@ -24,11 +24,20 @@ import (
 
 // InitSource is the source of the first process of a guest, in the folder init. Compile it for Linux on amd64 without cgo.
 //
-//go:embed init/main.go init/network.go init/client.go init/dhcp.go
+//go:embed init/main.go init/confined.go init/network.go init/client.go init/dhcp.go
 var InitSource embed.FS
 
-// CommandLine is what the kernel is started with, unless the spec says otherwise.
-const CommandLine = "console=ttyS0 acpi=off panic=-1"
+const (
+	// CommandLine is the default command line of the kernel. An image with it boots only under emulation.
+	CommandLine = "console=ttyS0 acpi=off panic=-1"
+
+	// BaseCommandLine is the default command line for [Spec.Confined].
+	BaseCommandLine = "console=ttyS0 panic=-1"
+
+	// confine skips acpi_init, the only function that loads the code (AML) in the ACPI tables. Linux has read the static
+	// tables with the interrupt controllers before that. The PCI bus is described in AML, so the kernel must probe for it.
+	confine = "initcall_blacklist=acpi_init pci=lastbus=1"
+)
 
 const maxInput = 1 << 30 // bytes of a kernel or a firmware
 
@@ -41,6 +50,7 @@ type Spec struct {
 	Kernel        string            // path of a Debian package linux-image-*, or of a kernel that needs no modules
 	Firmware      string            // path of the Debian package ovmf, or of a firmware
 	CommandLine   string
+	Confined      bool // extend CommandLine so that the kernel does not run the code in ACPI tables
 }
 
 // Image is what QEMU is started with.
@@ -57,6 +67,12 @@ func Build(s Spec) (*Image, error) {
 		}
 	}
 	out := &Image{Files: image.Files{CommandLine: s.CommandLine}}
+	if s.Confined {
+		if image.IgnoresACPI(s.CommandLine) {
+			return nil, errors.New("the command line has acpi=off, which contradicts --acpi confined")
+		}
+		out.CommandLine = strings.TrimSpace(confine + " " + s.CommandLine) // The kernel ignores what follows "--".
+	}
 	files, err := fromPackage(s.Kernel, "boot/vmlinuz-", func(name string) bool {
 		return strings.HasPrefix(name, "boot/vmlinuz-") || moduleName(name) != ""
 	})
@@ -87,6 +103,9 @@ func Build(s Spec) (*Image, error) {
 	}
 	out.Initrd = initrd.Bytes()
 	out.Profile, err = image.Measure(s.Name, out.Files)
+	if s.Confined {
+		out.Profile.ACPI = attest.ACPIConfined
+	}
 	return out, err
 }
 
@@ -133,7 +152,7 @@ func one(files map[string][]byte, prefix string) (text []byte) {
 
 // entries returns all of the initrd but the modules.
 func (s *Spec) entries() ([]entry, error) {
-	config, err := json.Marshal(map[string][]string{"args": s.Args, "env": s.Env})
+	config, err := json.Marshal(map[string]any{"args": s.Args, "env": s.Env, "confined": s.Confined})
 	if err != nil {
 		return nil, err
 	}
@@ -189,6 +208,10 @@ func (i *Image) Write(dir string, profile []byte, sources map[string][]byte) err
 
 // runScript starts the image with QEMU.
 func runScript(commandLine string) []byte {
+	emulated := "-machine q35,pic=off,smm=off" // QEMU omits these devices from a TDX guest.
+	if image.IgnoresACPI(commandLine) {
+		emulated = "-machine q35"
+	}
 	return []byte(`#!/bin/sh
 # Starts the image in a guest with Intel TDX. That needs QEMU 10.1 or later, a host with TDX, and Intel's service for quotes.
 # EMULATE=1 starts it on any machine, where it can prove nothing.
@@ -196,7 +219,7 @@ func runScript(commandLine string) []byte {
 set -eu
 cd "$(dirname "$0")"
 if [ "${EMULATE:-}" ]; then
-	set -- -accel tcg -cpu max -machine q35 "$@"
+	set -- -accel tcg -cpu max ` + emulated + ` "$@"
 else
 	set -- -accel kvm -cpu host -machine q35,kernel-irqchip=split,confidential-guest-support=tdx \
 		-object '{"qom-type":"tdx-guest","id":"tdx","quote-generation-socket":{"type":"vsock","cid":"2","port":"4050"}}' \

@@ -259,3 +259,25 @@ func FuzzModule(f *testing.F) {
 	f.Add(object(f, elf.ET_REL, elf.EM_X86_64, "depends=a,b\x00"))
 	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = dependencies("x.ko", text) })
 }
+
+// A confined image is emulated with the devices of a TDX guest, and its measured command line disables the ACPI interpreter.
+func TestConfined(t *testing.T) {
+	t.Parallel()
+	s := spec(t)
+	s.Confined = true
+	if _, err := Build(s); err == nil || !strings.Contains(err.Error(), "acpi=off") {
+		t.Errorf("with acpi=off: %v", err)
+	}
+	s.CommandLine = BaseCommandLine + " -- x"
+	built, err := Build(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kernel, _, _ := strings.Cut(built.CommandLine, " -- ")
+	if built.Profile.ACPI != attest.ACPIConfined || !strings.Contains(kernel, "initcall_blacklist=acpi_init") {
+		t.Errorf("acpi is %q, and the command line is %q", built.Profile.ACPI, built.CommandLine)
+	}
+	if script := string(runScript(built.CommandLine)); !strings.Contains(script, "pic=off,smm=off") {
+		t.Errorf("the script emulates other devices than a TDX guest has:\n%s", script)
+	}
+}

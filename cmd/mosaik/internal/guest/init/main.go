@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
-	"time"
 	"unsafe"
 )
 
@@ -21,9 +20,15 @@ import (
 type config struct {
 	Args []string `json:"args"` // of the program
 	Env  []string `json:"env"`  // NAME=VALUE
+
+	Confined bool `json:"confined"` // the kernel must not have started its ACPI interpreter
 }
 
-const sysFinitModule = 313 // the number of the call, which package syscall does not have
+// Package syscall does not have these numbers.
+const (
+	sysFinitModule = 313
+	drainTerminal  = 0x5409 // TCSBRK; with the argument 1 it waits until all output has been sent
+)
 
 func main() {
 	if os.Getpid() != 1 {
@@ -33,6 +38,7 @@ func main() {
 	if err := run(); err != nil {
 		say("%v", err)
 	}
+	syscall.Syscall(syscall.SYS_IOCTL, os.Stdout.Fd(), drainTerminal, 1)
 	// Where the kernel ignores ACPI tables it cannot turn the machine off. QEMU ends with -no-reboot.
 	syscall.Sync()
 	if err := syscall.Reboot(syscall.LINUX_REBOOT_CMD_RESTART); err != nil {
@@ -51,10 +57,6 @@ func run() error {
 			return err
 		}
 	}
-	loadModules()
-	if err := mount("configfs", "/sys/kernel/config"); err != nil {
-		say("no attestation: %v", err)
-	}
 	text, err := os.ReadFile("/config.json")
 	if err != nil {
 		return err
@@ -62,6 +64,18 @@ func run() error {
 	var c config
 	if err := json.Unmarshal(text, &c); err != nil {
 		return fmt.Errorf("/config.json: %w", err)
+	}
+	if c.Confined {
+		if err := pollConsole(); err != nil {
+			say("console: %v", err)
+		}
+		if err := checkConfined(); err != nil {
+			return err
+		}
+	}
+	loadModules()
+	if err := mount("configfs", "/sys/kernel/config"); err != nil {
+		say("no attestation: %v", err)
 	}
 	if err := startNetwork(); err != nil {
 		say("no network: %v", err)
@@ -119,7 +133,6 @@ func supervise(c *config) error {
 			return fmt.Errorf("wait for the program: %w", err)
 		case pid == program.Pid:
 			say("the program ended with code %d", status.ExitStatus())
-			time.Sleep(100 * time.Millisecond) // for the last lines on the console
 			return nil
 		}
 	}
