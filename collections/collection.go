@@ -27,6 +27,9 @@ type Outcome[T any] struct {
 	Value   T
 	OK      bool
 	Version Version
+
+	// Evicted reports that a full [Bounded] queue did not keep an entry that the write has pushed.
+	Evicted bool
 }
 
 // collection is a handle to a collection of any kind. The handles of programs add their Go types, see core.
@@ -54,6 +57,8 @@ type collection struct {
 
 	taker    *taker // of writers of queues, else nil
 	attempts uint64 // see MaxAttempts
+
+	current atomic.Bool // a strong read has confirmed the length of a list, see keepOverfull
 }
 
 // join joins the group of a collection and starts the handle's background work. It does not wait for other
@@ -226,6 +231,9 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*wrote, 
 		return new(wrote), 0, refused(errOther)
 	}
 	if err := c.declare(ctx); err != nil {
+		return new(wrote), 0, err
+	}
+	if err := c.keepOverfull(ctx, &cmd); err != nil {
 		return new(wrote), 0, err
 	}
 	ctx = c.named(ctx, &cmd)

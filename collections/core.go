@@ -76,8 +76,9 @@ type core interface {
 	jobs(yield func(*row, replica.Job) bool)
 	pop(context.Context, replica.Action) (*row, Version, error) // nil: the queue is empty
 	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
+	push(ctx context.Context, r request, value any) (Outcome[one], error) // reads the replaced value into value
 	take(ctx context.Context, lease time.Duration) (*job, error)
-	doJobs(ctx context.Context, lease time.Duration, do func(context.Context, *job) error) error
+	doJob(ctx context.Context, j *job, do func(context.Context) error)
 }
 
 // request is an operation of a program.

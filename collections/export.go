@@ -38,6 +38,10 @@ type element struct {
 	Key      json.RawMessage `json:"key,omitempty"`
 	Value    json.RawMessage `json:"value,omitempty"`
 	Expires  *time.Time      `json:"expires,omitempty"` // by the group's time
+
+	// Jobs that are not ready have a state, see JobState.String.
+	State string     `json:"state,omitempty"`
+	Until *time.Time `json:"until,omitempty"` // when a delayed job is due or a lease ends, by the group's time
 }
 
 func (c *collection) export(ctx context.Context, w io.Writer) error {
@@ -63,6 +67,9 @@ func (c *collection) export(ctx context.Context, w io.Writer) error {
 		}
 		e, err := text.element(c.kind, &x)
 		if err == nil {
+			if c.kind.ranked {
+				e.setJob(f.Queue().Job(x.Key).At(now))
+			}
 			err = enc.Encode(e)
 		}
 		if err == nil && n%1024 == 0 {
@@ -79,6 +86,35 @@ func (c *collection) export(ctx context.Context, w io.Writer) error {
 	return out.Flush()
 }
 
+// setJob adds the state of a job that is not ready.
+func (e *element) setJob(j replica.Job) {
+	if j.State != replica.JobReady {
+		e.State = JobState(j.State).String()
+	}
+	if j.Until != 0 {
+		e.Until = new(time.Unix(0, j.Until).UTC())
+	}
+}
+
+// restoreJob makes the Push of an element restore its state as a job, given the group's time.
+func (e *element) restoreJob(op *replica.Op, now time.Time) error {
+	timed := e.State == JobDelayed.String() || e.State == JobTaken.String()
+	switch {
+	case e.State == "" && e.Until == nil:
+	case op.Act != replica.Push:
+		return errors.New(`only the elements of a queue have "state" and "until"`)
+	case !timed && e.State != "" && e.State != JobReady.String() && e.State != JobFailed.String():
+		return fmt.Errorf("the state %q is not ready, delayed, taken or failed", e.State)
+	case timed != (e.Until != nil):
+		return errors.New(`"until" is required for the states delayed and taken, and not allowed for others`)
+	case e.State == JobFailed.String():
+		op.At = asFailed
+	case timed && e.Until.After(now):
+		op.Act, op.TTL = replica.Schedule, int64(e.Until.Sub(now))
+	}
+	return nil
+}
+
 // importLines implements the Import methods of the writers.
 func (c *collection) importLines(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	if err := c.declare(ctx); err != nil {
@@ -88,7 +124,11 @@ func (c *collection) importLines(ctx context.Context, r io.Reader) (Outcome[int]
 	if err != nil {
 		return Outcome[int]{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.kind.name, c.name, ErrNotApplied, err)
 	}
-	return c.batches(ctx, ops)
+	out, err := c.batches(ctx, ops)
+	if c.kind.ranked && err == nil {
+		c.awaitFailed(ctx)
+	}
+	return out, err
 }
 
 // parse reads an export and returns the operations that add its elements.
@@ -136,12 +176,19 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 		}
 		elements++
 		op, err := text.op(c.kind, &e)
+		if err == nil {
+			err = e.restoreJob(&op, c.group.Time())
+		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
 		if e.Expires != nil {
-			if op.TTL = int64(e.Expires.Sub(c.group.Time())); op.TTL <= 0 {
+			ttl := int64(e.Expires.Sub(c.group.Time()))
+			if ttl <= 0 {
 				continue
+			}
+			if op.Act == replica.Put {
+				op.TTL = ttl
 			}
 		}
 		ops = append(ops, op)

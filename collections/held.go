@@ -16,14 +16,21 @@ type job struct {
 	row     *row // as it was when it was taken
 	attempt int
 	token   uint64
+	lease   time.Duration // for which Work renews it
 
-	mu    sync.Mutex
-	ended *settled // the command that ends the job, if it was sent
-	act   replica.Action
+	extending chan struct{} // semaphore: the responses to concurrent extensions would not show their order
+
+	mu        sync.Mutex
+	until     time.Duration // reading of the taker's clock until which no other worker can get the job
+	shortened chan struct{} // closed and replaced when until decreases
+	ended     *settled      // the command that ends the job, if it was sent
+	act       replica.Action
 }
 
-// minLease is the shortest lease of a job.
-const minLease = 100 * time.Millisecond
+const (
+	minLease = 100 * time.Millisecond
+	maxLease = 100 * 365 * 24 * time.Hour // longer leases are reduced to this, so that their end does not overflow
+)
 
 var errTaking = errors.New("a job cannot be taken within a transaction")
 
@@ -35,11 +42,57 @@ func (c *collection) take(ctx context.Context, lease time.Duration) (*job, error
 	if err := checkLease(lease); err != nil {
 		return nil, err
 	}
-	a, err := c.taker.take(ctx, replica.Op{Act: replica.Take, To: replica.Text(c.taker.worker), At: c.attempts, TTL: int64(lease)})
-	if err != nil {
-		return nil, err
+	lease = min(lease, maxLease)
+	for {
+		a, err := c.taker.take(ctx, replica.Op{Act: replica.Take, To: replica.Text(c.taker.worker), At: c.attempts, TTL: int64(lease)})
+		if err != nil {
+			return nil, err
+		}
+		j := &job{
+			of: c, row: c.answered(&a.wrote), attempt: a.Count, token: a.Token, lease: lease,
+			extending: make(chan struct{}, 1), until: leaseEnd(a.asked, lease), shortened: make(chan struct{}),
+		}
+		if j.confirm(ctx) == nil {
+			return j, nil
+		}
+		c.taker.giveBack(a.Token, a.Key, 0)
 	}
-	return &job{of: c, row: c.answered(&a), attempt: a.Count, token: a.Token}, nil
+}
+
+// confirm renews the lease if the response to the Take was so late that less than half of the lease is left. If a renewal
+// is also that slow, confirm doubles the lease.
+func (j *job) confirm(ctx context.Context) error {
+	for renewed := false; ; renewed = true {
+		if left, _ := j.left(); left >= j.lease/2 {
+			return nil
+		}
+		if renewed {
+			j.lease *= 2
+		}
+		if err := j.Extend(ctx, j.lease); err != nil {
+			return err
+		}
+	}
+}
+
+// undecodableDelay is how long a job is delayed after a worker's decoder has rejected it.
+const undecodableDelay = 10 * time.Second
+
+// skip gives back a job that this program cannot decode. The attempt does not count.
+func (j *job) skip() {
+	t := j.taker()
+	t.warnUnreadable()
+	t.giveBack(j.token, j.row.key, undecodableDelay)
+}
+
+func (j *job) taker() *taker { return j.of.(*collection).taker }
+
+// left returns how long no other worker can get the job, and a channel that is closed if an extension shortens that time.
+func (j *job) left() (time.Duration, <-chan struct{}) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	now, _ := j.taker().clock.Read()
+	return max(j.until-now, 0), j.shortened
 }
 
 func checkLease(lease time.Duration) error {
@@ -79,7 +132,28 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	if err := checkLease(lease); err != nil {
 		return err
 	}
-	return j.of.(*collection).taker.send(ctx, j.op(replica.Op{Act: replica.Extend, TTL: int64(lease)}))
+	select {
+	case j.extending <- struct{}{}:
+		defer func() { <-j.extending }()
+	case <-ctx.Done():
+		return refused(context.Cause(ctx))
+	}
+	lease = min(lease, maxLease)
+	asked, _ := j.taker().clock.Read()
+	until := leaseEnd(asked, lease)
+	j.mu.Lock()
+	if until < j.until { // the command can be applied although its response is lost
+		close(j.shortened)
+		j.until, j.shortened = until, make(chan struct{})
+	}
+	j.mu.Unlock()
+	if err := j.taker().send(ctx, j.op(replica.Op{Act: replica.Extend, TTL: int64(lease)})); err != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.until = until
+	return nil
 }
 
 // op completes an operation on the job.
@@ -147,4 +221,19 @@ func (j *job) isEnded() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.ended != nil
+}
+
+// ending reports whether a Done or Return is in flight, and whether one has succeeded.
+func (j *job) ending() (inFlight, succeeded bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.ended == nil {
+		return false, false
+	}
+	select {
+	case <-j.ended.done:
+		return false, j.ended.err == nil
+	default:
+		return true, false
+	}
 }

@@ -20,6 +20,8 @@ type instance struct {
 
 	token   atomic.Uint64 // the highest fencing token that this node knows of, in any history of the collection
 	numbers numbers
+	pushing atomic.Int64  // rows that this node is pushing to a queue
+	taking  chan struct{} // semaphore of the handles' takers, see taker.execute
 
 	mu    sync.Mutex               // guards changes of views, types.handles and open
 	views atomic.Pointer[[]*types] // with which the open handles use the collection; nil: none was opened yet
@@ -58,7 +60,7 @@ func (i *instance) enter(handle *collection, t *types) (*types, error) {
 		}
 	}
 	if i.open == nil {
-		i.open = make(map[*collection]struct{})
+		i.open, i.taking = make(map[*collection]struct{}), make(chan struct{}, 1)
 	}
 	i.open[handle] = struct{}{}
 	if use.handles++; use.handles == 1 {

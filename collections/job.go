@@ -38,17 +38,24 @@ type Job[P cmp.Ordered, K comparable, V any] struct {
 // Waiting calls of one node are served in their order. If ctx ends first, the error wraps [ErrNotApplied], and no job is
 // taken. Take waits while the queue is offline. It fails with groups.ErrNotKnownYet while members run a program from before
 // there were jobs.
+//
+// At least half of the lease is left when Take returns: after a late response Take renews the lease first, for longer than
+// requested if the network is too slow for it. A job whose response was lost is given back as soon as the node reaches the
+// group again. The attempt does not count then, unless another worker has taken the job in the meantime.
+//
+// Take skips jobs that V cannot hold or decode, and logs a warning. They stay in the queue for other workers, with a short
+// delay, and use no attempt.
 func (q *PriorityQueue[P, K, V]) Take(ctx context.Context, lease time.Duration) (*Job[P, K, V], error) {
-	j, err := q.core.take(ctx, lease)
-	if err != nil {
-		return nil, err
+	for {
+		j, err := q.core.take(ctx, lease)
+		if err != nil {
+			return nil, err
+		}
+		if e, ok := q.entry(j.row); ok {
+			return &Job[P, K, V]{j, e}, nil
+		}
+		j.skip()
 	}
-	return q.job(j), nil
-}
-
-func (q *PriorityQueue[P, K, V]) job(j *job) *Job[P, K, V] {
-	e, _ := q.entry(j.row)
-	return &Job[P, K, V]{j, e}
 }
 
 // Entry returns the job as it was when it was taken.
@@ -61,7 +68,7 @@ func (q *PriorityQueue[P, K, V]) PushAfter(ctx context.Context, delay time.Durat
 	if delay > 0 {
 		r.act, r.ttl = replica.Schedule, int64(delay)
 	}
-	return write[V](ctx, q.handle, r)
+	return q.push(ctx, r)
 }
 
 // Retry makes a job ready that was set aside or has a delay, as if it had never been taken. OK reports whether there was

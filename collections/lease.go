@@ -208,7 +208,7 @@ func (e *Lease) free() *settled {
 		defer close(f.done)
 		defer e.lock.forget(e)
 		<-e.done // no renewal follows
-		ctx, cancel := context.WithTimeout(e.lock.life, max(e.lock.ttl, leaveTime))
+		ctx, cancel := context.WithTimeout(e.lock.life, max(e.lock.ttl, settleTime))
 		defer cancel()
 		f.err = e.lock.free(ctx, e.token)
 	}) {

@@ -83,6 +83,7 @@ func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 	l := &Lock{&lock{handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: steady.New(0), mine: make(map[*Lease]struct{}), calls: make(map[uint64]bool)}}
 	open, stop := context.WithCancelCause(context.Background())
 	l.open, l.stop = open, func() { stop(ErrClosed) }
+	c.turns.granted = func(ctx context.Context, token uint64) { _ = l.free(ctx, token) } // or the lease expires
 	l.parted = c.service.onDeparture(l.depart)
 	return l, nil
 }
@@ -141,17 +142,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 		cmd.Do[0].At = 1
 	}
 	l.calling(cmd.Turn, true)
-	end := func() { l.calling(cmd.Turn, false) }
-	defer func() { end() }()
-	giveUp := func() { // for Close, the call lasts until it has given up its place
-		ended := end
-		if l.background(func() {
-			defer ended()
-			l.giveBack(l.life, cmd.Turn, nil)
-		}) {
-			end = func() {}
-		}
-	}
+	defer l.calling(cmd.Turn, false)
 	for inLine := false; ; inLine = wait {
 		cmd.Do[0].With = l.instance.token.Load()
 		asked, _ := l.clock.Read()
@@ -167,7 +158,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 		}
 		if err != nil {
 			if inLine || errors.Is(err, ErrOutcomeUnknown) {
-				giveUp()
+				l.leave(cmd.Turn)
 			}
 			return nil, err
 		}
@@ -175,7 +166,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 			return nil, nil
 		}
 		if err := l.await(ctx, &cmd, heldUntil); err != nil {
-			giveUp()
+			l.leave(cmd.Turn)
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, err)
 		}
 	}
@@ -203,15 +194,12 @@ func heldUntil(m *machine) int64 {
 	return row.Expires
 }
 
-// giveBack gives up the place in line of a caller that does not wait any more. If the lock was granted to it after all,
-// giveBack frees it. A turn without a time stands for all callers of the handle, which are calls then. Another handle
-// of the node can have the same number.
-func (l *Lock) giveBack(ctx context.Context, turn uint64, calls map[uint64]bool) {
-	ctx, cancel := context.WithTimeout(ctx, leaveTime)
-	defer cancel()
-	// The group applies the commands of a node in their order, so it has executed those of the caller, or never will.
-	a, _, err := l.apply(ctx, replica.Command{Turn: turn})
-	if err == nil && a.Token != 0 && (a.Turn == turn || calls[a.Turn]) {
+// leaveAll removes all callers of the handle from the line. If the lock was granted to one of calls, leaveAll frees it.
+// Another handle of the node can have the same number.
+func (l *Lock) leaveAll(ctx context.Context, calls map[uint64]bool) {
+	// The group applies the commands of a node in their order, so it has executed those of the callers, or never will.
+	a, _, err := l.apply(ctx, replica.Command{Turn: replica.NewTurn(0, l.turns.handle)})
+	if err == nil && a.Token != 0 && calls[a.Turn] {
 		_ = l.free(ctx, a.Token)
 	}
 }
@@ -261,8 +249,11 @@ func (l *Lock) depart(ctx context.Context) {
 		freed = append(freed, e.free())
 	}
 	l.held.Unlock()
+	for _, turn := range l.turns.pending() {
+		waiting[turn] = true
+	}
 	if len(waiting) > 0 {
-		l.giveBack(ctx, replica.NewTurn(0, l.turns.handle), waiting)
+		l.leaveAll(ctx, waiting)
 	}
 	for _, f := range freed {
 		select {

@@ -124,11 +124,21 @@ func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) 
 
 // Push adds an entry, or replaces the priority and the value of an existing key. The outcome has the previous
 // value, and OK reports whether there was one.
+//
+// If a [Bounded] queue is full and does not keep the new entry, Evicted is set in the outcome. If all entries of the full
+// queue are taken or failed jobs, Push also fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) Push(ctx context.Context, priority P, key K, value V) (Outcome[V], error) {
-	return write[V](ctx, q.handle, request{act: replica.Push, rank: &priority, key: &key, value: &value})
+	return q.push(ctx, request{act: replica.Push, rank: &priority, key: &key, value: &value})
 }
 
-// PushAll pushes entries, in order and in batches as [Map.PutAll]. The outcome has the number of new keys.
+func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r request) (out Outcome[V], err error) {
+	pushed, err := q.core.push(ctx, r, &out.Value)
+	out.OK, out.Version, out.Evicted = pushed.OK, pushed.Version, pushed.Evicted
+	return out, err
+}
+
+// PushAll pushes entries, in order and in batches as [Map.PutAll]. The outcome has the number of new keys. Evicted is set
+// if a full [Bounded] queue had no room for one of the entries; that is not an error.
 func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P, K, V]) (Outcome[int], error) {
 	return q.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range entries {
@@ -213,7 +223,8 @@ func (q *PriorityQueue[P, K, V]) Clear(ctx context.Context) (Outcome[int], error
 	return q.core.count(ctx, request{act: replica.Clear})
 }
 
-// Import adds the elements of an Export, see [Map.Import].
+// Import adds the elements of an Export, see [Map.Import]. Failed jobs stay failed, and delayed jobs keep their due time.
+// A job that was taken is delayed until its lease ends. Attempts are not imported: a failed job has one, others have none.
 func (q *PriorityQueue[P, K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return q.core.importLines(ctx, r)
 }

@@ -121,7 +121,7 @@ func (c *collection) race(key replica.Text) {
 		xs := c.races.take(key)
 		if len(xs) == 0 {
 			if inLine {
-				_, _, _ = c.apply(c.life, replica.Command{Turn: turn}) // gives the place up
+				c.leave(turn)
 			}
 			return
 		}
@@ -137,6 +137,7 @@ func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost boo
 	on := []replica.Check{{Key: key}}
 	row, _ := c.row(on)
 	if err := c.expect(&on[0], row); err != nil {
+		c.leave(turn)
 		finish(xs, nil, 0, err)
 		return false
 	}
@@ -154,6 +155,9 @@ func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost boo
 		}
 		c.races.add(key, true, xs...)
 		return true
+	}
+	if err != nil {
+		c.leave(turn)
 	}
 	finish(xs, steps, version, err)
 	return false

@@ -175,23 +175,32 @@ func (c *collection) batches(ctx context.Context, ops []replica.Op) (Outcome[int
 			return Outcome[int]{}, refused(groups.ErrTooLarge)
 		}
 	}
-	version, sum := c.version(), 0
+	version, sum, evicted := c.version(), 0, false
+	var err error
 	for len(ops) > 0 {
 		n, size := 0, 0
 		for n < len(ops) && (n == 0 || size+ops[n].Size()+opSize <= batchSize) {
 			size += ops[n].Size() + opSize
 			n++
 		}
-		a, v, err := c.apply(ctx, c.command(ops[:n]...))
+		var a *wrote
+		var v Version
+		if act := ops[0].Act; act == replica.Push || act == replica.Schedule {
+			a, _, v, err = c.pushAll(ctx, ops[:n])
+		} else {
+			a, v, err = c.apply(ctx, c.command(ops[:n]...))
+		}
 		if err != nil {
-			return counted(sum, version), err
+			break
 		}
 		if ops[0].Act == replica.Delete {
 			sum += a.Count
 		} else {
 			sum += a.Added
 		}
-		version, ops = v, ops[n:]
+		version, ops, evicted = v, ops[n:], evicted || a.Evicted
 	}
-	return counted(sum, version), nil
+	out := counted(sum, version)
+	out.Evicted = evicted
+	return out, err
 }

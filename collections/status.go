@@ -29,7 +29,8 @@ func (c *collection) status() Status {
 	s := Status{Name: c.name, Kind: c.kind.name, Reader: c.reader, Len: c.length(), Group: c.group.Status()}
 	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
 	var schema replica.Schema
-	c.see(func(m *machine) { schema = *m.data.Schema() })
+	var overfull bool
+	c.see(func(m *machine) { schema, overfull = *m.data.Schema(), m.data.Overfull() })
 	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Rank, schema.Types, int(schema.Bound)
 	if !s.Online && s.Group.History == "" && c.instance.observes.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason
@@ -43,6 +44,9 @@ func (c *collection) status() Status {
 	}
 	if schema.Declared() && c.bound != 0 && c.bound != schema.Bound {
 		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Bound, c.bound)
+	}
+	if overfull {
+		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Bound)
 	}
 	return s
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/steady"
 )
 
 // taker takes jobs for the calls of Take that wait on a handle, first come, first served. One goroutine does it while
@@ -21,6 +22,8 @@ type taker struct {
 	c      *collection
 	worker string // name of the node
 	logger *slog.Logger
+	clock  *steady.Clock // measures leases on this node
+	warned sync.Once     // see warnUnreadable
 
 	open   context.Context // ends when no more jobs are to be taken, before the life of the collection
 	stop   context.CancelFunc
@@ -31,13 +34,15 @@ type taker struct {
 	waiting []*claim
 	serving bool                    // the goroutine runs
 	held    map[uint64]replica.Text // keys of the jobs that this handle has, by token
+	running map[*job]func()         // cancels the handlers of Work
 	closed  bool
 	work    sync.WaitGroup // the goroutine, and commands that end jobs
 }
 
 func newTaker(net *mosaik.Network, c *collection) *taker {
 	t := &taker{
-		c: c, worker: net.Discovery().Describe(net.ID()), held: make(map[uint64]replica.Text),
+		c: c, worker: net.Discovery().Describe(net.ID()), clock: steady.New(0),
+		held: make(map[uint64]replica.Text), running: make(map[*job]func()),
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}
 	t.open, t.stop = context.WithCancel(c.life)
@@ -55,22 +60,31 @@ type claim struct {
 // taken is the answer to a claim.
 type taken struct {
 	wrote
-	err error
+	asked time.Duration // reading of the taker's clock before the request, from which the lease counts
+	err   error
 }
 
 const (
 	takeMost   = 256              // claims in one command
 	settleTime = 5 * time.Second  // time for a command that ends a job, after which the lease has to end
 	lossPause  = time.Millisecond // unit of the pause after other nodes were faster
+
+	// A job that this program cannot decode is delayed while the program takes the jobs behind it. The delay grows with the
+	// number of such jobs, so that the first one is not ready again before the last one was skipped.
+	skipDelay       = time.Second
+	skipDelayPerJob = 2 * time.Millisecond
 )
 
 // take waits for a job. It does not wait if ctx is done.
-func (t *taker) take(ctx context.Context, op replica.Op) (wrote, error) {
+func (t *taker) take(ctx context.Context, op replica.Op) (taken, error) {
+	if ctx.Err() != nil {
+		return taken{}, refused(context.Cause(ctx))
+	}
 	m := &claim{ctx, op, make(chan taken)}
 	t.mu.Lock()
 	if t.closed {
 		t.mu.Unlock()
-		return wrote{}, refused(ErrClosed)
+		return taken{}, refused(ErrClosed)
 	}
 	t.waiting = append(t.waiting, m)
 	if !t.serving {
@@ -80,12 +94,12 @@ func (t *taker) take(ctx context.Context, op replica.Op) (wrote, error) {
 	t.mu.Unlock()
 	select {
 	case a := <-m.answer:
-		return a.wrote, a.err
+		return a, a.err
 	case <-ctx.Done():
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.waiting = slices.DeleteFunc(t.waiting, func(w *claim) bool { return w == m })
-		return wrote{}, refused(context.Cause(ctx))
+		return taken{}, refused(context.Cause(ctx))
 	}
 }
 
@@ -120,12 +134,25 @@ func (t *taker) serve() {
 	}
 }
 
-// available returns how many jobs can be taken now, and the group's time at which there will be more; zero if that is
-// not known.
+// available returns how many of the waiting calls can get a job now, and the group's time at which there will be more
+// jobs; zero if that is not known.
 func (t *taker) available() (n int, next int64) {
-	now := t.c.now()
-	t.c.see(func(m *machine) { n, next = m.data.Queue().Available(now) })
+	t.mu.Lock()
+	limit := min(max(len(t.waiting), 1), takeMost)
+	t.mu.Unlock()
+	now, unreadable := t.c.now(), false
+	t.c.see(func(m *machine) { n, next, unreadable = m.data.Takeable(now, t.c.types.digest(), limit) })
+	if unreadable {
+		t.warnUnreadable()
+	}
 	return n, next
+}
+
+// warnUnreadable logs once that the queue has jobs that this program cannot decode.
+func (t *taker) warnUnreadable() {
+	t.warned.Do(func() {
+		t.logger.Warn("this program cannot decode some jobs and leaves them to other workers; compare the value types in the queue's status")
+	})
 }
 
 // next removes up to n calls from those that wait. The result is false if none waits; the goroutine then ends.
@@ -136,7 +163,7 @@ func (t *taker) next(n int) ([]*claim, bool) {
 		t.serving = false
 		return nil, false
 	}
-	n = min(n, len(t.waiting), takeMost)
+	n = min(n, len(t.waiting))
 	batch := slices.Clone(t.waiting[:n])
 	t.waiting = slices.Delete(t.waiting, 0, n)
 	return batch, true
@@ -159,70 +186,168 @@ func (t *taker) await(committed groups.Watch, next int64) error {
 
 // serveBatch takes a job for each call, and returns how many got one or an error.
 func (t *taker) serveBatch(batch []*claim) (served int) {
-	answers, err := t.takeAll(batch)
+	answers, err := t.execute(len(batch), func(i int) replica.Command { return t.c.command(batch[i].op) })
 	switch {
-	case errors.Is(err, groups.ErrOffline), errors.Is(err, groups.ErrOverloaded), errors.Is(err, ErrOutcomeUnknown) && t.c.life.Err() == nil:
-		answers, err = make([]wrote, len(batch)), nil // Take waits: what was taken all the same returns when its lease ends
-	case err != nil:
-		answers = make([]wrote, len(batch))
-		if t.c.life.Err() != nil {
-			err = refused(ErrClosed)
-		}
+	case err == nil:
+	case t.open.Err() != nil:
+		err = refused(ErrClosed)
+	case errors.Is(err, groups.ErrOffline), errors.Is(err, groups.ErrOverloaded), errors.Is(err, ErrOutcomeUnknown):
+		err = nil // Take waits
 	}
 	var again []*claim
+	blocked := false
 	for i, m := range batch {
-		a := taken{answers[i], err}
-		if a.Problem == replica.Unfit {
-			a.err = refused(errUnfit)
+		a := taken{err: err}
+		if answers != nil {
+			a = answers[i]
 		}
 		if a.err == nil && !a.OK {
+			blocked = blocked || a.Problem == replica.Unfit
 			again = append(again, m)
 			continue
 		}
-		if a.OK {
-			t.hold(a.Token, replica.Text(a.Key))
-			if t.open.Err() != nil { // depart gives it back
-				a = taken{err: refused(ErrClosed)}
-			}
+		if a.OK && t.open.Err() != nil { // depart gives it back
+			a = taken{err: refused(ErrClosed)}
 		}
 		served++
 		select {
 		case m.answer <- a:
 		case <-m.ctx.Done():
 			if a.OK {
-				t.end(replica.Op{Act: replica.Return, Key: replica.Text(a.Key), With: a.Token, At: 1})
+				t.giveBack(a.Token, a.Key, 0)
 			}
 		}
 	}
+	if blocked {
+		t.skipUnreadable()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	again = slices.DeleteFunc(again, func(m *claim) bool { return m.ctx.Err() != nil })
 	t.waiting = append(again, t.waiting...)
 	return served
 }
 
-// takeAll executes the operations of the calls at once.
-func (t *taker) takeAll(batch []*claim) ([]wrote, error) {
-	cmds := make([]replica.Command, len(batch))
+// skipUnreadable delays the jobs at the front of the queue that this program cannot decode. They use no attempt.
+func (t *taker) skipUnreadable() {
+	t.warnUnreadable()
+	digest, n := t.c.types.digest(), 0
+	t.c.see(func(m *machine) { n = m.data.Blocking(digest) })
+	if n == 0 {
+		return
+	}
+	// A command without a type takes any job. After an error, the next Take is blocked again.
+	take := replica.NewCommand(0, replica.Op{Act: replica.Take, To: replica.Text(t.worker), TTL: int64(settleTime)})
+	answers, _ := t.execute(min(n, takeMost), func(int) replica.Command { return take })
+	for _, a := range answers {
+		if !a.OK {
+			break
+		}
+		delay := skipDelay + time.Duration(n)*skipDelayPerJob
+		t.c.see(func(m *machine) {
+			if m.data.Readable(a.Value, digest) { // another worker has taken an unreadable job first
+				delay = 0
+			}
+		})
+		t.giveBack(a.Token, a.Key, delay)
+	}
+}
+
+// execute executes n commands that each take a job, and adds the jobs to those that the handle holds. If the outcome is
+// unknown, it gives back the jobs that were taken before it returns the error.
+//
+// The handles of a node execute such commands one after the other. So all jobs that the node has taken since the commands
+// were sent are theirs.
+func (t *taker) execute(n int, command func(i int) replica.Command) ([]taken, error) {
+	select {
+	case t.c.instance.taking <- struct{}{}:
+		defer func() { <-t.c.instance.taking }()
+	case <-t.open.Done():
+		return nil, refused(ErrClosed)
+	}
+	cmds := make([]replica.Command, n)
 	for {
 		if err := t.c.declare(t.c.life); err != nil {
 			return nil, err
 		}
-		for i, m := range batch {
-			cmds[i] = t.c.command(m.op)
+		for i := range cmds {
+			cmds[i] = command(i)
 		}
+		var before replica.At
+		t.c.see(func(m *machine) { before = m.data.At() })
+		asked, _ := t.clock.Read()
 		res, err := t.c.group.ExecuteMany(t.c.life, cmds...)
+		if errors.Is(err, ErrOutcomeUnknown) {
+			t.reclaim(before)
+		}
 		if err != nil {
 			return nil, err
 		}
-		answers := make([]wrote, len(batch))
+		if res.Values[0].Problem == replica.UnknownTypes { // another history, which does not know the types
+			t.c.ready.Store(false)
+			continue
+		}
+		answers := make([]taken, n)
 		for i, r := range res.Values {
-			answers[i] = *r
+			if answers[i] = (taken{wrote: *r, asked: asked}); r.OK {
+				t.hold(r.Token, replica.Text(r.Key))
+			}
 		}
-		if answers[0].Problem != replica.UnknownTypes {
-			return answers, nil
-		}
-		t.c.ready.Store(false) // another history, which does not know the types
+		return answers, nil
 	}
+}
+
+// reclaim gives back the jobs that this node has taken after a log position without receiving the response. It waits
+// until the group can be reached.
+func (t *taker) reclaim(since replica.At) {
+	// The group applies the commands of a node in order, so after this one it has applied the Takes or never will.
+	if !t.c.persist(t.c.life, func(ctx context.Context) error {
+		_, err := t.c.group.Execute(ctx, replica.Command{})
+		return err
+	}) {
+		return
+	}
+	f := t.c.frozen()
+	if f == nil {
+		return
+	}
+	for token, key := range f.Queue().TakenSince(t.worker, since) {
+		if t.hold(token, replica.Text(key)) {
+			t.giveBack(token, key, 0)
+		}
+	}
+}
+
+// giveBack returns a held job that no worker has received, so that it is ready after a delay and the attempt does not
+// count. It retries in the background until the group responds or the handle is closed; then depart gives the job back.
+func (t *taker) giveBack(token uint64, key string, delay time.Duration) {
+	op := replica.Op{Act: replica.Return, Key: replica.Text(key), With: token, At: 1, TTL: int64(delay)}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return
+	}
+	t.work.Go(func() {
+		t.c.persist(t.open, func(ctx context.Context) error {
+			if err := t.send(ctx, op); !errors.Is(err, ErrLost) {
+				return err
+			}
+			return nil
+		})
+	})
+}
+
+// cancelOnClose has depart call cancel before it gives a job back; nil removes the function. The result is false if the
+// handle is already closed.
+func (t *taker) cancelOnClose(j *job, cancel func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if cancel == nil || t.closed {
+		delete(t.running, j)
+	} else {
+		t.running[j] = cancel
+	}
+	return !t.closed
 }
 
 // fail ends all calls that wait, because the group has ended on this node.
@@ -248,10 +373,13 @@ func (t *taker) drop(token uint64) {
 	delete(t.held, token)
 }
 
-func (t *taker) hold(token uint64, key replica.Text) {
+// hold adds a job to those of the handle, and reports whether it is new.
+func (t *taker) hold(token uint64, key replica.Text) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	_, known := t.held[token]
 	t.held[token] = key
+	return !known
 }
 
 // settled is the result of a command that ends a job.
@@ -300,8 +428,11 @@ func (t *taker) depart(ctx context.Context) {
 	t.left.Do(func() {
 		t.mu.Lock()
 		t.closed = true
-		t.mu.Unlock()
 		t.stop()
+		for _, cancel := range t.running {
+			cancel()
+		}
+		t.mu.Unlock()
 		idle := make(chan struct{})
 		if !t.c.background(func() {
 			defer close(idle)

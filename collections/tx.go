@@ -176,7 +176,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			}
 		}
 		if err != nil || !a.Lost() {
-			inLine = err != nil && turn != 0 // the command may have got a place in the line
+			inLine = err != nil && (inLine || turn != 0 && errors.Is(err, ErrOutcomeUnknown)) // the command may have got a place
 			return version, err
 		}
 		if inLine = turn != 0; !inLine {
@@ -270,6 +270,11 @@ func (t *txn) apply(cmd *replica.Command, now int64) (wrote, error) {
 func (t *txn) form(cmd *replica.Command) *replica.Command {
 	if older, ok := cmd.Older(); t.older && ok {
 		return &older
+	}
+	if t.begin.Overfull() { // see keepOverfull
+		keeping := *cmd
+		keeping.V3 = false
+		return &keeping
 	}
 	return cmd
 }

@@ -86,7 +86,17 @@ func (e *event) read(key, now, was any) bool {
 
 // watch implements core.
 func (c *collection) watch(ctx context.Context, from Version, yield func(*event) bool) {
+	var hidden *replica.Change // the first of the two changes that import a failed job, see appendPush
 	c.follow(ctx, from, func(s *replica.Schema, x *replica.Change, resume Version) bool {
+		switch top := string(replica.TopRank); {
+		case x.Rank == top:
+			hidden = x
+			return true
+		case x.OldRank == top && hidden != nil:
+			both := *x
+			both.Old, both.OldRank = hidden.Old, hidden.OldRank
+			x, hidden = &both, nil
+		}
 		return yield(&event{
 			kind: ChangeKind(x.What) + 1, at: x.At, version: Version(x.Version), resume: resume,
 			now: c.rowOf(s, x.Key, x.Rank, x.New), was: c.rowOf(s, x.Key, x.OldRank, x.Old),

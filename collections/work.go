@@ -5,58 +5,48 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 	"time"
 )
 
-// Pauses of [PriorityQueue.Work] before a job that has failed is tried again: the first, doubled with each attempt up to
-// the last.
+// Backoff of [PriorityQueue.Work] before a failed attempt is retried. It doubles with each attempt.
 const (
 	retryFirst = time.Second
 	retryLast  = 5 * time.Minute
 )
 
-// Work takes jobs one after the other and calls do for each, until ctx ends; it returns the reason. Call it several times
-// at once to do several jobs at once.
-//
-// While do runs, the job's lease is extended. If it is lost all the same, because the queue cannot be reached or the entry
-// was replaced or removed, the context of do ends with the cause [ErrLost]. When do returns nil, the job is done. When it
-// returns an error, the node logs that, and the job is tried again after a pause, which grows from 1 s to 5 min with the
-// attempts; see [MaxAttempts]. When ctx ends, Work waits for do, and a job that was not done is ready for others at once.
-// If do ends the job itself, by [Job.Done] or [Job.Return], its result counts only for the log.
-func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
-	return q.core.doJobs(ctx, lease, func(ctx context.Context, j *job) error { return do(ctx, q.job(j)) })
-}
+// minRenewal is the shortest time between two renewals of a job's lease.
+const minRenewal = 10 * time.Millisecond
 
-// doJobs implements core.
-func (c *collection) doJobs(ctx context.Context, lease time.Duration, do func(context.Context, *job) error) error {
+// Work takes jobs one after the other and calls do for each, until ctx ends; it returns the reason. Call it from several
+// goroutines to run several jobs at once.
+//
+// Work renews the job's lease until do returns, also after ctx has ended. If the lease cannot be renewed in time, or the
+// queue is closed, the context of do is canceled with the cause [ErrLost] before another worker can get the job. If the
+// entry was replaced or removed, the context is canceled with that cause at the next renewal.
+//
+// When do returns nil, the job is done. When it returns an error, the node logs it, and the job is retried with a backoff
+// from 1 s to 5 min; see [MaxAttempts]. When ctx ends, Work cancels the context of do and waits for it; if do then returns
+// an error, the job is ready for others at once. If do ends the job itself, by [Job.Done] or [Job.Return], its result is
+// only logged.
+func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
 	for {
-		j, err := c.take(ctx, lease)
+		job, err := q.Take(ctx, lease)
 		if err != nil {
 			return err
 		}
-		c.doJob(ctx, lease, j, do)
+		q.core.doJob(ctx, job.job, func(ctx context.Context) error { return do(ctx, job) })
 	}
 }
 
-func (c *collection) doJob(ctx context.Context, lease time.Duration, j *job, do func(context.Context, *job) error) {
-	within, stop := context.WithCancelCause(ctx)
-	renewed := make(chan struct{})
-	go func() {
-		defer close(renewed)
-		j.renew(within, stop, lease)
-	}()
-	defer stop(nil)                                                   // if do panics
-	defer context.AfterFunc(c.taker.open, func() { stop(ErrLost) })() // Close gives the job back
-	err := do(within, j)
-	lost := errors.Is(context.Cause(within), ErrLost)
-	stop(nil)
-	<-renewed
-
-	pause := retryLast
+// doJob implements core.
+func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context) error) {
+	lost, err := j.run(ctx, do)
+	backoff := retryLast
 	if n := j.attempt - 1; n < 10 {
-		pause = min(retryFirst<<n, retryLast)
+		backoff = min(retryFirst<<n, retryLast)
 	}
-	end := context.WithoutCancel(ctx) // the commands have a limit of their own
+	end := context.WithoutCancel(ctx) // the commands have a timeout of their own
 	logger := c.taker.logger.With("job", c.keyName(j.row), "attempt", j.attempt)
 	switch {
 	case j.isEnded():
@@ -67,11 +57,14 @@ func (c *collection) doJob(ctx context.Context, lease time.Duration, j *job, do 
 	case err == nil:
 		err = j.Done(end)
 	case lost: // the lease ends by itself, if it has not yet
+		if c.taker.open.Err() == nil { // otherwise Close gives the job back
+			c.taker.drop(j.token)
+		}
 	case ctx.Err() != nil:
 		err = j.giveBack(end)
 	default:
-		logger.Warn("a job failed", "err", err, "retry", pause)
-		err = j.Return(end, pause)
+		logger.Warn("a job failed", "err", err, "retry", backoff)
+		err = j.Return(end, backoff)
 	}
 	if err != nil {
 		logger.Warn("a job was lost: another worker may do it too", "err", err)
@@ -85,32 +78,77 @@ func (c *collection) keyName(r *row) string {
 	return fmt.Sprint(reflect.ValueOf(key).Elem())
 }
 
-// renew extends the lease until ctx ends. If it is lost, it calls stop.
-func (j *job) renew(ctx context.Context, stop context.CancelCauseFunc, lease time.Duration) {
-	until := time.Now().Add(lease) // the lease began before Take returned, but so does each renewal: a part of it is margin
-	tick := time.NewTicker(lease / 4)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
+// run calls do and renews the lease until do returns or panics. lost reports whether the job was lost before that.
+func (j *job) run(ctx context.Context, do func(context.Context) error) (lost bool, err error) {
+	handler, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	held, release := context.WithCancel(context.WithoutCancel(ctx))
+	var guards sync.WaitGroup
+	defer guards.Wait()
+	defer release()
+	lose := func() {
+		cancel(ErrLost)
+		release()
+	}
+	t := j.taker()
+	if !t.cancelOnClose(j, lose) {
+		return true, ErrLost
+	}
+	defer t.cancelOnClose(j, nil)
+	guards.Go(func() { j.watchLease(held, lose) })
+	guards.Go(func() { j.renew(held, lose) })
+	err = do(handler)
+	return held.Err() != nil, err
+}
+
+// watchLease calls lose when the lease may have ended, unless the worker has ended the job. It does not depend on the
+// network.
+func (j *job) watchLease(ctx context.Context, lose func()) {
+	for ctx.Err() == nil {
+		left, shortened := j.left()
+		if left == 0 {
+			if _, ended := j.ending(); !ended {
+				lose()
+			}
 			return
-		case <-tick.C:
 		}
-		if j.isEnded() {
+		sleep(ctx, min(left, j.lease/10), shortened) // timers stop while the host is suspended, but the lease does not
+	}
+}
+
+// renew extends the lease after each quarter of it, until ctx ends or the worker has ended the job. It calls lose if the
+// group reports that the job is lost.
+func (j *job) renew(ctx context.Context, lose func()) {
+	for retry := false; ; {
+		left, shortened := j.left()
+		wait := left - (leaseEnd(0, j.lease) - j.lease/4)
+		if retry {
+			wait = left / 3
+		}
+		sleep(ctx, max(min(wait, j.lease/4), minRenewal), shortened)
+		inFlight, ended := j.ending()
+		if ctx.Err() != nil || ended {
 			return
 		}
-		asked := time.Now()
-		wait, cancel := context.WithDeadline(ctx, until)
-		err := j.Extend(wait, lease)
-		cancel()
-		switch {
-		case ctx.Err() != nil || j.isEnded():
-			return
-		case err == nil:
-			until = asked.Add(lease)
-		case errors.Is(err, ErrLost), !time.Now().Before(until), errors.Is(err, ErrClosed):
-			stop(ErrLost)
+		if retry = inFlight; retry { // Done or Return can still fail
+			continue
+		}
+		err := j.Extend(ctx, j.lease)
+		if inFlight, ended := j.ending(); !inFlight && !ended && (errors.Is(err, ErrLost) || errors.Is(err, ErrClosed)) {
+			lose()
 			return
 		}
+		retry = err != nil
+	}
+}
+
+// sleep waits until d has passed, ctx ends or wake is closed.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	case <-wake:
 	}
 }

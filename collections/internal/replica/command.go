@@ -181,6 +181,7 @@ type Answer struct {
 	Rank    string // priority of a popped row
 	Count   int    // number of rows that were added, changed or removed
 	Added   int    // number of rows that were added
+	Evicted bool   // a full queue has evicted a row in the operation that pushed it
 	Token   uint64 // the granted token, or that of a Take; zero: none
 	Turn    uint64 // of a command that gives places up: who was granted Token
 }

@@ -103,15 +103,19 @@ func (q *Queue) States(now int64) [jobStates]int {
 func (q *Queue) Jobs() iter.Seq2[Row, Job] {
 	return func(yield func(Row, Job) bool) {
 		for row := range q.Descend() {
-			var j Job
-			if p, _ := q.keys.Get(row.Key); p.job != nil {
-				j = *p.job
-			}
-			if !yield(row, j) {
+			if !yield(row, q.Job(row.Key)) {
 				return
 			}
 		}
 	}
+}
+
+// Job returns what is known of the row with a key as a job.
+func (q *Queue) Job(key string) Job {
+	if p, _ := q.keys.Get(key); p.job != nil {
+		return *p.job
+	}
+	return Job{}
 }
 
 // link adds a row, which must be in keys already, to the orders.
@@ -252,9 +256,26 @@ func (r *Replica) after(d int64) int64 {
 
 // ticket returns a number that names a Take. Another history of the collection may have a Take at the same version, but
 // hardly in the same millisecond too.
-func (r *Replica) ticket() uint64 {
-	const low = 1<<22 - 1
-	return max(uint64(max(r.at.Time, 0)/1e6)<<22|(r.at.Version+r.step)&low, 1)
+func (r *Replica) ticket() uint64 { return tokenAt(At{r.at.Version + r.step, r.at.Time}) }
+
+// A token has the group's time in milliseconds, followed by the lowest bits of the version.
+const (
+	versionBits = 22
+	versionMask = 1<<versionBits - 1
+)
+
+func tokenAt(at At) uint64 {
+	return max(uint64(max(at.Time, 0)/1e6)<<versionBits|at.Version&versionMask, 1)
+}
+
+// tokenAfter reports whether a token was issued after a log position.
+func tokenAfter(token uint64, at At) bool {
+	floor := tokenAt(at)
+	if token>>versionBits != floor>>versionBits {
+		return token > floor
+	}
+	ahead := (token - floor) & versionMask // the version bits can wrap around
+	return ahead > 0 && ahead <= versionMask/2
 }
 
 // jobFields is what is known of rows as jobs. It follows the rows.

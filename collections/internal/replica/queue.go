@@ -84,22 +84,32 @@ func (q *Queue) Ascend() iter.Seq[Row] {
 // of their arrival.
 func (q *Queue) Descend() iter.Seq[Row] {
 	return func(yield func(Row) bool) {
-		top, _, ok := q.order.Max()
+		for key := range takeOrder(&q.order) {
+			if row, _ := q.Get(key); !yield(row) {
+				return
+			}
+		}
+	}
+}
+
+// takeOrder returns the keys in an order from the highest priority to the lowest, and by arrival within a priority.
+func takeOrder(order *btree.Map[string, string]) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		top, _, ok := order.Max()
 		for ok {
 			rank, more := rankOf(top), true
-			q.order.Ascend(rank, func(text, key string) bool {
+			order.Ascend(rank, func(text, key string) bool {
 				if rankOf(text) != rank {
 					return false
 				}
-				row, _ := q.Get(key)
-				more = yield(row)
+				more = yield(key)
 				return more
 			})
 			if !more {
 				return
 			}
 			ok = false
-			q.order.Descend(rank, func(text, _ string) bool { // the last row of the next lower priority
+			order.Descend(rank, func(text, _ string) bool { // the last row of the next lower priority
 				top, ok = text, true
 				return false
 			})
@@ -194,7 +204,9 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
 	r.emit(Change{What: WasPut, Key: op.key, Rank: op.to, OldRank: old.rank, New: v, Old: old.Value})
 	for r.schema.Bound > 0 && uint64(q.keys.Len()) > r.schema.Bound {
 		var ignored Answer
-		q.take(r, q.least(), WasEvicted, &ignored)
+		least := q.least()
+		a.Evicted = a.Evicted || least == op.key
+		q.take(r, least, WasEvicted, &ignored)
 	}
 }
 

@@ -1,0 +1,143 @@
+package collections
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// ErrQueueFull reports that a [Bounded] queue has no room for a new entry, because all its entries are jobs that are
+// taken or have failed. It wraps [ErrNotApplied].
+var ErrQueueFull = fmt.Errorf("%w: the queue is full of jobs that are taken or have failed", ErrNotApplied)
+
+// A replica evicts the lowest row of a full queue whatever its state, and replicas of all releases must do the same. The
+// pushing node therefore protects taken and failed jobs: when one is at risk, it chooses the row to evict in a
+// transaction.
+
+// pushMargin is the number of pushes by other nodes that this node's copy is assumed to lack at most.
+const pushMargin = 256
+
+// asFailed in the field At of a Push makes the new row a failed job. Only this package interprets it, see appendPush.
+const asFailed = 1
+
+// push implements core.
+func (c *collection) push(ctx context.Context, r request, value any) (out Outcome[one], err error) {
+	op, err := c.operation(&r)
+	if err != nil {
+		return out, err
+	}
+	a, full, version, err := c.pushAll(ctx, []replica.Op{op})
+	if err != nil {
+		return out, err
+	}
+	if full {
+		return Outcome[one]{Evicted: true}, c.refuse(ErrQueueFull)
+	}
+	c.met(a, value)
+	return Outcome[one]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
+}
+
+// pushAll executes Push and Schedule operations as one command. full reports that a row was left out because no row was
+// waiting. The result is never nil.
+func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, full bool, version Version, err error) {
+	if c.txn != nil {
+		a, full, err = c.admit(ctx, ops)
+		return a, full, 0, err
+	}
+	if err := c.declare(ctx); err != nil {
+		c.instance.numbers.wrote(new(wrote), err)
+		return new(wrote), false, 0, err
+	}
+	inFlight := int(c.instance.pushing.Add(int64(len(ops))))
+	defer c.instance.pushing.Add(-int64(len(ops)))
+	if c.within(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
+		var all []replica.Op
+		for _, op := range ops {
+			all = appendPush(all, op)
+		}
+		a, version, err = c.apply(ctx, c.command(all...))
+		return a, false, version, err
+	}
+	for confirmed := false; ; confirmed = true {
+		written := false
+		version, err = c.transact(ctx, func(ctx context.Context, in core) (err error) {
+			tx := in.(*collection)
+			a, full, err = tx.admit(ctx, ops)
+			written = len(tx.txn.writes) > 0
+			return err
+		})
+		if err == nil && !written && !confirmed { // the group has not checked that this node's copy is current
+			if err = c.strong(ctx); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return new(wrote), false, 0, err
+		}
+		return a, full, version, nil
+	}
+}
+
+// needsAdmission reports whether operations need a transaction. others is the number of rows that other calls of this
+// node are pushing.
+func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
+	var highest replica.Text
+	failed := false
+	for i := range ops {
+		highest, failed = max(highest, ops[i].To), failed || ops[i].At == asFailed
+	}
+	c.see(func(m *machine) {
+		needs = failed && m.data.Schema().Bound > 0 || m.data.NeedsAdmission(string(highest), len(ops), others+pushMargin)
+	})
+	return needs
+}
+
+// admit executes Push and Schedule operations in the transaction of the handle. It never evicts a taken or failed job.
+func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, full bool, err error) {
+	sum = new(wrote)
+	for _, op := range ops {
+		switch admission, victim := c.txn.copy.data.Admission(string(op.Key), string(op.To), c.now()); {
+		case admission == replica.Displace:
+			if _, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.Delete, Key: replica.Text(victim)})); err != nil {
+				return new(wrote), false, err
+			}
+		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.At == asFailed:
+			sum.Evicted, full = true, full || admission == replica.Full
+			sum.Added++ // as for a row that evicts itself
+			continue
+		}
+		a, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
+		if err != nil {
+			return new(wrote), false, err
+		}
+		a.Added, a.Evicted = a.Added+sum.Added, a.Evicted || sum.Evicted
+		sum = a
+	}
+	return sum, full, nil
+}
+
+// appendPush appends the operations that execute a Push or a Schedule. A failed job is one whose only attempt has ended,
+// so the same command pushes it to the front, takes it with the shortest lease, and sets its priority.
+func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
+	if op.At != asFailed {
+		return append(ops, op)
+	}
+	return append(ops,
+		replica.Op{Act: replica.Push, Key: op.Key, To: replica.TopRank, Value: op.Value},
+		replica.Op{Act: replica.Take, At: 1, TTL: 1},
+		replica.Op{Act: replica.Rank, Key: op.Key, To: op.To},
+	)
+}
+
+// awaitFailed waits until reads show the jobs of appendPush as failed, which they are once the group's time has advanced.
+func (c *collection) awaitFailed(ctx context.Context) {
+	if c.txn != nil {
+		return
+	}
+	var applied int64
+	c.see(func(m *machine) { applied = m.data.At().Time })
+	for c.now() <= applied && ctx.Err() == nil && c.pause(ctx, time.Millisecond) {
+	}
+}
