@@ -178,15 +178,23 @@ func testOtherVersions(t *testing.T, b *bench) {
 	for _, other := range []transport.Host{young, old} {
 		for _, d := range [][2]transport.Host{{other, h}, {h, other}} {
 			seen := [2]*recorder{b.record(d[0]), b.record(d[1])}
-			b.wantCode("connect without a common version", b.dial(d[0], d[1]), link.CodeIncompatibleVersion)
-			for i, r := range seen {
-				b.eventually("both sides report the versions", func() bool {
-					return slices.ContainsFunc(r.all(), func(e transport.Event) bool {
-						return e.Kind == transport.Refused && e.Peer == d[1-i].ID() && strings.Contains(e.Detail, "versions 2 to 4") &&
-							(strings.Contains(e.Detail, "versions 5 to 6") || strings.Contains(e.Detail, "version 1"))
-					})
+			reports := func(i int) bool {
+				return slices.ContainsFunc(seen[i].all(), func(e transport.Event) bool {
+					return e.Kind == transport.Refused && e.Peer == d[1-i].ID() && strings.Contains(e.Detail, "versions 2 to 4") &&
+						(strings.Contains(e.Detail, "versions 5 to 6") || strings.Contains(e.Detail, "version 1"))
 				})
 			}
+			// A dialer that is too slow to read the hello before the acceptor closes the connection learns only the code.
+			// Its next attempt has the versions.
+			for attempt := 1; ; attempt++ {
+				err := b.dial(d[0], d[1])
+				b.wantCode("connect without a common version", err, link.CodeIncompatibleVersion)
+				if err == nil || strings.Contains(err.Error(), "versions 2 to 4") || attempt == 5 {
+					break
+				}
+			}
+			b.eventually("the dialer reports the versions", func() bool { return reports(0) })
+			b.eventually("the acceptor reports the versions", func() bool { return reports(1) })
 		}
 	}
 	b.connect(speaking(1, 2), h)
