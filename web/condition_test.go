@@ -61,6 +61,20 @@ func TestSecret(t *testing.T) {
 	c.want(200, `"b"`, "GET", "api/maps/m/a", "")
 }
 
+// A collection that got its secret later has the id of the open one. The handler does not get it from the program on the
+// same node.
+func TestSecretAddedLater(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for seconds")
+	t.Parallel()
+	program, own := pair(t)
+	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m", collections.CreatedWith(), collections.WithSecret("rosebud")))
+	if _, err := m.Put(t.Context(), "a", "b"); err != nil {
+		t.Fatal(err)
+	}
+	serve(t, program).want(403, "another secret", "GET", "api/maps/m/a", "")
+	serve(t, own).want(403, "takes a secret", "GET", "api/maps/m/a", "")
+}
+
 // A node that does not answer leaves time to ask others what a collection takes.
 func TestSecretWithSilentNode(t *testing.T) {
 	t.Parallel()

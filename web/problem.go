@@ -142,6 +142,7 @@ var causes = []struct {
 	{collections.ErrNotNumbers, functions.FailedPrecondition},
 	{collections.ErrTypeMismatch, functions.FailedPrecondition},
 	{functions.ErrTypeMismatch, functions.FailedPrecondition},
+	{groups.ErrAccessMismatch, functions.PermissionDenied},
 	{collections.ErrLost, functions.Aborted},
 	{groups.ErrOverloaded, functions.ResourceExhausted},
 	{streams.ErrOffline, functions.Unavailable},
