@@ -27,12 +27,23 @@ func WithoutMDNS() Option {
 
 // applyMDNSEnv applies the value of [MDNSEnv]. The variable cannot override [WithoutMDNS].
 func applyMDNSEnv(c *node.Config, value string) error {
+	on, err := parseSwitch(value, true)
+	if err == nil && !on {
+		c.WithoutMDNS = true
+	}
+	return err
+}
+
+// parseSwitch parses an environment variable that is on or off. An empty value gives the default.
+func parseSwitch(value string, byDefault bool) (on bool, err error) {
 	switch value = input.Setting(value); strings.ToLower(value) {
 	case "off", "false", "no", "0":
-		c.WithoutMDNS = true
-	case "on", "true", "yes", "1", "":
+		return false, nil
+	case "on", "true", "yes", "1":
+		return true, nil
+	case "":
+		return byDefault, nil
 	default:
-		return fmt.Errorf("unknown value %q: want on or off", value)
+		return false, fmt.Errorf("unknown value %q: want on or off", value)
 	}
-	return nil
 }

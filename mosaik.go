@@ -77,14 +77,6 @@ const PeersEnv = "MOSAIK_PEERS"
 // opened without any.
 const DHTRoutersEnv = "MOSAIK_DHT_ROUTERS"
 
-// SecretEnv is the environment variable with the secret of networks that are opened without [WithSecret]. If it is set and
-// empty, the network is open, and the log has a warning.
-const SecretEnv = "MOSAIK_SECRET"
-
-// FormerSecretEnv is the environment variable with another secret that lets peers in, of networks that are opened without
-// [WithFormerSecret].
-const FormerSecretEnv = "MOSAIK_FORMER_SECRET"
-
 // defaultShutdownGrace bounds how long Close waits for groups and streams to depart in order.
 const defaultShutdownGrace = 10 * time.Second
 
@@ -144,19 +136,8 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	if err := applyMDNSEnv(&cfg, os.Getenv(MDNSEnv)); err != nil {
 		return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", MDNSEnv, err)
 	}
-	secret, set := os.LookupEnv(SecretEnv)
-	if cfg.Secret == "" && secret != "" {
-		if err := WithSecret(secret)(&cfg); err != nil {
-			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", SecretEnv, err)
-		}
-	}
-	if secret := os.Getenv(FormerSecretEnv); len(cfg.FormerSecrets) == 0 && input.Setting(secret) != "" {
-		if err := WithFormerSecret(secret)(&cfg); err != nil {
-			return nil, fmt.Errorf("mosaik: open: environment variable %s: %w", FormerSecretEnv, err)
-		}
-	}
-	if cfg.Secret == "" && len(cfg.FormerSecrets) > 0 {
-		return nil, fmt.Errorf("mosaik: open: there is a former secret, and no present one: set it with WithSecret or %s", SecretEnv)
+	if err := applySecretEnv(&cfg); err != nil {
+		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
 	if cfg.Key == nil {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
@@ -175,9 +156,7 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	for _, tag := range cfg.Tags {
 		input.Tell(cfg.Logger, "tag", tag, input.Setting(tag))
 	}
-	if set && cfg.Secret == "" {
-		cfg.Logger.Warn("the network is open to all: the environment variable " + SecretEnv + " is set and empty")
-	}
+	warnIfOpen(&cfg)
 	cfg.Sources = append(cfg.Sources, sources(&cfg)...)
 	n, err := node.Open(ctx, cfg)
 	if err != nil {

@@ -207,6 +207,7 @@ func WithSecret(secret string) Option {
 // while it runs: restart the nodes one after the other with the new secret and the former one, and when all have both,
 // once more without the former one. Any two nodes with a secret in common connect. It can be given three times; without
 // it the environment variable MOSAIK_FORMER_SECRET counts, see [FormerSecretEnv]. It fails without a secret of the network.
+// To give an open network its first secret, see [WithSecretOptional].
 func WithFormerSecret(secret string) Option {
 	return func(c *node.Config) error {
 		clean := input.Setting(secret)

@@ -74,3 +74,58 @@ func TestFormerSecretFromEnvironment(t *testing.T) {
 		t.Error("any number of former secrets")
 	}
 }
+
+// An open network gets its first secret while it runs. In the end a node without the secret is refused.
+func TestFirstSecret(t *testing.T) {
+	t.Parallel()
+	const network = "closing"
+	log := new(warnings)
+	logged := mosaik.WithLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	var nodes [3]*mosaik.Network
+	for _, opts := range [][]mosaik.Option{nil, {mosaik.WithSecretOptional(), mosaik.WithSecret("new")}, {mosaik.WithSecret("new")}} {
+		for i := range nodes {
+			if nodes[i] != nil {
+				nodes[i].Close()
+			}
+			nodes[i] = hermit(t, network, append(opts, logged)...)
+			for j, other := range nodes {
+				if j == i || other == nil {
+					continue
+				}
+				from, to := nodes[max(i, j)], nodes[min(i, j)] // so that both old and new settings dial
+				if err := from.Discovery().Dial(t.Context(), to.Addr()); err != nil {
+					t.Fatalf("nodes %d and %d with %d options: %v", i, j, len(opts), err)
+				}
+			}
+		}
+	}
+	if text := log.String(); strings.Count(text, "the network is open to all") != len(nodes) || strings.Contains(text, "another network secret") {
+		t.Error(text)
+	}
+	if err := hermit(t, network).Discovery().Dial(t.Context(), nodes[0].Addr()); err == nil {
+		t.Error("a node without the secret has connected")
+	}
+}
+
+func TestOptionalSecretFromEnvironment(t *testing.T) {
+	open := hermit(t, "optional")
+	fails := func(want string, opts ...mosaik.Option) {
+		t.Helper()
+		if _, err := mosaik.New(t.Context(), "optional", append(opts, mosaik.WithoutRegistry())...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error about %s", err, want)
+		}
+	}
+	t.Setenv(mosaik.SecretOptionalEnv, "\"On\"\r\n")
+	fails(mosaik.SecretEnv)
+	t.Setenv(mosaik.SecretEnv, "new")
+	fails("former secrets", mosaik.WithFormerSecret("1"), mosaik.WithFormerSecret("2"), mosaik.WithFormerSecret("3"))
+	if err := hermit(t, "optional").Discovery().Dial(t.Context(), open.Addr()); err != nil {
+		t.Error(err)
+	}
+	t.Setenv(mosaik.SecretOptionalEnv, "perhaps")
+	fails(mosaik.SecretOptionalEnv)
+	t.Setenv(mosaik.SecretOptionalEnv, "off")
+	if err := hermit(t, "optional").Discovery().Dial(t.Context(), open.Addr()); err == nil {
+		t.Error("a node with a mandatory secret has connected to an open one")
+	}
+}

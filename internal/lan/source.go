@@ -29,8 +29,9 @@ type Source struct {
 }
 
 // New returns the source of one node. Of the network's secrets, the present one and former ones, each is looked for.
+// An empty secret stands for the open network.
 func New(network id.ID, secrets ...string) *Source {
-	return &Source{network: network, secrets: slices.DeleteFunc(secrets, func(s string) bool { return s == "" })}
+	return &Source{network: network, secrets: secrets}
 }
 
 // Heard reports whether a node of the network has said on a link where it is, from another machine. Until then nothing shows

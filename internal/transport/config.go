@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,7 @@ type Config struct {
 	GivenSecret string
 
 	// FormerSecrets also let peers in, while a network changes its secret. There are FormerSecretsMost at most.
+	// [NoSecret] among them admits peers without a secret.
 	FormerSecrets []string
 
 	// Advertise is where others can reach the host besides what it listens on: multiaddrs or host:port pairs. They come
@@ -59,6 +61,12 @@ type Config struct {
 
 // FormerSecretsMost bounds the secrets that a host accepts beside its own.
 const FormerSecretsMost = 3
+
+// NoSecret is the secret of an open network. As a former secret it makes the host's secret optional.
+const NoSecret = ""
+
+// SecretOptional reports whether a host with these former secrets accepts peers without a secret.
+func SecretOptional(former []string) bool { return slices.Contains(former, NoSecret) }
 
 // The defaults of the heartbeat.
 const (

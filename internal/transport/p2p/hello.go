@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"math"
-	"math/rand/v2"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/network"
@@ -21,8 +20,8 @@ import (
 //
 //	dialler  -> hello{network, versions, incarnation, order, nonce}
 //	acceptor -> hello{network, versions, incarnation, 0, nonce}
-//	dialler  -> proof{mac…}     one for each of its network secrets; a single one, all zero, without a secret
-//	acceptor -> proof{mac}      of a secret that both sides know
+//	dialler  -> proof{mac…}     one for each of its network secrets; one that is all zero if it has none, or if it is optional
+//	acceptor -> proof{mac}      of a secret that both sides know, or all zero if both accept that
 //
 // A host has several secrets while the network changes from one to another.
 //
@@ -34,10 +33,6 @@ const (
 	controlFrameMax = 4 << 10
 	helloTimeout    = 5 * time.Second // for all of it, from when the connection is there
 	causePoll       = 5 * time.Millisecond
-
-	// versionClean is the first whose nodes clean their secrets, and may have several. Others prove to know theirs as it
-	// was given.
-	versionClean = 2
 
 	proofsMost = 1 + transport.FormerSecretsMost
 
@@ -350,15 +345,13 @@ func (ctl *control) initiate() (theirs hello, rtt time.Duration, err error) {
 		Purpose: proofPurpose, Network: h.cfg.Network,
 		Initiator: h.self, Acceptor: ctl.conn.peer, NonceI: mine.nonce, NonceA: theirs.nonce,
 	}
-	keys := h.keysFor(theirs)
-	if theirs.speaks.Max < versionClean && len(keys) > 1 { // it takes a single proof; another attempt tries another key
-		i := rand.IntN(len(keys))
-		keys = keys[i : i+1]
-	}
-	if err := ctl.send(nil, prove(&hs, keys, handshake.Initiator)); err != nil {
+	offered := h.secrets.offered(ctl.conn.peer, theirs.speaks)
+	if err := ctl.send(nil, encodeProofs(offered.prove(&hs, handshake.Initiator))); err != nil {
 		return theirs, 0, err
 	}
-	_, err = ctl.verify(&hs, keys, handshake.Acceptor)
+	if _, err = ctl.verify(&hs, offered, handshake.Acceptor); err != nil && link.CodeOf(closeError(err)) == link.CodeBadProof {
+		h.secrets.refused(ctl.conn.peer, theirs.speaks, offered)
+	}
 	return theirs, rtt, err
 }
 
@@ -376,12 +369,12 @@ func (ctl *control) respond() (theirs hello, rtt time.Duration, err error) {
 		Purpose: proofPurpose, Network: h.cfg.Network,
 		Initiator: ctl.conn.peer, Acceptor: h.self, NonceI: theirs.nonce, NonceA: mine.nonce,
 	}
-	common, err := ctl.verify(&hs, h.keysFor(theirs), handshake.Initiator)
+	common, err := ctl.verify(&hs, h.secrets.accepted(theirs.speaks), handshake.Initiator)
 	if err != nil {
 		return theirs, 0, err
 	}
 	rtt = time.Since(begin)
-	return theirs, rtt, ctl.send(nil, prove(&hs, common, handshake.Acceptor))
+	return theirs, rtt, ctl.send(nil, encodeProofs(common.prove(&hs, handshake.Acceptor)))
 }
 
 // readHello reads and judges the other side's hello.
@@ -397,46 +390,19 @@ func (ctl *control) readHello() (hello, error) {
 	return m, ctl.check(m)
 }
 
-// keysFor returns the keys of which a peer must know one. It is empty without a network secret.
-func (h *host) keysFor(theirs hello) []handshake.Key {
-	if theirs.speaks.Max < versionClean {
-		return h.givenKeys
-	}
-	return h.keys
-}
-
-// prove returns the frame with this side's proofs.
-func prove(hs *handshake.Context, keys []handshake.Key, r handshake.Role) []byte {
-	if len(keys) == 0 {
-		return encodeProofs(make([]handshake.Proof, 1))
-	}
-	proofs := make([]handshake.Proof, len(keys))
-	for i, k := range keys {
-		proofs[i] = hs.Prove(k, r)
-	}
-	return encodeProofs(proofs)
-}
-
-// verify reads the other side's proofs and returns the key that both sides know. A node without a secret takes only peers
-// that have none either: their proof is all zero, and there is no key.
-func (ctl *control) verify(hs *handshake.Context, keys []handshake.Key, r handshake.Role) (common []handshake.Key, err error) {
+// verify reads the other side's proofs and returns the credential that both sides have.
+func (ctl *control) verify(hs *handshake.Context, own credentials, r handshake.Role) (common credentials, err error) {
 	b, err := ctl.read()
 	if err != nil {
-		return nil, err
+		return common, err
 	}
 	proofs, err := decodeProofs(b)
 	if err != nil {
-		return nil, err
+		return common, err
 	}
-	if len(keys) == 0 && len(proofs) == 1 && proofs[0] == (handshake.Proof{}) {
-		return nil, nil
+	common, ok := own.verify(hs, r, proofs)
+	if !ok {
+		return common, &link.CloseError{Code: link.CodeBadProof}
 	}
-	for i, k := range keys {
-		for _, p := range proofs {
-			if hs.Verify(k, r, p) {
-				return keys[i : i+1], nil
-			}
-		}
-	}
-	return nil, &link.CloseError{Code: link.CodeBadProof}
+	return common, nil
 }

@@ -19,7 +19,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -33,8 +32,7 @@ type host struct {
 	deadAfter  time.Duration // without a sign of life
 	self       id.PeerID
 	life       *transport.Life
-	keys       []handshake.Key // of the network secret, then of former ones; empty without a secret
-	givenKeys  []handshake.Key // of the secrets as they were given, for peers of earlier versions
+	secrets    *secrets
 	log        *slog.Logger
 	loud       *rate.Limiter // of what strangers can make this host log
 	knocks     knocks
@@ -115,14 +113,7 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	if h.meter, err = newMeter(cfg.Metrics, metric.Label(cfg.Called, cfg.Network)); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
-	if cfg.Secret != "" {
-		h.keys = append(h.keys, handshake.KeyOf(cfg.Secret, cfg.Network))
-		h.givenKeys = append(h.givenKeys, handshake.KeyOf(cmp.Or(cfg.GivenSecret, cfg.Secret), cfg.Network))
-		for _, secret := range cfg.FormerSecrets {
-			h.keys = append(h.keys, handshake.KeyOf(secret, cfg.Network))
-		}
-		h.givenKeys = append(h.givenKeys, h.keys[1:]...)
-	}
+	h.secrets = newSecrets(&cfg)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	if h.stack, err = newStack(cfg, (*gater)(h)); err != nil {
 		h.cancel()

@@ -63,3 +63,24 @@ func TestFormerSecretOfEarlierVersion(t *testing.T) {
 	}
 	t.Error("never connected")
 }
+
+// An open host of an earlier version accepts only a single zero proof. A host with an optional secret sends that first,
+// and its secret after a refusal.
+func TestOptionalSecretWithEarlierVersions(t *testing.T) {
+	t.Parallel()
+	network := id.Random()
+	h := openHost(t, network, overTCP, withSecret("new"), func(c *transport.Config) { c.FormerSecrets = []string{transport.NoSecret} })
+	for _, version := range []uint8{versionClean - 1, versionOptional - 1} {
+		speaks := transport.Versions{Min: 1, Max: version}
+		earlier := func(c *transport.Config) { c.Speaks = speaks }
+		open, private := openHost(t, network, overTCP, earlier), openHost(t, network, overTCP, withSecret("new"), earlier)
+		if offered := h.secrets.offered(open.ID(), speaks); len(offered.keys) != 0 || !offered.open {
+			t.Errorf("version %d gets %d keys, and the zero proof: %v", version, len(offered.keys), offered.open)
+		}
+		connect(t, h, open)
+		if err := h.Connect(t.Context(), private.Addr()); !errors.Is(err, &link.CloseError{Code: link.CodeBadProof}) {
+			t.Errorf("version %d, first attempt: %v", version, err)
+		}
+		connect(t, h, private)
+	}
+}

@@ -18,7 +18,7 @@ type hello struct {
 	network     id.ID
 	speaks      transport.Versions
 	incarnation transport.Incarnation
-	secrets     []string // none in an open network
+	secrets     []string // transport.NoSecret in an open network
 }
 
 // dial is a host's attempt to reach a peer, shared by all calls that wait for it. All addresses are tried at once.
@@ -236,15 +236,14 @@ func (h *host) judge(peer id.PeerID, theirs hello) (link.Code, bool) {
 
 func (h *host) secrets() []string {
 	if h.cfg.Secret == "" {
-		return nil
+		return []string{transport.NoSecret}
 	}
 	return append([]string{h.cfg.Secret}, h.cfg.FormerSecrets...)
 }
 
-// knows reports whether the host shares a secret with a peer, or neither has one.
+// knows reports whether the host shares a secret with a peer, or both accept peers without one.
 func (h *host) knows(theirs []string) bool {
-	mine := h.secrets()
-	return len(mine) == 0 && len(theirs) == 0 || slices.ContainsFunc(mine, func(s string) bool { return slices.Contains(theirs, s) })
+	return slices.ContainsFunc(h.secrets(), func(s string) bool { return slices.Contains(theirs, s) })
 }
 
 func (h *host) judgePeer(peer id.PeerID, incarnation transport.Incarnation) (link.Code, bool) {

@@ -259,6 +259,19 @@ func testFormerSecret(t *testing.T, b *bench) {
 	}
 }
 
+// A host with an optional secret connects to open hosts and to those with the secret, whichever side dials.
+func testOptionalSecret(_ *testing.T, b *bench) {
+	optional := func(c *transport.Config) { c.Secret, c.FormerSecrets = "new", []string{transport.NoSecret} }
+	during := b.host(optional)
+	for _, other := range []func(*transport.Config){withSecret(""), withSecret("new"), optional} {
+		b.connect(during, b.host(other))
+		b.connect(b.host(other), during)
+	}
+	stranger := b.host(withSecret("another"))
+	b.wantCode("dial a host with another secret", b.dial(during, stranger), link.CodeBadProof)
+	b.wantCode("dial from a host with another secret", b.dial(stranger, during), link.CodeBadProof)
+}
+
 func testDisconnect(t *testing.T, b *bench) {
 	from, to := b.pair()
 	taken := b.handleSilent(to, "silent")

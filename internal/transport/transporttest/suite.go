@@ -58,6 +58,7 @@ func Run(t *testing.T, open Opener) {
 		{"wrong secret", testWrongSecret},
 		{"right secret", testRightSecret},
 		{"change of secret", testFormerSecret},
+		{"optional secret", testOptionalSecret},
 		{"disconnect", testDisconnect},
 		{"process ended", testEnded},
 		{"ban", testBan},

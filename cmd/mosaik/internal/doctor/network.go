@@ -167,6 +167,9 @@ func (p *patient) admission() (out []Result) {
 			"set the same MOSAIK_SECRET for all nodes, or for none"})
 	case secret == "":
 		out = append(out, Result{OK, "secret", "there is none: every program that knows the name and reaches a node can join", ""})
+	case transport.SecretOptional(p.opened.FormerSecrets):
+		out = append(out, Result{Warning, "secret", "it is optional: every program that knows the name and reaches a node can join",
+			"when all nodes have the secret, restart them without " + mosaik.SecretOptionalEnv})
 	case len(secret) < secretWanted:
 		out = append(out, Result{Warning, "secret", fmt.Sprintf("it has %d characters, and could be guessed", len(secret)),
 			"take a random one (openssl rand -hex 32), and change it while the network runs with MOSAIK_FORMER_SECRET"})

@@ -1,0 +1,132 @@
+package p2p
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"sync"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+const (
+	// versionClean is the first whose nodes clean their secrets, and may have several. Others prove to know theirs as it
+	// was given.
+	versionClean = 2
+
+	// versionOptional is the first whose open nodes accept a zero proof among other proofs.
+	versionOptional = 5
+
+	// maxNeedSecret bounds secrets.needSecret.
+	maxNeedSecret = 1024
+)
+
+// credentials is what one side of a hello proves and accepts.
+type credentials struct {
+	keys []handshake.Key
+	open bool // also the zero proof, which stands for no secret
+}
+
+// prove returns this side's proofs.
+func (c credentials) prove(hs *handshake.Context, r handshake.Role) []handshake.Proof {
+	var proofs []handshake.Proof
+	for _, k := range c.keys {
+		proofs = append(proofs, hs.Prove(k, r))
+	}
+	if c.open {
+		proofs = append(proofs, handshake.Proof{})
+	}
+	return proofs
+}
+
+// verify returns one credential that both sides have. It prefers a key to the zero proof.
+func (c credentials) verify(hs *handshake.Context, r handshake.Role, proofs []handshake.Proof) (common credentials, ok bool) {
+	for i, k := range c.keys {
+		for _, p := range proofs {
+			if hs.Verify(k, r, p) {
+				return credentials{keys: c.keys[i : i+1]}, true
+			}
+		}
+	}
+	if c.open && slices.Contains(proofs, handshake.Proof{}) {
+		return credentials{open: true}, true
+	}
+	return credentials{}, false
+}
+
+// secrets has the keys of a host's network secrets.
+type secrets struct {
+	keys      []handshake.Key // of the network secret, then of former ones; empty without a secret
+	givenKeys []handshake.Key // of the secrets as they were given, for peers before versionClean
+	open      bool            // the host has no secret, or its secret is optional
+
+	mu         sync.Mutex
+	needSecret map[id.PeerID]bool // peers before versionOptional that have refused the zero proof
+}
+
+func newSecrets(cfg *transport.Config) *secrets {
+	s := &secrets{open: cfg.Secret == "" || transport.SecretOptional(cfg.FormerSecrets), needSecret: make(map[id.PeerID]bool)}
+	if cfg.Secret == "" {
+		return s
+	}
+	s.keys = append(s.keys, handshake.KeyOf(cfg.Secret, cfg.Network))
+	s.givenKeys = append(s.givenKeys, handshake.KeyOf(cmp.Or(cfg.GivenSecret, cfg.Secret), cfg.Network))
+	for _, secret := range cfg.FormerSecrets {
+		if secret != transport.NoSecret {
+			s.keys = append(s.keys, handshake.KeyOf(secret, cfg.Network))
+		}
+	}
+	s.givenKeys = append(s.givenKeys, s.keys[1:]...)
+	return s
+}
+
+// accepted returns the credentials of which a peer must have one.
+func (s *secrets) accepted(theirs transport.Versions) credentials {
+	if theirs.Max < versionClean {
+		return credentials{s.givenKeys, s.open}
+	}
+	return credentials{s.keys, s.open}
+}
+
+// offered returns the credentials that the host proves to a peer that it has dialed. Older peers accept only some
+// combinations of proofs, so they get different ones in different attempts.
+func (s *secrets) offered(peer id.PeerID, theirs transport.Versions) credentials {
+	c := s.accepted(theirs)
+	if s.alternates(theirs) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if !s.needSecret[peer] {
+			return credentials{open: true}
+		}
+		c.open = false
+	}
+	if theirs.Max < versionClean && len(c.keys) > 1 { // it takes a single proof
+		i := rand.IntN(len(c.keys))
+		c.keys = c.keys[i : i+1]
+	}
+	return c
+}
+
+// alternates reports whether a peer gets either the zero proof or the others, because it refuses both together.
+func (s *secrets) alternates(theirs transport.Versions) bool {
+	return s.open && len(s.keys) > 0 && theirs.Max < versionOptional
+}
+
+// refused records that a peer has refused what was offered.
+func (s *secrets) refused(peer id.PeerID, theirs transport.Versions, offered credentials) {
+	if !s.alternates(theirs) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !offered.open {
+		delete(s.needSecret, peer)
+		return
+	}
+	if len(s.needSecret) >= maxNeedSecret {
+		clear(s.needSecret)
+	}
+	s.needSecret[peer] = true
+}

@@ -1,0 +1,84 @@
+package mosaik
+
+import (
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// SecretEnv is the environment variable with the secret of networks that are opened without [WithSecret]. If it is set and
+// empty, the network is open, and the log has a warning.
+const SecretEnv = "MOSAIK_SECRET"
+
+// FormerSecretEnv is the environment variable with another secret that lets peers in, of networks that are opened without
+// [WithFormerSecret].
+const FormerSecretEnv = "MOSAIK_FORMER_SECRET"
+
+// SecretOptionalEnv is the environment variable that has the effect of [WithSecretOptional] if it is "on". It also takes
+// off, true, false, yes, no, 1 and 0; [New] fails for any other value.
+const SecretOptionalEnv = "MOSAIK_SECRET_OPTIONAL"
+
+// WithSecretOptional also accepts peers that have no secret, so that a running open network can get its first secret:
+// restart the nodes one at a time with [WithSecret] and this option, and then once more without this option. In reverse
+// order, the same steps remove the secret.
+//
+// The network is open to everyone while any node has this option, and the node logs a warning. The option counts as one of
+// the three uses of [WithFormerSecret]. [New] fails if the node has no secret.
+func WithSecretOptional() Option {
+	return func(c *node.Config) error {
+		if transport.SecretOptional(c.FormerSecrets) {
+			return nil
+		}
+		if len(c.FormerSecrets) >= transport.FormerSecretsMost {
+			return fmt.Errorf("WithSecretOptional: the node already has %d former secrets", transport.FormerSecretsMost)
+		}
+		c.FormerSecrets = append(c.FormerSecrets, transport.NoSecret)
+		return nil
+	}
+}
+
+// applySecretEnv takes the settings for the secret from the environment, unless options have set them, and validates the
+// result.
+func applySecretEnv(c *node.Config) error {
+	invalid := func(name string, err error) error { return fmt.Errorf("environment variable %s: %w", name, err) }
+	if secret := os.Getenv(SecretEnv); c.Secret == "" && secret != "" {
+		if err := WithSecret(secret)(c); err != nil {
+			return invalid(SecretEnv, err)
+		}
+	}
+	hasFormer := slices.ContainsFunc(c.FormerSecrets, func(s string) bool { return s != transport.NoSecret })
+	if secret := os.Getenv(FormerSecretEnv); !hasFormer && input.Setting(secret) != "" {
+		if err := WithFormerSecret(secret)(c); err != nil {
+			return invalid(FormerSecretEnv, err)
+		}
+	}
+	optional, err := parseSwitch(os.Getenv(SecretOptionalEnv), false)
+	if err == nil && optional {
+		err = WithSecretOptional()(c)
+	}
+	switch {
+	case err != nil:
+		return invalid(SecretOptionalEnv, err)
+	case c.Secret != "" || len(c.FormerSecrets) == 0:
+		return nil
+	case transport.SecretOptional(c.FormerSecrets):
+		return fmt.Errorf("the secret is optional, but the node has none: set it with WithSecret or %s", SecretEnv)
+	default:
+		return fmt.Errorf("there is a former secret, and no present one: set it with WithSecret or %s", SecretEnv)
+	}
+}
+
+// warnIfOpen logs a warning if the settings suggest a private network, but it is open.
+func warnIfOpen(c *node.Config) {
+	if _, set := os.LookupEnv(SecretEnv); set && c.Secret == "" {
+		c.Logger.Warn("the network is open to all: the environment variable " + SecretEnv + " is set and empty")
+	}
+	if transport.SecretOptional(c.FormerSecrets) {
+		c.Logger.Warn("the network is open to all: this node also accepts peers without a secret; " +
+			"when all nodes have the secret, restart them without WithSecretOptional and " + SecretOptionalEnv)
+	}
+}
