@@ -8,7 +8,8 @@
 // from elsewhere.
 //
 // Without [Token] or [Authorize] only programs and browsers on the same machine are answered. Requests that come from
-// pages of other web sites are refused, see [Origins].
+// pages of other web sites are refused, see [Origins]. Behind a reverse proxy always set Token or Authorize: the handler
+// cannot detect every proxy, and the clients of one that runs on the same host would count as local.
 //
 // The manual is docs/web.md.
 package web

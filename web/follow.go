@@ -59,8 +59,10 @@ const (
 	followMost = 100 // things that one client follows
 	sendMost   = 32 << 10
 	readMost   = 32 // notes at a time
-	pingEvery  = 25 * time.Second
 )
+
+// heartbeatComment keeps clients and proxies from closing an idle event stream.
+const heartbeatComment = ": still here\n\n"
 
 // wake has the follower read its feeds.
 func (w *follower) wake() {
@@ -171,7 +173,7 @@ func (w *follower) run() error {
 			return err
 		}
 	}
-	ping := time.NewTimer(pingEvery)
+	ping := time.NewTimer(w.limits.heartbeat)
 	defer ping.Stop()
 	for {
 		over, err := w.read()
@@ -181,11 +183,11 @@ func (w *follower) run() error {
 		if err != nil || over {
 			return err
 		}
-		ping.Reset(pingEvery)
+		ping.Reset(w.limits.heartbeat)
 		select {
 		case <-w.news:
 		case <-ping.C:
-			w.add(": still here\n\n")
+			w.add(heartbeatComment)
 		case <-w.ctx.Done():
 			return context.Cause(w.ctx)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -105,46 +106,95 @@ func (c *call) streamed(name, argument string) (answer, error) {
 	}
 	ctx, cancel := c.lasting()
 	defer cancel()
-	before, after, kind := "", "\n", "application/jsonl"
-	if strings.Contains(c.http.Header.Get("Accept"), "text/event-stream") {
-		before, after, kind = "data: ", "\n\n", "text/event-stream"
-	}
-	control := http.NewResponseController(c.out)
-	_ = control.SetWriteDeadline(time.Time{}) // the first item may take long
-	write := func(before, text string) error {
-		if !c.sent {
-			c.sent = true
-			h := c.out.Header()
-			h.Set("Content-Type", kind)
-			h.Set("Cache-Control", "no-store")
-			h.Set("X-Accel-Buffering", "no")
-		}
-		_ = control.SetWriteDeadline(time.Now().Add(c.limits.stall))
-		if _, err := c.out.Write([]byte(before + text + after)); err != nil {
-			return err
-		}
-		defer control.SetWriteDeadline(time.Time{}) // as for followers
-		return control.Flush()
-	}
+	out := &itemWriter{call: c, control: http.NewResponseController(c.out), events: strings.Contains(c.http.Header.Get("Accept"), "text/event-stream")}
+	_ = out.control.SetWriteDeadline(time.Time{}) // the first item may take long
+	stop := out.startHeartbeats(cancel)
+	defer stop()
 	for text, err := range functions.CallJSON(ctx, c.net, name, argument, functions.Timeout(streamTimeout)) {
-		if err != nil && !c.sent {
-			return answer{}, err
-		}
 		if err != nil {
-			problem, _ := json.Marshal(map[string]any{"error": explain(err)})
-			if kind == "text/event-stream" {
-				before = "event: error\ndata: "
-			}
-			return answer{}, write(before, string(problem))
+			stop()
+			return answer{}, out.fail(err)
 		}
-		if err := write(before, string(compact(json.RawMessage(text)))); err != nil {
+		if err := out.item("", compact(json.RawMessage(text))); err != nil {
 			return answer{}, err
 		}
 	}
-	if !c.sent { // there was no item
+	return answer{}, out.write("") // sends the headers if there was no item
+}
+
+// itemWriter writes the response of a streaming function.
+type itemWriter struct {
+	call    *call
+	control *http.ResponseController
+	events  bool       // server-sent events instead of JSON Lines
+	mu      sync.Mutex // guards the response and call.sent while heartbeats run
+}
+
+// write sends text to the client, after the headers if they were not sent yet.
+func (w *itemWriter) write(text string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := w.call
+	if !c.sent {
 		c.sent = true
-		c.out.Header().Set("Content-Type", kind)
-		c.out.WriteHeader(http.StatusOK)
+		h := c.out.Header()
+		h.Set("Content-Type", "application/jsonl")
+		if w.events {
+			h.Set("Content-Type", "text/event-stream")
+		}
+		h.Set("Cache-Control", "no-store")
+		h.Set("X-Accel-Buffering", "no")
 	}
-	return answer{}, nil
+	_ = w.control.SetWriteDeadline(time.Now().Add(c.limits.stall))
+	if _, err := io.WriteString(c.out, text); err != nil {
+		return err
+	}
+	defer w.control.SetWriteDeadline(time.Time{}) // as for subscribers
+	return w.control.Flush()
+}
+
+// item sends a JSON text. fields are lines that precede it in a server-sent event.
+func (w *itemWriter) item(fields string, text []byte) error {
+	if w.events {
+		return w.write(fields + "data: " + string(text) + "\n\n")
+	}
+	return w.write(string(text) + "\n")
+}
+
+// fail sends err as the last item, or returns it if the status was not sent yet. Heartbeats must have stopped.
+func (w *itemWriter) fail(err error) error {
+	if !w.call.sent {
+		return err
+	}
+	problem, _ := json.Marshal(map[string]any{"error": explain(err)})
+	return w.item("event: error\n", problem)
+}
+
+// startHeartbeats sends comments on an event stream until stop is called, and calls abort if one cannot be sent. JSON Lines
+// has no comments. stop waits for the goroutine, and may be called repeatedly.
+func (w *itemWriter) startHeartbeats(abort func()) (stop func()) {
+	if !w.events {
+		return func() {}
+	}
+	stopped := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		tick := time.NewTicker(w.call.limits.heartbeat)
+		defer tick.Stop()
+		for {
+			select {
+			case <-stopped:
+				return
+			case <-tick.C:
+				if w.write(heartbeatComment) != nil {
+					abort()
+					return
+				}
+			}
+		}
+	})
+	return sync.OnceFunc(func() {
+		close(stopped)
+		running.Wait()
+	})
 }

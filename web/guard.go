@@ -111,7 +111,8 @@ func (s *site) share(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, DELETE")
-	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, "+serverHeader)
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, "+serverHeader+
+		", traceparent, tracestate, baggage")
 	h.Set("Access-Control-Allow-Private-Network", "true")
 	h.Set("Access-Control-Max-Age", "600")
 	w.WriteHeader(http.StatusNoContent)
@@ -126,10 +127,8 @@ func checkLocal(r *http.Request) error {
 	if err != nil || !from.Addr().Unmap().IsLoopback() {
 		return failf(functions.PermissionDenied, "only programs on the same machine are answered: "+allow)
 	}
-	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"} {
-		if r.Header.Get(name) != "" {
-			return failf(functions.PermissionDenied, "requests through a proxy are refused, since they may come from other machines: "+allow)
-		}
+	if evidence := proxyEvidence(r); evidence != "" {
+		return failf(functions.PermissionDenied, "requests through a proxy are refused, because they may come from other hosts (this one has %s): "+allow, evidence)
 	}
 	host := hostOf(r.Host)
 	if _, err := netip.ParseAddr(host); err != nil && !strings.EqualFold(host, "localhost") {

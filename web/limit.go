@@ -17,6 +17,7 @@ type limits struct {
 	large     int           // bodies of more bytes at a time
 	upload    time.Duration // for a body to arrive
 	stall     time.Duration // for a client to take what is sent to it
+	heartbeat time.Duration // between comments on an idle event stream
 	perSecond rate.Limit    // requests of one address
 	burst     int           // that one address may save up
 	addresses int           // whose rates are remembered
@@ -25,7 +26,7 @@ type limits struct {
 
 var defaultLimits = limits{
 	requests: 1000, followers: 20_000, body: 8 << 20, small: 64 << 10, large: 16, upload: 30 * time.Second, stall: 15 * time.Second,
-	perSecond: 1000, burst: 2000, addresses: 10_000, streams: 500,
+	heartbeat: 25 * time.Second, perSecond: 1000, burst: 2000, addresses: 10_000, streams: 500,
 }
 
 // rates limits how many requests each address makes.

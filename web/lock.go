@@ -19,11 +19,11 @@ type holder struct {
 type held struct {
 	ID    string `json:"id"`       // for the requests that keep and free it
 	Token uint64 `json:"token"`    // higher than that of all holders before
-	Lease int64  `json:"lease_ms"` // how long the client has it from this answer on, in milliseconds
+	Lease int64  `json:"lease_ms"` // in milliseconds; it began between the request and this response
 }
 
-// lockGrace is for the answer to reach the client, which counts its lease from then on. Without it another client
-// could get the lock while the first one still counts on it.
+// lockGrace is how long the server keeps a lock after its lease. It protects clients that count the lease from the arrival
+// of the response, provided that the response takes less time than this.
 const lockGrace = 2 * time.Second
 
 func lockRoutes() []*route {

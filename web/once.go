@@ -34,9 +34,18 @@ type kept struct {
 	at     time.Time // of the answer
 }
 
-// serverHeader names the server in each answer: the answers of once are not those of another one. A client that repeats a
-// request sends it back.
+// serverHeader identifies the server process in each response. Idempotency keys are known to one process only, so a client
+// sends the header with every attempt of a write, and all other processes refuse that write.
 const serverHeader = "Mosaik-Server"
+
+// checkServer returns an error for a write that names another server.
+func (s *site) checkServer(r *http.Request) error {
+	if named := r.Header.Get(serverHeader); named == "" || named == s.run || safe(r.Method) {
+		return nil
+	}
+	return &problem{Code: codeName(functions.Aborted), Effect: unknown,
+		Message: "the request names another server, or this one before its restart: this attempt was not applied, but an earlier one may have been"}
+}
 
 const (
 	onceKeep  = 10 * time.Minute // that an answer is kept
@@ -85,7 +94,7 @@ func (o *once) do(ctx context.Context, c *call, key string, free func()) (answer
 		k = before
 	default:
 		c.out = nil
-		work := context.Background()
+		work := context.WithoutCancel(ctx) // keeps the trace
 		if c.route.claims {
 			work = ctx
 		}
@@ -102,7 +111,12 @@ func (o *once) do(ctx context.Context, c *call, key string, free func()) (answer
 	case <-k.done:
 		return k.answer, k.err
 	case <-ctx.Done():
-		return answer{}, context.Cause(ctx) // the client is gone
+		// The client is gone, or a middleware has ended the request and the client still gets this response.
+		p := *explain(context.Cause(ctx))
+		if !c.route.claims {
+			p.Effect = unknown // The work continues.
+		}
+		return answer{}, &p
 	}
 }
 
@@ -172,7 +186,7 @@ func (o *once) sweepLocked() {
 // digestOf returns what tells a request from others.
 func digestOf(c *call) (sum [sha256.Size]byte) {
 	h := sha256.New()
-	for _, part := range []string{c.http.Method, c.http.URL.EscapedPath(), c.http.URL.RawQuery, c.http.Header.Get("Content-Type"), c.http.Header.Get("If-Match"), c.http.Header.Get("If-None-Match")} {
+	for _, part := range []string{c.http.Method, escapedPath(c.http.URL), c.http.URL.RawQuery, c.http.Header.Get("Content-Type"), c.http.Header.Get("If-Match"), c.http.Header.Get("If-None-Match")} {
 		_, _ = io.WriteString(h, part+"\n") // a hash takes everything
 	}
 	h.Write(c.body)

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -72,20 +73,29 @@ func (s *site) document(own []typed) object {
 		}
 		paths[path][strings.ToLower(r.method)] = r.operation(operationID(r.method, path, ids), path, t, schemas)
 	}
-	for _, r := range s.routes {
-		add(r, r.path, typed{takes: object{}, gives: object{}})
+	addRoute := func(r *route, path string) {
+		add(r, path, typed{takes: object{}, gives: object{}})
 		for _, t := range own {
 			if r.path == t.path && (r.takes == anyValue{} || r.gives == anyValue{}) {
-				add(r, strings.Replace(r.path, "{name}", url.PathEscape(t.name), 1), t)
+				add(r, strings.Replace(path, "{name}", url.PathEscape(t.name), 1), t)
 			}
 		}
 	}
-	components := object{"schemas": schemas.All()}
+	for _, r := range s.routes {
+		addRoute(r, r.path)
+	}
+	for _, r := range s.routes { // These come last, so that they never take the id of an operation above.
+		if path := r.queryKeyPath(); path != "" {
+			addRoute(r, path)
+		}
+	}
+	components := object{"schemas": schemas.All(), "headers": responseHeaders}
 	out := object{
 		"openapi": "3.1.0",
 		"info": object{
 			"title": "mosaik", "version": "1",
-			"description": "Collections, functions and streams of a mosaik network. Names and keys in paths are percent-encoded. A key that no path can have is the query parameter key instead.",
+			"description": "Collections, functions and streams of a mosaik network. Pass keys in the query parameter key. " +
+				"Names are percent-encoded in paths, so a name that contains a slash needs a proxy that does not decode paths.",
 		},
 		"servers": []object{{"url": ".."}}, "paths": paths, "components": components,
 	}
@@ -115,6 +125,11 @@ func (r *route) operation(id, path string, t typed, schemas *schema.Set) object 
 			params = append(params, object{"name": strings.TrimSuffix(name, "}"), "in": "path", "required": true, "schema": object{"type": "string"}})
 		}
 	}
+	keyInPath := strings.Contains(path, keySegment)
+	if !keyInPath && slices.Contains(r.segments, keySegment) {
+		params = append(params, object{"name": keyParam, "in": "query", "required": true, "schema": text.schema(),
+			"description": "The key: text if the keys of the collection are strings, and JSON otherwise."})
+	}
 	for _, p := range r.params {
 		params = append(params, object{"name": p.name, "in": "query", "description": p.does, "schema": p.kind.schema()})
 	}
@@ -126,8 +141,15 @@ func (r *route) operation(id, path string, t typed, schemas *schema.Set) object 
 	if !safe(r.method) && !t.several {
 		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
 			"description": "A new random text for each request, and the same one when it is repeated: it has its effect once."})
+		params = append(params, object{"name": serverHeader, "in": "header", "schema": object{"type": "string"},
+			"description": "The value from an earlier response. Send the same value with every attempt of a request: any other server refuses the request with 409."})
 	}
 	out := object{"operationId": id, "summary": r.does, "parameters": params}
+	if keyInPath {
+		out["deprecated"] = true
+		out["description"] = "Use " + r.method + " /" + r.queryKeyPath() + " with the query parameter key. " +
+			"Behind a proxy that decodes paths, a key in the path that contains ../ addresses another collection."
+	}
 	switch r.takes {
 	case nil:
 	case anyValue{}:
@@ -146,13 +168,33 @@ func (r *route) operation(id, path string, t typed, schemas *schema.Set) object 
 	default:
 		given = schemas.Of(r.gives)
 	}
-	problems := object{"description": "An error", "content": object{"application/json": object{"schema": schemas.Of(problem{})}}}
-	responses := object{"200": object{"description": "Done", "content": object{kind: object{"schema": given}}}, "default": problems}
+	headers := headerRefs(serverHeader)
+	done := object{"description": "Done", "headers": headers, "content": object{kind: object{"schema": given}}}
+	if r.method == http.MethodGet && r.gives == (anyValue{}) {
+		done["headers"] = headerRefs(serverHeader, "ETag")
+	}
+	problems := object{"description": "An error", "headers": headers, "content": object{"application/json": object{"schema": schemas.Of(problem{})}}}
+	responses := object{"200": done, "default": problems}
 	if r.empty != "" {
-		responses["204"] = object{"description": r.empty}
+		responses["204"] = object{"description": r.empty, "headers": headers}
 	}
 	out["responses"] = responses
 	return out
+}
+
+// responseHeaders describes the headers that [headerRefs] refers to.
+var responseHeaders = object{
+	"ETag":       object{"description": "Identifies the value. Send it as If-Match to write only if the value has not changed.", "schema": text.schema()},
+	serverHeader: object{"description": "Identifies the server process. It changes when the server restarts.", "schema": text.schema()},
+}
+
+// headerRefs returns the headers object of a response.
+func headerRefs(names ...string) object {
+	refs := object{}
+	for _, name := range names {
+		refs[name] = object{"$ref": "#/components/headers/" + name}
+	}
+	return refs
 }
 
 func isWord(x rune) bool {
@@ -216,7 +258,7 @@ func (c *call) describe(ctx context.Context) []typed {
 		}
 		path := "api/" + k.path + "/{name}"
 		if k.get != nil {
-			path += "/{" + keyParam + "}"
+			path += "/" + keySegment
 		} else if k == listKind {
 			path += "/{position}"
 		}

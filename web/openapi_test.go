@@ -3,7 +3,9 @@ package web
 import (
 	"context"
 	"encoding/json"
+	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -71,7 +73,7 @@ func TestOpenAPI(t *testing.T) {
 			params += 2
 		}
 		if !safe(r.method) {
-			params++ // Idempotency-Key
+			params += 2 // Idempotency-Key and Mosaik-Server
 		}
 		if !ok || len(o.Parameters) != params {
 			t.Errorf("%s %s: got %+v", r.method, r.path, o)
@@ -92,6 +94,62 @@ func TestOpenAPI(t *testing.T) {
 	for ref := range strings.SplitSeq(text, `"$ref":"#/components/schemas/`) {
 		if name, _, ok := strings.Cut(ref, `"`); ok && !strings.HasPrefix(ref, "{") && doc.Components.Schemas[name] == nil {
 			t.Errorf("there is no schema %s", name)
+		}
+	}
+}
+
+// The document prefers keys in the query, and describes the headers that conditional and repeated writes need.
+func TestOpenAPIKeysAndHeaders(t *testing.T) {
+	t.Parallel()
+	s := newSite(nil)
+	text, err := json.Marshal(s.document([]typed{{path: "api/maps/{name}/{key}", name: "stock"}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	type parameter struct {
+		Name, In string
+		Required bool
+	}
+	var doc struct {
+		Paths map[string]map[string]struct {
+			Deprecated bool
+			Parameters []parameter
+			Responses  map[string]struct{ Headers map[string]any }
+		}
+	}
+	if err := json.Unmarshal(text, &doc); err != nil {
+		t.Fatal(err)
+	}
+	withKey := 0
+	for path, operations := range doc.Paths {
+		for method, o := range operations {
+			if o.Deprecated != strings.Contains(path, "{key}") {
+				t.Errorf("%s %s: deprecated is %v", method, path, o.Deprecated)
+			}
+			if o.Deprecated {
+				withKey++
+			}
+			for status, r := range o.Responses {
+				if r.Headers["Mosaik-Server"] == nil {
+					t.Errorf("%s %s: the response %s lacks Mosaik-Server", method, path, status)
+				}
+			}
+			if !slices.Contains(o.Parameters, parameter{"key", "query", true}) {
+				continue
+			}
+			withKey--
+			r, parts, err := s.find(strings.ToUpper(method), path[1:], url.Values{"key": {"../k"}})
+			if err != nil || parts["key"] != "../k" || !strings.Contains(r.path, "{key}") {
+				t.Errorf("%s %s: the server does not take the key: %v, %v", method, path, parts, err)
+			}
+		}
+	}
+	if withKey != 0 {
+		t.Errorf("%d operations with the key in the path have no replacement", withKey)
+	}
+	for _, path := range []string{"/api/maps/{name}/get", "/api/maps/stock/get", "/api/cells/{name}", "/api/lists/{name}/{position}"} {
+		if doc.Paths[path]["get"].Responses["200"].Headers["ETag"] == nil {
+			t.Errorf("get %s lacks ETag", path)
 		}
 	}
 }

@@ -37,7 +37,7 @@ type job struct {
 	ID string `json:"id"` // for the requests that end the job
 	queued
 	Attempt int   `json:"attempt"`
-	Lease   int64 `json:"lease_ms"` // how long the client has it from this answer on, in milliseconds
+	Lease   int64 `json:"lease_ms"` // in milliseconds; it began between the request and this response
 }
 
 var (

@@ -48,8 +48,29 @@ const (
 	flag   paramKind = "flag"
 )
 
-// keyParam takes the place of a {key} in a path, for keys that no path can have, such as "..".
-const keyParam = "key"
+const (
+	// keyParam is the query parameter that replaces the keySegment of a path. It is the safe form: clients and proxies
+	// normalize paths, but leave queries unchanged.
+	keyParam   = "key"
+	keySegment = "{" + keyParam + "}"
+
+	// getSegment may end the path of a read that has keyParam. It gives the read a path of its own in the OpenAPI document,
+	// which cannot tell it from the listing by a query parameter.
+	getSegment = "get"
+)
+
+// queryKeyPath returns the path of the route for requests with keyParam. It is empty if the route has no key.
+func (r *route) queryKeyPath() string {
+	before, after, ok := strings.Cut(r.path, "/"+keySegment)
+	switch {
+	case !ok:
+		return ""
+	case r.method == http.MethodGet:
+		return before + after + "/" + getSegment
+	default:
+		return before + after
+	}
+}
 
 // find returns the route for a request, and the parts of the path that stand for the names in it.
 func (s *site) find(method, path string, query url.Values) (*route, map[string]string, error) {
@@ -79,7 +100,7 @@ func (s *site) find(method, path string, query url.Values) (*route, map[string]s
 	if len(segments) > 1 && strings.TrimSuffix(segments[1], "s") == listKind.name {
 		return nil, nil, failf(functions.NotFound, "there is nothing at %.80q: a vec is a list here, at api/lists/NAME", path)
 	}
-	return nil, nil, failf(functions.NotFound, "there is nothing at %.80q: api/openapi.json has all paths. Slashes in names and keys are written as %%2F", path)
+	return nil, nil, failf(functions.NotFound, "there is nothing at %.80q: api/openapi.json has all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)
 }
 
 // match reports whether a path is one of the route. If the query has a key, the path has none.
@@ -87,7 +108,7 @@ func (r *route) match(segments []string, query url.Values) (map[string]string, b
 	parts, rest := make(map[string]string), segments
 	given := false
 	for _, want := range r.segments {
-		if want == "{"+keyParam+"}" && query.Has(keyParam) {
+		if want == keySegment && query.Has(keyParam) {
 			parts[keyParam], given = query.Get(keyParam), true
 			continue
 		}
@@ -100,6 +121,9 @@ func (r *route) match(segments []string, query url.Values) (map[string]string, b
 			return nil, false
 		}
 		rest = rest[1:]
+	}
+	if given && r.method == http.MethodGet && len(rest) == 1 && rest[0] == getSegment {
+		rest = nil
 	}
 	return parts, len(rest) == 0 && given == query.Has(keyParam)
 }

@@ -29,7 +29,7 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.setDeadlines(w, r)()
 	harden(w.Header())
 	w.Header().Set(serverHeader, s.run)
-	full := r.URL.EscapedPath()
+	full := escapedPath(r.URL)
 	if !strings.HasPrefix(full, "/") {
 		full = "/" + full // http.StripPrefix("/mosaik/", …) takes the first slash, too
 	}
@@ -60,7 +60,7 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			err = s.handle(w, r, at)
 		}
 		if err != nil {
-			refuse(w, explain(err))
+			refuse(w, s.problemOf(r, err))
 		}
 		return
 	}
@@ -106,6 +106,18 @@ func (s *site) enter(r *http.Request, at string) error {
 		return err
 	}
 	return s.start()
+}
+
+// problemOf returns the response to a request that has failed. A write that names another server is never told to retry:
+// its client would conclude that no earlier attempt was applied.
+func (s *site) problemOf(r *http.Request, err error) *problem {
+	p := explain(err)
+	if status := p.httpStatus(); status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
+		if other := s.checkServer(r); other != nil {
+			return explain(other)
+		}
+	}
+	return p
 }
 
 // refuse answers with a problem.
@@ -173,6 +185,9 @@ func (s *site) handle(w http.ResponseWriter, r *http.Request, at string) error {
 	if err != nil {
 		return wrongf("", "the query cannot be read: %v", err)
 	}
+	if err := checkOriginalPath(r); err != nil {
+		return err
+	}
 	if r.Method == http.MethodOptions {
 		return s.offer(w, at, query)
 	}
@@ -181,6 +196,7 @@ func (s *site) handle(w http.ResponseWriter, r *http.Request, at string) error {
 		return err
 	}
 	c := &call{site: s, http: r, out: w, route: route, parts: parts}
+	c.warnOfKeyInPath(query)
 	if err := c.parse(query); err != nil {
 		return err
 	}
@@ -196,10 +212,9 @@ func (s *site) handle(w http.ResponseWriter, r *http.Request, at string) error {
 	}
 	c.allowTime()
 	var a answer
-	if before := r.Header.Get(serverHeader); before != "" && before != s.run && !safe(r.Method) {
+	if err := s.checkServer(r); err != nil { // after the body was read, so that a client that is still sending gets the response
 		free()
-		return &problem{Code: codeName(functions.Aborted), Effect: unknown,
-			Message: "the request was sent to another server before, or to this one before it was restarted, which may have done it"}
+		return err
 	}
 	if key := r.Header.Get("Idempotency-Key"); key != "" && !safe(r.Method) {
 		a, err = s.once.do(r.Context(), c, key, free)

@@ -42,6 +42,8 @@ type site struct {
 	hub       hub
 	watcher   watcher
 	following followers
+
+	keyInPathWarning sync.Once
 }
 
 func newSite(net *mosaik.Network) *site {

@@ -36,7 +36,25 @@ func position(resume, version collections.Version) string {
 	return strconv.FormatUint(uint64(resume), 36) + "." + strconv.FormatUint(uint64(version), 36)
 }
 
-// parsePosition is the opposite. What is no position is that of a new follower, and so is a plain version: it does
+// resetPosition is the position of a subscriber whose copy is incomplete. It does not parse, so every server of every
+// release responds to it with a reset. An empty position would mean "from now on" with the parameter changes.
+const resetPosition = "reset"
+
+// resetNote starts a reset. Its position applies until the subscriber has received "ready".
+var resetNote = note{body: `"kind":"reset"}`, at: resetPosition}
+
+// positionAfter returns the position of a subscriber that has received c. previous is the resume of the change before c.
+//
+// A subscriber that reconnects in the middle of a write gets all changes of that write again. That would corrupt the copy
+// of a list, whose changes are not idempotent, so such a subscriber gets a reset.
+func (x *watch) positionAfter(c *change, previous collections.Version) string {
+	if x.kind == listKind && c.resume == previous {
+		return resetPosition
+	}
+	return position(c.resume, c.version)
+}
+
+// parsePosition is the opposite of position. What is no position is that of a new follower, and so is a plain version: it does
 // not say of which history it is.
 func parsePosition(at string) (resume, version collections.Version) {
 	a, b, _ := strings.Cut(at, ".")
@@ -96,6 +114,8 @@ func (w *follower) named(name string) *call {
 func (x *watch) run(from collections.Version) {
 	lost := false
 	for c := range x.kind.watch(x.source.life, x.opened.handle, from) {
+		previous := from
+		from = c.resume
 		if c.kind == collections.Reset {
 			lost = true // each follower reads the elements at its own pace
 		}
@@ -106,7 +126,7 @@ func (x *watch) run(from collections.Version) {
 			}
 			continue
 		}
-		n := note{body: c.body(), at: position(c.resume, c.version), version: c.version}
+		n := note{body: c.body(), at: x.positionAfter(&c, previous), version: c.version}
 		x.source.feed.publish(n)
 		x.mu.Lock()
 		if c.kind == collections.Cleared {
@@ -216,7 +236,7 @@ func (x *watch) catchUpKey(f *following, key collections.JSON, fresh bool) error
 	current := func() error {
 		version, value := x.kind.get(x.opened.handle, key)
 		f.seen = version
-		if err := f.write(note{body: `"kind":"reset"}`}); err != nil {
+		if err := f.write(resetNote); err != nil {
 			return err
 		}
 		if value != "" {
@@ -253,12 +273,14 @@ func (x *watch) resume(f *following, fresh bool, now collections.Version, concer
 		}
 		seen = max(seen, c.version)
 		n := note{body: c.body()}
-		if c.resume != noPosition {
-			at = position(c.resume, c.version)
-			if !all {
-				n.at = at
-			}
+		switch {
+		case all:
+			n.at, at = resetPosition, position(c.resume, c.version)
+		case c.resume != noPosition:
+			at = x.positionAfter(&c, from)
+			n.at = at
 		}
+		from = c.resume
 		if concerns(&c) {
 			if err := f.write(n); err != nil {
 				return err

@@ -1,0 +1,89 @@
+package web
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+// proxyHeaders are the request headers that reverse proxies add.
+var proxyHeaders = []string{
+	"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Proto",
+	"X-Forwarded-Server", "X-Real-IP", originalURIHeader,
+}
+
+// originalURIHeader is the header in which a proxy can pass the request target that it received.
+const originalURIHeader = "X-Original-URI"
+
+// proxyEvidence describes what shows that a request came through a proxy. An empty result does not prove that the request
+// is direct: a proxy that uses HTTP/1.1 and adds no header, or that forwards TCP connections, cannot be detected.
+func proxyEvidence(r *http.Request) string {
+	for _, name := range proxyHeaders {
+		if r.Header.Get(name) != "" {
+			return "the header " + name
+		}
+	}
+	// nginx without proxy_http_version adds no header, but sends this combination. Direct HTTP/1.0 clients such as ab and
+	// curl --http1.0 omit the header, because closing is the default in that version.
+	if !r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Connection"), "close") {
+		return `HTTP/1.0 with "Connection: close", as nginx sends by default`
+	}
+	return ""
+}
+
+// checkOriginalPath returns an error if the proxy reports a path whose encoded slashes it has decoded, or whose dot
+// segments it has resolved. The request would then address another key or collection than the client meant. Other
+// rewrites, such as a removed prefix, are allowed.
+func checkOriginalPath(r *http.Request) error {
+	original, _, _ := strings.Cut(r.Header.Get(originalURIHeader), "?")
+	if original == "" {
+		return nil
+	}
+	sent, received := ambiguousSegments(original), ambiguousSegments(escapedPath(r.URL))
+	if sent <= received {
+		return nil
+	}
+	return wrongf(originalURIHeader, "a proxy has changed the meaning of the path %.80q: pass the key in the query parameter key, "+
+		"or configure the proxy to forward the path without decoding it", original)
+}
+
+// ambiguousSegments counts the segments of an escaped path that a proxy splits or removes when it normalizes the path.
+func ambiguousSegments(escaped string) (n int) {
+	for segment := range strings.SplitSeq(escaped, "/") {
+		if text, _ := url.PathUnescape(segment); text == "." || text == ".." || strings.Contains(text, "/") {
+			n++
+		}
+	}
+	return n
+}
+
+// warnOfKeyInPath logs one warning per handler if a request has its key in the path and came through a proxy that does not
+// report the original path. The server cannot tell whether that proxy has changed the path.
+func (c *call) warnOfKeyInPath(query url.Values) {
+	if !slices.Contains(c.route.segments, keySegment) || query.Has(keyParam) || c.http.Header.Get(originalURIHeader) != "" {
+		return
+	}
+	if evidence := proxyEvidence(c.http); evidence != "" {
+		c.keyInPathWarning.Do(func() {
+			node.Of(c.net).Logger.Warn("a request through a proxy has its key in the path: if the proxy decodes paths, a key that contains ../ "+
+				"addresses another collection; pass keys in the query parameter key", "route", c.route.method+" "+c.route.path, "proxy", evidence)
+		})
+	}
+}
+
+// escapedPath returns the path of u with its encoded slashes intact. [url.URL.EscapedPath] alone turns them into separators
+// if the client has left any other character unescaped, such as | or a non-ASCII letter.
+func escapedPath(u *url.URL) string {
+	if decoded, err := url.PathUnescape(u.RawPath); u.RawPath == "" || err != nil || decoded != u.Path {
+		return u.EscapedPath()
+	}
+	segments := strings.Split(u.RawPath, "/")
+	for i, raw := range segments {
+		text, _ := url.PathUnescape(raw) // The whole path is valid.
+		segments[i] = strings.ReplaceAll((&url.URL{Path: text, RawPath: raw}).EscapedPath(), "/", "%2F")
+	}
+	return strings.Join(segments, "/")
+}
