@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/leak"
+	"github.com/mosaik-go/mosaik/internal/parallel"
 	"github.com/mosaik-go/mosaik/internal/proctest"
 	"github.com/mosaik-go/mosaik/internal/tier"
 	"github.com/mosaik-go/mosaik/streams"
@@ -23,7 +25,66 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
+func TestMain(m *testing.M) {
+	parallel.Tests(8) // Most tests wait for leases.
+	os.Exit(leak.Check(m.Run()))
+}
+
+// client is an interpreter with the module for its language.
+type client struct{ program, extension string }
+
+var (
+	python = client{"python3", ".py"}
+	node   = client{"node", ".mjs"}
+)
+
+// eachClient runs a test for both clients, in parallel.
+func eachClient(t *testing.T, test func(*testing.T, client)) {
+	t.Parallel()
+	for _, c := range []client{python, node} {
+		t.Run(c.program, func(t *testing.T) {
+			t.Parallel()
+			tier.Tool(t, c.program)
+			test(t, c)
+		})
+	}
+}
+
+// command returns a command that runs a script of testdata, given without its extension, against the server at url. Its
+// directory has copies of the script and of the client's module.
+func (c client) command(t *testing.T, url, script string, args ...string) *exec.Cmd {
+	t.Helper()
+	dir := t.TempDir()
+	for _, from := range []string{"../../web/clients/mosaik" + c.extension, "testdata/" + script + c.extension} {
+		text, err := os.ReadFile(from)
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, filepath.Base(from)), text, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.Command(tier.Tool(t, c.program), append([]string{script + c.extension}, args...)...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "MOSAIK_WEB_URL="+url, "PYTHONUNBUFFERED=1")
+	return cmd
+}
+
+// serve serves a handler on loopback until the test ends, and returns its URL.
+func serve(t *testing.T, h http.Handler) string {
+	s := httptest.NewServer(h)
+	t.Cleanup(func() {
+		s.CloseClientConnections()
+		s.Close()
+	})
+	return s.URL
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // must fails the test on an error, and closes the value when the test ends.
 func must[T interface{ Close() error }](t *testing.T) func(T, error) T {
@@ -72,49 +133,29 @@ func offer(t *testing.T, net *mosaik.Network) (numbers *collections.Map[int, int
 
 // The clients do what they document, also while the server is restarted.
 func TestClients(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ program, module, script string }{
-		{"python3", "mosaik.py", "clients.py"},
-		{"node", "mosaik.mjs", "clients.mjs"},
-	} {
-		t.Run(c.program, func(t *testing.T) {
-			t.Parallel()
-			tier.Tool(t, c.program)
-			nodes := testnet.Loopback(t, 2)
-			nodes.DiscoverAll(t.Context())
-			program, own := nodes.Node(0), nodes.Node(1)
-			numbers := offer(t, program)
-			dir := t.TempDir()
-			for from, to := range map[string]string{"../../web/clients/" + c.module: c.module, "testdata/" + c.script: c.script} {
-				text, err := os.ReadFile(from)
-				if err == nil {
-					err = os.WriteFile(filepath.Join(dir, to), text, 0o600)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
+	eachClient(t, func(t *testing.T, c client) {
+		nodes := testnet.Loopback(t, 2)
+		nodes.DiscoverAll(t.Context())
+		program, own := nodes.Node(0), nodes.Node(1)
+		numbers := offer(t, program)
+		server, address := listenAt(t, own, "127.0.0.1:0")
+		script := proctest.Start(t, c.command(t, "http://"+address, "clients"))
+		script.Expect("^restart$")
+		for n := range 20 {
+			if n == 7 {
+				server.Close()
+				<-server.ended
 			}
-			server, address := listenAt(t, own, "127.0.0.1:0")
-			cmd := exec.Command(c.program, c.script)
-			cmd.Dir, cmd.Env = dir, append(os.Environ(), "MOSAIK_WEB_URL=http://"+address)
-			client := proctest.Start(t, cmd)
-			client.Expect("^restart$")
-			for n := range 20 {
-				if n == 7 {
-					server.Close()
-					<-server.ended
-				}
-				if n == 14 {
-					server, _ = listenAt(t, own, address)
-				}
-				if _, err := numbers.Add(t.Context(), 3, 1); err != nil {
-					t.Fatal(err)
-				}
+			if n == 14 {
+				server, _ = listenAt(t, own, address)
 			}
-			client.Finish()
-			own.Close() // before the program leaves its collections, which would wait for this node
-		})
-	}
+			if _, err := numbers.Add(t.Context(), 3, 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		script.Finish()
+		own.Close() // before the program leaves its collections, which would wait for this node
+	})
 }
 
 // server is an HTTP server that can be replaced.

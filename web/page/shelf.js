@@ -152,7 +152,14 @@ export class Shelf {
 		const body = value === undefined ? {} : { body: value };
 		const place = method === "GET" ? "error" : "notice";
 		try {
+			if (await this.misrouted()) {
+				this[place] = "A proxy decodes paths, so this page cannot address a collection with this name.";
+				this.refresh();
+				return undefined;
+			}
 			const answer = await fetch(this.path + rest, { method, ...body, headers: { "Content-Type": "text/plain", ...headers } }); // read as the type that the collection has
+			const server = answer.headers.get("Mosaik-Server");
+			this.server = server ?? this.server;
 			const result = answer.status === 204 ? undefined : parse(await answer.text());
 			if (answer.ok) {
 				this[place] = undefined;
@@ -161,20 +168,44 @@ export class Shelf {
 			if (method === "GET" && answer.status === 404 && result?.field) { // the collection is there
 				return { missing: true };
 			}
-			if (answer.status === 412) {
+			const uncertain = method !== "GET" && this.attempt?.uncertain; // an earlier attempt may have been applied
+			if (answer.status === 409 && !uncertain && server && server !== (headers["Mosaik-Server"] ?? server)) {
+				return { misdirected: true };
+			}
+			if (answer.status === 412 && !uncertain) {
 				return { changed: true };
 			}
 			this[place] = result?.message ?? `The server answers with status ${answer.status}`;
-			if (result?.effect === "unknown" && method !== "GET") {
+			if (uncertain && [429, 503].includes(answer.status) && result?.effect === "none") {
+				this.refresh();
+				return { lost: true };
+			}
+			if (uncertain || (result?.effect === "unknown" && method !== "GET")) {
 				this[place] += ". It may have been done all the same: look before you repeat it";
 			}
 		} catch {
-			this[place] = method === "GET" ? "The server does not answer." : "The server does not answer. Try again: it is done only once.";
+			this[place] = method === "GET" ? "The server does not answer." : "The server does not answer. Try again: it is done at most once.";
 			this.refresh();
 			return method === "GET" ? undefined : { lost: true };
 		}
 		this.refresh();
 		return undefined;
+	}
+
+	/**
+	 * misrouted reports whether a proxy would turn the name of this collection into another path.
+	 * @returns {Promise<boolean>}
+	 */
+	async misrouted() {
+		if (this.name.includes("/") && !this.keepsPaths) { // this path does not exist, unless a proxy decodes it
+			const { status } = await fetch("api/maps%2Fprobe?limit=0");
+			this.keepsPaths = status === 404;
+			if (status !== 400 && status !== 404) {
+				throw new Error(`status ${status}`);
+			}
+			return status === 400;
+		}
+		return false;
 	}
 
 	look(choice) {
@@ -225,14 +256,25 @@ export class Shelf {
 		this.refresh();
 	}
 
-	// write returns whether it was done. One that is repeated because there was no answer is done once.
+	// write returns whether it was done. One that is repeated because there was no response is done at most once: each attempt
+	// names the server that knows its idempotency key, and other servers refuse it.
 	async write(method, rest, value, etag) {
 		const what = JSON.stringify([method, rest, value, etag]);
 		if (this.attempt?.what !== what) {
-			this.attempt = { what, key: Array.from(crypto.getRandomValues(new Uint32Array(4))).join("-") };
+			this.attempt = { what, key: Array.from(crypto.getRandomValues(new Uint32Array(4))).join("-"), server: this.server };
 		}
-		const answer = await this.send(method, rest, value, { "Idempotency-Key": this.attempt.key, ...(etag && { "If-Match": etag }) });
+		const attempt = this.attempt;
+		const send = () => this.send(method, rest, value, {
+			"Idempotency-Key": attempt.key, ...(attempt.server && { "Mosaik-Server": attempt.server }), ...(etag && { "If-Match": etag }),
+		});
+		let answer = await send();
+		if (answer?.misdirected) { // after a restart, or behind a load balancer
+			attempt.server = undefined;
+			answer = await send();
+		}
 		if (answer?.lost) {
+			attempt.uncertain = true;
+			attempt.server ??= "unknown"; // every server refuses this name
 			return false;
 		}
 		this.attempt = undefined;

@@ -63,6 +63,9 @@ const lines = net.list("lines");
 for (const line of ["b", "c"]) await lines.append(line);
 await lines.insert(0, "a");
 await lines.put(2, "d");
+await fails("invalid_argument", "none", "position", () => lines.insert("clear", "x"));
+await fails("invalid_argument", "none", "position", () => lines.put("../../maps/texts/a", "x"));
+await fails("invalid_argument", "none", "name", () => net.list(".").pop());
 equal([await all(lines.items()), await lines.get(1), await lines.get(7)], [["a", "b", "d"], "b", undefined]);
 equal([(await lines.pop()).value, (await lines.pop({ last: true })).value, (await lines.clear()).value], ["a", "d", 1]);
 

@@ -62,6 +62,7 @@ equal(
     (list(lines.items()), lines.get(1), lines.get(7), lines.pop().value, lines.pop(last=True).value),
     (["a", "b", "d"], "b", None, "a", "d"),
 )
+fails("invalid_argument", "none", "position", lambda: lines.insert("clear", "x"))
 equal(lines.clear().value, 1)
 
 equal(net.call("double", 21), 42)

@@ -1,0 +1,63 @@
+//go:build unix
+
+package clients
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+// A forked child uses no connection of its parent, and does not end its parent's jobs and locks.
+func TestFork(t *testing.T) {
+	tier.Need(t, tier.CI, "it starts several processes")
+	t.Parallel()
+	own := testnet.Loopback(t, 1).Node(0)
+	offer(t, own)
+	proctest.Start(t, python.command(t, serve(t, web.Handler(own)), "fork")).Finish()
+}
+
+// The workers of gunicorn --preload inherit a client that was already used, and each request gets its own user's data.
+func TestGunicornPreload(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs gunicorn")
+	t.Parallel()
+	gunicorn := tier.Tool(t, "gunicorn")
+	own := testnet.Loopback(t, 1).Node(0)
+	users := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](own, "users"))
+	const workers = 4
+	for i := range workers {
+		_, err := users.Put(t.Context(), fmt.Sprint("user", i), fmt.Sprint("data of user", i))
+		check(t, err)
+	}
+	script := python.command(t, serve(t, web.Handler(own)), "wsgi")
+	cmd := exec.Command(gunicorn, "--preload", "--workers", fmt.Sprint(workers), "--bind", "127.0.0.1:0", "wsgi:application")
+	cmd.Dir, cmd.Env = script.Dir, script.Env
+	server := proctest.Start(t, cmd, proctest.MergeStderr())
+	defer server.Wait()
+	defer server.Signal(syscall.SIGTERM) // The master stops its workers.
+	url := server.Expect(`Listening at: (http://\S+)`)[1]
+	for range workers {
+		server.Expect("Booting worker")
+	}
+	var visitors sync.WaitGroup
+	for i := range workers {
+		visitors.Go(func() {
+			for range 50 {
+				if status, got := request(t, http.MethodGet, fmt.Sprint(url, "/user", i), "", ""); got != fmt.Sprint("data of user", i) {
+					t.Errorf("user%d got %d %.100q", i, status, got)
+					return
+				}
+			}
+		})
+	}
+	visitors.Wait()
+}

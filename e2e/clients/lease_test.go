@@ -1,0 +1,167 @@
+package clients
+
+import (
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+// leaseLab has a queue with the job "first", a lock, and a handler for both.
+type leaseLab struct {
+	t       *testing.T
+	jobs    *collections.PriorityQueue[int, string, string]
+	lock    *collections.Lock
+	handler http.Handler
+}
+
+func newLeaseLab(t *testing.T) *leaseLab {
+	tier.Need(t, tier.CI, "it waits for leases to end")
+	own := testnet.Loopback(t, 1).Node(0)
+	lab := &leaseLab{
+		t: t, handler: web.Handler(own), lock: must[*collections.Lock](t)(collections.NewLock(own, "nightly")),
+		jobs: must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](own, "jobs")),
+	}
+	lab.push("first")
+	check(t, lab.lock.When().Online(t.Context()))
+	return lab
+}
+
+func (lab *leaseLab) push(key string) {
+	if _, err := lab.jobs.Push(lab.t.Context(), 0, key, ""); err != nil {
+		lab.t.Error(err)
+	}
+}
+
+// takeOver waits until the lease of the client has ended, and takes the job or the lock.
+func (lab *leaseLab) takeOver(what string) {
+	var err error
+	if what == "job" {
+		_, err = lab.jobs.Take(lab.t.Context(), time.Hour)
+	} else {
+		_, err = lab.lock.Acquire(lab.t.Context())
+	}
+	if err != nil {
+		lab.t.Error(err)
+	}
+}
+
+// delay handles a request, and sends the response after wait has returned.
+func (lab *leaseLab) delay(w http.ResponseWriter, r *http.Request, wait func()) {
+	response := httptest.NewRecorder()
+	lab.handler.ServeHTTP(response, r)
+	wait()
+	maps.Copy(w.Header(), response.Header())
+	w.WriteHeader(response.Code)
+	w.Write(response.Body.Bytes())
+}
+
+// start runs the script that takes a job or the lock for a lease in seconds. intercept gets each request with the last
+// segment of its path, and reports whether it has responded.
+func (lab *leaseLab) start(c client, what, lease string, intercept func(action string, w http.ResponseWriter, r *http.Request) bool) *proctest.Process {
+	url := serve(lab.t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !intercept(path.Base(r.URL.Path), w, r) {
+			lab.handler.ServeHTTP(w, r)
+		}
+	}))
+	return proctest.Start(lab.t, c.command(lab.t, url, "lease", what, lease))
+}
+
+// eachLease runs a test for jobs and locks of both clients.
+func eachLease(t *testing.T, test func(t *testing.T, lab *leaseLab, c client, what string)) {
+	eachClient(t, func(t *testing.T, c client) {
+		for _, what := range []string{"job", "lock"} {
+			t.Run(what, func(t *testing.T) {
+				t.Parallel()
+				test(t, newLeaseLab(t), c, what)
+			})
+		}
+	})
+}
+
+// A client does not start work whose lease has ended while the response was in flight.
+func TestResponseAfterLease(t *testing.T) {
+	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
+		var delayed atomic.Bool
+		script := lab.start(c, what, "1", func(action string, w http.ResponseWriter, r *http.Request) bool {
+			if action != "take" && action != "acquire" || delayed.Swap(true) {
+				return false
+			}
+			lab.delay(w, r, func() {
+				lab.takeOver(what)
+				lab.push("second")
+			})
+			return true
+		})
+		if got, want := script.Next(), map[string]string{"job": "started second", "lock": "aborted"}[what]; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// A client whose renewals get no response knows of the loss by the time another worker has the job or the lock.
+func TestLossIsSignaledFirst(t *testing.T) {
+	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
+		var disconnected atomic.Bool
+		script := lab.start(c, what, "2", func(action string, w http.ResponseWriter, r *http.Request) bool {
+			switch {
+			case action == "take" || action == "acquire":
+				lab.delay(w, r, func() { time.Sleep(400 * time.Millisecond) }) // the latency of the response
+			case action == "extend" && disconnected.Load():
+				<-r.Context().Done()
+			default:
+				return false
+			}
+			return true
+		})
+		script.Expect("^started")
+		disconnected.Store(true)
+		lab.takeOver(what)
+		if got := script.Ask("state"); got != "lost" {
+			t.Errorf("another worker has the %s, and the client reports %q", what, got)
+		}
+	})
+}
+
+// While the work runs, a client renews the lease that the server has granted, also after a renewal has failed. The script
+// for Node.js has also aborted the signal of its worker.
+func TestRenewalContinues(t *testing.T) {
+	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
+		var started, failed atomic.Bool
+		renewed := make(chan struct{}, 1)
+		script := lab.start(c, what, "14400", func(action string, w http.ResponseWriter, r *http.Request) bool {
+			if query := r.URL.Query(); query.Has("lease") { // as the server shortens leases to one hour
+				query.Set("lease", "2s")
+				r.URL.RawQuery = query.Encode()
+			}
+			if action != "extend" || !started.Load() {
+				return false
+			}
+			if !failed.Swap(true) {
+				w.WriteHeader(http.StatusBadGateway)
+				return true
+			}
+			select {
+			case renewed <- struct{}{}:
+			default:
+			}
+			return false
+		})
+		script.Expect("^started")
+		started.Store(true)
+		select {
+		case <-renewed:
+		case <-time.After(20 * time.Second):
+			t.Error("the client does not renew the lease")
+		}
+	})
+}

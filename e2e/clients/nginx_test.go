@@ -1,0 +1,170 @@
+package clients
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/testnet"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+const token = "the-token-of-these-tests"
+
+// Locations of nginx for the server at the address in the manual.
+const (
+	manualAddress = "http://127.0.0.1:7070"
+
+	// decoding decodes and normalizes paths, because proxy_pass has a path. It sets the HTTP version that is the default in
+	// Debian 12, so that the test does not depend on the version of nginx.
+	decoding = "location /mosaik/ { proxy_pass " + manualAddress + "/; proxy_http_version 1.0; }"
+
+	// reporting does the same, and passes the original path.
+	reporting = "location /mosaik/ { proxy_pass " + manualAddress + "/; proxy_set_header X-Original-URI $request_uri; }"
+)
+
+// manualLocation returns the configuration that docs/web.md recommends.
+func manualLocation(t *testing.T) string {
+	t.Helper()
+	manual, err := os.ReadFile("../../docs/web.md")
+	check(t, err)
+	found := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(manual)
+	if found == nil {
+		t.Fatal("the manual has no configuration for nginx")
+	}
+	return string(found[1])
+}
+
+// startNginx runs nginx with one location in front of the server at upstream, and returns the URL of that location.
+func startNginx(t *testing.T, location, upstream string) string {
+	t.Helper()
+	program := tier.Tool(t, "nginx")
+	listener, err := net.Listen("tcp", "127.0.0.1:0") // finds a free port
+	check(t, err)
+	dir := t.TempDir()
+	config := fmt.Sprintf(`daemon off; master_process off; pid nginx.pid; events {}
+		http {
+			access_log off;
+			client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
+			server { listen %s; %s }
+		}`, listener.Addr(), strings.ReplaceAll(location, manualAddress, upstream))
+	check(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600))
+	listener.Close()
+	nginx := proctest.Start(t, exec.Command(program, "-e", "stderr", "-p", dir, "-c", "nginx.conf"))
+	for deadline := time.After(proctest.Timeout); ; {
+		if _, err := os.Stat(filepath.Join(dir, "nginx.pid")); err == nil { // nginx writes it when it listens
+			break
+		}
+		select {
+		case <-nginx.Exited():
+			t.Fatal("nginx has exited")
+		case <-deadline:
+			t.Fatal("nginx does not start")
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	return fmt.Sprintf("http://%s/mosaik/", listener.Addr())
+}
+
+// request sends a request, with a bearer token unless that is empty, and returns the status and the body of the response.
+// Any goroutine may call it.
+func request(t *testing.T, method, url, bearer, body string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Error(err)
+		return 0, ""
+	}
+	if bearer != "" {
+		r.Header.Set("Authorization", "Bearer "+bearer)
+	}
+	r.Close = true
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Error(err)
+		return 0, ""
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Error(err)
+	}
+	return response.StatusCode, strings.TrimSpace(string(text))
+}
+
+// A server without a token refuses requests that nginx forwards.
+func TestNginxWithoutToken(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs nginx")
+	t.Parallel()
+	upstream := serve(t, web.Handler(testnet.Loopback(t, 1).Node(0)))
+	for _, location := range []string{decoding, manualLocation(t)} {
+		if status, text := request(t, "GET", startNginx(t, location, upstream)+"api/maps", "", ""); status != 403 || !strings.Contains(text, "through a proxy") {
+			t.Errorf("%s: got %d %s", location, status, text)
+		}
+	}
+}
+
+// Behind nginx, keys and names address what the client meant, or the request fails.
+func TestNginxPaths(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs nginx")
+	t.Parallel()
+	for name, c := range map[string]struct {
+		location  string
+		names     string // what the clients report for names with slashes
+		keyInPath int    // status of a PUT with "../roles/ann" in its path; 0: the server cannot detect the change
+	}{
+		"decoding":  {decoding, "invalid_argument", 0},
+		"reporting": {reporting, "invalid_argument", 400},
+		"manual":    {manualLocation(t), "stored", 200},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			own := testnet.Loopback(t, 1).Node(0)
+			open := func(name string) *collections.Map[string, string] {
+				return must[*collections.Map[string, string]](t)(collections.NewMap[string, string](own, name))
+			}
+			users, roles := open("users"), open("roles")
+			open("shop/users")
+			open("shop/../roles")
+			proxy := startNginx(t, c.location, serve(t, web.Handler(own, web.Token(token))))
+
+			keys := []string{"plain", "a b+c", "50%", "a?b#c&d", "é😀", "2026/12/25", "https://shop.example/a", "..", "../roles/ann"}
+			for _, client := range []client{python, node} {
+				script := proctest.Start(t, client.command(t, proxy+"?token="+token, "paths", keys...))
+				for range 2 {
+					if got := script.Next(); got != c.names {
+						t.Errorf("%s, a name with a slash: got %q, want %q", client.program, got, c.names)
+					}
+				}
+				script.Finish()
+			}
+			for _, key := range keys {
+				if status, text := request(t, "GET", proxy+"api/maps/users/get?strong&key="+url.QueryEscape(key), token, ""); text != `"value"` {
+					t.Errorf("%s: got %d %s", key, status, text)
+				}
+			}
+			if c.keyInPath != 0 {
+				if status, text := request(t, "PUT", proxy+"api/maps/users/..%2Froles%2Fann", token, "admin"); status != c.keyInPath {
+					t.Errorf("a key in the path: got %d %s, want %d", status, text, c.keyInPath)
+				}
+			}
+			check(t, roles.Strong(t.Context()))
+			check(t, users.Strong(t.Context()))
+			if roles.Len() != 0 || users.Len() != len(keys) {
+				t.Errorf("got %d roles and %d users, want 0 and %d", roles.Len(), users.Len(), len(keys))
+			}
+		})
+	}
+}
