@@ -310,10 +310,11 @@ func WithoutRelaying() Option {
 	}
 }
 
-// WithoutPortMapping keeps the node from asking the router of its network to pass ports on. By default a node with the
-// reach [Internet] does that when peers see it behind a router and cannot dial it: by NAT-PMP, to UDP port 5351 of the
-// default gateway, and by UPnP, to UDP port 1900 of 239.255.255.250 and over HTTP to the routers that answer. Peers reach it
-// through relays then, or directly where both routers let them. With another reach no router is asked.
+// WithoutPortMapping keeps the node from asking its router to forward ports. By default a node with reach [Internet] asks
+// at startup if all its IPv4 addresses are private and [WithAdvertise] is not used, and otherwise when peers see it behind
+// a NAT and cannot dial it. It asks by NAT-PMP, at UDP port 5351 of the default gateway, and by UPnP, at UDP port 1900 of
+// 239.255.255.250 and over HTTP at the routers that respond. Without a mapping, peers reach the node through relays or by
+// hole punching. A node with another reach never asks.
 func WithoutPortMapping() Option {
 	return func(c *node.Config) error {
 		c.WithoutPortMapping = true

@@ -11,7 +11,7 @@ import (
 // FalseNotice returns a packet that claims that a peer of the network is at an address.
 func FalseNotice(network id.ID, peer id.PeerID, at netip.Addr, port uint16) ([]byte, error) {
 	n := &notice{peer: peer, tcp: port, quic: port, ips: []netip.Addr{at}}
-	return n.answer(tagOf(network, ""), recordLife)
+	return n.answer(tagOf(network, ""), announced, recordLife)
 }
 
 // Question returns a packet that asks for the nodes of a network.

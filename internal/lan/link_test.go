@@ -142,7 +142,7 @@ func TestRhythm(t *testing.T) {
 		t.Errorf("%d calls within an hour among 1000", n)
 	}
 	var r reply
-	r.asked(t0, 1000)
+	r.asked(t0, 1000, subtypePTR)
 	if r.at.Before(t0.Add(answerMin)) || r.at.After(t0.Add(answerMin+answerMax)) {
 		t.Errorf("the answer is due after %v", r.at.Sub(t0))
 	}
@@ -153,7 +153,7 @@ func TestRhythm(t *testing.T) {
 		t.Error("a node answers though enough others have")
 	}
 	r.last = t0
-	if r.asked(t0, 0); r.at.Sub(t0) < answerGap {
+	if r.asked(t0, 0, subtypePTR); r.at.Sub(t0) < answerGap {
 		t.Errorf("a second answer after %v", r.at.Sub(t0))
 	}
 }

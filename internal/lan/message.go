@@ -34,8 +34,8 @@ type notice struct {
 
 // message is what is of interest in a packet.
 type message struct {
-	asked []int // tags that are asked for, by their place in the list
-	tag   int   // of the node
+	asked []records // for each tag; nil: the packet is not a query for this node
+	tag   int       // of the node
 	node  *notice
 }
 
@@ -52,12 +52,21 @@ func question(tags []string) ([]byte, error) {
 	return m.Pack()
 }
 
-// answer returns the packet in which a node says where it is. With a life of zero it says that it leaves.
-func (n *notice) answer(tag string, life uint32) ([]byte, error) {
-	label := tag + "-" + n.peer.String()[:instanceID]
-	instance, host := dnsmessage.MustNewName(label+"."+service), dnsmessage.MustNewName(label+".local.")
-	record := func(name dnsmessage.Name, class dnsmessage.Class, body dnsmessage.ResourceBody) dnsmessage.Resource {
-		return dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: name, Class: dnsmessage.ClassINET | class, TTL: life}, Body: body}
+// answer returns a response with the records of a set. A response that names the node has its SRV, TXT and address records
+// too (RFC 6763, section 12). A lifetime of zero makes it a goodbye.
+func (n *notice) answer(tag string, set records, life uint32) ([]byte, error) {
+	m := dnsmessage.Message{Header: dnsmessage.Header{Response: true, Authoritative: true}}
+	var additional records
+	if set&(subtypePTR|servicePTR|instanceSRV) != 0 {
+		additional = instanceSRV | instanceTXT | hostAddrs
+	}
+	add := func(which records, name string, class dnsmessage.Class, body dnsmessage.ResourceBody) {
+		header := dnsmessage.ResourceHeader{Name: dnsmessage.MustNewName(name), Class: dnsmessage.ClassINET | class, TTL: life}
+		if set&which != 0 {
+			m.Answers = append(m.Answers, dnsmessage.Resource{Header: header, Body: body})
+		} else if additional&which != 0 {
+			m.Additionals = append(m.Additionals, dnsmessage.Resource{Header: header, Body: body})
+		}
 	}
 	text := []string{idKey + n.peer.String()}
 	if n.tcp != 0 {
@@ -66,25 +75,24 @@ func (n *notice) answer(tag string, life uint32) ([]byte, error) {
 	if n.quic != 0 {
 		text = append(text, quicKey+strconv.Itoa(int(n.quic)))
 	}
-	m := dnsmessage.Message{
-		Header:  dnsmessage.Header{Response: true, Authoritative: true},
-		Answers: []dnsmessage.Resource{record(dnsmessage.MustNewName(askedName(tag)), 0, &dnsmessage.PTRResource{PTR: instance})},
-		Additionals: []dnsmessage.Resource{
-			record(instance, unique, &dnsmessage.SRVResource{Port: cmp.Or(n.tcp, n.quic), Target: host}),
-			record(instance, unique, &dnsmessage.TXTResource{TXT: text}),
-		},
-	}
+	own := namesOf(tag, n.peer)
+	instance := &dnsmessage.PTRResource{PTR: dnsmessage.MustNewName(own.instance)}
+	add(subtypePTR, own.subtype, 0, instance) // nodes expect it before the TXT record
+	add(servicePTR, service, 0, instance)
+	add(serviceTypePTR, serviceTypes, 0, &dnsmessage.PTRResource{PTR: dnsmessage.MustNewName(service)})
+	add(instanceSRV, own.instance, unique, &dnsmessage.SRVResource{Port: cmp.Or(n.tcp, n.quic), Target: dnsmessage.MustNewName(own.host)})
+	add(instanceTXT, own.instance, unique, &dnsmessage.TXTResource{TXT: text})
 	for _, ip := range n.ips {
 		var body dnsmessage.ResourceBody = &dnsmessage.AAAAResource{AAAA: ip.As16()}
 		if ip.Is4() {
 			body = &dnsmessage.AResource{A: ip.As4()}
 		}
-		m.Additionals = append(m.Additionals, record(host, unique, body))
+		add(hostAddrs, own.host, unique, body)
 	}
 	return m.Pack()
 }
 
-// mentions reports whether a packet can be of interest. Most of what is said on a link is not, and costs no more than
+// mentions reports whether a packet is about the network. Most responses on a link are not, and cost no more than
 // this.
 func mentions(packet []byte, tags []string) bool {
 	for _, tag := range tags {
@@ -95,27 +103,19 @@ func mentions(packet []byte, tags []string) bool {
 	return false
 }
 
-// decode reads a packet. It reports false if there is nothing of interest in it.
-func decode(packet []byte, tags []string) (m message, ok bool) {
+// decode reads a packet for a node with the tags, and with the names own for these tags. It reports false if there is
+// nothing of interest in it.
+func decode(packet []byte, tags []string, own []names) (m message, ok bool) {
+	if isQuery(packet) {
+		m.asked = decodeQuery(packet, own)
+		return m, m.asked != nil
+	}
 	var p dnsmessage.Parser
-	h, err := p.Start(packet)
-	if err != nil {
+	if h, err := p.Start(packet); err != nil || !h.Response {
 		return m, false
 	}
-	if h.Response {
-		err = m.readAnswers(&p, tags)
-		return m, err == nil && m.node != nil
-	}
-	for range recordsMax {
-		q, err := p.Question()
-		if err != nil {
-			break
-		}
-		if i := tagIn(q.Name, tags); i >= 0 && (q.Type == dnsmessage.TypePTR || q.Type == dnsmessage.TypeALL) {
-			m.asked = append(m.asked, i)
-		}
-	}
-	return m, len(m.asked) > 0
+	err := m.readAnswers(&p, tags)
+	return m, err == nil && m.node != nil
 }
 
 func same(a, b dnsmessage.Name) bool { return bytes.Equal(a.Data[:a.Length], b.Data[:b.Length]) }

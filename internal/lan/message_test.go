@@ -15,6 +15,8 @@ import (
 
 var testTags = []string{tagOf(id.Of("one"), ""), tagOf(id.Of("two"), "")}
 
+var testNames = []names{namesOf(testTags[0], testNotice().peer), namesOf(testTags[1], testNotice().peer)}
+
 func testNotice() *notice {
 	return &notice{peer: id.PeerID{1, 2, 3}, tcp: 4001, quic: 4002, ips: []netip.Addr{
 		netip.MustParseAddr("10.0.0.5"), netip.MustParseAddr("fd00::5"), netip.MustParseAddr("fe80::5"),
@@ -43,11 +45,11 @@ func TestTag(t *testing.T) {
 func TestQuestion(t *testing.T) {
 	t.Parallel()
 	packet, err := question(testTags)
-	m, ok := decode(packed(t, packet, err), testTags)
-	if !ok || !slices.Equal(m.asked, []int{0, 1}) || m.node != nil {
+	m, ok := decode(packed(t, packet, err), testTags, testNames)
+	if !ok || !slices.Equal(m.asked, []records{subtypePTR, subtypePTR}) || m.node != nil {
 		t.Errorf("read as %+v", m)
 	}
-	if m, ok := decode(packet, []string{"other"}); ok || mentions(packet, []string{"other"}) {
+	if m, ok := decode(packet, []string{"other"}, []names{namesOf("other", id.PeerID{})}); ok || mentions(packet, []string{"other"}) {
 		t.Errorf("another network reads %+v", m)
 	}
 }
@@ -55,20 +57,20 @@ func TestQuestion(t *testing.T) {
 func TestAnswer(t *testing.T) {
 	t.Parallel()
 	for _, n := range []*notice{testNotice(), {peer: id.PeerID{9}, quic: 1, ips: []netip.Addr{netip.MustParseAddr("10.0.0.5")}}} {
-		packet, err := n.answer(testTags[1], recordLife)
-		m, ok := decode(packed(t, packet, err), testTags)
+		packet, err := n.answer(testTags[1], announced, recordLife)
+		m, ok := decode(packed(t, packet, err), testTags, testNames)
 		if !ok || m.tag != 1 || !reflect.DeepEqual(m.node, n) {
 			t.Errorf("%+v is read as %+v", n, m.node)
 		}
 		if len(packet) > 512 {
 			t.Errorf("it takes %d bytes", len(packet))
 		}
-		if _, ok := decode(packet, testTags[:1]); ok {
+		if _, ok := decode(packet, testTags[:1], testNames[:1]); ok {
 			t.Error("a node of another network is taken in")
 		}
 	}
-	packet, err := testNotice().answer(testTags[0], 0)
-	if m, ok := decode(packed(t, packet, err), testTags); ok {
+	packet, err := testNotice().answer(testTags[0], announced, 0)
+	if m, ok := decode(packed(t, packet, err), testTags, testNames); ok {
 		t.Errorf("a goodbye is read as %+v", m.node)
 	}
 }
@@ -76,7 +78,7 @@ func TestAnswer(t *testing.T) {
 // Other tools, such as avahi-browse -r, find all that they need in an answer.
 func TestAnswerOfStandard(t *testing.T) {
 	t.Parallel()
-	packet, err := testNotice().answer("tag", recordLife)
+	packet, err := testNotice().answer("tag", announced, recordLife)
 	var m dnsmessage.Message
 	if err := m.Unpack(packed(t, packet, err)); err != nil {
 		t.Fatal(err)
@@ -99,6 +101,7 @@ func TestAnswerOfStandard(t *testing.T) {
 	}
 	want := []string{
 		"_tag._sub._mosaik._tcp.local. " + name + "._mosaik._tcp.local.",
+		"_mosaik._tcp.local. " + name + "._mosaik._tcp.local.",
 		name + "._mosaik._tcp.local. " + name + ".local.",
 		name + "._mosaik._tcp.local. id=" + testNotice().peer.String() + " tcp=4001 quic=4002",
 		name + ".local. TypeA", name + ".local. TypeAAAA", name + ".local. TypeAAAA",
@@ -112,21 +115,21 @@ func TestAnswerOfStandard(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	ask, err := question(testTags)
 	f.Add(packed(f, ask, err))
-	answer, err := testNotice().answer(testTags[0], recordLife)
+	answer, err := testNotice().answer(testTags[0], announced, recordLife)
 	f.Add(packed(f, answer, err))
 	f.Add(answer[:len(answer)/2])
 	f.Add(bytes.Repeat([]byte{0xc0, 12}, 4000)) // a name that refers to itself
 	f.Add(append([]byte{0, 0, 0x84, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, make([]byte, packetMax-12)...))
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		mentions(packet, testTags)
-		m, ok := decode(packet, testTags)
+		m, ok := decode(packet, testTags, testNames)
 		switch {
 		case !ok:
-		case len(m.asked) > recordsMax, m.node == nil && len(m.asked) == 0, m.node != nil && (m.node.peer.IsZero() || len(m.node.ips) > addrsMax):
+		case len(m.asked) > len(testTags), m.node == nil && len(m.asked) == 0, m.node != nil && (m.node.peer.IsZero() || len(m.node.ips) > addrsMax):
 			t.Errorf("read as %+v", m)
 		case m.node != nil: // a node that is understood can be said again
-			again, err := m.node.answer(testTags[m.tag], recordLife)
-			if got, ok := decode(packed(t, again, err), testTags); !ok || !reflect.DeepEqual(got, m) {
+			again, err := m.node.answer(testTags[m.tag], announced, recordLife)
+			if got, ok := decode(packed(t, again, err), testTags, testNames); !ok || !reflect.DeepEqual(got, m) {
 				t.Errorf("%+v becomes %+v", m.node, got.node)
 			}
 		}

@@ -50,23 +50,35 @@ type reply struct {
 	at     time.Time // zero: none
 	last   time.Time // when the latest was sent
 	others int       // answers of others since the question
+	set    records   // that were asked for
 }
 
 // asked plans an answer.
-func (r *reply) asked(now time.Time, size int) {
-	if !r.at.IsZero() {
+func (r *reply) asked(now time.Time, size int, set records) {
+	if set&^r.set&subtypePTR != 0 {
+		r.others = 0
+	}
+	if r.set |= set; set == 0 || !r.at.IsZero() {
 		return
 	}
 	span := min(answerSpan+time.Duration(size)*answerPeer, answerMax)
-	r.at, r.others = now.Add(answerMin+rand.N(span)), 0
+	r.at = now.Add(answerMin + rand.N(span))
 	if free := r.last.Add(answerGap); r.at.Before(free) {
 		r.at = free
 	}
 }
 
-// heard counts the answer of another node, which may make the own one unnecessary.
+// heard counts the response of another node. A node that asks for the subtype needs only a few responses; a browser needs
+// that of every node.
 func (r *reply) heard() {
 	if r.others++; r.others >= enough {
+		r.settle(subtypePTR)
+	}
+}
+
+// settle removes records from the pending response, and cancels it if none remain.
+func (r *reply) settle(set records) {
+	if r.set &^= set; r.set == 0 {
 		r.at = time.Time{}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
@@ -45,9 +46,13 @@ type heard struct {
 }
 
 // receive hands over what is heard until the socket is closed.
-func (s *socket) receive(tags []string, to func(heard)) {
+func (s *socket) receive(tags []string, self id.PeerID, to func(heard)) {
+	var own []names
+	for _, tag := range tags {
+		own = append(own, namesOf(tag, self))
+	}
 	buf := make([]byte, packetMax)
-	var g gate
+	var network, browsers gate // separate, so that the queries of other programs cannot crowd out the nodes
 	for {
 		n, from, err := s.conn.ReadFromUDPAddrPort(buf)
 		if errors.Is(err, net.ErrClosed) {
@@ -59,10 +64,14 @@ func (s *socket) receive(tags []string, to func(heard)) {
 		}
 		ip := from.Addr().Unmap()
 		// One-shot questions come from other ports (RFC 6762, section 6.7). Nodes do not ask so.
-		interesting := from.Port() == port5353 && mentions(buf[:n], tags)
-		admit, pause := g.admit(time.Now(), ip, interesting)
+		standard, packet, now := from.Port() == port5353, buf[:n], time.Now()
+		tagged := standard && mentions(packet, tags)
+		admit, pause := network.admit(now, ip, tagged)
+		if standard && !tagged && isQuery(packet) {
+			admit, _ = browsers.admit(now, ip, true)
+		}
 		if admit {
-			if m, ok := decode(buf[:n], tags); ok {
+			if m, ok := decode(packet, tags, own); ok {
 				to(heard{m, s.link, ip})
 			}
 		}

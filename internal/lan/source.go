@@ -148,7 +148,7 @@ func (r *run) step(now time.Time) (next time.Time) {
 		sooner(p.call.at)
 		for i := range p.replies {
 			if a := &p.replies[i]; !a.at.IsZero() && !now.Before(a.at) {
-				r.tell(p, i, recordLife)
+				r.tell(p, i, a.set, recordLife)
 			}
 			sooner(p.replies[i].at)
 		}
@@ -226,7 +226,7 @@ func (r *run) listen(p *post) {
 		p.sockets[i] = s
 		p.call = caller{}
 		r.tasks.Go(func() {
-			s.receive(r.tags, func(h heard) {
+			s.receive(r.tags, r.self, func(h heard) {
 				select {
 				case r.heard <- h:
 				case <-r.ctx.Done():
@@ -252,7 +252,7 @@ func (r *run) leave() {
 	for _, p := range r.posts {
 		for i := range r.tags {
 			if !p.replies[i].last.IsZero() {
-				r.tell(p, i, 0)
+				r.tell(p, i, announced, 0)
 			}
 		}
 		p.close()
@@ -266,19 +266,19 @@ func (r *run) call(p *post) {
 		p.send(packet, err)
 	}
 	for i := range r.tags {
-		r.tell(p, i, recordLife)
+		r.tell(p, i, announced|p.replies[i].set, recordLife)
 	}
 }
 
-// tell says where this node is, if it wants to be known and can be reached on the link.
-func (r *run) tell(p *post, tag int, life uint32) {
-	p.replies[tag].at = time.Time{}
+// tell sends records of this node, if it wants to be known and can be reached on the link.
+func (r *run) tell(p *post, tag int, set records, life uint32) {
+	p.replies[tag].settle(set)
 	if r.node.Silent() {
 		return
 	}
 	if n, ok := p.link.notice(notice{peer: r.self}, r.node.Listeners()); ok {
 		p.replies[tag].last = time.Now()
-		p.send(n.answer(r.tags[tag], life))
+		p.send(n.answer(r.tags[tag], set, life))
 	}
 }
 
@@ -309,8 +309,8 @@ func (r *run) hear(now time.Time, h heard) {
 	}
 	p := r.posts[at]
 	size := r.node.Size()
-	for _, tag := range h.asked {
-		p.replies[tag].asked(now, size)
+	for tag, set := range h.asked {
+		p.replies[tag].asked(now, size, set)
 	}
 	n := h.node
 	if n == nil || n.peer == r.self {
