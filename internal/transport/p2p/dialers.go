@@ -94,7 +94,6 @@ func (t *tcpDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.C
 
 // DialWithUpdates dials, and tells the caller when a connection is there.
 func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
-	to = undisguise(to)
 	if half, client, _ := network.GetSimultaneousConnect(ctx); half && !client {
 		return nil, errNotHalfway
 	}
@@ -107,6 +106,7 @@ func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer
 		case u := <-connected:
 			t.handshakes.begin(p)
 			defer t.handshakes.end(p)
+			u.Addr = to // the swarm knows the dial by the disguised address
 			select {
 			case updates <- u:
 			default: // the library does without
@@ -115,7 +115,7 @@ func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer
 		case <-over:
 		}
 	})
-	return t.TcpTransport.DialWithUpdates(ctx, to, p, connected)
+	return t.TcpTransport.DialWithUpdates(ctx, undisguise(to), p, connected)
 }
 
 // quicDialer is the library's QUIC, which here gives precedence to a handshake over TCP, and does not wait for who is not
