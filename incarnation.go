@@ -42,5 +42,5 @@ func (f incarnationFile) Save(i transport.Incarnation) error {
 	if err := errors.Join(err, t.Sync(), t.Close()); err != nil {
 		return err
 	}
-	return platform.Rename(t.Name(), string(f))
+	return platform.RenameSynced(t.Name(), string(f))
 }

@@ -108,10 +108,7 @@ func makeKey(path string) error {
 	if err := nameOnce(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) {
 		return notMade(path, err)
 	}
-	if dir, err := os.Open(filepath.Dir(path)); err == nil {
-		_ = dir.Sync() // a loss of power must not take the file; not all systems can do that
-		dir.Close()
-	}
+	_ = platform.SyncDir(filepath.Dir(path)) // the file exists, and the next start would use it despite an error
 	return nil
 }
 

@@ -51,5 +51,5 @@ func replaceFile(path string, data []byte) error {
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	return platform.Rename(fresh, path)
+	return platform.RenameSynced(fresh, path)
 }

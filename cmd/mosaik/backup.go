@@ -66,7 +66,7 @@ func newFile(path string, write func(io.Writer) error) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = platform.Rename(part, path)
+		err = platform.RenameSynced(part, path)
 	}
 	if err != nil {
 		os.Remove(part)

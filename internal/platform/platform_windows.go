@@ -61,6 +61,9 @@ func rename(from, to string) error {
 	return nil
 }
 
+// syncDir is a variable for tests.
+var syncDir = func(string) error { return nil }
+
 // EnableANSI prepares a terminal for ANSI escape sequences and reports whether it supports them.
 func EnableANSI(terminal *os.File) bool {
 	h := windows.Handle(terminal.Fd())
