@@ -130,3 +130,11 @@ type Log interface {
 	// Close ends the use of the log once all that was submitted is safe, or cannot be.
 	Close() error
 }
+
+// Sizer is an optional interface of a [Log] that knows how its bytes are distributed. Without it, a group assumes that
+// all entries have the same size when it compacts the log to a size limit.
+type Sizer interface {
+	// SizeFrom returns the approximate size in bytes of the entries from index to the end of the log. The index must
+	// be between FirstIndex and LastIndex.
+	SizeFrom(index uint64) int64
+}

@@ -116,6 +116,8 @@ func (l *memoryLog) Compact(upTo uint64) error {
 
 func (l *memoryLog) Size() int64 { return l.entries.bytes }
 
+func (l *memoryLog) SizeFrom(index uint64) int64 { return l.entries.sizeFrom(index) }
+
 func (l *memoryLog) Images() Images { return &l.images }
 func (l *memoryLog) Record() []byte { return l.record }
 func (l *memoryLog) Schema() []byte { return l.schema }

@@ -134,3 +134,15 @@ func (s *segments) compact(index uint64) {
 		s.parts = append(make([]segment, 0, len(s.parts)-n+4), s.parts[n:]...)
 	}
 }
+
+// sizeFrom returns the bytes of the entries from the index on, which must exist.
+func (s *segments) sizeFrom(index uint64) (size int64) {
+	i := s.find(index)
+	for _, e := range s.parts[i].entries[index-s.parts[i].first:] {
+		size += entrySize(e)
+	}
+	for _, p := range s.parts[i+1:] {
+		size += p.bytes
+	}
+	return size
+}

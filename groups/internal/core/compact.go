@@ -1,15 +1,18 @@
 package core
 
 import (
+	"sort"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
+	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// compactEvery is how often a member looks whether its log is longer than it needs to be.
+// compactEvery is how often a member checks whether its log can be compacted. A log above MostBytes is checked at every
+// tick.
 const compactEvery = time.Second
 
 // compacting cuts the log, see logShape.
@@ -26,6 +29,7 @@ type compacting struct {
 type logShape struct {
 	first, last uint64 // entries in the log; last may be first-1
 	bytes       int64
+	excess      uint64 // the entries after this index fit into MostBytes; zero if all do
 	applied     uint64 // by the state machine and in the library's eyes
 	held        uint64 // entries beyond this one are needed by a member that is there
 	marked      uint64 // oldest marker whose state is being fetched, zero if none
@@ -42,7 +46,7 @@ const votersEnough = 3
 
 // tick cuts the log from time to time.
 func (c *compacting) tick() {
-	if c.rn == nil || c.now-c.at < compactEvery {
+	if c.rn == nil || c.now-c.at < compactEvery && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MostBytes) {
 		return
 	}
 	c.at = c.now
@@ -62,7 +66,7 @@ func (c *compacting) tick() {
 		return
 	}
 	s := logShape{
-		first: first, last: last, bytes: c.log.Size(),
+		first: first, last: last, bytes: c.log.Size(), excess: excess(c.log, first, last, c.cfg.MostBytes),
 		applied: min(c.applied, c.rn.BasicStatus().Applied),
 		lasting: c.r.snapshots.lasting,
 		few:     c.table.Voters() < votersEnough,
@@ -95,7 +99,7 @@ func (c *Config) cut(s logShape) uint64 {
 		most = min(most, s.snapshot)
 	}
 	count := s.last + 1 - s.first
-	if s.marked != 0 && count <= uint64(pinFactor*c.MostEntries) && s.bytes <= pinFactor*c.MostBytes {
+	if s.marked != 0 && c.mayPin(count, s.bytes) {
 		most = min(most, s.marked)
 	}
 	upTo := uint64(0)
@@ -106,13 +110,28 @@ func (c *Config) cut(s logShape) uint64 {
 	if limit := uint64(c.MostEntries); count > limit {
 		upTo = max(upTo, s.last-limit)
 	}
-	if s.bytes > c.MostBytes && count > 0 {
-		per := s.bytes / int64(count)
-		upTo = max(upTo, s.last-min(s.last, uint64(c.MostBytes/max(per, 1))))
-	}
-	upTo = min(upTo, most)
+	upTo = min(max(upTo, s.excess), most)
 	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MostBytes {
 		return 0 // too little to be worth it
 	}
 	return upTo
+}
+
+// mayPin reports whether a log of this size may still grow for members that fetch a snapshot.
+func (c *Config) mayPin(entries uint64, bytes int64) bool {
+	return entries/pinFactor <= uint64(c.MostEntries) && bytes/pinFactor <= c.MostBytes
+}
+
+// excess returns the index up to which a log that is not empty must be compacted so that the rest fits into limit bytes.
+// It returns zero if the whole log fits.
+func excess(log logstore.Log, first, last uint64, limit int64) uint64 {
+	size, count := log.Size(), last+1-first
+	if size <= limit {
+		return 0
+	}
+	sizer, ok := log.(logstore.Sizer)
+	if !ok { // assume that all entries have the same size
+		return last - min(count, uint64(limit/max(size/int64(count), 1)))
+	}
+	return first - 1 + uint64(sort.Search(int(count), func(i int) bool { return sizer.SizeFrom(first+uint64(i)) <= limit }))
 }

@@ -45,6 +45,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			}
 			err = r.commitControl(e, &out)
 		default:
+			r.snapshots.logged += int64(len(e.Data))
 			err = r.commitItems(e.Data, &out)
 		}
 		if err != nil {

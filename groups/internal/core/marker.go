@@ -78,10 +78,10 @@ func (s *markers) plan() {
 	if s.wanted && s.now-s.wantedAt > wantedFor {
 		s.wanted = false
 	}
-	if !s.wanted && !s.due() || busy || s.proposed == s.term || s.proposedAt != 0 && s.now-s.proposedAt < markerEvery {
+	if !s.wanted && !s.due() || busy || s.proposed == s.term || s.proposedAt != 0 && s.now-s.proposedAt < s.interval() {
 		return
 	}
-	if len(s.r.snapshots.all) >= snapshotsMost && s.awaited(s.r.snapshots.all[0]) {
+	if len(s.r.snapshots.all) >= snapshotsMost && s.awaited(s.r.snapshots.all[0]) && !s.outgrown() {
 		return // a member works with the one that would have to go
 	}
 	if s.rn.Propose(control(controlMarker, binary.AppendUvarint([]byte{markerTake}, uint64(s.cfg.ChunkBytes)))) {
@@ -96,18 +96,37 @@ func (s *markers) due() bool {
 		return false
 	}
 	if !s.r.snapshots.lasting {
-		return s.handed > s.latest+uint64(s.cfg.MostEntries) && s.table.Durable()
+		return s.exceeds(s.handed-min(s.latest, s.handed), s.r.snapshots.marked) && s.table.Durable()
 	}
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return false
 	}
-	since := first - 1
+	since, logged := first-1, int64(0)
 	if n := len(s.r.snapshots.all); n > 0 {
-		since = max(since, s.r.snapshots.all[n-1].index)
+		since, logged = max(since, s.r.snapshots.all[n-1].index), s.r.snapshots.all[n-1].logged
 	}
-	count := s.handed - min(since, s.handed)
-	return count > uint64(s.cfg.MostEntries) || count > uint64(s.cfg.KeepEntries) && s.log.Size() > s.cfg.MostBytes/2
+	return s.exceeds(s.handed-min(since, s.handed), logged)
+}
+
+// exceeds reports whether the entries after a marker call for the next one. entries is their number, and logged is
+// snapshots.logged at that marker. The limit is half of MostBytes, so that the snapshot is written before the log is full.
+func (s *markers) exceeds(entries uint64, logged int64) bool {
+	return entries > uint64(s.cfg.MostEntries) || s.r.snapshots.logged-logged > s.cfg.MostBytes/2
+}
+
+// interval returns the minimum time between two markers. It is short while large commands fill the log quickly.
+func (s *markers) interval() time.Duration {
+	if s.exceeds(0, s.r.snapshots.marked) && s.table.Durable() {
+		return s.cfg.Tick
+	}
+	return markerEvery
+}
+
+// outgrown reports whether a durable log needs a new snapshot even though that aborts the fetch of an older one.
+func (s *markers) outgrown() bool {
+	first, err := s.log.FirstIndex()
+	return err == nil && s.r.snapshots.lasting && s.due() && !s.cfg.mayPin(s.handed+1-first, s.log.Size())
 }
 
 // awaited reports whether a member was sent a snapshot, or said lately that it works with it, and is not through with it.
@@ -191,8 +210,8 @@ func (s *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 
 // takeMarker asks for a view at the position of e.
 func (s *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
-	s.proposed, s.latest = 0, e.GetIndex()
-	if s.cfg.Snapshots {
+	s.proposed, s.latest, s.r.snapshots.marked = 0, e.GetIndex(), s.r.snapshots.logged
+	if s.cfg.Snapshots && !s.r.snapshots.starved() {
 		out.Marker = s.take(e.GetIndex(), e.GetTerm(), chunk, false)
 	}
 }

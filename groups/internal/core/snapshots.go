@@ -79,6 +79,7 @@ type snapshot struct {
 	index    uint64            // raft index of the marker
 	term     uint64            // of that entry
 	user     Index             // commands that it contains
+	logged   int64             // snapshots.logged at the marker
 	conf     *raftpb.ConfState // members as of there
 	root     Root              // zero before it is written, or if it could not be
 	written  bool              // the driver has said how it went
@@ -87,6 +88,7 @@ type snapshot struct {
 	isAgreed bool
 	proposed uint64         // term in which this member proposed its root, zero if it has not
 	forced   bool           // taken by this member alone
+	replaces bool           // it displaced a snapshot that was still being written
 	of       wire.HistoryID // not zero: inherited from that history. It serves the next life of this member only
 	used     time.Duration  // last time that a member needed it
 	fetched  time.Duration  // last time that a member said it is fetching it or reading it in, zero if none has
@@ -101,6 +103,8 @@ type snapshots struct {
 	lasting bool        // snapshots outlive the process; then the newest that the group agreed on stays, needed or not
 	all     []*snapshot // oldest first
 	last    uint64      // id of the latest; none is used twice
+	logged  int64       // bytes of committed commands since this member started, joined, or installed a snapshot
+	marked  int64       // logged at the latest marker, even if this member has no snapshot of it
 }
 
 // newID returns the id of the next snapshot.
@@ -112,11 +116,24 @@ func (s *snapshots) newID() uint64 {
 // add takes in a snapshot, in the place of another one if there are too many.
 func (s *snapshots) add(sn snapshot) *snapshot {
 	if len(s.all) >= snapshotsMost {
-		s.drop(s.leastNeeded())
+		i := s.leastNeeded()
+		sn.replaces = !s.all[i].written
+		s.drop(i)
 	}
-	sn.id, sn.used = s.newID(), s.now
+	sn.id, sn.used, sn.logged = s.newID(), s.now, s.logged
 	s.all = append(s.all, &sn)
 	return &sn
+}
+
+// starved reports whether another snapshot would abort the write of a durable snapshot for the second time in a row.
+// The member must skip the marker then. Otherwise a member that writes more slowly than the leader would never finish
+// a snapshot, and never compact its log.
+func (s *snapshots) starved() bool {
+	if !s.lasting || len(s.all) < snapshotsMost {
+		return false
+	}
+	sn := s.all[s.leastNeeded()]
+	return !sn.written && sn.replaces
 }
 
 // restore takes in a snapshot that has its id already.
@@ -245,6 +262,7 @@ func (s *snapshots) leave() {
 	for len(s.all) > 0 {
 		s.drop(0)
 	}
+	s.logged, s.marked = 0, 0
 }
 
 // tick drops snapshots that no member needs.

@@ -35,7 +35,7 @@ type log struct {
 	record  []byte
 	schema  []byte
 	next    uint64 // index after the last entry
-	bytes   int64  // of all entries, about
+	sizes   sizes  // of all entries
 	seq     uint64
 	tail    []*raftpb.Entry // up to the last entry
 	from    uint64          // index of the first in tail
@@ -144,7 +144,7 @@ func (l *log) scan() error {
 			return err
 		}
 		l.next++
-		l.bytes += int64(len(v))
+		l.sizes.add(index, len(v))
 		l.tail = append(l.tail, e)
 		l.size += len(v)
 		l.kept = index
@@ -307,7 +307,7 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	if b.Begin != nil {
 		l.begin = b.Begin
 		l.next, l.from = b.Begin.GetIndex()+1, b.Begin.GetIndex()+1
-		l.tail, l.size, l.bytes = nil, 0, 0
+		l.tail, l.size, l.sizes = nil, 0, sizes{}
 		l.forgetPending(l.next)
 	}
 	if len(b.Entries) > 0 {
@@ -351,9 +351,7 @@ func (l *log) append(entries []*raftpb.Entry) (cut span, err error) {
 	}
 	if at < l.next {
 		l.forgetPending(at)
-		if l.next > first {
-			l.bytes -= l.bytes / int64(l.next-first) * int64(l.next-at)
-		}
+		l.sizes.truncate(at)
 		if at < l.from {
 			l.tail, l.from, l.size = nil, at, 0
 		} else {
@@ -365,9 +363,9 @@ func (l *log) append(entries []*raftpb.Entry) (cut span, err error) {
 		}
 	}
 	l.tail = append(l.tail, entries...)
-	for _, e := range entries {
+	for i, e := range entries {
 		l.size += entryHead + len(e.Data)
-		l.bytes += int64(entryHead + len(e.Data))
+		l.sizes.add(at+uint64(i), entryHead+len(e.Data))
 	}
 	was := l.next
 	l.next = at + uint64(len(entries))
@@ -427,7 +425,7 @@ func (l *log) Compact(upTo uint64) error {
 		return fmt.Errorf("pebble: compact a log of %d to %d at %d: %w", first, l.next-1, upTo, err)
 	}
 	l.settle()
-	l.bytes -= l.bytes / int64(l.next-first) * int64(upTo+1-first)
+	l.sizes.compact(upTo)
 	l.begin = &raftpb.SnapshotMetadata{Index: &upTo, Term: &term, ConfState: l.begin.ConfState}
 	if upTo >= l.from {
 		n := upTo + 1 - l.from
@@ -445,7 +443,10 @@ func (l *log) Compact(upTo uint64) error {
 }
 
 // Size implements logstore.Log.
-func (l *log) Size() int64 { return l.bytes }
+func (l *log) Size() int64 { return l.sizes.total }
+
+// SizeFrom implements logstore.Sizer.
+func (l *log) SizeFrom(index uint64) int64 { return l.sizes.from(index) }
 
 // Images implements logstore.Log.
 func (l *log) Images() logstore.Images { return l.images }
