@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -77,6 +79,30 @@ func TestStartFrom(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A group begins with the backup in a file, which only one member needs. While no member has it, the status names the file.
+func TestBackupFile(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		data, sum := diaryBackup(t, 5)
+		net := testnet.Simulated(t, 2)
+		net.DiscoverAll(t.Context())
+		key, dir := groups.RandomKey(), t.TempDir()
+		var gs []*counterGroup
+		for i, name := range []string{"late.backup", "missing.backup"} {
+			source := groups.BackupFile(filepath.Join(dir, name))
+			gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), groups.ExpectMembers(2), groups.StartFrom(source)))
+		}
+		net.WaitFor("the status names the file", func() bool { return strings.Contains(gs[0].Status().Reason, "late.backup") })
+		if err := os.WriteFile(filepath.Join(dir, "late.backup"), data, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, g := range gs {
+			within(t, time.Minute, "online", g.When().Online)
+			equal(t, "state", query(t, g, groups.Strong), groups.Result[int64]{Value: sum, Index: 5})
+		}
+	})
 }
 
 // A member with a backup that is damaged, or not there, founds nothing, and says why; as soon as it can be read it does.
