@@ -42,12 +42,19 @@ type direct struct {
 
 // direct returns what the driver may use until the next Flush.
 func (c *confirming) direct() direct {
-	if len(c.quick) == 0 || len(c.conf.Voters) > 3 || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() || !c.canAsk(c.quick[0]) ||
-		c.fledgling() || !c.r.leading.ownTermCommitted() {
+	maxVoters, offset := 3, c.r.offset
+	if c.cfg.Flaws.WideDirect {
+		maxVoters++
+	}
+	if c.cfg.Flaws.DirectWithoutOffset {
+		offset = 0
+	}
+	if len(c.quick) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() || !c.canAsk(c.quick[0]) ||
+		c.fledgling() || !c.r.leading.ownTermCommitted() && !c.cfg.Flaws.UngatedDirect {
 		return direct{}
 	}
 	peer, _ := c.peerOf(c.quick[0])
-	return direct{voter: c.quick[0], peer: peer, index: c.r.offset + c.r.commits, took: c.took, until: c.compare}
+	return direct{voter: c.quick[0], peer: peer, index: offset + c.r.commits, took: c.took, until: c.compare}
 }
 
 // Asks returns the peer that direct rounds ask, zero if there can be none.

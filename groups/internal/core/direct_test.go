@@ -158,3 +158,112 @@ func TestDirectRoundOfAStartingVoter(t *testing.T) {
 		t.Errorf("after a heartbeat the voter takes the log to be committed up to %d, want %d", got, want)
 	}
 }
+
+// directChecks test the conditions for the safety of direct rounds. Each comes with the bug that it has to catch.
+var directChecks = []struct {
+	name  string
+	check func(*testing.T, *cluster) (violated bool)
+	flaw  Flaws
+}{
+	{"four voters", asksOneOfFour, Flaws{WideDirect: true}},
+	{"before the first commit of a term", asksBeforeFirstCommit, Flaws{UngatedDirect: true}},
+	{"after a change of history", readsTooEarlyAfterMerge, Flaws{DirectWithoutOffset: true}},
+}
+
+func TestDirectRoundSafety(t *testing.T) {
+	t.Parallel()
+	for _, x := range directChecks {
+		t.Run(x.name, func(t *testing.T) {
+			if x.check(t, newCluster()) {
+				t.Error("a direct round can return a stale read")
+			}
+			c := newCluster()
+			c.tune = func(cfg *Config) { cfg.Flaws = x.flaw }
+			if !x.check(t, c) {
+				t.Error("the injected bug was not caught")
+			}
+		})
+	}
+}
+
+// allowsDirect reports whether the driver may start a direct round, however long ago the engine ran its last one.
+func (n *testNode) allowsDirect() bool {
+	question, _ := n.out.Beats.Ask(0, time.Hour, 1)
+	return question != nil
+}
+
+// stepUntil delivers messages one by one until cond holds, and lets time pass while there are none.
+func (c *cluster) stepUntil(t *testing.T, what string, cond func() bool) {
+	t.Helper()
+	for end := c.now + time.Minute; !cond(); {
+		if c.deliver() {
+			continue
+		}
+		if c.now += testTick; c.now > end {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+		for _, n := range c.nodes {
+			n.eng.Tick(c.now)
+			n.flush()
+		}
+	}
+}
+
+// transfer asks for n to become the leader.
+func (n *testNode) transfer() {
+	n.eng.Ask(n.cluster.now, &Question{Kind: AskTransfer, Peer: n.peer})
+	n.flush()
+}
+
+// A group has four voters on its way from three to five. The leader and one voter are not a quorum then.
+func asksOneOfFour(t *testing.T, c *cluster) bool {
+	c.form("a", "b", "c")
+	l := c.leader()
+	l.read("first")
+	c.settle()
+	for _, name := range []string{"d", "e"} {
+		n := c.start(name, nil)
+		for _, other := range c.nodes[:len(c.nodes)-1] {
+			c.bond(n, other)
+		}
+	}
+	c.stepUntil(t, "four voters", func() bool { return len(l.eng.conf.Voters) == 4 })
+	return l.allowsDirect()
+}
+
+// A member that leads again still knows a quick voter, but not what its predecessor has committed.
+func asksBeforeFirstCommit(t *testing.T, c *cluster) bool {
+	c.form("a", "b", "c")
+	l, other := c.leader(), c.followers()[0]
+	l.read("first")
+	c.settle()
+	other.transfer()
+	c.stepUntil(t, "another leader", func() bool { return c.leader() == other && len(c.queue) == 0 })
+	l.transfer()
+	c.stepUntil(t, "the first leader", l.eng.isLeader)
+	if l.eng.leading.ownTermCommitted() {
+		t.Fatal("the leader has already committed in its term")
+	}
+	return l.allowsDirect()
+}
+
+// The raft indices that the driver sees continue over a merge. A read index without that offset lets a read run before
+// the latest command is applied.
+func readsTooEarlyAfterMerge(t *testing.T, c *cluster) bool {
+	winner, loser := c.start("a", nil), c.start("b", nil)
+	c.stepUntil(t, "two histories", func() bool { return winner.status.Online && loser.status.Online })
+	winner.submit("x", 1, false)
+	c.pass(time.Second)
+	c.bondAll()
+	c.stepUntil(t, "the merge", func() bool { return c.whole(2) && loser.eng.isVoter() && len(c.queue) == 0 })
+	loser.transfer()
+	c.stepUntil(t, "the transfer", func() bool { return c.leader() == loser && len(c.queue) == 0 })
+	loser.submit("y", 1, false)
+	loser.read("first")
+	c.settle()
+	question, index := loser.asks(1)
+	if question == nil || loser.eng.offset == 0 {
+		t.Fatalf("the question is %v and the offset %d", question, loser.eng.offset)
+	}
+	return index != loser.applied
+}

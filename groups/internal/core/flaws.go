@@ -18,6 +18,11 @@ type Flaws struct {
 	ForgetBallot  bool // a durable member that restarts does not know what it promised to founders
 	Impatient     bool // members stand for election the moment that their promise ends: no flaw, but the hardest case for leases
 	AllVote       bool // a leader gives votes to members in memory beside those on disk, as v0.2 does
+	MergeAll      bool // members know of no conflicts between histories, as in v0.3
+
+	WideDirect          bool // one voter confirms a direct round although there are four
+	UngatedDirect       bool // a new leader allows direct rounds before an entry of its own term is committed
+	DirectWithoutOffset bool // the read index of a direct round lacks the offset of the history
 }
 
 // hastyPlan takes out the first voter that is not healthy, whatever the plan was.
