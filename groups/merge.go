@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -127,4 +128,26 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 		out = append(out, d)
 	}
 	return out
+}
+
+// Merge merges this member's history with a conflicting one. history is one of the names in [Status].Conflicts.
+//
+// Two histories are in conflict if both are on disk and were bootstrapped separately with an [ExpectMembers] of 2 or
+// more. They usually belong to different installations, so they merge only on request. One call on any member of either
+// history is enough. The merge then follows the group's merge policy: by default, the commands of the losing history are
+// applied after those of the winning one. If both logs were compacted, the loser's state is discarded, see
+// [Group.Divergences]. A merge cannot be undone, so back up both histories first.
+//
+// Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. It fails
+// if this member cannot reach both leaders for the Patience of [Consensus]. An error wraps [ErrNotApplied] if nothing has
+// changed, or [ErrOutcomeUnknown] if the merge may have begun. It is safe to call Merge again: no command is applied twice.
+func (g *Group[C, Q, R]) Merge(ctx context.Context, history string) error {
+	const op = "groups: merge"
+	if err := g.usable(ctx); err != nil {
+		return notApplied(op, err)
+	}
+	if outcome, err := g.host.Merge(ctx, g.done, history); err != nil {
+		return failure(op, outcome, err)
+	}
+	return nil
 }

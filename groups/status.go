@@ -85,6 +85,7 @@ type Status struct {
 	Committed Index      // applied here
 	History   string     // short name of the history that this member is part of, empty before there is one
 	Lineage   []Ancestor // how that history came about, the latest first
+	Conflicts []string   // short names of connected histories that were bootstrapped separately and do not merge, see [Group.Merge]
 	Note      string     // what else is in progress or wrong, such as a merge; empty most of the time
 	Type      string     // of the commands that the group takes, as [codec.Description] has it; empty while there is no history, and if the codec has none
 	NextType  string     // of the newest program that a member runs, while the group does not take all of its commands; empty otherwise
@@ -191,6 +192,7 @@ func (g *Group[C, Q, R]) Status() Status {
 		Failed:    s.Ended,
 		History:   host.HistoryName(s.HistoryID),
 		Lineage:   lineage(s.Absorbed, &s.Ancestry),
+		Conflicts: s.ConflictNames(),
 		Note:      g.host.Note(s),
 		Type:      s.Policy.Types.Last(),
 		NextType:  next,

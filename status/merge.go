@@ -214,7 +214,7 @@ func markRivals(groups []Group) {
 		histories[g.ID]++
 	}
 	for i := range groups {
-		if n := histories[groups[i].ID]; n > 1 {
+		if n := histories[groups[i].ID]; n > 1 && len(groups[i].Conflicts) == 0 { // members report a conflict themselves
 			groups[i].Notes = append(groups[i].Notes, fmt.Sprintf("the group has %d histories, this is %s: they merge once they see each other", n, groups[i].History))
 		}
 	}

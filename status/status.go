@@ -78,10 +78,12 @@ type Connection struct {
 type Group struct {
 	ID      id.ID  `json:"id"`
 	Name    string `json:"name,omitempty"`
-	History string `json:"history,omitempty"` // short name of the history; groups of one id and different histories are to be merged
-	Role    string `json:"role,omitempty"`    // of the member that says this: joining, learner (about to vote), spare, observer, follower, candidate or leader
-	Online  bool   `json:"online"`            // it takes commands
-	Reason  string `json:"reason,omitempty"`  // why it does not
+	History string `json:"history,omitempty"` // short name of the history; groups of one id and different histories merge unless they are in conflict
+	// Conflicts lists connected histories of the group that were bootstrapped separately and merge only on request.
+	Conflicts []string `json:"conflicts,omitempty"`
+	Role      string   `json:"role,omitempty"`   // of the member that says this: joining, learner (about to vote), spare, observer, follower, candidate or leader
+	Online    bool     `json:"online"`           // it takes commands
+	Reason    string   `json:"reason,omitempty"` // why it does not
 	// Replaced says that a group with another machine has taken over the state: this one takes no commands any more.
 	Replaced bool      `json:"replaced,omitempty"`
 	Since    time.Time `json:"since,omitzero"` // when online last changed

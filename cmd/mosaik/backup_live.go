@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/internal/registry"
 	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
@@ -35,15 +36,7 @@ user of the service, and, if that has one, with its $` + registry.Env + `.
 Each file has what was acknowledged anywhere before the command read it. "mosaik group check" reads
 a file, and "mosaik group restore" puts it into the store of a stopped node, one after the other.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := network.options()
-			if err != nil {
-				return err
-			}
-			opts = append(opts, mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
-				c.Unlisted = true
-				return nil
-			})
-			net, err := mosaik.New(cmd.Context(), args[0], opts...)
+			net, err := openUnlisted(cmd.Context(), &network, args[0])
 			if err != nil {
 				return err
 			}
@@ -53,6 +46,19 @@ a file, and "mosaik group restore" puts it into the store of a stopped node, one
 	}
 	network.add(cmd)
 	return cmd
+}
+
+// openUnlisted opens a node that talks to the nodes of this host without joining their network.
+func openUnlisted(ctx context.Context, flags *networkFlags, network string) (*mosaik.Network, error) {
+	opts, err := flags.options()
+	if err != nil {
+		return nil, err
+	}
+	opts = append(opts, mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
+		c.Unlisted = true
+		return nil
+	})
+	return mosaik.New(ctx, network, opts...)
 }
 
 // holder is a node of this machine that has a group.
@@ -70,7 +76,7 @@ func backupNodes(ctx context.Context, net *mosaik.Network, network, dir string, 
 	if len(holders) == 0 {
 		return fmt.Errorf("no node of this user on this machine is in network %q and has a group", network)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := platform.MkdirAllSynced(dir, 0o700); err != nil {
 		return err
 	}
 	failed := 0

@@ -89,7 +89,7 @@ func rootCommand() *cobra.Command {
 	root.SetVersionTemplate("mosaik {{.Version}}\n")
 	root.AddCommand(lookCommands()...)
 	root.AddCommand(collectionCommands()...)
-	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(), streamCommand(), lockCommand(), groupCommand(), backupCommand(), ticketCommand(), tdxCommand(), versionCommand(), webCommand())
+	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(), streamCommand(), lockCommand(), groupCommand(), backupCommand(), mergeCommand(), ticketCommand(), tdxCommand(), versionCommand(), webCommand())
 	root.AddCommand(dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()

@@ -129,3 +129,19 @@ tests:
               description: >-
                 It was started more than three times in 15 minutes. The last lines of its log say why it ends: often the disk is full,
                 or a command panics. Manual: groups-operation.md, A group fails on one node
+
+  - name: two installations meet
+    interval: 15s
+    input_series:
+      - {series: 'mosaik_groups_history_conflicts{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '0x3 1x20'}
+    alert_rule_test:
+      - {alertname: MosaikHistoryConflict, eval_time: 1m45s}
+      - alertname: MosaikHistoryConflict
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: host1, network: shop, group: stock, group_id: "1"}
+            exp_annotations:
+              summary: "stock on host1: the group was bootstrapped more than once"
+              description: >-
+                Two installations use the same network and group, and each has its own data. Give each its own network name,
+                or merge them if they belong together. Manual: groups-operation.md, Two installations meet

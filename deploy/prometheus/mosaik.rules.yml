@@ -65,6 +65,17 @@ groups:
             Compare the states of the members before you restart one.
             Manual: groups-operation.md, A member writes another state
 
+      - alert: MosaikHistoryConflict
+        expr: mosaik_groups_history_conflicts > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the group was bootstrapped more than once"
+          description: >-
+            Two installations use the same network and group, and each has its own data. Give each its own network name,
+            or merge them if they belong together.
+            Manual: groups-operation.md, Two installations meet
+
       - alert: MosaikMemberStuck
         expr: mosaik_groups_stuck == 1 unless mosaik_groups_disk_stalled_seconds > 0
         for: 5m

@@ -23,6 +23,7 @@ const (
 
 // reasons are for groups and members that take no commands. The first phrase that fits counts.
 var reasons = []advice{
+	{"history conflict", conflictTodo},
 	{"an election is under way", "Wait: an election takes one to three seconds. If it does not end, the voters cannot reach each other: run “mosaik doctor {network}” on their machines."},
 	{"waiting for a majority to confirm the new term", waitTodo},
 	{"another network secret", secretTodo},
@@ -90,8 +91,11 @@ var nodeRemarks = []remark{
 	{"last comparison failed", "comparison", Info, "{who} could not compare its list of nodes", waitTodo},
 }
 
+const conflictTodo = "Give each installation its own network name. If the histories belong together, back up both and run “mosaik merge”."
+
 // groupRemarks are for notes of members.
 var groupRemarks = []remark{
+	{"history conflict", "history-conflict", Error, "{group} was bootstrapped more than once", conflictTodo},
 	{"cannot get the state of the group", "member-stuck", Error, "{who} cannot get the state of {group}", "Correct what the reason names: this member's Restore, or the Snapshot of the others. If the log outruns the fetch, raise the option of Retention that the reason names."},
 	{"state may not be that of the group", "state-differs", Error, "the state of {group} on {who} differs from the others'", "Take no answers from this member. The state machine is not deterministic, or writes equal states as different bytes: correct that, and let the member join again."},
 	{"cannot write out its state", "snapshot", Warn, "{who} cannot write out the state of {group} for new members", "Correct what the reason names: Snapshot of the state machine fails."},

@@ -31,7 +31,7 @@ func (v *view) groupFindings() (out []finding) {
 		if g.Online && g.Voters < g.VotersExpected {
 			out = append(out, v.fewVoters(g))
 		}
-		if n := histories[aboutGroup(g.ID)]; n > 1 {
+		if n := histories[aboutGroup(g.ID)]; n > 1 && len(g.Conflicts) == 0 { // members report a conflict themselves
 			f := v.about(g, "histories", Warn)
 			f.Text = fmt.Sprintf("%s has %d separate histories", f.who, n)
 			f.Why = "the members were apart, and each side took commands or was founded again"

@@ -44,15 +44,8 @@ type Keeper interface {
 
 // giveBackup answers a request.
 func (n *Node) giveBackup(s transport.Stream) {
-	s.SetReadDeadline(time.Now().Add(answerTimeout))
-	body, err := io.ReadAll(io.LimitReader(s, maxBackupLine+1))
 	var q backupRequest
-	if err == nil && len(body) > maxBackupLine {
-		err = errors.New("too long")
-	}
-	if err == nil {
-		err = json.Unmarshal(body, &q)
-	}
+	err := readRequest(s, &q)
 	if err != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
@@ -72,6 +65,19 @@ func (n *Node) giveBackup(s transport.Stream) {
 		return
 	}
 	s.Close()
+}
+
+// readRequest reads a request in JSON, up to the end of the stream.
+func readRequest(s transport.Stream, request any) error {
+	s.SetReadDeadline(time.Now().Add(answerTimeout))
+	body, err := io.ReadAll(io.LimitReader(s, maxBackupLine+1))
+	if err != nil {
+		return err
+	}
+	if len(body) > maxBackupLine {
+		return errors.New("too long")
+	}
+	return json.Unmarshal(body, request)
 }
 
 func (n *Node) backup(q backupRequest, w io.Writer) error {
@@ -135,19 +141,25 @@ func (a *answering) line(v backupAnswer) error {
 // BackupOf writes the state of a group to w that a node of this user on this host has. If it fails, what was written is
 // no backup.
 func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.Writer) error {
-	q := backupRequest{Group: group}
+	q := &backupRequest{Group: group}
+	return n.requestLocal(ctx, peer, protocolBackup, q, &q.Proof, w, "gives no backups")
+}
+
+// requestLocal sends a request to a node of this user on this host, and copies the body of the response to w. It sets
+// *proof, a field of the request, first. unsupported describes a node that does not know the protocol.
+func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, q any, proof *string, w io.Writer, unsupported string) error {
 	for _, dir := range registry.Dirs() {
 		r, err := registry.Open(dir, n.Network, n.ID())
 		if err != nil {
 			continue
 		}
-		proof, withdraw, err := r.Prove(q.Proof)
+		made, withdraw, err := r.Prove(*proof)
 		defer withdraw()
 		if err == nil {
-			q.Proof = proof
+			*proof = made
 		}
 	}
-	s, err := n.Host.Open(ctx, peer, protocolBackup)
+	s, err := n.Host.Open(ctx, peer, protocol)
 	if err != nil {
 		return err
 	}
@@ -167,7 +179,7 @@ func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.W
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case link.CodeOf(err) == link.CodeUnknownProtocol:
-		return fmt.Errorf("%s runs a program of a version that gives no backups", n.Names.Describe(peer))
+		return fmt.Errorf("%s runs a program of a version that %s", n.Names.Describe(peer), unsupported)
 	case err != nil:
 		return err
 	case len(line) > maxBackupLine || json.Unmarshal(bytes.TrimSpace(line), &a) != nil:

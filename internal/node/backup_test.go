@@ -26,6 +26,8 @@ func (keeper) Backup(_ context.Context, what id.ID, w io.Writer) error {
 	return err
 }
 
+func (keeper) Merge(context.Context, id.ID, string) error { return nil }
+
 // A node gives the state of its groups to processes of its user on its host, and to no others.
 func TestBackupOf(t *testing.T) {
 	t.Setenv(registry.Env, t.TempDir()+"/registry")
@@ -51,6 +53,18 @@ func TestBackupOf(t *testing.T) {
 	}
 	if err := other.BackupOf(t.Context(), n.ID(), id.Of("other"), &got); err == nil || !strings.Contains(err.Error(), "there is none") {
 		t.Errorf("a group that is not there: %v", err)
+	}
+	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history"); err != nil {
+		t.Errorf("merge: %v", err)
+	}
+	merge, err := other.Host.Open(t.Context(), n.ID(), "merge/1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	merge.Write([]byte("{}"))
+	merge.CloseWrite()
+	if answer, err := io.ReadAll(merge); !bytes.Contains(answer, []byte("only for processes of its user")) {
+		t.Errorf("merge without a proof: %q, %v", answer, err)
 	}
 	for _, proof := range []string{"", "../../x", strings.Repeat("A", 26), "ABCDEFGHIJKLMNOPQRSTUVWXY2"} {
 		s, err := other.Host.Open(t.Context(), n.ID(), "backup/1")

@@ -210,6 +210,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.answer)
 		host.Handle(protocolBackup, n.giveBackup)
+		host.Handle(protocolMerge, n.serveMerge)
 	}
 	if n.lostPort() {
 		_, _ = Attach(n, "port check", startPortCheck) // fails on a closed node only

@@ -17,9 +17,10 @@ const (
 	AskPlan                             // say what a recovery would do
 	AskRecover                          // recover, with exactly the survivors of Plan
 	AskPolicy                           // change the policy of the group as Wish says
-	AskWithdraw                         // end Of, a question of the kind AskPolicy; this one has no answer
+	AskWithdraw                         // end Of, a question of the kind AskPolicy or AskMerge; this one has no answer
 	AskRemove                           // take Peer for dead for a moment if it is not connected; answered once the leader is told
 	AskPrefer                           // have this member want to lead as much as Preference says; answered at once
+	AskMerge                            // merge with History despite a conflict; answered when the histories have merged
 )
 
 // Question is something that a user asks about leadership or recovery. The driver must not change it before its answer.
@@ -31,6 +32,7 @@ type Question struct {
 	Of   *Question
 
 	Preference Preference
+	History    HistoryID
 
 	Host any // the driver's own data, returned with the answer
 
@@ -38,8 +40,9 @@ type Question struct {
 
 	since time.Duration
 	last  time.Duration
+	own   HistoryID // of this member when it was asked
 
-	// Of a change of the policy.
+	// Of a change of the policy; sent and withdrawn also of a merge.
 	change    uint64 // names it in the log
 	sent      bool   // it may be in the log, or on its way there
 	revision  uint64 // with which it was sent last
@@ -51,7 +54,7 @@ type Question struct {
 type Answer struct {
 	Question *Question
 	Failure  string
-	Outcome  Failure // with a Failure of AskPolicy: whether there was an effect
+	Outcome  Failure // with a Failure of AskPolicy or AskMerge: whether there was an effect
 	Plan     *Plan
 }
 
@@ -93,10 +96,10 @@ func (r *Replica) Ask(now time.Duration, q *Question) {
 		fail("this member has no history yet: " + r.describing.why())
 		return
 	}
-	q.since, q.last = r.now, r.now-transferEvery
+	q.since, q.last, q.own = r.now, r.now-transferEvery, r.historyID
 	r.guard(func() {
 		switch q.Kind {
-		case AskTransfer, AskPolicy:
+		case AskTransfer, AskPolicy, AskMerge:
 			if q.Kind == AskPolicy {
 				q.change = r.newID()
 			}
@@ -176,7 +179,7 @@ func samePeers(plan []Survivor, there []id.PeerID, self id.PeerID) bool {
 
 func (e *env) answer(a Answer) { e.out.Answers = append(e.out.Answers, a) }
 
-// tick pursues transfers of leadership and changes of the policy.
+// tick pursues transfers of leadership, merges and changes of the policy.
 func (a *asking) tick() {
 	kept := a.waiting[:0]
 	for _, q := range a.waiting {
@@ -201,8 +204,11 @@ func (a *asking) policyChanged(change uint64) {
 
 // pursue takes the next step of a question that takes time.
 func (a *asking) pursue(q *Question) (answer Answer, done bool) {
-	if q.Kind == AskPolicy {
+	switch q.Kind {
+	case AskPolicy:
 		return a.r.settings.pursue(q)
+	case AskMerge:
+		return a.r.conflicts.pursue(q)
 	}
 	done, failure := a.pursueTransfer(q)
 	return Answer{Question: q, Failure: failure}, done

@@ -50,6 +50,7 @@
 //	snapshots.go                         how a member gets what others have cut from their logs. The steps are in
 //	                                     marker.go, send.go, fetch.go, compact.go
 //	merge.go, merges.go                  two histories become one, and the calls that are taken over
+//	conflict.go                          two histories that must stay apart
 //	recover.go, round.go, fork.go        what is left when a majority is gone
 //	state.go, resume.go, offline.go      what is kept: snapshots, logs, and logs of stopped nodes
 //	rest.go, direct.go                   what the driver does without the engine

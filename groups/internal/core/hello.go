@@ -109,6 +109,7 @@ func (h *hellos) tell(who id.PeerID, ask bool) {
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.gone,
 		Condition: h.condition(),
 	}
+	h.r.conflicts.describeTo(m, p.hello)
 	m.Committed, m.CommittedTerm = h.committed()
 	if !h.historyID.IsZero() {
 		m.Time = h.timeNow()

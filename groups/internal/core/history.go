@@ -105,6 +105,7 @@ func (r *Replica) startAnew() {
 // leaveHistory leaves the history. Calls wait for the next one.
 func (r *Replica) leaveHistory() {
 	r.offset += r.handed
+	r.bootstrap.last = r.historyID
 	if r.policy.Valid() {
 		r.bootstrap.wanted = r.policy
 		r.bootstrap.wanted.Types, r.bootstrap.wanted.Revision, r.bootstrap.wanted.Change = "", 0, 0

@@ -38,6 +38,7 @@ type bootstrap struct {
 	listed        []id.PeerID          // by the catalog, as members of the group
 	lives         map[id.PeerID]uint64 // nonces of the latest engines of peers that are listed and away
 	home          wire.HistoryID       // that the last history became part of: it is joined before any other; zero: none
+	last          wire.HistoryID       // the history that this engine left last; zero: none
 	asked         request              // the latest
 
 	obstacles  []Obstacle    // as the driver says
@@ -173,9 +174,11 @@ func (b *bootstrap) best() (best *wire.Hello) {
 		return nil
 	}
 	home := b.mergedInto(b.home)
+	joinable, _ := b.r.conflicts.joinable()
 	for _, who := range b.bonded() {
 		h := b.peers[who].hello
-		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || b.isGone(h.HistoryID) || !b.bondedWith(h.Leader) || b.canApply(h.Types.Last()) != nil {
+		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || b.isGone(h.HistoryID) || !b.bondedWith(h.Leader) || b.canApply(h.Types.Last()) != nil ||
+			!joinable(h) {
 			continue
 		}
 		if h.HistoryID == home { // which knows the session of the calls that it took over

@@ -239,6 +239,7 @@ func (l *loop) report(before, after *State) {
 	}
 	l.reportStalls(before, after)
 	l.reportPolicy(before, after)
+	l.reportConflicts(before, after)
 	l.reportVotes(before, after)
 	l.reportFewVotes(before, after)
 	old := make(map[core.MemberID]core.Member, len(before.Members))

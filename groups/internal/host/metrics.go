@@ -62,7 +62,7 @@ type groupMetrics struct {
 	stateSent, stateReceived                 metric.Number
 	diverged, merges, forks, untaken, stuck  metric.Number
 	unwelcome, broken, leaseReads            metric.Number
-	heldBack                                 metric.Number
+	heldBack, conflicts                      metric.Number
 	slow, disk                               metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group is over
@@ -134,7 +134,7 @@ func (m *groupMetrics) failed(f core.Failure) {
 
 // end shows that the group is over, for a cause other than ErrClosed because it failed.
 func (m *groupMetrics) end(cause error) {
-	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.unwelcome, &m.heldBack, &m.slow, &m.disk} {
+	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.unwelcome, &m.heldBack, &m.conflicts, &m.slow, &m.disk} {
 		n.Set(0)
 	}
 	m.clock.Store(nil)
@@ -159,6 +159,7 @@ func (m *groupMetrics) status(before, after *core.Status) {
 	m.online.Set(oneIf(after.Online))
 	m.leads.Set(oneIf(after.Role == core.RoleLeader))
 	m.behind.Set(int64(after.Behind))
+	m.conflicts.Set(int64(len(after.Conflicts)))
 }
 
 // expendable returns how many of the voters that are here, and whose disks work, may fail before the group takes no commands.
@@ -228,6 +229,7 @@ func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 	s.Largest("disk_stalled_seconds", "For how long the disk of the group's log has confirmed no write though some wait, 0 unless that is longer than 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
 	s.Largest("own_ticket_refused", "1 while the validators of the group refuse this node's own ticket.", func(m *groupMetrics) *metric.Number { return &m.unwelcome })
 	s.Largest("upgrade_unfinished", "1 while members with an older program keep the group from taking all commands of the newest one.", func(m *groupMetrics) *metric.Number { return &m.heldBack })
+	s.Largest("history_conflicts", "Connected histories of the group that were bootstrapped separately on disk and do not merge.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
 	s.Counter("messages_sent_total", "Group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sent })
 	s.Counter("messages_received_total", "Group messages received.", func(m *groupMetrics) *metric.Number { return &m.received })
 	s.Counter("sent_bytes_total", "Bytes of group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sentBytes })

@@ -16,8 +16,18 @@ import (
 // Configure has the group take over the parts of a policy that are wished for, and waits until this member has applied
 // the change. resolve is for a wish for core.MergeResolve. If it fails, outcome says whether there may be an effect.
 func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.Wish, resolve func([]core.Item) []core.Resolved) (outcome core.Failure, err error) {
+	outcome, err = g.request(ctx, done, &core.Question{Kind: core.AskPolicy, Wish: w, Resolve: resolve})
+	if err == nil {
+		g.granted(w)
+	}
+	return outcome, err
+}
+
+// request gives the engine a question that can be withdrawn, waits for the answer, and withdraws the question when ctx
+// ends. If it fails, outcome says whether there may be an effect.
+func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Question) (outcome core.Failure, err error) {
 	answer := make(chan core.Answer, 1)
-	q := &core.Question{Kind: core.AskPolicy, Wish: w, Resolve: resolve, Host: answer}
+	q.Host = answer
 	if err := g.put(q); err != nil {
 		return core.FailedClosed, err
 	}
@@ -27,7 +37,6 @@ func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.Wish
 		case a := <-answer:
 			switch {
 			case a.Failure == "":
-				g.granted(w)
 				return 0, nil
 			case given == nil:
 				return a.Outcome, context.Cause(ctx)

@@ -242,7 +242,7 @@ func (g *Group) describe() status.Group {
 	s := g.State()
 	table, next := g.svc.names, g.NextType(s)
 	out := status.Group{
-		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Role: g.RoleText(s),
+		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleText(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: g.Why(s), Since: g.Time(s.Since),
 		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.Target(s.Policy.Expect, s.Policy.MaxVoters),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: []string{}, Lineage: []status.Ancestor{},

@@ -67,6 +67,8 @@ func fresh(kind byte) Message {
 		return new(SnapshotError)
 	case kindNoMajority:
 		return new(NoMajority)
+	case kindMergeOrder:
+		return new(MergeOrder)
 	case kindFence:
 		return new(Fence)
 	case kindPulse:

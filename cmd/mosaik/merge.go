@@ -1,0 +1,82 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+func mergeCommand() *cobra.Command {
+	var network networkFlags
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "merge NETWORK HISTORY",
+		Short: "Merge two conflicting histories of a group or collection",
+		Long: `Merges the history of a group on this host with the conflicting history HISTORY, which the log and
+"mosaik groups" name. Run it as the user of the service, on a host with a running member.
+
+Histories that are on disk and were bootstrapped separately usually belong to different
+installations, so they merge only on request. By default the commands of the losing history are
+applied after those of the other one. If both logs were compacted, the loser's state is discarded.
+A merge cannot be undone: run "mosaik backup" in both installations first.
+
+Without --yes the command only prints what it would merge.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, out, history := cmd.Context(), cmd.OutOrStdout(), strings.ToLower(input.Setting(args[1]))
+			net, err := openUnlisted(ctx, &network, args[0])
+			if err != nil {
+				return err
+			}
+			defer net.Close()
+			holders, err := localGroups(ctx, net, out)
+			if err != nil {
+				return err
+			}
+			h, err := inConflict(slices.Concat(holders...), history)
+			if err != nil {
+				return err
+			}
+			what := fmt.Sprintf("the histories %s and %s of %s (%s)", h.group.History, history, h.group.Name, h.group.ID.Short())
+			if !yes {
+				fmt.Fprintf(out, "nothing was changed; --yes merges %s\n", what)
+				return nil
+			}
+			if err := node.Of(net).MergeOn(ctx, h.node, h.group.ID, history); err != nil {
+				return fmt.Errorf("merge %s: %w", what, err)
+			}
+			fmt.Fprintf(out, "merged %s\n", what)
+			return nil
+		},
+	}
+	network.add(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "merge, rather than print what would be merged")
+	return cmd
+}
+
+// inConflict returns a member on this host that reports a conflict with a history.
+func inConflict(all []holder, history string) (holder, error) {
+	var others []string
+	for _, h := range all {
+		if h.group.History == "" {
+			continue // it has joined neither history
+		}
+		if slices.Contains(h.group.Conflicts, history) {
+			return h, nil
+		}
+		for _, name := range h.group.Conflicts {
+			if text := name + " of " + h.group.Name; !slices.Contains(others, text) {
+				others = append(others, text)
+			}
+		}
+	}
+	if len(others) == 0 {
+		return holder{}, errors.New("no node of this user on this host reports a history conflict in that network")
+	}
+	return holder{}, fmt.Errorf("no node on this host is in conflict with history %q, only with %s", history, strings.Join(others, ", "))
+}

@@ -1,0 +1,245 @@
+package core
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+const (
+	orderEvery = 300 * time.Millisecond // a pending merge order is repeated at this interval
+	orderTTL   = 2 * time.Second        // and expires after this time
+)
+
+// conflicts keeps two installations that use the same group id from merging.
+//
+// A history is protected if it is on disk and expects more than one member. A quorum bootstraps such a group only once,
+// so two protected histories without a common ancestor belong to different installations: they are in conflict. Neither
+// leader freezes its history for the other one or agrees to absorb it. Nothing is stored for this: the ancestry, the
+// policy and the members, which every release stores, determine it.
+//
+// Example: a leads one history and c the other. An operator asks b, a follower of a, to merge them.
+//
+//	a <-> c    Hello       each says that its history is protected, so both report a conflict
+//	b -> a, c  MergeOrder  repeated until the histories have merged, or the operator gives up
+//	a <-> c    the protocol in merge.go
+//
+// Releases up to v0.3 merge all histories, and do not say whether theirs is on disk. Their history counts as protected
+// if they expect more than one member. Their leader does not freeze for a history that is frozen, so hellos to them say
+// that this one is. Two leaders of such releases cannot be stopped from merging.
+type conflicts struct {
+	part
+	ordered map[wire.HistoryID]time.Duration // other histories that an operator wants to merge with, and the time of the last order
+}
+
+// Conflict is a history that does not merge with another one unless an operator orders it.
+type Conflict struct {
+	HistoryID HistoryID
+	Peers     []id.PeerID // its members that are connected, by peer id
+}
+
+// protected reports whether this member's history is protected. One that began with a state is not protected before a
+// quorum has joined it, because the other members may bootstrap another one until then.
+func (r *membership) protected() bool {
+	return r.rn != nil && max(r.ancestry.Policy.Expect, r.policy.Expect) > 1 && r.table.Durable() && !r.fledgling()
+}
+
+// peerProtected reports whether the history of a peer is protected. h may be nil.
+func (e *env) peerProtected(h *wire.Hello) bool {
+	switch {
+	case h == nil || h.HistoryID.IsZero() || e.isGone(h.HistoryID) || e.cfg.Flaws.MergeAll:
+		return false
+	case h.Condition&wire.DetectsConflicts == 0:
+		return h.Expect > 1
+	default:
+		return h.Condition&wire.Protected != 0
+	}
+}
+
+// lineage returns a history and its ancestors, each replaced by the history that it was merged into. A backup is not an
+// ancestor: two installations may have been restored from the same one.
+func (e *env) lineage(g wire.HistoryID, parents []wire.Parent) []wire.HistoryID {
+	out := []wire.HistoryID{e.mergedInto(g)}
+	for _, p := range parents {
+		if p.Reason != wire.Restored {
+			out = append(out, e.mergedInto(p.HistoryID))
+		}
+	}
+	return out
+}
+
+// related reports whether the history of a peer has a common ancestor with another history.
+func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bool {
+	if h.HistoryID == g {
+		return true
+	}
+	other := e.lineage(g, parents)
+	return slices.ContainsFunc(e.lineage(h.HistoryID, h.Parents), func(x wire.HistoryID) bool { return slices.Contains(other, x) })
+}
+
+// with reports whether the history of a peer is in conflict with this member's. h may be nil.
+func (c *conflicts) with(h *wire.Hello) bool {
+	return c.peerProtected(h) && !c.related(h, c.historyID, c.ancestry.Parents) && c.protected()
+}
+
+// blocks reports whether a conflict prevents a merge with the history of a peer. h may be nil.
+func (c *conflicts) blocks(h *wire.Hello) bool {
+	if !c.with(h) {
+		return false
+	}
+	at, ordered := c.ordered[h.HistoryID]
+	return !ordered || c.now-at >= orderTTL
+}
+
+// describeTo adds to a hello what its receiver needs to detect a conflict. theirs is the receiver's last hello, or nil.
+func (c *conflicts) describeTo(m, theirs *wire.Hello) {
+	if c.cfg.Flaws.MergeAll {
+		return
+	}
+	m.Condition |= wire.DetectsConflicts
+	if c.protected() {
+		m.Condition |= wire.Protected
+	}
+	if c.blocks(theirs) && theirs.Condition&wire.DetectsConflicts == 0 {
+		m.Frozen = true
+	}
+}
+
+// refuse rejects a request to absorb a conflicting history. The verdict is that of a frozen history with the lowest
+// possible key, for which leaders of all releases thaw theirs at once.
+func (c *conflicts) refuse(from id.PeerID, m *wire.Absorb) {
+	c.send(from, &wire.Verdict{HistoryID: m.From, Of: c.historyID, Attempt: m.Attempt, Verdict: wire.Busy, Forced: math.MaxUint64})
+}
+
+// list returns the histories that are in conflict with this member's. For a member in no history it returns those that
+// it cannot choose between.
+func (c *conflicts) list() (out []Conflict) {
+	fits := c.with
+	if c.rn == nil {
+		_, tied := c.joinable()
+		fits = func(h *wire.Hello) bool { return h != nil && slices.Contains(tied, h.HistoryID) }
+	}
+	for _, who := range c.bondedIf(func(p *peer) bool { return fits(p.hello) }) {
+		g := c.peers[who].hello.HistoryID
+		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
+		if i < 0 {
+			i, out = len(out), append(out, Conflict{HistoryID: g})
+		}
+		out[i].Peers = append(out[i].Peers, who)
+	}
+	slices.SortFunc(out, func(a, b Conflict) int { return bytes.Compare(a.HistoryID[:], b.HistoryID[:]) })
+	return out
+}
+
+// joinable decides which histories a member in no history may join. Without a conflict among its peers it may join any.
+// Otherwise it prefers the history that it was a member of, and then those of its bootstrap peers. If conflicting
+// histories remain that have leaders, it joins none, and tied lists them.
+func (c *conflicts) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryID) {
+	who := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) })
+	if len(c.unrelated(who)) == 0 {
+		return func(*wire.Hello) bool { return true }, nil
+	}
+	prefer := func(keep func(id.PeerID, *wire.Hello) bool) {
+		if kept := slices.DeleteFunc(slices.Clone(who), func(p id.PeerID) bool { return !keep(p, c.peers[p].hello) }); len(kept) > 0 {
+			who = kept
+		}
+	}
+	prefer(func(_ id.PeerID, h *wire.Hello) bool { return c.related(h, c.r.bootstrap.last, nil) })
+	if c.cfg.BootstrapPeers != nil {
+		configured := c.cfg.BootstrapPeers()
+		prefer(func(p id.PeerID, _ *wire.Hello) bool { return slices.Contains(configured, p) })
+	}
+	prefer(func(_ id.PeerID, h *wire.Hello) bool { return !h.Leader.IsZero() })
+	tied, chosen := c.unrelated(who), c.peers[who[0]].hello
+	return func(h *wire.Hello) bool { return len(tied) == 0 && c.related(h, chosen.HistoryID, chosen.Parents) }, tied
+}
+
+// unrelated returns the histories of some peers if they do not all have a common ancestor, and nil otherwise.
+func (c *conflicts) unrelated(who []id.PeerID) (all []wire.HistoryID) {
+	conflict := false
+	for _, p := range who {
+		first, h := c.peers[who[0]].hello, c.peers[p].hello
+		if !slices.Contains(all, h.HistoryID) {
+			all = append(all, h.HistoryID)
+			conflict = conflict || !c.related(h, first.HistoryID, first.Parents)
+		}
+	}
+	if !conflict {
+		return nil
+	}
+	return all
+}
+
+// onOrder notes that an operator wants this history to merge with another one.
+func (c *conflicts) onOrder(m *wire.MergeOrder) {
+	other := m.Other
+	if other == c.historyID {
+		other = m.Own
+	} else if m.Own != c.historyID {
+		return
+	}
+	if c.rn == nil || len(c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.HistoryID == other })) == 0 {
+		return
+	}
+	if c.ordered == nil {
+		c.ordered = make(map[wire.HistoryID]time.Duration)
+	}
+	maps.DeleteFunc(c.ordered, func(_ wire.HistoryID, at time.Duration) bool { return c.now-at >= orderTTL })
+	c.ordered[other] = c.now
+}
+
+// pursue repeats the order of a question of the kind AskMerge until the two histories have merged.
+func (c *conflicts) pursue(q *Question) (a Answer, done bool) {
+	fail := func(outcome Failure, why string) (Answer, bool) {
+		return Answer{Question: q, Outcome: q.outcome(outcome), Failure: why}, true
+	}
+	_, led := c.reachableLeader()
+	_, otherLed := c.r.merging.leaderOf(q.History)
+	if led && otherLed {
+		q.since = c.now
+	}
+	switch {
+	case c.mergedInto(q.own) == c.mergedInto(q.History):
+		return Answer{Question: q}, true
+	case q.withdrawn:
+		return fail(FailedCancelled, "the request was canceled")
+	case c.historyID != q.own:
+		return fail(FailedOffline, "this member has left its history")
+	case c.now-q.since >= c.cfg.Patience:
+		return fail(FailedOffline, "a merge needs the leaders of both histories, and this member cannot reach one of them")
+	case !led || !otherLed || c.now-q.last < orderEvery:
+		return a, false
+	}
+	q.last, q.sent = c.now, true
+	m := &wire.MergeOrder{Own: q.own, Other: q.History}
+	c.onOrder(m)
+	for _, who := range c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.DetectsConflicts != 0 }) {
+		c.send(who, m)
+	}
+	return a, false
+}
+
+// conflictsText explains conflicts to an operator. joined says whether this member is in a history.
+func (e *env) conflictsText(all []Conflict, joined bool) string {
+	texts := make([]string, len(all))
+	for i, x := range all {
+		texts[i] = fmt.Sprintf("%x on %s", x.HistoryID[:5], e.cfg.Describe(x.Peers[0]))
+		if n := len(x.Peers) - 1; n > 0 {
+			texts[i] += fmt.Sprintf(" and %d more", n)
+		}
+	}
+	list := strings.Join(texts, ", ")
+	if !joined {
+		return "cannot join: history conflict: the group was bootstrapped more than once (" + list + "); " +
+			"give this node bootstrap peers of only one installation"
+	}
+	return fmt.Sprintf("history conflict: this history, %x, does not merge with %s, because they are on disk and were bootstrapped separately; "+
+		`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`, e.historyID[:5], list)
+}

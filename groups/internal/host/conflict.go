@@ -1,0 +1,77 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// ConflictNames returns the short names of the histories in s.Conflicts, nil if there are none.
+func (s *State) ConflictNames() (names []string) {
+	for _, c := range s.Conflicts {
+		names = append(names, HistoryName(c.HistoryID))
+	}
+	return names
+}
+
+// Merge merges this member's history with the conflicting one that has the given short name, and waits until they have
+// merged. If it fails, outcome says whether there may be an effect.
+func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string) (outcome core.Failure, err error) {
+	s := g.State()
+	names := s.ConflictNames()
+	i := slices.Index(names, strings.ToLower(input.Setting(history)))
+	switch {
+	case len(names) == 0:
+		return Rejected, fmt.Errorf("this member sees no conflict with history %q or any other", history)
+	case i < 0:
+		return Rejected, fmt.Errorf("this member sees no conflict with history %q, only with %s", history, strings.Join(names, ", "))
+	}
+	return g.request(ctx, done, &core.Question{Kind: core.AskMerge, History: s.Conflicts[i].HistoryID})
+}
+
+// Merge implements node.Merger.
+func (s *Service) Merge(ctx context.Context, group id.ID, history string) error {
+	for _, g := range s.live(nil) {
+		if g.cfg.ID != group {
+			continue
+		}
+		outcome, err := g.Merge(ctx, nil, history)
+		if outcome == core.FailedUnknown {
+			return fmt.Errorf("the merge may have begun: %w", err)
+		}
+		return err
+	}
+	return fmt.Errorf("the node is not in group %s", group.Short())
+}
+
+// bootstrapPeers returns the peers at the addresses that the node was configured with, as far as they are known.
+func (s *Service) bootstrapPeers() (peers []id.PeerID) {
+	for _, c := range s.node.Disc.Status().Contacts {
+		if c.Origin == "bootstrap" {
+			peers = append(peers, c.Addr.ID)
+		}
+	}
+	return peers
+}
+
+// reportConflicts logs each conflict when it begins and when it ends.
+func (l *loop) reportConflicts(before, after *State) {
+	was, now := before.ConflictNames(), after.ConflictNames()
+	for _, name := range now {
+		if !slices.Contains(was, name) {
+			l.log.Error("history conflict: the group was bootstrapped more than once, and the histories do not merge; "+
+				`give each installation its own network name, or merge them with "mosaik merge" or Group.Merge`,
+				"history", HistoryName(after.HistoryID), "other", name, "peer", after.Conflicts[slices.Index(now, name)].Peers[0])
+		}
+	}
+	for _, name := range was {
+		if !slices.Contains(now, name) {
+			l.log.Info("history conflict ended: the other history has merged or is not connected", "other", name)
+		}
+	}
+}

@@ -1,0 +1,20 @@
+package wire
+
+import "github.com/mosaik-go/mosaik/internal/fields"
+
+const kindMergeOrder byte = 62
+
+// MergeOrder tells the members of two conflicting histories that an operator wants them to merge. It is sent only to
+// peers whose condition has [DetectsConflicts].
+type MergeOrder struct {
+	Own   HistoryID // of the sender
+	Other HistoryID
+}
+
+func (*MergeOrder) kind() byte { return kindMergeOrder }
+
+// Fields implements [fields.Message].
+func (m *MergeOrder) Fields(c *fields.Cursor) {
+	c.Array(m.Own[:])
+	c.Array(m.Other[:])
+}

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// protocolMerge is the protocol by which a process asks a node to merge two conflicting histories of a group. The
+// request is a [mergeRequest] in JSON. Authorization and response are those of [protocolBackup], without a body.
+const protocolMerge = "merge/1"
+
+// mergeTimeout limits a merge. It is shorter than the time for which the client waits for the response.
+const mergeTimeout = 2*backupStall - answerTimeout
+
+type mergeRequest struct {
+	Proof   string `json:"proof"`
+	Group   id.ID  `json:"group"`
+	History string `json:"history"`
+}
+
+// Merger is a service that can merge the history of a group with a conflicting one, given by its short name.
+type Merger interface {
+	Merge(ctx context.Context, group id.ID, history string) error
+}
+
+// serveMerge handles a request.
+func (n *Node) serveMerge(s transport.Stream) {
+	var q mergeRequest
+	if readRequest(s, &q) != nil {
+		s.Abort(link.CodeProtocolViolation)
+		return
+	}
+	var response backupAnswer
+	if err := n.merge(q); err != nil {
+		response.Error = err.Error()
+	}
+	if (&answering{s: s}).line(response) != nil {
+		s.Abort(link.CodeCancelled)
+		return
+	}
+	s.Close()
+}
+
+func (n *Node) merge(q mergeRequest) error {
+	if !n.proven(q.Proof) {
+		return errors.New("the node merges histories only for processes of its user on its host")
+	}
+	n.mu.Lock()
+	services := n.services
+	n.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), mergeTimeout)
+	defer cancel()
+	for _, a := range services {
+		if m, ok := a.service.(Merger); ok {
+			return m.Merge(ctx, q.Group, q.History)
+		}
+	}
+	return errors.New("the node has no groups")
+}
+
+// MergeOn asks a node of this user on this host to merge its history of a group with a conflicting one, and waits until
+// it has. The merge may continue after ctx has ended.
+func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history string) error {
+	q := &mergeRequest{Group: group, History: history}
+	return n.requestLocal(ctx, peer, protocolMerge, q, &q.Proof, io.Discard, "cannot merge on request")
+}
