@@ -30,6 +30,7 @@ type core interface {
 	backup(context.Context, io.Writer) (Version, error)
 	recoveryPlan(context.Context) (groups.Plan, error)
 	recover(context.Context, groups.Plan) error
+	merge(context.Context, string) error
 	removeMember(context.Context, mosaik.PeerID) error
 
 	// get reads the value of the key in a slot into the slot. The result is false if there is none.

@@ -73,6 +73,10 @@ func (h handle) RecoveryPlan(ctx context.Context) (groups.Plan, error) {
 // only the missing ones had is lost. See Recover of [groups.Group].
 func (h handle) Recover(ctx context.Context, p groups.Plan) error { return h.core.recover(ctx, p) }
 
+// Merge merges the collection with a conflicting history that was bootstrapped separately. history is one of the names
+// in Status().Group.Conflicts. See Merge of [groups.Group].
+func (h handle) Merge(ctx context.Context, history string) error { return h.core.merge(ctx, history) }
+
 // RemoveMember takes a node out of the collection that will not come back, so that the next failure does not count
 // double. See RemoveMember of [groups.Group].
 func (h handle) RemoveMember(ctx context.Context, peer mosaik.PeerID) error {

@@ -20,6 +20,10 @@ func (c *collection) recover(ctx context.Context, p groups.Plan) error {
 	return c.group.Recover(ctx, p)
 }
 
+func (c *collection) merge(ctx context.Context, history string) error {
+	return c.group.Merge(ctx, history)
+}
+
 func (c *collection) removeMember(ctx context.Context, peer mosaik.PeerID) error {
 	return c.group.RemoveMember(ctx, peer)
 }
