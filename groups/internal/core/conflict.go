@@ -47,8 +47,10 @@ type Conflict struct {
 
 // protected reports whether this member's history is protected. One that began with a state is not protected before a
 // quorum has joined it, because the other members may bootstrap another one until then.
-func (r *membership) protected() bool {
-	return r.rn != nil && max(r.ancestry.Policy.Expect, r.policy.Expect) > 1 && r.table.Durable() && !r.fledgling()
+// The member's own setting counts too, so that the protection survives a merge into a history without it.
+func (c *conflicts) protected() bool {
+	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.bootstrap.wanted.Expect)
+	return c.rn != nil && expect > 1 && c.table.Durable() && !c.fledgling()
 }
 
 // peerProtected reports whether the history of a peer is protected. h may be nil.
@@ -96,6 +98,15 @@ func (c *conflicts) blocks(h *wire.Hello) bool {
 	}
 	at, ordered := c.ordered[h.HistoryID]
 	return !ordered || c.now-at >= orderTTL
+}
+
+// mayMergeInto reports whether this history may merge into that of a peer. During a conflict it does not merge into an
+// unrelated third history either, because the other side of the conflict could do the same.
+func (c *conflicts) mayMergeInto(h *wire.Hello) bool {
+	if c.with(h) {
+		return !c.blocks(h)
+	}
+	return c.related(h, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
 }
 
 // describeTo adds to a hello what its receiver needs to detect a conflict. theirs is the receiver's last hello, or nil.

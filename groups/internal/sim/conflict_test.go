@@ -128,6 +128,23 @@ func TestConflict(t *testing.T) {
 	}
 }
 
+// The two sides of a conflict do not end up in one history by merging into a third one that is longer than both.
+func TestNoMergeThroughThirdHistory(t *testing.T) {
+	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
+	x.isolate(func(i int) int { return i / 4 }, 5)
+	x.Tune = func(c *core.Config) { c.FoundAlone = true }
+	third := x.Start(4, core.Normal, 1)
+	for range 3 {
+		x.add(third, 30*time.Second)
+	}
+	for i := range 4 { // unlike Heal, this keeps the bonds between the two sides
+		delete(x.cut, [2]int{i, 4})
+		delete(x.cut, [2]int{4, i})
+	}
+	x.within(10*time.Second, "bonds", func() bool { return len(third.bonds) == 4 })
+	x.stayApart()
+}
+
 // An order fails while the other leader is unreachable, and has no effect later.
 func TestMergeOrderNeedsBothLeaders(t *testing.T) {
 	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
