@@ -142,7 +142,7 @@ func (f *ticketFiles) replace(file *ticketFile, text []byte) error {
 	}
 	token, err := jwt.Read(t)
 	if err == nil {
-		err = token.BoundTo(f.node.ID())
+		err = token.UsableBy(f.node.ID())
 	}
 	if err != nil || t.ID() == file.latest.id {
 		return err

@@ -84,6 +84,15 @@ type Reviser interface {
 	Revision() uint64
 }
 
+// Warner is an optional interface of validators that can be configured in an unsafe way, or depend on files. While a group,
+// stream or function uses the validator, the notes in the status of its node contain the warnings. The node also logs the
+// warnings that exist when the use begins.
+type Warner interface {
+	// Warnings returns the current problems, each as one line that identifies the validator. It is called for each status of
+	// the node, also concurrently. It can read memory or a small local file, and must not wait for a network.
+	Warnings() []string
+}
+
 // NotYetError is the error of a validator for a ticket that becomes valid later. The peer is checked again then; after
 // other errors it can take 30 s.
 type NotYetError struct {

@@ -46,6 +46,7 @@ var layers = []layer{
 	{10, "internal/metric", "series have names and labels, whatever they count"},
 	{10, "internal/tracing", "spans have names and parents, whatever they are about"},
 	{11, "tickets/...", "kinds of tickets are chosen by programs and unknown to the rest"},
+	{1, "internal/revocation", "lists of revoked ids are text; validators read them, and the command writes them"},
 	{11, "internal/handshake", "a proof of a secret is an exchange on a link"},
 	{20, "internal/transport", "the face between mosaik and the network, in its own words"},
 	{21, "internal/peerlink", "links of frames to peers need a transport, and nothing of what they carry"},

@@ -26,9 +26,9 @@ func New(name string) Issuer {
 	check(err)
 	public, err := private.Public()
 	check(err)
-	signer, err := jwt.NewIssuer(private, jwt.Issuer(name))
+	signer, err := jwt.NewIssuer(private, jwt.Issuer(name), jwt.Audience(name))
 	check(err)
-	valid, err := jwt.NewValidator(jwt.Keys(public), jwt.Issuer(name))
+	valid, err := jwt.NewValidator(jwt.Keys(public), jwt.Issuer(name), jwt.Audience(name))
 	check(err)
 	return Issuer{valid, signer}
 }

@@ -22,11 +22,11 @@ func Example() {
 	}
 	defer net.Close()
 
-	valid, _ := jwt.NewValidator(jwt.Keys(public), jwt.Issuer("office"))
+	valid, _ := jwt.NewValidator(jwt.Keys(public), jwt.Issuer("office"), jwt.Audience("salaries"))
 	out, _ := streams.Produce[string](net, streams.RequireTicket(valid))
 	in, _ := streams.Consume[string](net)
 
-	office, _ := jwt.NewIssuer(private, jwt.Issuer("office"))
+	office, _ := jwt.NewIssuer(private, jwt.Issuer("office"), jwt.Audience("salaries"))
 	ticket, _ := office.Issue(net.ID(), time.Hour)
 	net.Discovery().AddTicket(ticket)
 

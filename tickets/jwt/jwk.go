@@ -68,9 +68,10 @@ type jwk struct {
 // jwkCurves are the names of curves in JWK, by algorithm.
 var jwkCurves = map[string]string{"ES256": "P-256", "ES384": "P-384", "ES512": "P-521", "ES256K": "secp256k1", "EdDSA": "Ed25519"}
 
-// signs reports whether the key can be used for signatures, by its members use and key_ops.
+// signs reports whether the key can be used for signatures, by its members use and key_ops. A SPIFFE bundle marks its
+// keys for tokens with "jwt-svid".
 func (j *jwk) signs() bool {
-	return (j.Use == "" || j.Use == "sig") &&
+	return (j.Use == "" || j.Use == "sig" || j.Use == "jwt-svid") &&
 		(len(j.Operations) == 0 || slices.Contains(j.Operations, "sign") || slices.Contains(j.Operations, "verify"))
 }
 
@@ -84,7 +85,11 @@ func (j *jwk) key() (Key, error) {
 		return Key{}, fmt.Errorf("JWK: %w", err)
 	}
 	k, err := newKey(algorithmName(j.Algorithm), raw)
-	return k.WithID(j.ID), err
+	if err != nil {
+		return Key{}, err
+	}
+	k.k.id, k.k.anyRSA = j.ID, j.Type == "RSA" && j.Algorithm == ""
+	return k, nil
 }
 
 func (j *jwk) parse() (any, error) {

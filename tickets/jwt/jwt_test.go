@@ -195,7 +195,7 @@ func TestRSAIsForOneAlgorithm(t *testing.T) {
 	if _, err := newValidator(t, Keys(rs, ps)).validate(t.Context(), issue(t, ps, time.Hour).Data, holder, noon); err != nil {
 		t.Error(err)
 	}
-	for _, alg := range []string{"HS256", "ES256", "RS512", "none", ""} {
+	for _, alg := range []string{"HS256", "ES256", "RS1", "none", ""} {
 		if k, err := rs.WithAlgorithm(alg); err == nil {
 			t.Errorf("an RSA key became %v", k)
 		}

@@ -25,7 +25,17 @@ var methods = map[string]jose.SigningMethod{
 	"HS256": jose.SigningMethodHS256, "HS384": jose.SigningMethodHS384, "HS512": jose.SigningMethodHS512,
 	"ES256": jose.SigningMethodES256, "ES384": jose.SigningMethodES384, "ES512": jose.SigningMethodES512,
 	"ES256K": es256k{}, "EdDSA": jose.SigningMethodEdDSA,
-	"RS256": jose.SigningMethodRS256, "PS256": jose.SigningMethodPS256,
+	"RS256": jose.SigningMethodRS256, "RS384": jose.SigningMethodRS384, "RS512": jose.SigningMethodRS512,
+	"PS256": jose.SigningMethodPS256, "PS384": jose.SigningMethodPS384, "PS512": jose.SigningMethodPS512,
+}
+
+// isRSA reports whether an algorithm uses RSA keys.
+func isRSA(alg string) bool {
+	switch methods[alg].(type) {
+	case *jose.SigningMethodRSA, *jose.SigningMethodRSAPSS:
+		return true
+	}
+	return false
 }
 
 // curves are those of package elliptic.
@@ -51,7 +61,11 @@ type key struct {
 	id      string // kid in tokens and in JWK; may be empty
 	private any    // what the method signs with; nil in a public key
 	public  any    // what it verifies with; the secret itself if the algorithm is HMAC
+	anyRSA  bool   // an RSA key of a key file whose JWK names no algorithm
 }
+
+// verifies reports whether the key can verify tokens with this algorithm.
+func (k *key) verifies(alg string) bool { return alg == k.alg || k.anyRSA && isRSA(alg) }
 
 // GenerateKey returns a new private key for an algorithm, with an id.
 func GenerateKey(alg string) (Key, error) {
@@ -69,7 +83,7 @@ func GenerateKey(alg string) (Key, error) {
 		private, err = secp256k1.GeneratePrivateKey()
 	case alg == "EdDSA":
 		_, private, err = ed25519.GenerateKey(rand.Reader)
-	case alg == "RS256", alg == "PS256":
+	case isRSA(alg):
 		private, err = rsa.GenerateKey(rand.Reader, minRSA)
 	default:
 		err = unknownAlgorithm(alg)
@@ -241,7 +255,7 @@ func (k *key) fits(usual string) error {
 		if len(secret) < need {
 			return fmt.Errorf("the secret has %s, want at least %d for %s", words.Count(len(secret), "byte"), need, k.alg)
 		}
-	case usual == "RS256" && k.alg == "PS256", usual == k.alg:
+	case isRSA(usual) && isRSA(k.alg), usual == k.alg:
 	default:
 		return fmt.Errorf("a key for %s cannot be used for %s", usual, k.alg)
 	}
@@ -249,7 +263,8 @@ func (k *key) fits(usual string) error {
 }
 
 func unknownAlgorithm(alg string) error {
-	return fmt.Errorf("the algorithm is %s, want ES256, ES384, ES512, ES256K, EdDSA, RS256, PS256, HS256, HS384 or HS512", quote(alg))
+	return fmt.Errorf("the algorithm is %s, want ES256, ES384, ES512, ES256K, EdDSA, RS256, RS384, RS512, PS256, PS384, PS512, "+
+		"HS256, HS384 or HS512", quote(alg))
 }
 
 // Algorithm returns the algorithm of the key, such as ES256.
@@ -279,8 +294,8 @@ func (k Key) WithID(id string) Key {
 	return Key{&out}
 }
 
-// WithAlgorithm returns the key with another algorithm that suits its type: RS256 or PS256 for an RSA key, and HS256,
-// HS384 or HS512 for a secret that is long enough. Keys of other types have only one algorithm.
+// WithAlgorithm returns the key with another algorithm that suits its type: RS256, RS384, RS512, PS256, PS384 or PS512
+// for an RSA key, and HS256, HS384 or HS512 for a secret that is long enough. Keys of other types have only one algorithm.
 func (k Key) WithAlgorithm(alg string) (Key, error) {
 	if k.k == nil {
 		return k, errNoKey

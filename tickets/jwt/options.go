@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
@@ -39,6 +38,7 @@ type settings struct {
 
 	keys        []Key
 	file        *reread.File[parsedKeys]
+	binding     []string // claims that can bind a token to its peer, besides sub and cnf
 	revoked     []revocations
 	maxLifetime time.Duration
 	maxAge      time.Duration
@@ -106,7 +106,8 @@ func Issuer(names ...string) Option {
 }
 
 // Audience sets the audiences of tokens (aud), such as a service or the id of a network. A validator rejects tokens
-// that have none of its audiences. Without this option it accepts all.
+// that have none of its audiences. Always set it: without this option a validator also accepts tokens that were issued
+// for other applications, and reports a warning. The audiences are part of the validator's signature.
 func Audience(names ...string) Option {
 	return func(s *settings) { s.texts("Audience", &s.audiences, names) }
 }
@@ -155,44 +156,6 @@ func Keys(keys ...Key) Option {
 		if s.keys = append(slices.Clip(s.keys), keys...); len(s.keys) > maxKeys {
 			s.fail("Keys", errTooMany)
 		}
-	}
-}
-
-// KeyFile sets a file with keys that verify tokens: a JWK set (RFC 7517), several PEM blocks, or one key in any form
-// that [ParseKey] reads. Changes of the file apply within a second: peers whose key is gone are disconnected, and those
-// that wait for a new key are accepted. If the file becomes unreadable, the previous keys remain in use, and errors for
-// rejected tokens tell that.
-//
-// The path and the keys are not part of the validator's signature, so that groups continue when keys change. Give all
-// nodes the same keys.
-func KeyFile(path string) Option {
-	return func(s *settings) {
-		s.only(validating, "KeyFile")
-		if s.file != nil {
-			s.fail("KeyFile", errors.New("there can be one"))
-		}
-		s.file = &reread.File[parsedKeys]{Path: path, Parse: reread.One(keysOfFile())}
-		if _, err := s.file.Load(time.Now()); err != nil {
-			s.fail("KeyFile", err)
-		}
-	}
-}
-
-// keysOfFile returns what reads the keys of a file each time that it has changed. A file that had public keys can later
-// have a secret as a JWK, but not as plain text: if a known text came there by mistake, others could issue tickets with it.
-func keysOfFile() func([]byte) (parsedKeys, error) {
-	public := false
-	return func(text []byte) (parsedKeys, error) {
-		all, err := parseKeys(text)
-		if err != nil {
-			return parsedKeys{}, err
-		}
-		_, secret := secretBytes[all.keys[0].k.alg]
-		if public && secret && objectIn(input.Setting(string(text))) == "" {
-			return parsedKeys{}, errors.New("it had public keys, and a text that could be a secret is now in their place; write secrets as JWK")
-		}
-		public = public || !secret
-		return all, nil
 	}
 }
 

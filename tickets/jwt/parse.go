@@ -6,7 +6,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/words"
@@ -27,7 +30,8 @@ const maxKeys = 100
 // bare Ed25519 key with [PublicKey] or [PrivateKey], never with ParseKey. Use PrivateKey also for a secret that other
 // programs use as text.
 //
-// A byte-order mark, UTF-16, line ends of any kind, and white space and quotes around the text are ignored.
+// A byte-order mark, UTF-16, line ends of any kind, and white space and quotes around the text are ignored. So are
+// comments: lines that begin with # or //.
 func ParseKey(data []byte) (Key, error) {
 	all, err := parseKeys(data)
 	if err == nil && len(all.keys) != 1 {
@@ -36,25 +40,36 @@ func ParseKey(data []byte) (Key, error) {
 	if err != nil {
 		return Key{}, fmt.Errorf("jwt: parse a key: %w", err)
 	}
-	return all.keys[0], nil
+	k := all.keys[0]
+	k.k.anyRSA = false // the algorithm of a key is part of the signature of a validator that has it in Keys
+	return k, nil
 }
 
 // parsedKeys are the keys of a text.
 type parsedKeys struct {
-	keys     []Key // one at least
-	unusable error // why a key of a set was ignored although it is meant for signatures; nil: none was
+	keys     []Key // parseKeys returns at least one
+	unusable error // why a key of a set was ignored although it is meant for signatures, or why there are no keys
+	bare     bool  // the key was neither PEM nor JWK
+	prose    bool  // the key is a secret made of words, which may be a passphrase or a note
 }
+
+// noKeysError is the error for a well-formed text without usable keys, in contrast to a damaged or incomplete text.
+type noKeysError struct{ error }
 
 // parseKeys decodes one key or several, in any of the forms.
 func parseKeys(data []byte) (parsedKeys, error) {
-	if k, err := fromBytes(data); err == nil && !printable(data) {
-		return parsedKeys{keys: []Key{k}}, nil
+	whole := input.Setting(string(data))
+	text := withoutComments(whole)
+	if text == "" && whole != "" {
+		return parsedKeys{}, noKeysError{errors.New("it has only comments")}
 	}
-	text := input.Setting(string(data))
+	if k, err := fromBytes(data); err == nil && !printable(data) && whole != "" {
+		return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
+	}
 	object := objectIn(text)
 	switch {
 	case text == "":
-		return parsedKeys{}, errors.New("it is empty")
+		return parsedKeys{}, noKeysError{errors.New("it is empty")}
 	case object != "":
 		return fromJSON([]byte(object))
 	case strings.Contains(text, "-----BEGIN"):
@@ -64,7 +79,47 @@ func parseKeys(data []byte) (parsedKeys, error) {
 		return parsedKeys{}, errOpenSSH
 	}
 	k, err := fromText(text)
-	return parsedKeys{keys: []Key{k}}, err
+	if err != nil {
+		return parsedKeys{}, err
+	}
+	return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
+}
+
+// withoutComments removes the lines that begin with # or //, so that neither a note nor a key that is commented out is read
+// as a key. It keeps binary data, a generated password that begins with #, and lines of base64 that begin with //.
+func withoutComments(text string) string {
+	if !isText(text) || secretLength(len(text)) && !strings.ContainsFunc(text, unicode.IsSpace) {
+		return text
+	}
+	var kept strings.Builder
+	for line := range strings.Lines(text) {
+		trimmed := strings.TrimSpace(line)
+		_, encoded := unbase64(strings.TrimRight(trimmed, `",`))
+		if !strings.HasPrefix(trimmed, "#") && (encoded || !strings.HasPrefix(trimmed, "//")) {
+			kept.WriteString(line)
+		}
+	}
+	return strings.TrimSpace(kept.String())
+}
+
+// isText reports whether s is UTF-8 without control characters other than white space.
+func isText(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+}
+
+// isProse reports whether the key is a secret that was read from words, and not from random bytes, hexadecimal digits or
+// wrapped base64.
+func isProse(k Key, text string) bool {
+	const minWrap = 16 // characters in a line of wrapped base64
+	fields := strings.Fields(text)
+	if secretBytes[k.k.alg] == 0 || !isText(text) || len(fields) < 2 {
+		return false
+	}
+	if _, err := fromHex(text); err == nil {
+		return false
+	}
+	_, encoded := unbase64(compact.Replace(text))
+	return !encoded || slices.ContainsFunc(fields[:len(fields)-1], func(f string) bool { return len(f) < minWrap })
 }
 
 // objectIn returns the JSON of a text, empty if it has none. Comments and the fences of Markdown can be around a JWK.
@@ -93,11 +148,9 @@ var compact = strings.NewReplacer("\n", "", " ", "", "\t", "", ":", "")
 
 // fromText decodes hexadecimal digits or base64, on one line or several. Other text with the length of a secret is one.
 func fromText(text string) (Key, error) {
-	joined := compact.Replace(text)
-	digits := strings.TrimPrefix(strings.TrimPrefix(joined, "0x"), "0X")
-	decoded, err := hex.DecodeString(digits)
+	decoded, err := fromHex(text)
 	if err != nil {
-		decoded, _ = unbase64(joined)
+		decoded, _ = unbase64(compact.Replace(text))
 	}
 	k, err := fromBytes(decoded)
 	if err != nil && secretLength(len(text)) {
@@ -107,6 +160,10 @@ func fromText(text string) (Key, error) {
 		return Key{}, fmt.Errorf("the text is neither PEM nor JWK, and as hexadecimal digits or base64 %w", err)
 	}
 	return k, nil
+}
+
+func fromHex(text string) ([]byte, error) {
+	return hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(compact.Replace(text), "0x"), "0X"))
 }
 
 func secretLength(n int) bool { return n == 32 || n == 48 || n == 64 }
@@ -185,7 +242,7 @@ func fromBlock(block *pem.Block) (Key, error) {
 // keySet is a set of keys, or a single one.
 type keySet struct {
 	jwk
-	Keys []json.RawMessage `json:"keys"`
+	Keys json.RawMessage `json:"keys"` // a list; Go programs write an empty one as null
 }
 
 // fromJSON decodes a JWK or a set. Unusable keys of a set are ignored (RFC 7517, section 5).
@@ -198,9 +255,13 @@ func fromJSON(text []byte) (parsedKeys, error) {
 		k, err := set.key()
 		return parsedKeys{keys: []Key{k}}, err
 	}
+	var members []json.RawMessage
+	if err := json.Unmarshal(set.Keys, &members); err != nil {
+		return parsedKeys{}, fmt.Errorf("the JSON is no JWK set: %w", err)
+	}
 	var all parsedKeys
 	var last error
-	for _, text := range set.Keys {
+	for _, text := range members {
 		var j jwk
 		err := json.Unmarshal(text, &j)
 		signs := err != nil || j.signs()
@@ -219,10 +280,10 @@ func fromJSON(text []byte) (parsedKeys, error) {
 		}
 	}
 	if len(all.keys) == 0 && last != nil {
-		return parsedKeys{}, fmt.Errorf("no key of the set can be used; the last: %w", last)
+		return parsedKeys{}, noKeysError{fmt.Errorf("no key of the set can be used; the last: %w", last)}
 	}
 	if len(all.keys) == 0 {
-		return parsedKeys{}, errors.New("the set has no keys")
+		return parsedKeys{}, noKeysError{errors.New("the set has no keys")}
 	}
 	return all, nil
 }

@@ -276,7 +276,7 @@ func TestParseKeyErrors(t *testing.T) {
 			t.Errorf("%+v: %v, %v", c, k, err)
 		}
 	}
-	for _, alg := range []string{"none", "", "es256", "RS512"} {
+	for _, alg := range []string{"none", "", "es256", "RS1"} {
 		if k, err := GenerateKey(alg); err == nil {
 			t.Errorf("%q gives %v", alg, k)
 		}

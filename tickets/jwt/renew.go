@@ -47,7 +47,7 @@ func Renew[C Carrier](ctx context.Context, net Node[C], issue func(context.Conte
 		}
 		token, err := Read(t)
 		if err == nil {
-			err = token.BoundTo(r.Peer)
+			err = token.UsableBy(r.Peer)
 		}
 		return t, token.Expires, err
 	}

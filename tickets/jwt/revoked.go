@@ -4,86 +4,75 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
-	"unicode"
 
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/revocation"
 	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
-// revocations is a list of revoked tokens.
+// revocations is a list of revoked tokens and peers.
 type revocations struct {
-	has     func(tokenID string, now time.Time) bool
-	version func(now time.Time) any // comparable; differs after each change of the list
+	has     func(entry string, now time.Time) bool
+	version func(now time.Time) any    // comparable; differs after each change of the list
+	warning func(now time.Time) string // what is wrong with the list; empty if nothing is
 }
 
-// RevokedFile rejects the tokens whose ids (jti) are in a file, and tokens without an id. The file has one id on a line.
+// RevokedFile rejects the peers and the tokens that are listed in a file, one id on a line:
+//
+//   - The id of a peer revokes all its tokens, including future ones. It has 64 hexadecimal digits, or the first 10, as logs
+//     show it. Use this form to remove a node: after a renewal the node carries two valid tokens.
+//   - The id of a token (jti) revokes that token only. It can be removed from the file when the token has expired.
+//
 // What follows the id after a space, comma or semicolon is ignored, and so is everything after a #. The file can be empty,
-// and have up to 1 MiB. An id can be removed from it when its token has expired.
+// and have up to 1 MiB. Tokens without an id are rejected, unless the validator has [BindByAudience] or [BindByClaim].
 //
 // Changes of the file apply within a second: connected peers whose tokens are revoked are disconnected.
 //
 // [NewValidator] fails if the file cannot be read, so that a restart does not let revoked tokens in. If the file becomes
-// unreadable later, the ids that were read last remain revoked, all other tokens remain valid, and a warning is logged
-// with [slog.Default].
+// unreadable later, the ids that were read last remain revoked, all other tokens remain valid, a warning is logged with
+// [slog.Default], and the status of the node has a note.
 //
 // The option can be repeated. The path and the ids are not part of the validator's signature, so that groups continue
 // when tokens are revoked. Give all nodes the same ids, or use [Revoked] with a replicated set.
 func RevokedFile(path string) Option {
 	return func(s *settings) {
 		s.only(validating, "RevokedFile")
-		f := &reread.File[map[string]bool]{Path: path, Parse: reread.One(parseRevoked)}
+		f := &reread.File[revocation.List]{Path: path, Parse: reread.One(revocation.Parse)}
 		if _, err := f.Load(time.Now()); err != nil {
 			s.fail("RevokedFile", err)
 		}
 		s.revoked = append(slices.Clip(s.revoked), revocations{
-			has: func(tokenID string, now time.Time) bool {
-				ids, _ := f.Load(now)
-				return ids[input.Text(tokenID)]
+			has: func(entry string, now time.Time) bool {
+				list, _ := f.Load(now)
+				return list.IDs[input.Text(entry)]
 			},
 			version: func(now time.Time) any { return f.Settled(now) },
+			warning: func(now time.Time) string {
+				switch list, err := f.Load(now); {
+				case err != nil:
+					return fmt.Sprintf("a ticket validator cannot read its revocation file, so new revocations do not apply: %v", err)
+				case len(list.Ignored) > 0:
+					return fmt.Sprintf("a ticket validator ignores the node id %s in %s: move it to the start of a line to revoke the node, or behind a #", list.Ignored[0], path)
+				}
+				return ""
+			},
 		})
 	}
 }
 
-// parseRevoked reads the ids of a file for [RevokedFile].
-func parseRevoked(text []byte) (map[string]bool, error) {
-	all := input.Text(string(text))
-	object, ok := strings.CutPrefix(all, "{")
-	ok = ok && !strings.ContainsFunc(object[:min(len(object), 1)], alphanumeric) // a GUID can be in braces
-	if ok || strings.HasPrefix(all, "[") {
-		return nil, errors.New("this is JSON, want one id on a line")
-	}
-	ids := make(map[string]bool)
-	for line := range strings.Lines(all) {
-		line, _, _ = strings.Cut(line, "#")
-		for word := range strings.FieldsSeq(line) {
-			if !strings.ContainsFunc(word, alphanumeric) {
-				continue // the dash of a list
-			}
-			ids[input.Setting(word)] = true // also an id with a comma
-			first := strings.FieldsFunc(word, func(r rune) bool { return r == ',' || r == ';' })[0]
-			ids[input.Setting(first)] = true
-			break
-		}
-	}
-	return ids, nil
-}
-
-func alphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
-
-// List is a list of token ids that changes while it is used, such as a *collections.Set[string]. Both methods are called
+// List is a list of peer ids and token ids that changes while it is used, such as a *collections.Set[string]. Both methods are called
 // concurrently and must return at once.
 type List[Version comparable] interface {
-	Has(tokenID string) bool
+	Has(id string) bool
 	Version() Version // differs from the previous one after each change
 }
 
-// Revoked rejects the tokens whose ids (jti) are in a list of the program, and tokens without an id:
+// Revoked is like [RevokedFile] for a list of the program. A peer is listed by its [id.PeerID.String] or [id.PeerID.Short]:
 //
 //	revoked, err := collections.NewSet[string](net, "revoked tickets")
-//	valid, err := jwt.NewValidator(jwt.KeyFile("keys.json"), jwt.Revoked(revoked))
+//	valid, err := jwt.NewValidator(jwt.KeyFile("keys.json"), jwt.Audience("orders"), jwt.Revoked(revoked))
 //
 // Changes of the list apply within a second: connected peers whose tokens are revoked are disconnected. A replicated set
 // is empty on a node that has just started. Wait until it is online before you use the validator, or peers with revoked
@@ -98,19 +87,22 @@ func Revoked[Version comparable](list List[Version]) Option {
 			return
 		}
 		s.revoked = append(slices.Clip(s.revoked), revocations{
-			has:     func(tokenID string, _ time.Time) bool { return list.Has(tokenID) },
+			has:     func(entry string, _ time.Time) bool { return list.Has(entry) },
 			version: func(time.Time) any { return list.Version() },
+			warning: func(time.Time) string { return "" },
 		})
 	}
 }
 
-// notRevoked returns an error if a token is revoked, or could not be.
-func (s *settings) notRevoked(tokenID string, now time.Time) error {
-	if len(s.revoked) > 0 && tokenID == "" {
-		return errors.New("jti is missing: the token could not be revoked")
-	}
+// notRevoked returns an error if the peer or its token is revoked, or if the token needs an id and has none.
+func (s *settings) notRevoked(tokenID string, peer id.PeerID, now time.Time) error {
 	for _, r := range s.revoked {
-		if r.has(tokenID, now) {
+		switch {
+		case r.has(peer.String(), now), r.has(peer.Short(), now):
+			return fmt.Errorf("the peer %s is revoked", peer.Short())
+		case tokenID == "" && len(s.binding) == 0:
+			return errors.New("jti is missing: the token could not be revoked")
+		case tokenID != "" && r.has(tokenID, now):
 			return fmt.Errorf("jti is %s: the token is revoked", quote(tokenID))
 		}
 	}

@@ -11,6 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	jose "github.com/golang-jwt/jwt/v5"
+
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
@@ -48,16 +51,17 @@ func keySet(t *testing.T, keys ...jwt.Key) string {
 	return string(text)
 }
 
-// A revoked token, or one whose key is removed, ends what its node takes part in within a second, on both sides, and
-// both say why. The other nodes stay connected. What is withdrawn from the file is accepted again within a second.
+// A revoked token or node, or a token whose key is removed, ends what the node takes part in within a second, on both sides,
+// and both say why. The other nodes stay connected. What is withdrawn from the file is accepted again within a second.
 func TestRevocationDisconnects(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		revoke func(t *testing.T, dir string, both, one string)
+		revoke func(t *testing.T, dir, otherKeys string, node id.PeerID)
 		reason string
 	}{
-		"token": {func(t *testing.T, dir, _, _ string) { write(t, dir+"/revoked", "token-2 # stolen\n") }, "the token is revoked"},
-		"key":   {func(t *testing.T, dir, _, one string) { write(t, dir+"/keys", one) }, "no key for EdDSA has this id"},
+		"token": {func(t *testing.T, dir, _ string, _ id.PeerID) { write(t, dir+"/revoked", "token-2 # stolen\n") }, "the token is revoked"},
+		"key":   {func(t *testing.T, dir, others string, _ id.PeerID) { write(t, dir+"/keys", others) }, "no key for EdDSA has this id"},
+		"node":  {func(t *testing.T, dir, _ string, node id.PeerID) { write(t, dir+"/revoked", node.String()) }, "is revoked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -105,7 +109,7 @@ func TestRevocationDisconnects(t *testing.T) {
 					}
 				}
 				for range 2 {
-					c.revoke(t, dir, all, others)
+					c.revoke(t, dir, others, net.Node(2).ID())
 					time.Sleep(time.Second)
 					synctest.Wait()
 					for _, u := range uses {
@@ -127,6 +131,52 @@ func TestRevocationDisconnects(t *testing.T) {
 							t.Errorf("%s: a second later, node 1 is connected: %v, node 2: %v; %v", u.name, u.connected(1), u.connected(2), u.status())
 						}
 					}
+				}
+			})
+		})
+	}
+}
+
+// A node that has renewed a workload token carries two valid ones, and can get more. Revoking the node, or removing the only
+// key, locks it out nevertheless.
+func TestRevocationAfterRenewal(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		file, text string // PEER stands for the id of the node
+		within     time.Duration
+	}{
+		"node": {"revoked", "PEER # stolen", time.Second}, "empty set": {"keys", `{"keys": []}`, time.Second}, "empty file": {"keys", "", 11 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir, key := t.TempDir(), must(jwt.GenerateKey("EdDSA"))
+			bubble(t, 1, func(t *testing.T, net *testnet.Sim) {
+				node := net.Add(mosaik.WithTicketFile(dir + "/node.jwt"))
+				net.DiscoverAll(t.Context())
+				renew := func() {
+					claims := jose.MapClaims{"sub": "shop", "aud": "orders/" + node.ID().String(), "exp": time.Now().Add(time.Hour).Unix()}
+					write(t, dir+"/node.jwt", must(jose.NewWithClaims(jose.SigningMethodEdDSA, claims).SignedString(key.Crypto())))
+					time.Sleep(2 * time.Second)
+				}
+				write(t, dir+"/keys", keySet(t, key))
+				write(t, dir+"/revoked", "")
+				valid := must(jwt.NewValidator(jwt.KeyFile(dir+"/keys"), jwt.RevokedFile(dir+"/revoked"), jwt.Audience("orders"), jwt.BindByAudience(), jwt.Subject("shop")))
+				must(functions.Serve(net.Node(0), "echo", echo, functions.RequireCallerTicket(valid)))
+				caller := must(functions.NewCaller[int, int](node, "echo", functions.Timeout(100*time.Millisecond)))
+				call := func() error { _, err := caller.Call(t.Context(), 1); return err }
+				renew()
+				renew()
+				net.WaitUntil("the node is accepted", call)
+				if n := len(node.Discovery().Me().Tickets()); n != 2 {
+					t.Errorf("the node has %d tickets", n)
+				}
+				write(t, dir+"/"+c.file, strings.ReplaceAll(c.text, "PEER", node.ID().String()))
+				time.Sleep(c.within)
+				if call() == nil {
+					t.Error("the node is still accepted")
+				}
+				if renew(); call() == nil {
+					t.Error("a new token is accepted")
 				}
 			})
 		})

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf16"
 
+	"github.com/mosaik-go/mosaik/internal/revocation"
 	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
@@ -62,8 +63,8 @@ func TestRevokedFileUnreadable(t *testing.T) {
 		t.Errorf("a list in JSON: %v", err)
 	}
 	const guid = "{0f8fad5b-d9cb-469f-a165-70867728950e}"
-	if ids, err := parseRevoked([]byte(guid + "\ntwo\n")); err != nil || !ids[guid] || !ids["two"] {
-		t.Errorf("an id in braces: %v, %v", ids, err)
+	if list, err := revocation.Parse([]byte(guid + "\ntwo\n")); err != nil || !list.IDs[guid] || !list.IDs["two"] {
+		t.Errorf("an id in braces: %v, %v", list, err)
 	}
 	write("one\n")
 	v := newValidator(t, Keys(k), RevokedFile(path))

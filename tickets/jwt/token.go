@@ -30,7 +30,7 @@ type Token struct {
 	NotBefore time.Time // nbf
 	Expires   time.Time // exp; zero: never
 
-	// Confirms is the thumbprint of the key that cnf names, see [Thumbprint].
+	// Confirms is the thumbprint of the key that cnf names, see [Thumbprint]. It is empty if cnf has only unknown members.
 	Confirms string
 
 	// Claims has all claims as JSON, including those above.
@@ -198,7 +198,7 @@ func (s *signed) token() (t Token, err error) {
 }
 
 // confirms returns the thumbprint of the key that the confirmation names: in jkt (RFC 9449), by the whole key in jwk,
-// or as its id (RFC 7800).
+// or as its id (RFC 7800). Other members are ignored (RFC 7800, section 3.1), so the result can be empty.
 func (m members) confirms() (string, error) {
 	raw, has := m["cnf"]
 	if !has {
@@ -222,9 +222,6 @@ func (m members) confirms() (string, error) {
 			return "", errors.New("cnf has two different keys")
 		}
 		named = whole
-	}
-	if named == "" {
-		return "", fmt.Errorf("cnf is %s, want an object with jkt or jwk", quoteJSON(raw))
 	}
 	return named, nil
 }

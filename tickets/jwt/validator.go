@@ -29,20 +29,22 @@ type validator struct {
 var (
 	_ tickets.Validator = (*validator)(nil)
 	_ tickets.Reviser   = (*validator)(nil)
+	_ tickets.Warner    = (*validator)(nil)
 )
 
 // NewValidator returns a validator of tickets. It needs [Keys] or a [KeyFile]. It accepts a token if
 //
 //   - one of the keys verifies the signature,
-//   - the token is bound to the peer,
+//   - the token is bound to the peer, see [Token.BoundTo], [BindByAudience] and [BindByClaim],
 //   - it has not expired (exp), and has an expiry unless [AllowNonExpiring] is given,
 //   - it is valid already (nbf), and was not issued in the future (iat; 30 s are tolerated),
 //   - the conditions of all other options are met.
 //
 // The error for a rejected token names the claim, its value and the expected value.
 //
-// The validator is a [tickets.Reviser]: peers whose key is removed from the [KeyFile], or whose token is revoked, are
-// disconnected within a second.
+// The validator is a [tickets.Reviser]: peers whose key is removed from the [KeyFile], or that are revoked, are
+// disconnected within a second. It is also a [tickets.Warner]: the log and the status of a node that uses it have a warning
+// if it has no [Audience], and while one of its files is unusable.
 func NewValidator(opts ...Option) (tickets.Validator, error) {
 	s, err := (&settings{side: validating}).with(opts)
 	switch {
@@ -74,7 +76,12 @@ func (s *settings) signature() id.ID {
 		}
 		out = out.Derive(parts...)
 	}
-	return out.Derive(fmt.Append(nil, s.file != nil, s.eternal, int64(s.maxLifetime), int64(s.maxAge)))
+	out = out.Derive(fmt.Append(nil, s.file != nil, s.eternal, int64(s.maxLifetime), int64(s.maxAge)))
+	// Settings that were added after v0.3 count only when they are used, so that existing groups keep their ids.
+	for _, claim := range slices.Sorted(slices.Values(s.binding)) {
+		out = out.Derive([]byte("binding"), []byte(claim))
+	}
+	return out
 }
 
 // Class implements tickets.Validator.
@@ -131,8 +138,8 @@ func (v *validator) validate(ctx context.Context, data []byte, peer id.PeerID, n
 // the one that was meant for this validator is reported.
 func (v *validator) judge(t *Token, peer id.PeerID, now time.Time) error {
 	for i, err := range []error{
-		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), t.BoundTo(peer), oneOf("aud", v.audiences, t.Audience...),
-		v.claimed(t), v.current(t, now), v.notRevoked(t.ID, now),
+		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), v.checkBinding(t, peer), v.checkAudience(t, peer),
+		v.claimed(t), v.current(t, now), v.notRevoked(t.ID, peer, now),
 	} {
 		if err != nil {
 			return &rejection{err, 1 + i, t.Expires}
@@ -161,11 +168,14 @@ func (v *validator) verify(s *signed, now time.Time) error {
 		more, err = v.file.Load(now)
 		keys, ignored = slices.Concat(keys, more.keys), more.unusable
 	}
+	if len(keys) == 0 {
+		return ignored // says that the file has no keys
+	}
 	algs := make(map[string]bool)
 	tried, named := false, false
 	for _, k := range keys {
 		algs[k.k.alg] = true
-		if k.k.alg != s.alg {
+		if !k.k.verifies(s.alg) {
 			continue
 		}
 		named = true
@@ -224,21 +234,6 @@ func list(texts []string) string {
 		return "missing"
 	}
 	return strings.Join(out, ", ")
-}
-
-// BoundTo returns nil if the token is for this peer and no other, and the reason if it is not. It checks nothing else.
-func (t *Token) BoundTo(peer id.PeerID) error {
-	holder, err := id.ParsePeerID(t.Subject)
-	switch {
-	case t.Confirms == Thumbprint(peer), t.Confirms == "" && err == nil && holder == peer:
-		return nil
-	case t.Confirms != "":
-		return fmt.Errorf("the token is bound to another peer: cnf names the key %s, want %s", quote(t.Confirms), Thumbprint(peer))
-	case err == nil:
-		return fmt.Errorf("the token is bound to another peer: sub is %s, want %s", holder.Short(), peer.Short())
-	}
-	return fmt.Errorf("the token is bound to no peer: sub is %s, want the id of the peer, or cnf with the thumbprint of its key",
-		list([]string{t.Subject}))
 }
 
 // current checks the times of the token.

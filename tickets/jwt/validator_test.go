@@ -63,7 +63,8 @@ func TestClaims(t *testing.T) {
 		"another key, same sub": {claims{"cnf": claims{"jkt": Thumbprint(thief)}}, nil, "bound to another peer: cnf", 0},
 		"two keys":              {claims{"cnf": claims{"jkt": print, "jwk": claims{"kty": "OKP", "crv": "Ed25519", "x": octets(thief[:])}}}, nil, "cnf has two different keys", 0},
 		"key of another kind":   {claims{"cnf": claims{"jwk": claims{"kty": "EC", "crv": "P-256", "x": octets(holder[:])}}}, nil, "not Ed25519", 0},
-		"unknown confirmation":  {claims{"cnf": claims{"x5t#S256": print}}, nil, "want an object with jkt or jwk", 0},
+		"unknown confirmation":  {claims{"cnf": claims{"x5t#S256": print}}, nil, "", time.Hour},
+		"unknown one alone":     {claims{"sub": "x", "cnf": claims{"x5t#S256": print}}, nil, "bound to no peer", 0},
 		"confirmation, a text":  {claims{"cnf": print}, nil, "want an object with jkt or jwk", 0},
 
 		"expires next moment":     {claims{"exp": at(time.Millisecond)}, nil, "", time.Millisecond},
@@ -196,6 +197,9 @@ func TestSignature(t *testing.T) {
 		{{Keys(a), MaxAge(time.Hour)}},
 		{{Keys(a), MaxLifetime(time.Hour)}},
 		{{Keys(a), AllowNonExpiring()}},
+		{{Keys(a), BindByAudience()}, {Keys(a), BindByAudience(), BindByAudience()}},
+		{{Keys(a), BindByClaim("a")}},
+		{{Keys(a), BindByClaim("a"), BindByAudience()}, {Keys(a), BindByAudience(), BindByClaim("a")}},
 	} {
 		for _, opts := range same {
 			s := newValidator(t, opts...).Signature()
@@ -274,7 +278,7 @@ func TestKeyFile(t *testing.T) {
 	replaceKeys(t, path, next)
 	step(byNext, byOld, `alg is "ES256", and the keys are for EdDSA`)
 
-	for _, broken := range []string{"", `{"keys": [`, `{"keys": []}`, "text of 32 characters, by mistake"[:32]} {
+	for _, broken := range []string{`{"keys": [`, "text of 32 characters, by mistake"[:32]} {
 		if err := os.WriteFile(path, []byte(broken), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -30,15 +30,20 @@ type File[T any] struct {
 	Endings []string // nil: .json
 	Parse   func([]Page) (T, error)
 
+	// EmptyGrace is how long the previous content remains in use after the file has become empty, because a writer may
+	// have truncated it.
+	EmptyGrace time.Duration
+
 	mu       sync.Mutex // guards all that follows
 	read     time.Time  // when the file was last read
 	text     []Page     // its content then; nil if reading failed
 	valid    []Page     // what content was made of
 	content  T
-	err      error  // why the latest text is not valid
-	changed  bool   // the latest read found another text than the one before
-	revision uint64 // number of contents that two successive reads found
-	warned   bool   // err was logged
+	err      error     // why the latest text is not valid
+	changed  bool      // the latest read found another text than the one before
+	revision uint64    // number of contents that two successive reads found
+	warned   bool      // err was logged
+	emptied  time.Time // when the file became empty; zero if it is not
 }
 
 // Page is the text of one file.
@@ -115,6 +120,9 @@ func (f *File[T]) readLocked(now time.Time) {
 	first := f.read.IsZero()
 	f.read = now
 	text, err := f.pages()
+	if f.truncatedLocked(err == nil && !first && len(text) == 1 && text[0].Text == "", now) {
+		err = fmt.Errorf("%s: it is empty, which takes effect after %v", f.Path, f.EmptyGrace)
+	}
 	if err != nil {
 		f.text, f.err = nil, err
 		return
@@ -130,6 +138,21 @@ func (f *File[T]) readLocked(now time.Time) {
 	if err := f.parseLocked(slices.Clone(text)); err != nil {
 		f.err = fmt.Errorf("%s: %w", f.Path, err)
 	}
+}
+
+// truncatedLocked records whether the file is empty, and reports whether it has been empty for less than EmptyGrace.
+func (f *File[T]) truncatedLocked(empty bool, now time.Time) bool {
+	if !empty || f.EmptyGrace == 0 {
+		f.emptied = time.Time{}
+		return false
+	}
+	if f.emptied.IsZero() {
+		f.emptied = now
+		if info, err := os.Stat(f.Path); err == nil && info.ModTime().Before(now) {
+			f.emptied = info.ModTime() // an idle node may not have read the file for a long time
+		}
+	}
+	return now.Sub(f.emptied) < f.EmptyGrace
 }
 
 // parseLocked makes the content of the pages, and returns the first error. A page that is not valid is replaced by the previous

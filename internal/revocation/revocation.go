@@ -1,0 +1,131 @@
+// Package revocation reads and extends the files that list revoked tokens and nodes. Validators read them, and the command
+// adds to them.
+package revocation
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// maxBytes is the size of the largest file that validators read.
+const maxBytes = 1 << 20
+
+// List is the content of a file.
+type List struct {
+	// IDs has the first word of each line. Node ids are also present in the form of [NodeID].
+	IDs map[string]bool
+	// Ignored has the full node ids that are not revoked because they are not the first word of their line, for example in
+	// the second column of a table. Comments do not count.
+	Ignored []string
+}
+
+// colorCode matches the terminal color codes that grep and similar tools write.
+var colorCode = regexp.MustCompile("\x1b\\[[0-9;]*[mK]")
+
+// Parse decodes a file.
+func Parse(text []byte) (List, error) {
+	all := colorCode.ReplaceAllString(input.Text(string(text)), "")
+	object, ok := strings.CutPrefix(all, "{")
+	ok = ok && !strings.ContainsFunc(object[:min(len(object), 1)], alphanumeric) // a GUID can be in braces
+	if ok || strings.HasPrefix(all, "[") {
+		return List{}, errors.New("this is JSON, want one id on a line")
+	}
+	list := List{IDs: make(map[string]bool)}
+	for line := range strings.Lines(all) {
+		line, _, _ = strings.Cut(line, "#")
+		for word := range strings.FieldsSeq(line) {
+			if !strings.ContainsFunc(word, alphanumeric) {
+				continue // the dash of a list
+			}
+			list.IDs[input.Setting(word)] = true // also an id with a comma
+			first := strings.FieldsFunc(word, func(r rune) bool { return r == ',' || r == ';' })[0]
+			list.IDs[input.Setting(first)] = true
+			if node, ok := NodeID(first); ok {
+				list.IDs[node] = true
+			}
+			break
+		}
+		for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return !alphanumeric(r) }) {
+			if node, err := id.ParsePeerID(word); err == nil {
+				list.Ignored = append(list.Ignored, node.String())
+			}
+		}
+	}
+	list.Ignored = slices.DeleteFunc(list.Ignored, func(node string) bool { return list.IDs[node] })
+	return list, nil
+}
+
+func alphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+
+// NodeID returns the node id in a word, as [id.PeerID.String] or [id.PeerID.Short] writes it. It accepts upper case,
+// punctuation around the id, and the addresses that follow it in an [id.PeerAddr].
+func NodeID(word string) (string, bool) {
+	word, _, _ = strings.Cut(word, "@")
+	word = strings.ToLower(strings.TrimFunc(word, func(r rune) bool { return !alphanumeric(r) }))
+	if _, err := hex.DecodeString(word); err != nil || len(word) != 2*id.Size && len(word) != len(id.PeerID{}.Short()) {
+		return "", false
+	}
+	return word, true
+}
+
+// Add appends a result of [NodeID] to an existing file, in the encoding and with the line ends of the file. It reports false
+// if the file lists the node already. Concurrent calls do not lose each other's lines.
+func Add(path, node string) (added bool, err error) {
+	text, err := input.ReadFile(path, maxBytes)
+	if err != nil {
+		return false, err
+	}
+	list, err := Parse(text)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", path, err)
+	}
+	if list.IDs[node] {
+		return false, nil
+	}
+	line := lineAfter(string(text), node)
+	if len(text)+len(line) > maxBytes {
+		return false, fmt.Errorf("%s would exceed %d bytes: remove the ids of expired tickets", path, maxBytes)
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return false, err
+	}
+	_, err = file.WriteString(line)
+	err = errors.Join(err, file.Sync(), file.Close())
+	return err == nil, err
+}
+
+// lineAfter returns the bytes that add a line to a text.
+func lineAfter(text, line string) string {
+	encode := func(s string) string { return s }
+	for bom, order := range map[string]binary.AppendByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
+		if strings.HasPrefix(text, bom) {
+			encode = func(s string) string {
+				var b []byte
+				for _, unit := range utf16.Encode([]rune(s)) {
+					b = order.AppendUint16(b, unit)
+				}
+				return string(b)
+			}
+		}
+	}
+	end := "\n"
+	if strings.Contains(text, encode("\r\n")) {
+		end = "\r\n"
+	}
+	if text != "" && !strings.HasSuffix(text, encode("\n")) {
+		line = end + line
+	}
+	return encode(line + end)
+}

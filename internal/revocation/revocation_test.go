@@ -1,0 +1,71 @@
+package revocation
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/id"
+)
+
+var node = id.PeerID(id.Of("node"))
+
+// A node id is recognized in the forms in which commands print it and people save it.
+func TestNodeIDs(t *testing.T) {
+	t.Parallel()
+	full := node.String()
+	for text, want := range map[string]string{
+		full: full, strings.ToUpper(full): full, `"` + full + `",stolen`: full, full + "@/ip4/10.0.0.1/tcp/4001,/ip4/10.0.0.1/udp/4001": full,
+		"- " + full + ": stolen": full, "`" + full + "`": full, "(" + node.Short() + ")": node.Short(),
+		"\x1b[01;31m\x1b[K" + full + "\x1b[m\x1b[K": full,
+		"token " + full: "", "# " + full: "", full[:63]: "", full[:12]: "",
+	} {
+		list, err := Parse([]byte(text))
+		ids := list.IDs
+		if (len(list.Ignored) > 0) != strings.HasPrefix(text, "token") {
+			t.Errorf("%q: ignored %q", text, list.Ignored)
+		}
+		if err != nil || ids[full] != (want == full) || ids[node.Short()] != (want == node.Short()) {
+			t.Errorf("%q: got %v, %v, want %q", text, ids, err, want)
+		}
+	}
+}
+
+// Add keeps the entries, the encoding and the line ends of a file.
+func TestAdd(t *testing.T) {
+	t.Parallel()
+	short := node.Short()
+	little := func(s string) string { return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00" }
+	big := func(s string) string { return "\xfe\xff\x00" + strings.Join(strings.Split(s, ""), "\x00") }
+	path := filepath.Join(t.TempDir(), "revoked")
+	if _, err := Add(path, short); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a missing file: %v", err)
+	}
+	for before, after := range map[string]string{
+		"":                         short + "\n",
+		"one # no line end":        "one # no line end\n" + short + "\n",
+		"\ufeffone\r\n":            "\ufeffone\r\n" + short + "\r\n",
+		little("one\r\n"):          little("one\r\n" + short + "\r\n"),
+		big("one"):                 big("one\n" + short + "\n"),
+		strings.ToUpper(short):     strings.ToUpper(short),
+		`["one"]`:                  "",
+		strings.Repeat("#", 1<<20): "",
+	} {
+		if err := os.WriteFile(path, []byte(before), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		added, err := Add(path, short)
+		if (err != nil) != (after == "") {
+			t.Errorf("%.40q: %v", before, err)
+		}
+		if after == "" {
+			after = before
+		}
+		if got, _ := os.ReadFile(path); string(got) != after || added != (after != before) {
+			t.Errorf("%.40q became %.80q, added: %v", before, got, added)
+		}
+	}
+}

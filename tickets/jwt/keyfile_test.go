@@ -1,0 +1,138 @@
+package jwt
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/tickets/internal/reread"
+)
+
+func keyFileWith(t *testing.T, name, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	overwrite(t, path, text)
+	return path
+}
+
+func overwrite(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func opensslFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile("testdata/openssl/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// rsaTestKey returns a stored key, because generating one is slow.
+func rsaTestKey(t *testing.T) Key {
+	t.Helper()
+	k, err := ParseKey([]byte(opensslFile(t, "rsa.pem")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return k
+}
+
+// However an operator removes the last key from a file, its tokens are rejected and peers are checked again.
+func TestLastKeyRemoved(t *testing.T) {
+	t.Parallel()
+	k, err := ParseKey([]byte(opensslFile(t, "ed.pem")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pem, one, token := opensslFile(t, "ed.pub.pem"), string(jwkOf(k.k.public).canonical()), issue(t, k, time.Hour).Data
+	for name, text := range map[string]string{
+		"empty set":         `{"keys": []}`,
+		"null set":          `{"keys": null}`,
+		"encryption key":    `{"keys": [` + strings.Replace(one, "{", `{"use":"enc",`, 1) + `]}`,
+		"unknown key type":  `{"keys": [{"kty":"AKP"}]}`,
+		"blank line":        "\r\n",
+		"note":              "# key removed, stolen on 3 March\n",
+		"note in UTF-16":    utf16Of("# key removed\r\n"),
+		"PEM commented out": "#" + strings.ReplaceAll(strings.TrimSpace(pem), "\n", "\n#"),
+		"JWK commented out": "// " + one,
+		"member commented":  "{\"keys\": [\n  # " + one + "\n]}",
+	} {
+		path := keyFileWith(t, "keys", pem)
+		v := newValidator(t, KeyFile(path), Audience("orders"))
+		before := v.file.Settled(noon)
+		overwrite(t, path, text)
+		t.Log(name)
+		refused(t, v, token, holder, noon.Add(reread.After), "the key file "+path+" has no keys")
+		if v.file.Settled(noon.Add(2*reread.After)) == before {
+			t.Errorf("%s: the revision has not changed", name)
+		}
+		if got := strings.Join(v.Warnings(), "\n"); !strings.Contains(got, "has no keys") {
+			t.Errorf("%s: the warnings are %q", name, got)
+		}
+		if _, err := NewValidator(KeyFile(path)); err == nil {
+			t.Errorf("%s: a new validator accepts the file", name)
+		}
+	}
+}
+
+// A file that a shell has truncated keeps its keys for a moment. The time counts from the truncation, also if nothing has
+// read the file since.
+func TestEmptyKeyFile(t *testing.T) {
+	t.Parallel()
+	k := newKeyFor(t, "EdDSA")
+	path, token := writeKeys(t, k), issue(t, k, time.Hour).Data
+	busy, idle := newValidator(t, KeyFile(path)), newValidator(t, KeyFile(path))
+	overwrite(t, path, "")
+	if err := os.Chtimes(path, noon, noon); err != nil {
+		t.Fatal(err)
+	}
+	for _, after := range []time.Duration{0, emptyGrace - reread.After} {
+		if _, err := busy.validate(t.Context(), token, holder, noon.Add(after)); err != nil {
+			t.Errorf("after %v: %v", after, err)
+		}
+	}
+	refused(t, busy, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
+	refused(t, idle, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
+}
+
+// Notes that have the length of a secret, as they are or as base64, do not silently become one.
+func TestNoteIsNoSecret(t *testing.T) {
+	t.Parallel()
+	for _, note := range []string{
+		"# key removed, stolen on 3 March\n", "// key removed: stolen on 3 Mar.", "\ufeff# key removed on 3 March 2030", utf16Of("# key removed\r\n"),
+	} {
+		if k, err := ParseKey([]byte(note)); err == nil {
+			t.Errorf("the comment %q is read as %v", note, k)
+		}
+	}
+	for _, note := range []string{
+		"key removed, stolen on 3rd March", "Schlüssel entfernt am 13. März", "the key was stolen on 3 March and removed by Ann Smith", utf16Of("key is gone\r\n\r\n"),
+	} {
+		if _, err := NewValidator(KeyFile(keyFileWith(t, "ops.key.pub", note))); err == nil || !strings.Contains(err.Error(), "begin a comment with #") {
+			t.Errorf("%q in a file for public keys: %v", note, err)
+		}
+		v := newValidator(t, KeyFile(keyFileWith(t, "secret", note)), Audience("orders")) // it can be a passphrase
+		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "as an HMAC secret") {
+			t.Errorf("%q: the warnings are %q", note, got)
+		}
+	}
+	digits, encoded := strings.Repeat("ff", 32), strings.Repeat("/", 42)+"8="
+	for text, secret := range map[string]string{
+		"#" + digits[:31]:                  "#" + digits[:31],
+		"# staging\n" + digits:             strings.Repeat("\xff", 32),
+		strings.Repeat("ff ", 32):          strings.Repeat("\xff", 32),
+		encoded[:24] + "\n" + encoded[24:]: strings.Repeat("\xff", 32),
+		"# " + strings.Repeat("\x01", 30):  "# " + strings.Repeat("\x01", 30),
+	} {
+		v := newValidator(t, KeyFile(keyFileWith(t, "secret.pem", text)), Audience("orders"))
+		if all, _ := v.file.Load(time.Now()); string(all.keys[0].k.public.([]byte)) != secret || len(v.Warnings()) > 0 {
+			t.Errorf("%q is read as %q, with the warnings %q", text, all.keys[0].k.public, v.Warnings())
+		}
+	}
+}

@@ -1,0 +1,48 @@
+package jwt
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Warnings implements tickets.Warner.
+func (v *validator) Warnings() (out []string) {
+	warn := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	if len(v.audiences) == 0 {
+		warn("%s has no Audience, so it accepts tokens that were issued for other applications: "+
+			"set jwt.Audience as docs/tickets.md describes, because it changes the ids of existing groups", v.label())
+	}
+	if slices.Contains(v.binding, "aud") && len(v.subject)+len(v.claims)+len(v.checks) == 0 {
+		warn("%s has BindByAudience without Subject, Claim or Check, so it accepts every client of the identity provider", v.label())
+	}
+	now := time.Now()
+	if v.file != nil {
+		switch all, err := v.file.Load(now); {
+		case err != nil:
+			warn("a ticket validator cannot read its key file, so the previous keys remain valid: %v", err)
+		case len(all.keys) == 0:
+			warn("a ticket validator rejects all tokens of its former keys: %v", all.unusable)
+		case all.prose:
+			warn("%s uses text with spaces as an HMAC secret, so everyone who knows the text can issue tickets: "+
+				"begin a comment with #, and write a secret as JWK or in hexadecimal digits", v.label())
+		}
+	}
+	for _, r := range v.revoked {
+		if warning := r.warning(now); warning != "" {
+			out = append(out, warning)
+		}
+	}
+	return out
+}
+
+// label identifies the validator for an operator.
+func (v *validator) label() string {
+	switch {
+	case v.file != nil:
+		return "the ticket validator with the key file " + v.file.Path
+	case len(v.issuers) > 0:
+		return "the ticket validator for the issuer " + list(v.issuers)
+	}
+	return "the ticket validator with the signature " + v.signature.Short()
+}
