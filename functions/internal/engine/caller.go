@@ -56,6 +56,8 @@ type Caller struct {
 	resolved  atomic.Pointer[resolved] // decoder for the latest type of answers other than the caller's own
 	places    chan *candidate          // unbuffered; passes capacity of a full handler to waiting calls, see passOn
 
+	releaseValidators func() // removes their warnings from the node's status
+
 	mu         sync.Mutex // guards all following fields, and those of the candidates
 	candidates []*candidate
 	own        discovery.Version   // version of this node's entry in the catalog
@@ -76,6 +78,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 		s.mu.Unlock()
 		return nil, ErrClosed
 	}
+	c.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.callers[c] = struct{}{}
 	s.mu.Unlock()
 	label := metric.Label(cfg.Name, cfg.Function)
@@ -87,6 +90,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 
 // Close ends the calls that wait for a handler with ErrClosed.
 func (c *Caller) Close() {
+	c.releaseValidators()
 	c.svc.mu.Lock()
 	delete(c.svc.callers, c)
 	c.svc.mu.Unlock()

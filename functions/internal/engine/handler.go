@@ -50,6 +50,8 @@ type Handler struct {
 	took      prometheus.Observer
 	latest    latest
 
+	releaseValidators func() // removes their warnings from the node's status
+
 	answers sync.WaitGroup // running calls and unsent answers
 
 	mu     sync.Mutex // guards the following fields
@@ -84,6 +86,7 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 	label := metric.Label(cfg.Name, cfg.Function)
 	s.metrics.handlers.Add(metric.Thing{Name: label, ID: cfg.Function.Short()}, &h.numbers)
 	h.took = s.metrics.took.WithLabelValues(label)
+	h.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.handlers[cfg.Function] = h
 	s.serving[h] = struct{}{}
 	s.mu.Unlock()
@@ -99,6 +102,7 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 // waits for running ones. When ctx ends, it cancels them and still waits, but not until they are answered; then
 // it returns false.
 func (h *Handler) Close(ctx context.Context) (done bool) {
+	h.releaseValidators()
 	s := h.svc
 	s.mu.Lock()
 	there := s.handlers[h.cfg.Function] == h

@@ -35,6 +35,7 @@ func alone(serve func(context.Context, *Call) ([]byte, *wire.Failure)) *Handler 
 		cfg:  HandlerConfig{Serve: serve},
 		took: prometheus.NewHistogram(prometheus.HistogramOpts{}),
 		gate: gate{most: 1, waits: 1}, live: make(map[*Call]struct{}), idle: make(chan struct{}),
+		releaseValidators: func() {},
 	}
 }
 

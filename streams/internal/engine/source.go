@@ -53,10 +53,12 @@ type Source struct {
 	svc       *Service
 	cfg       SourceConfig
 	admission *admission.Controller
-	metrics   *sourceMetrics
-	wake      chan struct{} // capacity one
-	waiting   atomic.Int32  // goroutines in Wait
-	ahead     atomic.Bool   // current has something
+
+	releaseValidators func() // removes their warnings from the node's status
+	metrics           *sourceMetrics
+	wake              chan struct{} // capacity one
+	waiting           atomic.Int32  // goroutines in Wait
+	ahead             atomic.Bool   // current has something
 
 	mu     sync.Mutex // guards all following fields
 	queue  []parcel
@@ -90,6 +92,7 @@ func newSource(svc *Service, cfg SourceConfig) *Source {
 	}
 	s.roster = newRoster(cfg.Online, svc.nudge)
 	s.admission = admission.New(cfg.Admit, svc.check)
+	s.releaseValidators = svc.node.UseValidators(cfg.Admit.Validators)
 	s.metrics.waiting = s.queued
 	svc.metrics.sources.Add(thing(cfg.Name, cfg.Stream), s.metrics)
 	return s
@@ -344,6 +347,7 @@ func (s *Source) Taken() (items, bytes, lost uint64) { return s.items, s.bytes, 
 
 // end says that nothing more comes; now says that what has come is lost, too.
 func (s *Source) end(now bool) {
+	s.releaseValidators()
 	s.mu.Lock()
 	s.ending = true
 	if now {

@@ -1,0 +1,92 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/mosaik-go/mosaik/status"
+	"github.com/mosaik-go/mosaik/tickets"
+)
+
+// maxLoggedWarnings bounds the warnings that a node remembers in order to log each of them only once.
+const maxLoggedWarnings = 1024
+
+// validatorWarnings is the service that reports the warnings of the ticket validators in use on a node.
+type validatorWarnings struct {
+	mu     sync.Mutex
+	uses   map[*[]tickets.Warner]struct{}
+	logged map[string]bool
+}
+
+// UseValidators logs the warnings of the validators, see [tickets.Warner], and adds them to the node's status until release
+// is called. release is idempotent.
+func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
+	var warners []tickets.Warner
+	for _, v := range validators {
+		if w, ok := v.(tickets.Warner); ok {
+			warners = append(warners, w)
+		}
+	}
+	if len(warners) == 0 {
+		return func() {}
+	}
+	s, err := Attach(n, "validator warnings", func(*Node) (*validatorWarnings, error) {
+		return &validatorWarnings{uses: make(map[*[]tickets.Warner]struct{}), logged: make(map[string]bool)}, nil
+	})
+	if err != nil { // the node is closed
+		return func() {}
+	}
+	for _, warning := range s.add(&warners, warningsOf(warners)) {
+		n.Logger.Warn("ticket validation needs attention", "reason", warning)
+	}
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.uses, &warners)
+	}
+}
+
+// add records a use, and returns those of its warnings that were not logged yet.
+func (s *validatorWarnings) add(use *[]tickets.Warner, warnings []string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.uses[use] = struct{}{}
+	if len(s.logged) >= maxLoggedWarnings {
+		clear(s.logged)
+	}
+	warnings = slices.DeleteFunc(warnings, func(w string) bool { return s.logged[w] })
+	for _, w := range warnings {
+		s.logged[w] = true
+	}
+	return warnings
+}
+
+// warningsOf returns the distinct warnings of the validators, sorted.
+func warningsOf(warners []tickets.Warner) (all []string) {
+	for _, w := range warners {
+		func() {
+			defer func() { _ = recover() }() // a peer's status request must not crash the node
+			all = append(all, w.Warnings()...)
+		}()
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// Describe implements [Service].
+func (s *validatorWarnings) Describe(out *status.Node) {
+	var warners []tickets.Warner
+	s.mu.Lock()
+	for use := range s.uses {
+		warners = append(warners, *use...)
+	}
+	s.mu.Unlock()
+	out.Notes = append(out.Notes, warningsOf(warners)...)
+}
+
+// Close implements [Service].
+func (*validatorWarnings) Close(context.Context) error { return nil }
+
+// Kill implements [Service].
+func (*validatorWarnings) Kill() {}
