@@ -28,6 +28,7 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 	}
 	verb := func(use, short string, run func(cmd *cobra.Command, c collection.Config, args []string) error) *cobra.Command {
 		var flags networkFlags
+		var require requireFlags
 		var wait time.Duration
 		cmd := &cobra.Command{
 			Use:   use,
@@ -37,12 +38,18 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 				if err != nil {
 					return err
 				}
+				access, err := require.options()
+				if err != nil {
+					return err
+				}
 				return run(cmd, collection.Config{
-					Network: args[0], Name: args[1], Options: opts, Wait: wait, In: inputOf(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
+					Network: args[0], Name: args[1], Options: opts, Access: access, Wait: wait,
+					In: inputOf(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
 				}, args[2:])
 			},
 		}
 		flags.add(cmd)
+		require.add(cmd)
 		cmd.Flags().DurationVar(&wait, "wait", 10*time.Second, "how long to look for the programs that have it")
 		root.AddCommand(cmd)
 		return cmd

@@ -9,6 +9,7 @@ import (
 
 // dhtCommand shows what nodes across the internet find of a network.
 func dhtCommand() *cobra.Command {
+	var identity identityFlags
 	var secret string
 	var routers []string
 	cfg := look.DHTConfig{}
@@ -20,7 +21,10 @@ find each other, and tries to reach each. It also announces this machine there f
 place that no network uses, and checks that another search finds it.
 
 The command asks nodes on the internet, unless --router names others.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if cfg.Options, err = identity.options(); err != nil {
+				return err
+			}
 			if secret != "" {
 				cfg.Options = append(cfg.Options, flagged("secret", mosaik.WithSecret(secret)))
 			}
@@ -34,6 +38,7 @@ The command asks nodes on the internet, unless --router names others.`,
 	cmd.Flags().StringVar(&secret, "secret", "", "the network's secret, if it has one; other users see it in the process list, unlike $"+mosaik.SecretEnv)
 	cmd.Flags().StringArrayVar(&routers, "router", nil, "`address` of a node of the DHT to begin with, such as 10.0.0.5:6881; may be repeated (default $"+mosaik.DHTRoutersEnv+", or public ones)")
 	mayBeEmpty(cmd, "router")
+	identity.add(cmd)
 	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON, see docs/monitoring.md")
 	return cmd
 }

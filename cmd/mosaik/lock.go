@@ -36,6 +36,7 @@ const lockGrace = 5 * time.Second
 // lockFlags are what "mosaik lock" can be told.
 type lockFlags struct {
 	network     networkFlags
+	require     requireFlags
 	wait, lease time.Duration
 	try, join   bool
 }
@@ -67,6 +68,7 @@ The exit code is that of the command, or 128 and the number of the signal that e
 		},
 	}
 	flags.network.add(cmd)
+	flags.require.add(cmd)
 	cmd.Flags().DurationVar(&flags.wait, "wait", 0, "how long to wait for the lock; 0, the default, means for ever")
 	cmd.Flags().BoolVar(&flags.try, "try", false, "do not wait while another one holds the lock")
 	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays taken when this process or its host has crashed")
@@ -90,12 +92,16 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	if err != nil {
 		return err
 	}
+	own, err := flags.require.options()
+	if err != nil {
+		return err
+	}
 	net, err := mosaik.New(ctx, network, opts...)
 	if err != nil {
 		return &exitError{codeFailed, err}
 	}
 	defer net.Close()
-	own := []collections.Option{collections.LeaseTime(flags.lease)}
+	own = append(own, collections.LeaseTime(flags.lease))
 	if flags.join {
 		own = append(own, collections.Observer())
 	}

@@ -13,6 +13,7 @@ import (
 
 // networkFlags are what all commands have that open a node on a network.
 type networkFlags struct {
+	identityFlags
 	reach, secret string
 	listen, peers []string
 	noMDNS        bool
@@ -25,15 +26,20 @@ func (f *networkFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.listen, "listen", nil, "`address` to listen on, such as :4001; may be repeated")
 	cmd.Flags().StringArrayVar(&f.peers, "peer", nil, "`address` of another node: host, host:port or DNS name; may be repeated (default $"+mosaik.PeersEnv+")")
 	mayBeEmpty(cmd, "peer")
+	f.identityFlags.add(cmd)
 	cmd.Flags().BoolVar(&f.noMDNS, "no-mdns", false, "do not use Multicast DNS to announce the node or to find nodes on the LAN (same as "+mosaik.MDNSEnv+"=off)")
 }
 
 // options returns the options of the node. What is not set is left to the environment and the defaults.
 func (f *networkFlags) options() ([]mosaik.Option, error) {
-	opts := []mosaik.Option{func(c *node.Config) error {
+	opts, err := f.identityFlags.options()
+	if err != nil {
+		return nil, err
+	}
+	opts = append(opts, func(c *node.Config) error {
 		c.Passing = f.reach == "" // with --reach others are to find this node
 		return nil
-	}}
+	})
 	if f.reach != "" {
 		reach, ok := reaches[strings.ToLower(input.Setting(f.reach))]
 		if !ok {

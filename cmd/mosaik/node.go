@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -15,8 +16,9 @@ import (
 )
 
 func nodeCommand() *cobra.Command {
-	var network networkFlags
-	var advertise, tags, tickets []string
+	network := networkFlags{identityFlags: identityFlags{mayWait: true}}
+	var require requireFlags
+	var advertise, tags []string
 	var name, level string
 	var noMapping bool
 	cfg := daemon.Config{}
@@ -51,8 +53,14 @@ it first give it their own types.`,
 			if name != "" {
 				opts = append(opts, flagged("name", mosaik.WithName(name)))
 			}
-			for _, file := range tickets {
-				opts = append(opts, flagged("ticket", mosaik.WithTicketFile(file)))
+			if network.identity != "" && cfg.Data != "" {
+				return errors.New("--identity and --data exclude each other: the node's identity is the file node.key in the data directory")
+			}
+			if cfg.Access, err = require.options(); err != nil {
+				return err
+			}
+			if len(cfg.Access) > 0 && len(cfg.Keep) == 0 {
+				return errors.New("--require-ticket applies to the collections that the node keeps, and none is given")
 			}
 			var least slog.Level
 			if err := least.UnmarshalText([]byte(level)); err != nil {
@@ -67,6 +75,7 @@ it first give it their own types.`,
 		},
 	}
 	network.add(cmd)
+	require.add(cmd)
 	flags := cmd.Flags()
 	for _, k := range collection.Kinds {
 		flags.Var(&keepFlag{&cfg.Keep, k.Name, k.Keep}, k.Name, "`name` of a "+k.Name+" to keep; may be repeated")
@@ -78,7 +87,6 @@ it first give it their own types.`,
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with reach internet: do not ask the router (NAT-PMP, UPnP) to pass ports on to the node")
 	flags.StringVar(&name, "name", "", "readable name of the node (default the names of host and program)")
 	flags.StringArrayVar(&tags, "tag", nil, "`tag` by which programs can choose the node; may be repeated")
-	flags.StringArrayVar(&tickets, "ticket", nil, "`file` with tickets for the node; may be repeated")
 	flags.StringVar(&cfg.HTTP, "http", "", "`address` for /ready, /metrics and /status, such as :8080; every client that reaches it can read them")
 	flags.StringVar(&level, "log", "info", "least `level` of messages on standard error: debug, info, warn or error")
 	flags.BoolVar(&cfg.JSON, "json", false, "print how to join as a line of JSON, and another one when addresses change")

@@ -13,9 +13,11 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/revocation"
 	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
@@ -27,16 +29,19 @@ const maxTokenFile = 1 << 20
 func ticketCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ticket",
-		Short: "Make keys and tickets, and explain a ticket",
+		Short: "Make keys, and issue, explain and revoke tickets",
 		Long: `A ticket says that a node may take part in what requires one. Who has the private key issues them:
 
-  mosaik ticket keygen ops.key                 writes ops.key and ops.key.pub
-  mosaik ticket issue ops.key PEER >node.jwt   PEER: id of the node, see "mosaik peers --json"
-  mosaik ticket verify node.jwt --keys ops.key.pub
+  mosaik ticket keygen ops.key       # writes ops.key and ops.key.pub
+  mosaik ticket id node.key          # prints PEER, the id of a node
+  mosaik ticket issue ops.key PEER --audience orders >node.jwt
+  mosaik ticket verify node.jwt --keys ops.key.pub --audience orders
+  mosaik ticket revoke revoked.txt PEER
 
+Commands that join a network present a ticket with --identity node.key --ticket node.jwt.
 TOKEN is a file, - for standard input, or the token itself.`,
 	}
-	cmd.AddCommand(ticketKeygenCommand(), ticketIssueCommand(), ticketInspectCommand(), ticketVerifyCommand())
+	cmd.AddCommand(ticketKeygenCommand(), ticketIDCommand(), ticketIssueCommand(), ticketInspectCommand(), ticketVerifyCommand(), ticketRevokeCommand())
 	return cmd
 }
 
@@ -84,7 +89,7 @@ all nodes. FILE.pub is a set of JWK: add further keys to its list to change keys
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&alg, "alg", "EdDSA", "`algorithm`: EdDSA, ES256, ES384, ES512, ES256K, RS256, PS256, HS256, HS384 or HS512")
+	cmd.Flags().StringVar(&alg, "alg", "EdDSA", "`algorithm`: EdDSA, ES256, ES384, ES512, ES256K, RS256, RS384, RS512, PS256, PS384, PS512, HS256, HS384 or HS512")
 	return cmd
 }
 
@@ -107,11 +112,11 @@ type claimFlags struct {
 	subject                    string
 }
 
-func (f *claimFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(&f.issuers, "issuer", nil, "`name` of who issues the ticket (iss)")
-	cmd.Flags().StringArrayVar(&f.audiences, "audience", nil, "`name` of an intended audience (aud); may be repeated")
-	cmd.Flags().StringVar(&f.subject, "subject", "", "`name` of the holder (sub) in place of the node's id")
-	cmd.Flags().StringArrayVar(&f.claims, "claim", nil, "any other claim, as `NAME=VALUE`; the value is JSON or text; may be repeated")
+func (f *claimFlags) add(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.issuers, "issuer", nil, "`name` of who issues the ticket (iss)")
+	flags.StringArrayVar(&f.audiences, "audience", nil, "`name` of an intended audience (aud); may be repeated")
+	flags.StringVar(&f.subject, "subject", "", "`name` of the holder (sub) in place of the node's id")
+	flags.StringArrayVar(&f.claims, "claim", nil, "any other claim, as `NAME=VALUE`; the value is JSON or text; may be repeated")
 }
 
 func (f *claimFlags) options() (opts []jwt.Option, err error) {
@@ -145,13 +150,9 @@ func ticketIssueCommand() *cobra.Command {
 		Use:   "issue KEYFILE PEER",
 		Short: "Print a ticket for the node with the id PEER",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := input.ReadFile(args[0], maxTokenFile)
+			key, err := readSigningKey(args[0])
 			if err != nil {
 				return err
-			}
-			key, err := jwt.ParseKey(text)
-			if err != nil {
-				return fmt.Errorf("%s: %w", args[0], err)
 			}
 			peer, err := id.ParsePeerID(input.Setting(args[1]))
 			if err != nil {
@@ -176,27 +177,66 @@ func ticketIssueCommand() *cobra.Command {
 			return nil
 		},
 	}
-	claims.add(cmd)
+	claims.add(cmd.Flags())
 	cmd.Flags().DurationVar(&life, "for", 24*time.Hour, "how long the ticket is valid; 0 for ever, which nodes refuse unless told otherwise")
 	return cmd
 }
 
-// checkFlags say by what a token is judged.
+// readSigningKey reads a file with one key that signs or verifies tickets.
+func readSigningKey(path string) (jwt.Key, error) {
+	text, err := input.ReadFile(path, maxTokenFile)
+	if err != nil {
+		return jwt.Key{}, err
+	}
+	key, err := jwt.ParseKey(text)
+	if err != nil {
+		return jwt.Key{}, fmt.Errorf("%s: %w", path, err)
+	}
+	return key, nil
+}
+
+func ticketRevokeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "revoke FILE PEER...",
+		Short: "Revoke all tickets of the nodes with these ids",
+		Long: `Adds node ids to FILE, the revocation file of the validators (jwt.RevokedFile). PEER has 64 digits,
+or the first 10. Each node that reads FILE disconnects these nodes within a second, and rejects all
+their current and future tickets. Run the command on each host, or copy FILE there.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var peers []string
+			for _, arg := range args[1:] {
+				peer, ok := revocation.NodeID(input.Text(arg))
+				if !ok {
+					return fmt.Errorf("%q is not the id of a node: want 64 hexadecimal digits, or the first 10", arg)
+				}
+				peers = append(peers, peer)
+			}
+			for _, peer := range peers {
+				switch added, err := revocation.Add(args[0], peer); {
+				case errors.Is(err, fs.ErrNotExist): // a new file would revoke nothing
+					return fmt.Errorf("%w: want the file that the validators read", err)
+				case err != nil:
+					return err
+				case added:
+					fmt.Fprintf(cmd.OutOrStdout(), "node %s is revoked in %s\n", peer, args[0])
+				default:
+					fmt.Fprintf(cmd.OutOrStdout(), "node %s was already revoked in %s\n", peer, args[0])
+				}
+			}
+			return nil
+		},
+	}
+}
+
+// checkFlags describe the validator that checks a token, and the node that presents it.
 type checkFlags struct {
-	claims                      claimFlags
-	keys, peer                  string
-	leeway, maxAge, maxLifetime time.Duration
-	eternal                     bool
+	validatorFlags
+	peer string
 }
 
 func (f *checkFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.keys, "keys", "", "`file` with the keys that verify tickets")
+	f.validatorFlags.add(cmd.Flags())
 	cmd.Flags().StringVar(&f.peer, "peer", "", "`id` of the node that has the ticket (default the one that it names)")
-	f.claims.add(cmd)
-	cmd.Flags().DurationVar(&f.leeway, "leeway", 0, "by how much clocks may differ")
-	cmd.Flags().DurationVar(&f.maxAge, "max-age", 0, "how long ago the ticket may have been issued")
-	cmd.Flags().DurationVar(&f.maxLifetime, "max-lifetime", 0, "for how long the ticket may be valid")
-	cmd.Flags().BoolVar(&f.eternal, "allow-non-expiring", false, "accept tickets that never expire")
 }
 
 // check returns the node that a ticket lets in and until when, or why it is refused.
@@ -211,24 +251,17 @@ func (f *checkFlags) check(cmd *cobra.Command, t tickets.Ticket, token *jwt.Toke
 		return peer, tickets.Expiration{}, fmt.Errorf("--peer: %w", err)
 	case err != nil && token.Confirms != "":
 		return peer, tickets.Expiration{}, errors.New("the ticket names the key of its node: say with --peer which node has it")
+	case err != nil && len(f.bindBy) > 0:
+		return peer, tickets.Expiration{}, errors.New("the subject of the ticket is not a node id: say with --peer which node has it")
 	}
-	opts, err := f.claims.options()
+	v, err := f.validator()
 	if err != nil {
 		return peer, tickets.Expiration{}, err
 	}
-	opts = append(opts, jwt.KeyFile(f.keys), jwt.Leeway(f.leeway))
-	if f.maxAge != 0 {
-		opts = append(opts, jwt.MaxAge(f.maxAge))
-	}
-	if f.maxLifetime != 0 {
-		opts = append(opts, jwt.MaxLifetime(f.maxLifetime))
-	}
-	if f.eternal {
-		opts = append(opts, jwt.AllowNonExpiring())
-	}
-	v, err := jwt.NewValidator(opts...)
-	if err != nil {
-		return peer, tickets.Expiration{}, err
+	if w, ok := v.(tickets.Warner); ok {
+		for _, warning := range w.Warnings() {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
 	}
 	until, err := v.Validate(cmd.Context(), t.Data, tickets.Subject{Peer: peer})
 	return peer, until, err
@@ -240,7 +273,7 @@ func ticketVerifyCommand() *cobra.Command {
 		Use:   "verify TOKEN",
 		Short: "Check a ticket as a node would; the exit code is 1 if it is refused",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if flags.keys == "" {
+			if !flags.hasKeys() {
 				return errors.New("--keys is missing: the file with the keys that verify tickets")
 			}
 			t, token, err := readTicket(cmd, args[0])
@@ -273,7 +306,7 @@ the nodes ask for, the signature and the claims are checked, too.`,
 			}
 			out, now := cmd.OutOrStdout(), time.Now()
 			explain(out, &token, now)
-			if flags.keys == "" {
+			if !flags.hasKeys() {
 				fmt.Fprintln(out, "signature   not checked: give the keys with --keys")
 				return nil
 			}
@@ -297,10 +330,14 @@ func readTicket(cmd *cobra.Command, arg string) (t tickets.Ticket, token jwt.Tok
 	} else if text, err = input.ReadFile(arg, maxTokenFile); err != nil && strings.Count(arg, ".") == 2 {
 		text, err = []byte(arg), nil // the token itself
 	}
-	if err == nil {
-		t, err = jwt.ParseTicket(text)
+	if err != nil {
+		return t, token, err
 	}
-	if err == nil {
+	return parseTicket(text)
+}
+
+func parseTicket(text []byte) (t tickets.Ticket, token jwt.Token, err error) {
+	if t, err = jwt.ParseTicket(text); err == nil {
 		token, err = jwt.Read(t)
 	}
 	return t, token, err
@@ -318,7 +355,7 @@ func explain(out io.Writer, t *jwt.Token, now time.Time) {
 	case err == nil:
 		line("for", "node %s", peer)
 	default:
-		line("for", "no node: %q is not the id of a node, so all nodes refuse the ticket", t.Subject)
+		line("for", "%q, which is not the id of a node: only validators that bind by the audience or another claim can accept it", t.Subject)
 	}
 	if t.NotBefore.After(now) {
 		line("valid", "from %s, in %s", t.NotBefore.Format(time.RFC3339), words.Span(t.NotBefore.Sub(now)))

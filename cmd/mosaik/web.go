@@ -44,12 +44,15 @@ type webConfig struct {
 	http          string // address
 	tokenFile     string
 	origins       []string
+	collections   []web.Option // of the collections that require tickets
 	readOnly      bool
 	out, complain io.Writer
 }
 
 func webCommand() *cobra.Command {
 	var network networkFlags
+	var require requireFlags
+	var guarded []string
 	cfg := webConfig{}
 	cmd := &cobra.Command{
 		Use:   "web NETWORK",
@@ -65,12 +68,17 @@ need a token: that in $` + webTokenEnv + ` or in a file, or else a random one, w
 			if cfg.options, err = network.options(); err != nil {
 				return err
 			}
+			if cfg.collections, err = require.webOptions(guarded); err != nil {
+				return err
+			}
 			cfg.network, cfg.out, cfg.complain = args[0], cmd.OutOrStdout(), cmd.ErrOrStderr()
 			return cfg.run(cmd.Context())
 		},
 	}
 	network.add(cmd)
+	require.add(cmd)
 	flags := cmd.Flags()
+	flags.StringArrayVar(&guarded, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket applies, such as queue/jobs; may be repeated")
 	flags.StringVar(&cfg.http, "http", "127.0.0.1:7070", "`address` of the page")
 	flags.StringVar(&cfg.tokenFile, "token-file", "", "`file` with the token that clients need, of at least 16 characters (default $"+webTokenEnv+")")
 	flags.StringArrayVar(&cfg.origins, "origin", nil, "`origin` of a web site whose pages may use the interface, such as https://shop.example; may be repeated")
@@ -104,7 +112,7 @@ func (c *webConfig) run(ctx context.Context) error {
 		return err
 	}
 	defer network.Close()
-	opts := []web.Option{web.Origins(c.origins...)}
+	opts := append([]web.Option{web.Origins(c.origins...)}, c.collections...)
 	if token != "" {
 		opts = append(opts, web.Token(token))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
+	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/words"
 )
 
@@ -21,14 +22,16 @@ const (
 type offer struct {
 	nodes int
 	here  bool     // the collection that is looked for
+	same  bool     // a node has it with the same secret and validators
 	other string   // the kind of another one with its name
 	names []string // of all collections of its kind, quoted
 }
 
-func (k *Kind) offered(net *mosaik.Network, name string) (o offer) {
+func (k *Kind) offered(net *mosaik.Network, name string, group id.ID) (o offer) {
 	for p := range net.Discovery().Catalog().Peers() {
 		o.nodes++
 		for _, g := range p.Groups() {
+			o.same = o.same || g == group
 			kind, called, _ := strings.Cut(p.NameOf(g), " ")
 			switch {
 			case kind == k.Name:
@@ -65,10 +68,13 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handl
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		o, over := k.offered(net, c.Name), !time.Now().Before(end)
+		o, over := k.offered(net, c.Name, h.Status().Group.Group), !time.Now().Before(end)
 		switch {
 		case o.other != "" && !o.here:
 			return fmt.Errorf("%q is a %s: use \"mosaik %s\"", c.Name, o.other, o.other)
+		case over && o.here && !o.same:
+			return fmt.Errorf("the %s %q is offline: its programs open it with a secret, or with other ticket validators than this command; "+
+				"give their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
 		case over && o.here:
 			return fmt.Errorf("the %s %q is offline: %s", k.Name, c.Name, h.Status().Reason)
 		case over && o.nodes == 0:

@@ -22,7 +22,8 @@ type Config struct {
 	Network string
 	Name    string
 	Options []mosaik.Option
-	Wait    time.Duration // for the programs that have the collection
+	Access  []collections.Option // the ticket validators of the collection
+	Wait    time.Duration        // for the programs that have the collection
 	In      io.Reader
 	Out     io.Writer
 	Log     io.Writer // what it waits for
@@ -74,7 +75,7 @@ func (k *Kind) with(ctx context.Context, c Config, writes bool, do func(h handle
 		return err
 	}
 	defer net.Close()
-	h, err := k.open(net, c.Name)
+	h, err := k.open(net, c.Name, c.Access...)
 	if err != nil {
 		return err
 	}

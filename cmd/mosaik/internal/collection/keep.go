@@ -48,13 +48,13 @@ func (k *Kind) typed(ctx context.Context, net *mosaik.Network, c Config, h handl
 		return h, fmt.Errorf("the %s %q is there, but no program has said yet what it has", k.Name, c.Name)
 	}
 	h.Close() // a node has handles of one type only
-	h, err := k.openText(net, c.Name, collections.Observer())
+	h, err := k.openText(net, c.Name, append([]collections.Option{collections.Observer()}, c.Access...)...)
 	if err != nil {
 		return h, err
 	}
 	ok := described(ctx, h, c.Wait)
 	h.Close()
-	if h, err = k.open(net, c.Name); err != nil {
+	if h, err = k.open(net, c.Name, c.Access...); err != nil {
 		return h, err
 	}
 	if !ok || !described(ctx, h, c.Wait) {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,10 +26,11 @@ type Config struct {
 	Network string
 	Options []mosaik.Option
 	Keep    []Item
-	Members int    // nodes that keep the collections, see [collections.ExpectMembers]; zero: not told
-	Data    string // directory for the node's key and store; empty: all is in memory
-	HTTP    string // address for probes and metrics; empty: none
-	JSON    bool   // print the announcement as JSON
+	Access  []collections.Option // the ticket validators of all kept collections
+	Members int                  // nodes that keep the collections, see [collections.ExpectMembers]; zero: not told
+	Data    string               // directory for the node's key and store; empty: all is in memory
+	HTTP    string               // address for probes and metrics; empty: none
+	JSON    bool                 // print the announcement as JSON
 	Out     io.Writer
 	Log     *slog.Logger
 }
@@ -119,7 +121,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 // keep opens the collections.
 func (d *daemon) keep() error {
-	var opts []collections.Option
+	opts := slices.Clone(d.cfg.Access)
 	if d.cfg.Members > 0 {
 		opts = append(opts, collections.ExpectMembers(d.cfg.Members))
 	}

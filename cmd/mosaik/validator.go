@@ -1,0 +1,176 @@
+package main
+
+import (
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/tickets"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+// validatorFlags describe a ticket validator. Each corresponds to an option of [jwt.NewValidator].
+type validatorFlags struct {
+	claims                      claimFlags
+	keys                        string
+	fixedKeys, revoked, bindBy  []string
+	leeway, maxAge, maxLifetime time.Duration
+	eternal                     bool
+}
+
+func (f *validatorFlags) add(flags *pflag.FlagSet) {
+	flags.StringVar(&f.keys, "keys", "", "`file` with the keys that verify tickets (jwt.KeyFile)")
+	flags.StringArrayVar(&f.fixedKeys, "fixed-key", nil, "`file` with one key that programs have in jwt.Keys; may be repeated")
+	flags.StringArrayVar(&f.revoked, "revoked", nil, "`file` with the ids of revoked nodes and tickets; may be repeated")
+	flags.StringArrayVar(&f.bindBy, "bind-by", nil, "`claim` that can have the node's id: aud, or a private claim; may be repeated")
+	f.claims.add(flags)
+	flags.DurationVar(&f.leeway, "leeway", 0, "by how much clocks may differ")
+	flags.DurationVar(&f.maxAge, "max-age", 0, "how long ago the ticket may have been issued")
+	flags.DurationVar(&f.maxLifetime, "max-lifetime", 0, "for how long the ticket may be valid")
+	flags.BoolVar(&f.eternal, "allow-non-expiring", false, "accept tickets that never expire")
+}
+
+func (f *validatorFlags) hasKeys() bool { return f.keys != "" || len(f.fixedKeys) > 0 }
+
+func (f *validatorFlags) validator() (tickets.Validator, error) {
+	opts, err := f.claims.options()
+	if err != nil {
+		return nil, err
+	}
+	opts = append(opts, jwt.Leeway(f.leeway))
+	if f.keys != "" {
+		opts = append(opts, jwt.KeyFile(f.keys))
+	}
+	for _, file := range f.fixedKeys {
+		key, err := readSigningKey(file)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, jwt.Keys(key))
+	}
+	for _, file := range f.revoked {
+		opts = append(opts, jwt.RevokedFile(file))
+	}
+	for _, claim := range f.bindBy {
+		if claim == "aud" {
+			opts = append(opts, jwt.BindByAudience())
+		} else {
+			opts = append(opts, jwt.BindByClaim(claim))
+		}
+	}
+	if f.maxAge != 0 {
+		opts = append(opts, jwt.MaxAge(f.maxAge))
+	}
+	if f.maxLifetime != 0 {
+		opts = append(opts, jwt.MaxLifetime(f.maxLifetime))
+	}
+	if f.eternal {
+		opts = append(opts, jwt.AllowNonExpiring())
+	}
+	return jwt.NewValidator(opts...)
+}
+
+// parseValidator returns the validator with the given settings: the names and values of [validatorFlags] as one CSV record,
+// such as "keys=ops.key.pub,audience=orders".
+func parseValidator(settings string) (tickets.Validator, error) {
+	var f validatorFlags
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.add(flags)
+	record := csv.NewReader(strings.NewReader(strings.ReplaceAll(input.Text(settings), "\n", ",")))
+	record.LazyQuotes, record.TrimLeadingSpace = true, true
+	fields, _ := record.Read() // with LazyQuotes it fails only for an empty text
+	for _, field := range fields {
+		name, value, hasValue := strings.Cut(field, "=")
+		name, value = strings.TrimLeft(strings.TrimSpace(name), "-"), strings.TrimSpace(value)
+		flag := flags.Lookup(name)
+		switch {
+		case name == "" && !hasValue:
+			continue
+		case flag == nil:
+			return nil, fmt.Errorf("unknown setting %q: want NAME=VALUE with the flags of \"mosaik ticket verify\", such as keys=ops.key.pub,audience=orders", name)
+		case !hasValue:
+			value = flag.NoOptDefVal
+		case name != "claim": // quotes make the value of a claim a JSON string
+			value = input.Setting(value)
+		}
+		if value == "" {
+			return nil, fmt.Errorf("%s has no value", name)
+		}
+		if err := flags.Set(name, value); err != nil {
+			return nil, err
+		}
+	}
+	if !f.hasKeys() {
+		return nil, errors.New("keys=FILE is missing: the file with the keys that verify tickets")
+	}
+	return f.validator()
+}
+
+// requireFlags describe the validators of a collection. A command needs them besides a ticket, because the validators are
+// part of the collection's id.
+type requireFlags struct {
+	current []string
+	created []string // see collections.CreatedWith
+}
+
+func (f *requireFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&f.current, "require-ticket", nil,
+		"`settings` of the collection's ticket validator, the same as in its programs, such as keys=ops.key.pub,audience=orders; "+
+			"the names are the flags of \"mosaik ticket verify\"; may be repeated")
+	cmd.Flags().StringArrayVar(&f.created, "created-with-ticket", nil,
+		"`settings` of the validator that the collection was created with, if that has changed since; none if it had no validator; may be repeated")
+}
+
+func (f *requireFlags) options() ([]collections.Option, error) {
+	opts, err := requireTickets("require-ticket", f.current)
+	if err != nil || len(f.created) == 0 {
+		return opts, err
+	}
+	first, err := requireTickets("created-with-ticket", slices.DeleteFunc(slices.Clone(f.created), func(s string) bool { return input.Setting(s) == "none" }))
+	return append(opts, collections.CreatedWith(first...)), err
+}
+
+// webOptions applies the validators to the collections that are given as KIND/NAME.
+func (f *requireFlags) webOptions(guarded []string) (opts []web.Option, err error) {
+	access, err := f.options()
+	if err != nil {
+		return nil, err
+	}
+	if (len(access) == 0) != (len(guarded) == 0) {
+		return nil, errors.New("--require-ticket and --collection need each other: the first is the validator, the second names its collections")
+	}
+	kinds := []string{"lock", "once"}
+	for _, k := range collection.Kinds {
+		kinds = append(kinds, k.Name)
+	}
+	for _, given := range guarded {
+		kind, name, _ := strings.Cut(input.Setting(given), "/")
+		if name == "" || !slices.Contains(kinds, kind) {
+			return nil, fmt.Errorf("--collection: %q is not KIND/NAME, where KIND is one of %s", given, strings.Join(kinds, ", "))
+		}
+		opts = append(opts, web.Collection(kind, name, access...))
+	}
+	return opts, nil
+}
+
+// requireTickets returns one option for each value of a flag.
+func requireTickets(flag string, values []string) (opts []collections.Option, err error) {
+	for _, settings := range values {
+		v, err := parseValidator(settings)
+		if err != nil {
+			return nil, fmt.Errorf("--%s: %w", flag, err)
+		}
+		opts = append(opts, collections.RequireTicket(v))
+	}
+	return opts, nil
+}
