@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -146,18 +147,25 @@ func (d inner) OnThisHost(p PeerAddr) bool {
 			}
 		}
 	}
-	own, shared := d.host.Addr().Addrs, false
-	for _, a := range p.Addrs {
+	return sameHost(d.host.Addr().Addrs, p.Addrs)
+}
+
+// sameHost reports whether a peer has IP addresses other than loopback, and all of them are also this node's. A peer with a
+// relay does not count, because hosts behind different NATs can have the same private address.
+func sameHost(own, peer []string) (same bool) {
+	sites := transport.DirectSites(own)
+	for _, a := range peer {
 		if onLoopback(a) {
 			continue
 		}
 		ip := transport.IPOf(a)
-		if !ip.IsValid() || !slices.ContainsFunc(own, func(o string) bool { return transport.IPOf(o) == ip }) {
+		same = ip.IsValid() && !strings.Contains(a, transport.ThroughRelay) &&
+			slices.ContainsFunc(sites, func(s transport.Site) bool { return transport.IPOf(s[0]) == ip })
+		if !same {
 			return false
 		}
-		shared = true
 	}
-	return shared
+	return same
 }
 
 // unreachableNotes returns the notes about unreachable addresses. A node that knows a peer on another host has none, because

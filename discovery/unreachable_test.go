@@ -100,3 +100,26 @@ func TestUnreachableIsBounded(t *testing.T) {
 		t.Errorf("%d addresses, notes %q", len(s.Unreachable), notes)
 	}
 }
+
+func TestSameHost(t *testing.T) {
+	t.Parallel()
+	const (
+		loopback, private, server = "/ip4/127.0.0.1/tcp/4002", "/ip4/192.168.1.10/tcp/4002", "/ip4/198.51.100.7/tcp/4001"
+		relayed                   = server + "/p2p/relay" + transport.ThroughRelay
+	)
+	own := []string{"/ip4/127.0.0.1/tcp/4001", "/ip4/192.168.1.10/tcp/4001", relayed}
+	for name, c := range map[string]struct {
+		peer []string
+		want bool
+	}{
+		"another port of this host": {[]string{loopback, private}, true},
+		"this node's relay":         {[]string{server}, false},
+		"behind another NAT":        {[]string{private, relayed}, false},
+		"one common address":        {[]string{private, "/ip4/10.0.0.5/tcp/4001"}, false},
+		"only loopback":             {[]string{loopback}, false},
+	} {
+		if got := sameHost(own, c.peer); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
