@@ -2,12 +2,19 @@ package command
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/mosaik-go/mosaik/internal/netlab"
 	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/tier"
 )
 
 // doctor runs "mosaik doctor" after a preparation in the shell, with mounts of its own.
@@ -126,6 +133,43 @@ func TestDoctor(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A firewall lets Multicast DNS pass and blocks the only other node. The node on the doctor's own host must not hide that.
+func TestDoctorLANFirewall(t *testing.T) {
+	tier.Need(t, tier.CI, "it waits for dials to time out")
+	t.Parallel()
+	if !netlab.Private() {
+		tier.Unavailable(t, "network namespaces are not available")
+	}
+	lan, err := netlab.NewSwitch(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(lan.Close)
+	const here, there = 0, 1
+	err = errors.Join(lan.IP(here, "addr add 10.9.0.1/24 dev eth0"), lan.IP(there, "addr add 10.9.0.2/24 dev eth0",
+		"neigh add 10.9.0.1 lladdr 02:00:00:00:00:01 dev eth0")) // The wrong Ethernet address drops all but multicast.
+	if err != nil {
+		t.Fatal(err)
+	}
+	registries := t.TempDir()
+	start := func(i int, args ...string) *proctest.Process {
+		cmd := exec.Command("mosaik", append(args, "orders", "--reach", "lan")...)
+		cmd.Env = append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(registries, strconv.Itoa(i)))
+		return proctest.Start(t, cmd, proctest.Via(func(start func() error) error { return lan.Inside(i, start) }))
+	}
+	start(there, "node").Next()
+	start(here, "node").Next()
+
+	doctor := start(here, "doctor")
+	doctor.Expect(`^problem +finding peers by lan: .* 10\.9\.0\.2:4001 does not respond`)
+	doctor.Expect("-> .*firewall")
+	doctor.Expect("nodes: 1 node on this host responded, and none on another host")
+	if code := doctor.ExitCode(); code != 1 {
+		t.Errorf("the exit code is %d, want 1", code)
+	}
+	start(here, "status").Expect(`10\.9\.0\.2:4001`)
 }
 
 // Programs get the same as JSON.

@@ -84,8 +84,8 @@ func (c *dhtCheck) results(remote bool) []Result {
 	if c.err != nil {
 		found := strings.ReplaceAll(c.err.Error(), "\n", "; ")
 		if _, ok := errors.AsType[*net.DNSError](c.err); ok {
-			return []Result{{failed, check, found, "check the name server of this host (/etc/resolv.conf), or give the IP address of a " +
-				"DHT node in " + mosaik.DHTRoutersEnv + instead}}
+			return []Result{{failed, check, found, "check the name server of this host (/etc/resolv.conf) and that firewalls let UDP " +
+				"pass, or give the IP address of a DHT node in " + mosaik.DHTRoutersEnv + instead}}
 		}
 		if errors.Is(c.err, context.DeadlineExceeded) {
 			found = "no node of the DHT answers within " + words.Span(dhtFor)

@@ -38,7 +38,7 @@ func (p *patient) network(ctx context.Context) []Result {
 	wait.Go(func() { ways = p.checkWays(ctx) })
 	_ = look.Settle(ctx, p.net, p.cfg.Wait) // The other checks may still find nodes.
 	wait.Wait()
-	own, said := look.Ask(ctx, p.net)
+	own, said := look.Ask(ctx, p.net, askFor)
 	remote := slices.ContainsFunc(said, func(n status.Node) bool {
 		return !node.Of(p.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
 	})

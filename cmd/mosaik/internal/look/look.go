@@ -142,15 +142,15 @@ func compare(ctx context.Context, net *mosaik.Network, peers []mosaik.PeerID) {
 
 // survey asks all nodes that are known, and puts together what they say.
 func survey(ctx context.Context, net *mosaik.Network) status.Network {
-	own, said := Ask(ctx, net)
+	own, said := Ask(ctx, net, askTimeout)
 	view := status.Merge(own.Peers, said)
 	view.ID, view.At, view.Notes = own.Network, time.Now(), own.Notes
 	return view
 }
 
-// Ask asks all nodes that are known for their status. It returns that of this node, in which each peer that has not
-// answered has the reason and the addresses that fail, and the answers.
-func Ask(ctx context.Context, net *mosaik.Network) (own status.Node, said []status.Node) {
+// Ask asks all nodes that are known for their status, and waits up to the timeout for each. It returns the status of this node,
+// in which each peer that has not responded has the reason and the addresses that fail, and the responses.
+func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own status.Node, said []status.Node) {
 	own = net.Status()
 	answers := make([]*status.Node, len(own.Peers))
 	slots := make(chan struct{}, askAtOnce)
@@ -164,11 +164,11 @@ func Ask(ctx context.Context, net *mosaik.Network) (own status.Node, said []stat
 				p.Problem = probe(ctx, net, p, "not reached since "+p.Lost.Format(time.TimeOnly))
 				return
 			}
-			ask, cancel := context.WithTimeout(ctx, askTimeout)
+			ask, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			st, err := net.StatusOf(ask, p.ID)
 			if err != nil {
-				p.Problem = node.Silence(err, askTimeout)
+				p.Problem = node.Silence(err, timeout)
 				if closed, ok := errors.AsType[*link.CloseError](err); !ok || !closed.Remote { // The network may be the cause.
 					p.Problem = probe(ctx, net, p, p.Problem)
 				}
