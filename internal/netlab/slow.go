@@ -56,21 +56,12 @@ func (w *Network) Slow(i int, bitsPerSecond float64, delay time.Duration) error 
 
 func newRelay(w *Network) (*relay, error) {
 	name := "slow" + strconv.Itoa(w.first)
-	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	dev, err := openTun(name, unix.IFF_TUN)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNoTun, err)
-	}
-	request, err := unix.NewIfreq(name)
-	if err == nil {
-		request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
-	}
-	if err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("%w: %w", ErrNoTun, err)
+		return nil, err
 	}
 	r := &relay{
-		w: w, dev: os.NewFile(uintptr(fd), name), table: strconv.Itoa(1000 + w.first),
+		w: w, dev: dev, table: strconv.Itoa(1000 + w.first),
 		ended: make(chan struct{}), links: make(map[int]*link),
 	}
 	go r.run()
