@@ -16,6 +16,10 @@ func describeOutlook(o transport.Outlook, table *names.Table) string {
 	if o.Translated {
 		wall = "a router lets none of them connect"
 	}
+	relays := make([]string, len(o.Relays))
+	for i, p := range o.Relays {
+		relays[i] = table.Describe(p)
+	}
 	switch {
 	case o.Reach == transport.ReachHost:
 		return "nodes on this machine can reach this node, others cannot"
@@ -30,6 +34,9 @@ func describeOutlook(o transport.Outlook, table *names.Table) string {
 		if o.Private {
 			text = "nodes on the same private network can reach this node directly, at " + at + "; whether others can is not known"
 		}
+		if len(relays) > 0 {
+			text += "; peers that cannot dial that address reach it through " + strings.Join(relays, " and ")
+		}
 		if o.Relayed > 0 {
 			text += "; it relays for " + words.Count(o.Relayed, "peer")
 		}
@@ -37,10 +44,6 @@ func describeOutlook(o transport.Outlook, table *names.Table) string {
 	case len(o.Relays) == 0:
 		return "others cannot reach this node: they see it at " + at + ", where " + wall +
 			", and no peer relays for it. Open the node's port there for TCP and UDP, or start a node elsewhere that others can reach"
-	}
-	relays := make([]string, len(o.Relays))
-	for i, p := range o.Relays {
-		relays[i] = table.Describe(p)
 	}
 	return "others reach this node through " + strings.Join(relays, " and ") + ": they see it at " + at + ", where " + wall
 }

@@ -23,6 +23,7 @@ func TestDescribeOutlook(t *testing.T) {
 			Reach: internet, Known: true, Open: true, Private: true, At: []string{"10.0.0.5:4001"},
 		},
 		"it relays for 2 peers":           {Reach: internet, Known: true, Open: true, Relayed: 2},
+		"address reach it through db1":    {Reach: internet, Known: true, Open: true, Relays: []PeerID{relay}},
 		"through db1 (07":                 {Reach: internet, Known: true, Translated: true, Relays: []PeerID{relay}},
 		"where a router lets none":        {Reach: internet, Known: true, Translated: true, At: []string{"192.0.2.1"}},
 		"where a firewall lets none":      {Reach: internet, Known: true},
