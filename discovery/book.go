@@ -76,6 +76,7 @@ func (d inner) UseAddressBook(b agent.AddressBook) {
 	for _, e := range peers {
 		d.neighbours.contacts.Remember(e.Peer, e.Seen)
 	}
+	d.neighbours.awaitBookLocked(peers)
 	d.neighbours.mu.Unlock()
 	d.neighbours.wake()
 	d.log.Info("trying to reach the peers of the last run", "peers", len(peers))

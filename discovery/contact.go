@@ -59,6 +59,19 @@ func (d *Discovery) found(a PeerAddr) {
 	}
 }
 
+// confirmed is [Discovery.found] for a peer of which there is recent evidence. It ends the backoff of the contact.
+func (d *Discovery) confirmed(a PeerAddr) {
+	if d.store.known(a.ID) {
+		return
+	}
+	h := d.neighbours
+	h.addContact(a, overlay.Found)
+	h.mu.Lock()
+	h.contacts.EndBackoff(a.ID)
+	h.mu.Unlock()
+	h.wake()
+}
+
 // visit finds out who is at a spot and connects to that peer.
 func (d *Discovery) visit(s *overlay.Spot) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, 4*dialTimeout)

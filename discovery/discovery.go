@@ -43,6 +43,7 @@ type Discovery struct {
 	books      *books
 
 	unreachable unreachable
+	first       firstRound
 
 	keepsToHost sync.Once // see checkReach
 	noAddress   sync.Once // see ownAddr
@@ -132,7 +133,9 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	d.sources = newSources(d, env.Sources)
 	for _, a := range env.Bootstrap {
 		d.neighbours.addContact(a, overlay.Bootstrap)
+		d.neighbours.await(a.ID)
 	}
+	d.first.deadline = time.Now().Add(maxFirstRound)
 	if env.Book != nil {
 		inner{d}.UseAddressBook(env.Book)
 	}

@@ -84,7 +84,7 @@ func (d *Discovery) lookAtFormer(places []former) {
 	for _, f := range places {
 		wait.Go(func() {
 			if p, err := d.host.Identify(ctx, f.site); err == nil {
-				d.found(PeerAddr{ID: p, Addrs: f.site})
+				d.confirmed(PeerAddr{ID: p, Addrs: f.site})
 			}
 		})
 	}

@@ -93,10 +93,11 @@ func claim(reg *registry.Registry) error {
 func (d *Discovery) runRegistry() {
 	s := d.registry
 	defer close(s.stopped)
+	s.visit(true)
+	d.first.registryRead.Store(true)
 	if len(s.regs) == 0 {
 		return
 	}
-	s.visit(true)
 	timer := time.NewTimer(lookAlone)
 	defer timer.Stop()
 	for {
@@ -136,6 +137,9 @@ func (s *hostRegistry) visit(news bool) {
 		for _, f := range found {
 			s.watch(f)
 			s.d.found(f.Addr)
+			if !s.d.first.registryRead.Load() {
+				s.d.neighbours.await(f.Addr.ID)
+			}
 		}
 	}
 }

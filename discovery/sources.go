@@ -3,6 +3,7 @@ package discovery
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -15,6 +16,8 @@ type source struct {
 	readdr  chan struct{} // capacity one: the addresses changed
 	mu      sync.Mutex
 	trouble error // why it cannot do all its work; guarded by mu
+
+	firstRoundDone atomic.Bool
 }
 
 func newSources(d *Discovery, all []agent.Source) (out []*source) {
@@ -42,7 +45,21 @@ func (s *source) Moved() <-chan struct{}          { return s.readdr }
 func (s *source) Alone() bool                     { return s.d.alone() }
 func (s *source) Size() int                       { return s.d.store.size() }
 func (s *source) Knows(p PeerID) bool             { return s.d.store.known(p) }
-func (s *source) Found(a PeerAddr)                { s.d.found(a) }
+func (s *source) FirstRoundDone()                 { s.firstRoundDone.Store(true) }
+
+func (s *source) Lost() int {
+	store := s.d.store
+	store.mu.Lock()
+	defer store.mu.Unlock()
+	return store.core.Losses()
+}
+
+func (s *source) Found(a PeerAddr) {
+	s.d.confirmed(a)
+	if !s.firstRoundDone.Load() {
+		s.d.neighbours.await(a.ID)
+	}
+}
 
 func (s *source) Identify(ctx context.Context, site transport.Site) (PeerID, error) {
 	return s.d.identifyAnnounced(ctx, s.Name(), site)

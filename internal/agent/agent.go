@@ -71,6 +71,11 @@ type Agent interface {
 	// addresses other than loopback are also this node's.
 	OnThisHost(p id.PeerAddr) bool
 
+	// Discovering names what the first round of discovery still waits for: sources that have not looked for peers yet, and
+	// first attempts to reach seed addresses and the peers that were found. It returns an empty string once the catalog has
+	// the result of the round, or after 45 seconds.
+	Discovering() string
+
 	// ObserveRTT records a round-trip time that a service has measured. Peers that are not in the catalog are ignored.
 	ObserveRTT(p id.PeerID, rtt time.Duration)
 

@@ -31,6 +31,8 @@ type Seeker interface {
 	Alone() bool
 	// Size returns how many peers the node knows.
 	Size() int
+	// Lost returns how many of these peers have become unreachable without a goodbye.
+	Lost() int
 	// Knows reports whether the peer is in the catalog.
 	Knows(id.PeerID) bool
 	// Found hands over where a peer may be reached. It is tried a few times, if it is not in the catalog.
@@ -40,6 +42,9 @@ type Seeker interface {
 	Learn(id.PeerAddr)
 	// Identify asks who answers at a site, see [transport.Host].
 	Identify(ctx context.Context, site transport.Site) (id.PeerID, error)
+	// FirstRoundDone reports that the source has looked for peers once and has passed all that responded to Found, or that
+	// it cannot work. Every source must call it, because groups are not bootstrapped before, see [Agent.Discovering].
+	FirstRoundDone()
 	// Trouble says why the source cannot do all its work now; nil: it can. The error is a sentence for the user that
 	// names what is missing.
 	Trouble(error)

@@ -87,6 +87,7 @@ type run struct {
 	posts  []*post
 	hints  hints
 	alone  bool
+	first  firstRound
 
 	learned map[place]bool // link-local places of known peers, which entries leave out
 }
@@ -157,6 +158,11 @@ func (r *run) step(now time.Time) (next time.Time) {
 	sooner(at)
 	for _, c := range due {
 		r.tasks.Go(func() { r.check(c) })
+	}
+	if r.first.ends(now, len(r.posts), r.hints) {
+		r.node.FirstRoundDone()
+	} else if end := r.first.began.Add(firstRoundTakes); now.Before(end) {
+		sooner(end)
 	}
 	err := r.trouble()
 	if err == nil {

@@ -23,11 +23,15 @@ var errSilent = errors.New("no answer")
 // client asks nodes of one family. It answers no queries, and marks its own as read-only, so that nodes do not
 // pass its address on.
 type client struct {
-	sock   *net.UDPConn
+	sock   krpc.Socket
 	id     krpc.ID
 	family family
 	scope  scope
 	ended  chan struct{} // closed when run has ended
+
+	// brief says that lookups start at nodes near the target, so a response without nodes needs no second query. It is set
+	// only between lookups.
+	brief bool
 
 	mu    sync.Mutex
 	calls map[string]call // that wait for an answer, by transaction
@@ -38,8 +42,8 @@ type call struct {
 	answer chan krpc.Message // capacity one
 }
 
-// open returns a client for nodes of these kinds. The caller closes it.
-func open(f family, s scope) (*client, error) {
+// listen opens a UDP socket for nodes of these kinds.
+func listen(f family, s scope) (krpc.Socket, error) {
 	var at *net.UDPAddr // any
 	if s == loopback {
 		at = &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)} // from there the system sends nowhere else
@@ -47,11 +51,22 @@ func open(f family, s scope) (*client, error) {
 			at.IP = net.IPv6loopback
 		}
 	}
-	sock, err := net.ListenUDP(f.udp, at)
+	return net.ListenUDP(f.udp, at)
+}
+
+// open returns a client for the DHT of the routers, which must have been resolved. The caller closes it.
+func (b *begins) open() (*client, error) {
+	var sock krpc.Socket
+	var err error
+	if b.listen != nil {
+		sock, err = b.listen()
+	} else {
+		sock, err = listen(b.family, b.scope)
+	}
 	if err != nil {
 		return nil, err
 	}
-	c := &client{sock: sock, family: f, scope: s, ended: make(chan struct{}), calls: make(map[string]call)}
+	c := &client{sock: sock, family: b.family, scope: b.scope, ended: make(chan struct{}), calls: make(map[string]call)}
 	rand.Read(c.id[:])
 	go c.run()
 	return c, nil

@@ -107,21 +107,35 @@ func FuzzReadWord(f *testing.F) {
 	})
 }
 
-// An address is tried once in ten minutes, and their number is bounded.
+// An address is dialed again after a backoff, or after ten minutes while its peer is present. Their number is bounded.
 func TestTried(t *testing.T) {
 	t.Parallel()
 	var all tried
-	now := time.Now()
-	if !all.claim("a", now) || all.claim("a", now.Add(tryAgain-1)) || !all.claim("a", now.Add(tryAgain)) {
-		t.Error("an address is not tried once in its time")
+	now, a := time.Now(), at("8.8.8.8:1")
+	present := true
+	claim := func(a netip.AddrPort, after time.Duration) bool {
+		return all.claim(a, now.Add(after), func(id.PeerID) bool { return present })
+	}
+	if !claim(a, 0) || claim(a, time.Minute) {
+		t.Error("an address is not dialed exactly once at a time")
+	}
+	for i := range 10 {
+		if all.finish(a, id.PeerID{}, now); claim(a, time.Second) || !claim(a, 13*time.Second) {
+			t.Errorf("after failure %d the backoff is not between 1 and 13 s", i+1)
+		}
+	}
+	if all.finish(a, stranger, now); claim(a, time.Minute) {
+		t.Error("the address of a peer that is present is dialed")
+	}
+	if present = false; !claim(a, time.Minute) {
+		t.Error("the address of a peer that has gone is not dialed")
 	}
 	for i := range triedKept {
-		all.claim(fmt.Sprint(i), now)
+		claim(netip.AddrPortFrom(a.Addr(), uint16(i+2)), 0)
 	}
-	if all.claim("b", now) || len(all.all) > triedKept {
+	if b := at("8.8.4.4:1"); claim(b, 0) || len(all.all) > triedKept {
 		t.Errorf("more than %d addresses are tried", triedKept)
-	}
-	if !all.claim("b", now.Add(tryAgain)) || len(all.all) > 2 {
+	} else if !claim(b, triedFor) || len(all.all) > 2 {
 		t.Errorf("%d old attempts are kept", len(all.all))
 	}
 }

@@ -41,7 +41,7 @@ func Look(ctx context.Context, cfg Config) (View, error) {
 	views, errs := make([]View, len(families)), make([]error, len(families))
 	var all sync.WaitGroup
 	for i, f := range families {
-		all.Go(func() { views[i], errs[i] = look(ctx, begins{routers: cfg.Routers, family: f}, places) })
+		all.Go(func() { views[i], errs[i] = look(ctx, cfg.begins(f), places) })
 	}
 	all.Wait()
 	var out View
@@ -74,7 +74,7 @@ func look(ctx context.Context, from begins, places []rendezvous) (v View, err er
 	if err := from.resolve(ctx); err != nil {
 		return View{}, err
 	}
-	c, err := open(from.family, from.scope)
+	c, err := from.open()
 	if err != nil {
 		return View{}, err
 	}
@@ -103,7 +103,7 @@ func look(ctx context.Context, from begins, places []rendezvous) (v View, err er
 		for _, a := range pick(r.target, seen) {
 			v.Entries = append(v.Entries, Entry{PeerAddr: id.PeerAddr{Addrs: siteOf(a)}, Keepers: seen[a]})
 		}
-		for _, w := range c.words(ctx, &r, from.nodes()) {
+		for _, w := range c.words(ctx, &r, &from) {
 			count(w.search)
 			if !w.ID.IsZero() {
 				v.Entries = append(v.Entries, Entry{w.PeerAddr, w.keepers, w.at})
@@ -122,8 +122,8 @@ func (c *client) echo(ctx context.Context, from begins) (found []netip.Addr) {
 	var target krpc.ID
 	rand.Read(target[:])
 	_, s := c.peers(ctx, target, from.nodes())
-	kept := c.store(ctx, s, krpc.Message{Method: krpc.AnnouncePeer, Port: echoPort})
-	other, err := open(c.family, c.scope)
+	kept := len(c.store(ctx, target, s.keepers(), krpc.Message{Method: krpc.AnnouncePeer, Port: echoPort}))
+	other, err := from.open()
 	if err != nil {
 		return nil
 	}

@@ -34,7 +34,7 @@ func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPor
 		for to, ok := s.next(now); ok; to, ok = s.next(now) {
 			asking.Go(func() {
 				m, err := c.ask(ctx, to, q)
-				if err == nil && len(m.Nodes) == 0 { // some nodes name others only if they have nothing else to say
+				if err == nil && len(m.Nodes) == 0 && (!c.brief || q.Method != krpc.GetPeers) { // some nodes name others only if they have nothing else to say
 					more, _ := c.ask(ctx, to, krpc.Message{Method: krpc.FindNode, Target: q.Target})
 					m.Nodes = more.Nodes
 				}
@@ -105,9 +105,10 @@ type left struct {
 }
 
 // words looks into all slots of a rendezvous.
-func (c *client) words(ctx context.Context, r *rendezvous, begin []netip.AddrPort) (all [slots]left) {
+func (c *client) words(ctx context.Context, r *rendezvous, from *begins) (all [slots]left) {
 	var searches sync.WaitGroup
 	for slot := range all {
+		begin := from.share(slot, slots)
 		searches.Go(func() {
 			i, keepers, s := c.item(ctx, r, slot, begin)
 			all[slot].search = s
@@ -123,23 +124,22 @@ func (c *client) words(ctx context.Context, r *rendezvous, begin []netip.AddrPor
 	return all
 }
 
-// store has the nodes nearest to the target of a search keep something, and returns how many do.
-func (c *client) store(ctx context.Context, s *search, q krpc.Message) int {
-	keepers := s.keepers()
-	kept := make(chan bool, len(keepers))
-	for _, k := range keepers {
-		go func() {
+// store asks keepers of the target to store something, and returns those that accepted it.
+func (c *client) store(ctx context.Context, target krpc.ID, keepers []place, q krpc.Message) (accepted []place) {
+	errs := make([]error, len(keepers))
+	var asking sync.WaitGroup
+	for i, k := range keepers {
+		asking.Go(func() {
 			q := q
-			q.Target, q.Token = s.target, k.token
-			_, err := c.ask(ctx, k.Addr, q)
-			kept <- err == nil
-		}()
+			q.Target, q.Token = target, k.token
+			_, errs[i] = c.ask(ctx, k.Addr, q)
+		})
 	}
-	n := 0
-	for range keepers {
-		if <-kept {
-			n++
+	asking.Wait()
+	for i, k := range keepers {
+		if errs[i] == nil {
+			accepted = append(accepted, k)
 		}
 	}
-	return n
+	return accepted
 }

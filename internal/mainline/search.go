@@ -38,6 +38,7 @@ type place struct {
 	since time.Time // when it was asked
 	slow  bool      // it did not answer soon
 	token []byte
+	sees  netip.Addr // the address at which it sees this host; invalid: it did not say
 	from  *giver
 }
 
@@ -124,7 +125,21 @@ func (s *search) next(now time.Time) (a netip.AddrPort, ok bool) {
 			break
 		}
 	}
+	if busy == 0 && near < nearest && s.forgive() {
+		return s.next(now)
+	}
 	return netip.AddrPort{}, false
+}
+
+// forgive makes the nodes of doubtful givers eligible again, and reports whether there are any. It is the last resort of a
+// search with too few responses: honest nodes also name many nodes that have left the DHT.
+func (s *search) forgive() (some bool) {
+	for _, p := range s.list {
+		if p.state == fresh && p.from.doubtful() {
+			p.from.bad, some = 0, true
+		}
+	}
+	return some
 }
 
 // pending returns when to call next again if no answer arrives before; zero: the search is over.
@@ -149,7 +164,7 @@ func (s *search) pending(now time.Time) (next time.Time) {
 func (s *search) heard(from netip.AddrPort, m krpc.Message) {
 	i := slices.IndexFunc(s.list, func(p place) bool { return p.Addr == from })
 	p := s.list[i]
-	p.state, p.token = answered, m.Token
+	p.state, p.token, p.sees = answered, m.Token, m.SeenAt.Addr()
 	p.from.good++
 	if p.slow {
 		p.from.bad--
@@ -181,6 +196,24 @@ func (s *search) keepers() (out []place) {
 		}
 	}
 	return out
+}
+
+// sparse reports whether the search found too few keepers although the DHT has more nodes. Its result is then unreliable.
+func (s *search) sparse() bool {
+	return len(s.keepers()) < nearest && slices.ContainsFunc(s.list, func(p place) bool { return p.named && p.state != answered })
+}
+
+// seenAt returns the IP address at which most nodes see this host. It is invalid if no node has reported one.
+func (s *search) seenAt() (best netip.Addr) {
+	votes := make(map[netip.Addr]int)
+	for _, p := range s.list {
+		if p.sees.IsValid() {
+			if votes[p.sees]++; votes[p.sees] > votes[best] {
+				best = p.sees
+			}
+		}
+	}
+	return best
 }
 
 // answers returns how many nodes answered.

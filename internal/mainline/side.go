@@ -1,168 +1,229 @@
 package mainline
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
+	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/mainline/krpc"
 	"github.com/mosaik-go/mosaik/internal/retry"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // side is a source's part in the DHT of one family. Its goroutine owns it, but for what the source guards.
 type side struct {
 	s      *Source
 	begins begins
-	kick   chan struct{} // capacity one: the addresses of the node changed
+	kick   chan struct{}  // capacity one: the addresses of the node changed
+	first  sync.WaitGroup // the first round and its dials
 
-	fails int // visits in a row without any answer; guarded by the source
+	// Guarded by the source.
+	fails int   // visits in a row that failed
+	err   error // of the last visit
+	works bool  // the last visit succeeded
 
-	ports []uint16  // that were announced last
-	told  time.Time // when that was, or when the node left word
+	starting  bool             // the first round is in progress
+	own       netip.Addr       // at which the DHT sees this host; invalid: not known
+	ports     []uint16         // that the node announces
+	listed    []netip.AddrPort // the most credible addresses of the last visit
+	announced map[announcement]receipt
+	words     map[krpc.ID]receipt // by the target of the rendezvous
 }
 
-// wordsAfter is how long a node that is alone, and has peers to try, leaves the words of others unread. It is also the least
-// pause between two times that it reads them.
-const wordsAfter = 3 * time.Second
+// Limits of the first round.
+const (
+	maxFirstVisits = 4
+	maxFails       = 3 // visits in a row, after which the DHT counts as unusable
+	firstRetry     = time.Second
+)
 
-// offline is how long to wait after visits without any answer.
-var offline = retry.Doubling(5*time.Second, 5*time.Minute)
+// Times of reading words, which takes one lookup for each slot.
+const (
+	wordsAfter       = 3 * time.Second // for the dials to announced nodes, which make the words unnecessary if they succeed
+	minWordsInterval = 10 * time.Second
+	maxWordsInterval = 2 * time.Minute
+)
 
-// run visits the DHT whenever that is due.
+var (
+	// offline is the backoff after failed visits.
+	offline = retry.Doubling(2*time.Second, 15*time.Second)
+	// unused replaces it while the DHT of the other family works, as on a host without IPv6.
+	unused = retry.Doubling(5*time.Second, 5*time.Minute)
+)
+
+// firstRound looks for the network until the result is reliable, or until the DHT has proved unusable. It returns the error
+// of its last visit.
+//
+// There are at least two visits, and the last one follows the node's announcement. Of two nodes that start at the same time,
+// at least one therefore finds the other.
+func (d *side) firstRound(ctx context.Context, node agent.Seeker) error {
+	d.starting = true
+	defer func() { d.starting = false }()
+	if !sleep(ctx, visitTick) || !node.Alone() && !chosen(node.Size()) {
+		return nil
+	}
+	var dialed time.Time // when the first dials had started
+	for visits, fails, again := 0, 0, true; visits < 2 || again && visits < maxFirstVisits; {
+		var err error
+		again, err = d.visit(ctx, node)
+		if ctx.Err() != nil {
+			return nil
+		}
+		d.s.report(node, d, err)
+		if err == nil {
+			if visits++; visits == 1 {
+				dialed = time.Now()
+			}
+		} else if fails++; fails == maxFails || d.s.otherWorks(d) || !sleep(ctx, firstRetry) {
+			return err
+		}
+	}
+	for self := node.Self().ID; d.met(node) == 0 && d.connecting(self) && time.Since(dialed) < wordsAfter; {
+		if !sleep(ctx, dialGap) {
+			return nil
+		}
+	}
+	if d.met(node) > 0 {
+		return nil
+	}
+	return d.readWords(ctx, node)
+}
+
+// run does the first round, and then visits the DHT whenever that is due.
 func (d *side) run(ctx context.Context, node agent.Seeker) {
+	since := time.Now() // the last event after which other nodes are likely to appear in the DHT
+	err := d.firstRound(ctx, node)
+	d.first.Done()
+
+	var failures retry.Attempts
+	var last time.Time // when the last visit ended
+	var vary float64
+	finish := func(err error) {
+		last, vary = time.Now(), 2./3+rand.Float64()*2/3
+		switch {
+		case err == nil:
+			failures = retry.Attempts{}
+		case d.s.otherWorks(d):
+			failures.Failed(unused, last)
+		default:
+			failures.Failed(offline, last)
+		}
+	}
+	finish(err)
+	read, checked := last, last // when words were last read, and when the public address was last checked
+	alone, lost := node.Alone(), node.Lost()
+	moved := false // the node's entries in the DHT may be out of date
 	tick := time.NewTicker(visitTick)
 	defer tick.Stop()
-	var failures retry.Attempts
-	var last, read time.Time // when the last visit ended, and when words were last read
-	alone, since := true, time.Now()
-	vary := 1.0
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-d.kick:
-			failures = retry.Attempts{}
+			failures.Retry, since = time.Time{}, time.Now()
+			moved = len(d.announced)+len(d.words) > 0
 			continue // the next tick is soon enough
 		case <-tick.C:
 		}
 		now := time.Now()
-		if node.Alone() != alone {
-			alone, since = !alone, now
+		wasAlone, hadLost := alone, lost
+		if alone, lost = node.Alone(), node.Lost(); alone != wasAlone || lost > hadLost {
+			since = now
+		}
+		if d.met(node) == 0 {
+			d.redial(ctx, node)
+		}
+		if len(d.announced) > 0 && failures.Tries == 0 && min(now.Sub(checked), now.Sub(last)) >= addressEvery {
+			checked, moved = now, moved || d.addressChanged(ctx)
 		}
 		due := last.Add(time.Duration(vary * float64(pause(alone, now.Sub(since)))))
-		if now.Before(due) || now.Before(failures.Retry) {
+		switch {
+		case failures.Tries > 0:
+			due = failures.Retry
+		case moved:
+			due = last
+		}
+		if now.Before(due) || now.Sub(last) < minPause {
 			continue
 		}
-		var err error
-		if alone || chosen(node.Size()) {
-			err = d.visit(ctx, node)
+		if !alone && !moved && failures.Tries == 0 && !chosen(node.Size()) {
+			finish(nil)
+			continue
 		}
-		hopeful := len(d.s.flight) > 0 && now.Sub(since) < wordsAfter // peers were found, and may answer
-		if err == nil && node.Alone() && !hopeful && now.Sub(read) > max(wordsAfter, now.Sub(since)/2) {
+		moved = false
+		_, err := d.visit(ctx, node)
+		d.redial(ctx, node)
+		wordsDue := now.Sub(since) >= wordsAfter && now.Sub(read) >= min(max(now.Sub(since)/2, minWordsInterval), maxWordsInterval)
+		if (err == nil || err == errNotAccepted) && wordsDue && node.Alone() {
 			read = now
-			err = d.readWords(ctx, node)
+			err = cmp.Or(d.readWords(ctx, node), err)
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		last, vary = time.Now(), 2./3+rand.Float64()*2/3
-		if err != nil {
-			failures.Failed(offline, last)
-			d.s.cfg.Logger.Debug("no answer from the DHT", "network", d.begins.family.udp, "err", err)
-		} else {
-			failures = retry.Attempts{}
-		}
 		d.s.report(node, d, err)
+		finish(err)
 	}
 }
 
 // errAllSilent reports that no node of the DHT answers.
 var errAllSilent = errors.New("no node of the DHT answers")
 
-// visit announces the node, if that is due, and looks for others. It fails if there was no answer at all.
-func (d *side) visit(run context.Context, node agent.Seeker) error {
+// visit looks for other nodes, announces this node where that is due, and dials the new addresses. It fails if it reaches no
+// keeper, or if no keeper has the announcement. again reports that another visit may find more at once.
+func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(run, visitWithin)
 	defer cancel()
 	if err := d.begins.resolve(ctx); err != nil {
-		return err
+		return false, err
 	}
-	c, err := open(d.begins.family, d.begins.scope)
+	c, err := d.begins.open()
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer c.close()
 	self := node.Self()
-	ports := portsOf(self.Addrs, c.family, c.scope)
-	tell := !node.Silent() && (!slices.Equal(ports, d.ports) || time.Since(d.told) > renewEvery*9/10)
-	for _, r := range d.s.places {
+	d.ports = nil
+	if !node.Silent() {
+		d.ports = portsOf(self.Addrs, c.family, c.scope)
+	}
+	for i, r := range d.s.places {
+		c.brief = d.begins.warm() && len(d.s.places) == 1
 		seen, search := c.peers(ctx, r.target, d.begins.nodes())
 		d.begins.learn(search)
-		if search.answers() == 0 {
-			return errAllSilent
+		if len(search.keepers()) == 0 { // routers may have responded, but they store nothing
+			return false, errAllSilent
 		}
-		if tell {
-			for _, port := range ports {
-				kept := c.store(ctx, search, krpc.Message{Method: krpc.AnnouncePeer, Port: port})
-				d.s.cfg.Logger.Debug("announced in the DHT", "port", port, "nodes", kept)
-			}
-			if len(ports) == 0 {
-				d.leaveWord(ctx, c, &r, self)
-			}
-			d.told, d.ports = time.Now(), ports
+		d.own = search.seenAt()
+		added, refused := d.announce(ctx, c, search)
+		if len(d.ports) == 0 && !node.Silent() {
+			refused = d.leaveWord(ctx, c, &r, self)
 		}
-		maps.DeleteFunc(seen, func(a netip.AddrPort, _ int) bool { return d.s.spent(node, siteOf(a)[0]) })
-		var sites []transport.Site
-		for _, a := range pick(r.target, seen) {
-			sites = append(sites, siteOf(a))
+		if i == 0 {
+			d.listed = nil
 		}
-		d.s.try(run, node, sites)
+		more := d.dialNew(run, node, r.target, seen)
+		again, err = again || added || more || search.sparse(), cmp.Or(err, refused)
 	}
-	return nil
-}
-
-// wordFor is how long the word of another node is left in its place.
-const wordFor = 2 * renewEvery
-
-// leaveWord says through which nodes this one can be reached, unless another node has the slot: it is enough that one of the
-// network is found.
-func (d *side) leaveWord(ctx context.Context, c *client, r *rendezvous, self id.PeerAddr) {
-	data, ok := wordOf(self, c.scope)
-	if !ok {
-		return
-	}
-	slot := int(self.ID[0]) % slots
-	old, _, search := c.item(ctx, r, slot, d.begins.nodes())
-	seq := time.Now().Unix()
-	if old != nil {
-		who, ok := readWord(old.Data(), c.scope)
-		if ok && who.ID != self.ID && old.Seq > seq-int64(wordFor/time.Second) && old.Seq <= seq {
-			return
-		}
-		seq = max(seq, old.Seq+1) // after the highest number there is none
-	}
-	kept := c.store(ctx, search, krpc.Message{Method: krpc.Put, Item: krpc.NewItem(r.key, salt(slot), data, seq)})
-	d.s.cfg.Logger.Debug("left word in the DHT", "slot", slot, "nodes", kept)
+	return again, err
 }
 
 // readWords looks for nodes that can only be reached through others. It follows a visit.
 func (d *side) readWords(ctx context.Context, node agent.Seeker) error {
 	ctx, cancel := context.WithTimeout(ctx, visitWithin)
 	defer cancel()
-	c, err := open(d.begins.family, d.begins.scope)
+	c, err := d.begins.open()
 	if err != nil {
 		return err
 	}
 	defer c.close()
 	for _, r := range d.s.places {
-		for _, w := range c.words(ctx, &r, d.begins.nodes()) {
-			if !w.ID.IsZero() && w.ID != node.Self().ID && !node.Knows(w.ID) && d.s.tried.claim(w.ID.String(), time.Now()) {
+		for _, w := range c.words(ctx, &r, &d.begins) {
+			if !w.ID.IsZero() && w.ID != node.Self().ID && !node.Knows(w.ID) {
 				node.Found(w.PeerAddr)
 			}
 		}

@@ -13,12 +13,14 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/mainline/krpc"
 )
 
 // Config says where the nodes of a network meet.
@@ -28,6 +30,14 @@ type Config struct {
 	Former  []string     // secrets that other nodes may still have
 	Routers []string     // addresses of nodes of the DHT to begin with, see [CheckRouter]; empty: well-known public ones
 	Logger  *slog.Logger // nil: none
+
+	// Listen and LookupIP replace the system's UDP sockets and its resolver in tests. Both may be nil.
+	Listen   func() (krpc.Socket, error)
+	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
+}
+
+func (c *Config) begins(f family) begins {
+	return begins{routers: c.Routers, family: f, listen: c.Listen, lookupIP: c.LookupIP}
 }
 
 // places returns all rendezvous of the network, that of its present secret first.
@@ -41,12 +51,12 @@ func (c *Config) places() (out []rendezvous) {
 // Times of a source.
 const (
 	visitWithin = 30 * time.Second
-	visitTick   = time.Second      // between looks at whether a visit is due
-	renewEvery  = 10 * time.Minute // nodes of the DHT forget a peer after half an hour or more
-	dialGap     = 100 * time.Millisecond
-	enough      = 3  // peers that are met after a lookup, from which the node learns of all others
-	announcers  = 16 // nodes of a large network that keep themselves announced
-	dialsMost   = triedMost
+	visitTick   = time.Second // between looks at whether a visit is due
+	announcers  = 16          // nodes of a large network that keep themselves announced
+
+	// minPause is the shortest time between two visits after the first round. libtorrent ignores an IP address for five
+	// minutes once it has received 50 packets from it within ten seconds, and several nodes may share that address.
+	minPause = 3 * time.Second
 )
 
 // Source finds peers in the DHT for one node.
@@ -66,12 +76,11 @@ func New(cfg Config) *Source {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Source{cfg: cfg, flight: make(chan struct{}, dialsMost)}
+	s := &Source{cfg: cfg, flight: make(chan struct{}, maxDials)}
 	for _, f := range families {
 		s.sides = append(s.sides, &side{
-			s:      s,
-			begins: begins{routers: cfg.Routers, family: f},
-			kick:   make(chan struct{}, 1),
+			s: s, begins: cfg.begins(f), kick: make(chan struct{}, 1),
+			announced: make(map[announcement]receipt), words: make(map[krpc.ID]receipt),
 		})
 	}
 	return s
@@ -85,8 +94,15 @@ func (s *Source) Run(ctx context.Context, node agent.Seeker) {
 	s.places = s.cfg.places() // slow with a secret
 	var all sync.WaitGroup
 	for _, d := range s.sides {
+		d.first.Add(1)
 		all.Go(func() { d.run(ctx, node) })
 	}
+	all.Go(func() {
+		for _, d := range s.sides {
+			d.first.Wait()
+		}
+		node.FirstRoundDone()
+	})
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -103,78 +119,42 @@ func (s *Source) Run(ctx context.Context, node agent.Seeker) {
 	s.dials.Wait()
 }
 
-// errUnreachable is for the status of a node.
-var errUnreachable = errors.New("no node of the DHT answers: there is no connection to the internet, or a firewall blocks UDP")
+// Errors for the status of a node.
+var (
+	errUnreachable = errors.New("no node of the DHT answers: there is no connection to the internet, or a firewall blocks UDP")
+	errUnresolved  = errors.New("no router of the DHT resolves to a usable address: there is no connection to the internet, or DNS does not work")
+)
 
 // report tells the node how a visit went. A short interruption is no trouble, nor is a machine without IPv6.
 func (s *Source) report(node agent.Seeker, d *side, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil {
+	if d.err, d.works = err, err == nil; d.works {
 		d.fails = 0
 		node.Trouble(nil)
 		return
 	}
+	s.cfg.Logger.Debug("a visit to the DHT failed", "network", d.begins.family.udp, "err", err)
 	d.fails++
+	trouble := errUnresolved
 	for _, o := range s.sides {
-		if o.fails < 3 {
+		switch {
+		case o.fails < maxFails:
 			return
+		case o.err == errNotAccepted:
+			trouble = errNotAccepted
+		case !errors.Is(o.err, errNoRouter) && trouble == errUnresolved:
+			trouble = errUnreachable
 		}
 	}
-	node.Trouble(errUnreachable)
+	node.Trouble(trouble)
 }
 
-// try finds out who is at addresses from the DHT, until the node has met some peers. It does not wait for slow ones.
-func (s *Source) try(ctx context.Context, node agent.Seeker, sites []transport.Site) {
-	self := node.Self().ID
-	for _, site := range sites {
-		if s.acquainted(node, sites) {
-			return
-		}
-		if !s.tried.claim(site[0], time.Now()) {
-			continue
-		}
-		select {
-		case s.flight <- struct{}{}:
-		default:
-			return // the others are for the next visit
-		}
-		s.dials.Go(func() {
-			defer func() { <-s.flight }()
-			who, err := node.Identify(ctx, site)
-			if err != nil {
-				s.cfg.Logger.Debug("a peer from the DHT does not answer", "addr", site[0], "err", err)
-				return
-			}
-			s.tried.met(site[0], who)
-			if who != self && !node.Knows(who) {
-				node.Found(id.PeerAddr{ID: who, Addrs: site})
-			}
-		})
-		if !sleep(ctx, dialGap) {
-			return
-		}
-	}
-}
-
-// spent reports whether an address was tried and led to no peer of the network. Leaving these out, a node gets past any
-// number of false ones.
-func (s *Source) spent(node agent.Seeker, addr string) bool {
-	return !s.tried.due(addr, time.Now()) && !node.Knows(s.tried.who(addr))
-}
-
-// acquainted reports whether the node has met enough of the peers at these sites.
-func (s *Source) acquainted(node agent.Seeker, sites []transport.Site) bool {
-	if node.Alone() {
-		return false
-	}
-	met := 0
-	for _, site := range sites {
-		if who := s.tried.who(site[0]); !who.IsZero() && node.Knows(who) {
-			met++
-		}
-	}
-	return met >= enough
+// otherWorks reports whether the last visit to the DHT of the other family succeeded.
+func (s *Source) otherWorks(d *side) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.sides, func(o *side) bool { return o != d && o.works })
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {
@@ -190,10 +170,10 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // pause returns the time between visits to the DHT for a node that has had no neighbour for so long, or has had one. A lone
 // node may wait for another that is about to start. One with company looks whether there is another part of the network,
-// which is likely only in the beginning.
+// which is likely only in the beginning, or after it has lost a peer.
 func pause(alone bool, since time.Duration) time.Duration {
 	if alone {
-		return min(max(since/4, time.Second), 30*time.Second)
+		return min(max(since/2, minPause), 15*time.Second)
 	}
 	return min(max(since/2, 5*time.Second), renewEvery)
 }

@@ -1,15 +1,13 @@
 package mainline
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,36 +22,36 @@ const relayed = "/ip4/127.0.0.1/udp/7/quic-v1/p2p/x" + transport.ThroughRelay
 
 // A node that cannot be dialled is found through the word that it leaves, one that only looks is not.
 func TestWords(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
-	t.Parallel()
-	d := startDHT(t)
-	var w world
-	behind, looks, silent := w.add("behind a NAT", relayed), w.add("looks"), w.add("silent", site(9))
-	silent.silent = true
-	run(t, Config{Network: id.Of(t.Name()), Routers: d.Routers()}, behind, looks, silent)
-	await(t, "the word of a node is read", func() bool { return looks.Knows(behind.self.ID) && silent.Knows(behind.self.ID) })
-	if looks.Knows(silent.self.ID) || behind.Knows(silent.self.ID) {
-		t.Error("a silent node was announced")
-	}
-	if got := looks.found[0]; !slices.Equal(got.Addrs, behind.self.Addrs) {
-		t.Errorf("found %v, want %v", got, behind.self)
-	}
+	onInternet(t, func(t *testing.T, n *internet) {
+		behind, looks, silent := n.add("behind a NAT", relayed), n.add("looks"), n.add("silent", site(9))
+		silent.silent = true
+		run(t, n.cfg, behind, looks, silent)
+		await(t, "the word of a node is read", func() bool { return looks.Knows(behind.self.ID) && silent.Knows(behind.self.ID) })
+		if looks.Knows(silent.self.ID) || behind.Knows(silent.self.ID) {
+			t.Error("a silent node was announced")
+		}
+		looks.mu.Lock()
+		defer looks.mu.Unlock()
+		if got := looks.found[0]; !slices.Equal(got.Addrs, behind.self.Addrs) {
+			t.Errorf("found %v, want %v", got, behind.self)
+		}
+	})
 }
 
 // Nodes with the secret, or with one that the other still has, meet; others do not.
 func TestSecrets(t *testing.T) {
-	t.Parallel()
-	d := startDHT(t)
-	var w world
-	network := id.Of(t.Name())
-	old, both, open := w.add("old", site(1)), w.add("both", site(2)), w.add("open", site(3))
-	run(t, Config{Network: network, Secret: "old", Routers: d.Routers()}, old)
-	run(t, Config{Network: network, Secret: "new", Former: []string{"old"}, Routers: d.Routers()}, both)
-	run(t, Config{Network: network, Routers: d.Routers()}, open)
-	await(t, "nodes with a common secret meet", func() bool { return old.Knows(both.self.ID) && both.Knows(old.self.ID) })
-	if open.Size() > 0 || old.Knows(open.self.ID) {
-		t.Error("a node without the secret meets those with it")
-	}
+	onInternet(t, func(t *testing.T, n *internet) {
+		old, both, open := n.add("old", site(1)), n.add("both", site(2)), n.add("open", site(3))
+		run(t, n.cfg, open)
+		n.cfg.Secret = "old"
+		run(t, n.cfg, old)
+		n.cfg.Secret, n.cfg.Former = "new", []string{"old"}
+		run(t, n.cfg, both)
+		await(t, "nodes with a common secret meet", func() bool { return old.Knows(both.self.ID) && both.Knows(old.self.ID) })
+		if open.Size() > 0 || old.Knows(open.self.ID) {
+			t.Error("a node without the secret meets those with it")
+		}
+	})
 }
 
 // Nodes are found though the six nodes of the DHT that are nearest to the rendezvous are hostile, and what these can make a
@@ -61,9 +59,9 @@ func TestSecrets(t *testing.T) {
 //
 // defects: 64
 func TestHostileDHT(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
+	tier.Need(t, tier.CI, "it needs about a second of CPU time")
 	t.Parallel()
-	silent, crowd := holes(t, 100, true), holes(t, 20, false)
+	silent, crowd := holes(100, true), holes(20, false)
 	for name, answer := range map[string]func(n *mainlinetest.Node, q krpc.Message, a krpc.Message) [][]byte{
 		"false peers": func(_ *mainlinetest.Node, _, a krpc.Message) [][]byte {
 			for range 300 { // they are not dialled: the peers of this test live in a map
@@ -120,74 +118,45 @@ func TestHostileDHT(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			d := startDHT(t)
-			network := id.Of(t.Name())
-			r := rendezvousOf(network, "")
-			for i := range byte(6) {
-				_, err := d.Add(near(r.target, i+1), func(n *mainlinetest.Node, q krpc.Message, _ netip.AddrPort) [][]byte {
-					return answer(n, q, n.Reply(q))
-				})
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			var w world
-			for port := range 200 {
-				w.add("x", site(20000+port))
-				w.sites[site(20000+port)] = stranger
-			}
-			a, b, behind := w.add("a", site(1)), w.add("b", site(2)), w.add("behind", relayed)
-			run(t, Config{Network: network, Routers: d.Routers()}, a, b, behind)
-			begin := time.Now()
-			await(t, "the nodes meet", func() bool { return a.Knows(b.self.ID) && b.Knows(a.self.ID) && behind.Knows(a.self.ID) })
-			visits := int(time.Since(begin)/visitTick) + 1
-			for _, p := range []*peer{a, b, behind} {
-				p.mu.Lock()
-				if most := visits * triedMost; len(p.asked) > most {
-					t.Errorf("%d addresses were tried in %d visits, want %d at most", len(p.asked), visits, most)
-				}
-				for _, s := range p.asked {
-					if !strings.HasPrefix(s, "/ip4/127.") {
-						t.Errorf("%s was tried", s)
+			onInternet(t, func(t *testing.T, net *internet) {
+				d, w, network := net.dht, &net.world, id.Of(t.Name())
+				net.cfg.Network = network
+				r := rendezvousOf(network, "")
+				for i := range byte(6) {
+					_, err := d.Add(near(r.target, i+1), func(n *mainlinetest.Node, q krpc.Message, _ netip.AddrPort) [][]byte {
+						return answer(n, q, n.Reply(q))
+					})
+					if err != nil {
+						t.Fatal(err)
 					}
 				}
-				p.mu.Unlock()
-			}
-			if most := 3 * visits * (askedMost + nearest) * 2; d.Queries() > most {
-				t.Errorf("%d queries in %d visits, want %d at most", d.Queries(), visits, most)
-			}
+				for port := range 200 {
+					w.add("x", site(20000+port))
+					w.sites[site(20000+port)] = stranger
+				}
+				a, b, behind := w.add("a", site(1)), w.add("b", site(2)), w.add("behind", relayed)
+				run(t, net.cfg, a, b, behind)
+				begin := time.Now()
+				await(t, "the nodes meet", func() bool { return a.Knows(b.self.ID) && b.Knows(a.self.ID) && behind.Knows(a.self.ID) })
+				visits := int(time.Since(begin)/visitTick) + 1
+				for _, p := range []*peer{a, b, behind} {
+					p.mu.Lock()
+					if most := visits * triedMost; len(p.asked) > most {
+						t.Errorf("%d addresses were tried in %d visits, want %d at most", len(p.asked), visits, most)
+					}
+					for _, s := range p.asked {
+						if !strings.HasPrefix(s, "/ip4/127.") {
+							t.Errorf("%s was tried", s)
+						}
+					}
+					p.mu.Unlock()
+				}
+				if most := 3 * visits * (askedMost + nearest) * 2; d.Queries() > most {
+					t.Errorf("%d queries in %d visits, want %d at most", d.Queries(), visits, most)
+				}
+				t.Log("the nodes met after", time.Since(begin))
+			})
 		})
-	}
-}
-
-// While no node of the DHT answers, the status reports it after three visits; when the DHT is back, it is used again.
-func TestOffline(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
-	t.Parallel()
-	hole, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer hole.Close()
-	var w world
-	p := w.add("p", site(1))
-	s := New(Config{Routers: []string{hole.LocalAddr().String()}})
-	d := s.sides[0]
-	s.places = s.cfg.places()
-	for i := range 3 {
-		err := d.visit(t.Context(), p)
-		if !errors.Is(err, errAllSilent) {
-			t.Fatalf("visit %d: %v", i, err)
-		}
-		s.report(p, d, err)
-		s.report(p, s.sides[1], errNoRouter)
-		if (p.trouble != nil) != (i == 2) {
-			t.Errorf("after %d visits the status says %v", i+1, p.trouble)
-		}
-	}
-	if s.report(p, d, nil); p.trouble != nil {
-		t.Errorf("when the DHT answers again the status says %v", p.trouble)
 	}
 }
 
@@ -234,7 +203,7 @@ func TestPause(t *testing.T) {
 		alone       bool
 		since, want time.Duration
 	}{
-		{true, 0, time.Second}, {true, 20 * time.Second, 5 * time.Second}, {true, time.Hour, 30 * time.Second},
+		{true, 0, 3 * time.Second}, {true, 20 * time.Second, 10 * time.Second}, {true, time.Hour, 15 * time.Second},
 		{false, 0, 5 * time.Second}, {false, time.Minute, 30 * time.Second}, {false, time.Hour, 10 * time.Minute},
 	} {
 		if got := pause(c.alone, c.since); got != c.want {
@@ -252,40 +221,22 @@ func TestPause(t *testing.T) {
 	}
 }
 
-// hung is a peer whose attempts to reach others take for ever.
-type hung struct{ *peer }
-
-func (p hung) Identify(ctx context.Context, _ transport.Site) (id.PeerID, error) {
-	<-ctx.Done()
-	return id.PeerID{}, ctx.Err()
-}
-
 // A node that has found others and is about to reach them does not also search for words: that takes four searches.
 func TestWordsWait(t *testing.T) {
-	t.Parallel()
-	d, cfg := startDHT(t), Config{Network: id.Random()}
-	cfg.Routers = d.Routers()
-	r := rendezvousOf(cfg.Network, "")
-	read := make(chan time.Time, 1)
-	if _, err := d.Add(near(r.slot(0), 1), func(n *mainlinetest.Node, m krpc.Message, from netip.AddrPort) [][]byte {
-		if m.Method == krpc.Get {
-			select {
-			case read <- time.Now():
-			default:
+	onInternet(t, func(t *testing.T, n *internet) {
+		n.start("undialable", 1)
+		time.Sleep(10 * time.Second)
+		var read atomic.Bool
+		n.set(func(_ *mainlinetest.Node, q krpc.Message, from netip.AddrPort) ([][]byte, bool) {
+			if q.Method == krpc.Get && from.Addr().As4()[3] == 2 {
+				read.Store(true)
 			}
+			return nil, false
+		})
+		n.start("alone", 2)
+		if time.Sleep(visitTick + wordsAfter); read.Load() {
+			t.Error("words were read while a dial was in flight")
 		}
-		return n.Honest(m, from)
-	}); err != nil {
-		t.Fatal(err)
-	}
-	d.Announce(r.target, at("127.0.0.1:4001"))
-	ctx, cancel := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	began := time.Now()
-	all.Go(func() { New(cfg).Run(ctx, hung{new(world).add("alone", site(4002))}) })
-	if after := (<-read).Sub(began); after < wordsAfter {
-		t.Errorf("words were read after %v, want %v or more", after, wordsAfter)
-	}
-	cancel()
-	all.Wait()
+		n.within(2*time.Second, "words are read", read.Load)
+	})
 }

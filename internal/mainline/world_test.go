@@ -4,21 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/mainline/krpc"
-	"github.com/mosaik-go/mosaik/internal/mainline/mainlinetest"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // world is who answers at which address of the machine. Its peers are no real nodes: they show what a source does with one.
 type world struct {
+	drops bool // dials to other addresses time out instead of being refused
+
 	mu    sync.Mutex
 	sites map[string]id.PeerID
 }
@@ -28,6 +29,10 @@ type peer struct {
 	w      *world
 	self   id.PeerAddr
 	silent bool
+	moved  chan struct{}
+
+	lost      atomic.Int32
+	roundDone atomic.Bool
 
 	mu      sync.Mutex
 	asked   []string // sites that were to be identified
@@ -49,13 +54,20 @@ func (w *world) add(name string, addrs ...string) *peer {
 	return p
 }
 
-func (p *peer) Self() id.PeerAddr      { return p.self }
 func (p *peer) Silent() bool           { return p.silent }
-func (p *peer) Moved() <-chan struct{} { return nil }
+func (p *peer) Moved() <-chan struct{} { return p.moved }
 func (p *peer) Alone() bool            { return p.Size() == 0 }
 func (p *peer) Learn(id.PeerAddr)      {}
+func (p *peer) Lost() int              { return int(p.lost.Load()) }
+func (p *peer) FirstRoundDone()        { p.roundDone.Store(true) }
 
 func (p *peer) Listeners() []transport.Listener { return nil }
+
+func (p *peer) Self() id.PeerAddr {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.self
+}
 
 func (p *peer) Size() int {
 	p.mu.Lock()
@@ -81,14 +93,19 @@ func (p *peer) Found(a id.PeerAddr) {
 // stranger is a peer of another network.
 var stranger = id.PeerID(id.Of("stranger"))
 
-func (p *peer) Identify(_ context.Context, site transport.Site) (id.PeerID, error) {
+func (p *peer) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
 	p.mu.Lock()
 	p.asked = append(p.asked, site[0])
 	p.mu.Unlock()
 	p.w.mu.Lock()
-	defer p.w.mu.Unlock()
-	if who, ok := p.w.sites[site[0]]; ok {
+	who, ok := p.w.sites[site[0]]
+	p.w.mu.Unlock()
+	if ok {
 		return who, nil
+	}
+	if p.w.drops {
+		<-ctx.Done()
+		return id.PeerID{}, ctx.Err()
 	}
 	return id.PeerID{}, errors.New("refused")
 }
@@ -123,31 +140,14 @@ func await(t *testing.T, what string, is func() bool) {
 	}
 }
 
-// startDHT starts a DHT of 20 honest nodes.
-func startDHT(t *testing.T) *mainlinetest.DHT {
-	t.Helper()
-	d, err := mainlinetest.New(20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(d.Close)
-	return d
-}
-
-// holes returns the addresses of sockets that never answer, each with an IP address of its own or all with one.
-func holes(t *testing.T, n int, apart bool) (out []netip.AddrPort) {
-	t.Helper()
+// holes returns addresses at which nothing listens, each with an IP address of its own or all with one.
+func holes(n int, apart bool) (out []netip.AddrPort) {
 	for i := range n {
-		ip := net.IPv4(127, 0, 3, 1)
+		ip := [4]byte{127, 0, 3, 1}
 		if apart {
-			ip = net.IPv4(127, 0, 2, byte(i+1))
+			ip = [4]byte{127, 0, 2, byte(i + 1)}
 		}
-		sock, err := net.ListenUDP("udp4", &net.UDPAddr{IP: ip})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { sock.Close() })
-		out = append(out, sock.LocalAddr().(*net.UDPAddr).AddrPort())
+		out = append(out, netip.AddrPortFrom(netip.AddrFrom4(ip), uint16(i+1)))
 	}
 	return out
 }

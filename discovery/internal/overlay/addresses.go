@@ -285,6 +285,16 @@ func (a *Addresses) Sought() (n int) {
 	return n
 }
 
+// Untried returns the addresses whose first look has not ended.
+func (a *Addresses) Untried() (out []string) {
+	for _, k := range a.list {
+		if k.looked.IsZero() {
+			out = append(out, k.Text)
+		}
+	}
+	return out
+}
+
 // All returns the addresses in the order in which they were given.
 func (a *Addresses) All() []Address {
 	out := make([]Address, len(a.list))

@@ -66,6 +66,9 @@ type Contact struct {
 	left bool // it said goodbye
 	busy bool
 	seq  int
+
+	awaited bool // see Await
+	again   bool // EndBackoff was called during the attempt in flight
 }
 
 // Why returns the reason to reach the contact: its origin, or member.
@@ -188,7 +191,7 @@ func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, ma
 			}
 		case known(p):
 			k.hurry()
-			k.Err, k.left, k.Answered = nil, false, now
+			k.Err, k.left, k.Answered, k.awaited = nil, false, now, false
 			k.reached()
 			if !k.met {
 				k.met = true
@@ -207,6 +210,12 @@ func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, ma
 		}
 	}
 	slices.SortFunc(waiting, func(a, b *Contact) int {
+		if a.awaited != b.awaited {
+			if a.awaited {
+				return -1
+			}
+			return 1
+		}
 		return cmp.Or(a.Next(alone).Compare(b.Next(alone)), cmp.Compare(a.seq, b.seq))
 	})
 	c.sought += len(waiting)
@@ -243,7 +252,8 @@ func (c *Contacts) Done(p id.PeerID, err error, now time.Time) {
 	if k == nil {
 		return
 	}
-	k.busy = false
+	again := k.again && err != nil
+	k.busy, k.again, k.awaited = false, false, k.awaited && again
 	k.Err = err
 	if err == nil {
 		k.Answered = now
@@ -252,7 +262,9 @@ func (c *Contacts) Done(p id.PeerID, err error, now time.Time) {
 		return
 	}
 	c.postpone(k, now)
-	if k.Origin == Found && !k.Member && k.Retry.Fails >= giveUpAfter {
+	if again {
+		c.EndBackoff(p)
+	} else if k.Origin == Found && !k.Member && k.Retry.Fails >= giveUpAfter {
 		delete(c.list, p)
 	}
 }
@@ -291,6 +303,33 @@ func (c *Contacts) Hurry(p id.PeerID) {
 	if k := c.list[p]; k != nil {
 		k.hurry()
 	}
+}
+
+// EndBackoff makes a contact due at once. Unlike Hurry it keeps the count of failures. If an attempt is in flight and
+// fails, the next one follows at once, because the failed one may not have had the latest address.
+func (c *Contacts) EndBackoff(p id.PeerID) {
+	if k := c.list[p]; k != nil {
+		k.Retry.At, k.Calm, k.again = time.Time{}, time.Time{}, k.busy
+	}
+}
+
+// Await marks a contact until the attempt that is due or in flight has ended, or until Due finds it in the catalog. Due returns such contacts
+// first.
+func (c *Contacts) Await(p id.PeerID) {
+	if k := c.list[p]; k != nil {
+		k.awaited = true
+	}
+}
+
+// Awaited returns the contacts that are marked by Await, ordered by id.
+func (c *Contacts) Awaited() (out []id.PeerID) {
+	for p, k := range c.list {
+		if k.awaited {
+			out = append(out, p)
+		}
+	}
+	slices.SortFunc(out, id.PeerID.Compare)
+	return out
 }
 
 // All returns the contacts in the order in which they were added.

@@ -49,6 +49,8 @@ type Message struct {
 	Peers []netip.AddrPort // announced for the target
 	Item  *Item            // kept for the target, or to be kept
 
+	SeenAt netip.AddrPort // in a response: the address from which the query came (BEP 42)
+
 	Code   int    // of a refusal
 	Reason string // of a refusal
 }
@@ -70,6 +72,9 @@ func (m *Message) Append(dst []byte) []byte {
 	case Refuse:
 		dst = append(appendText(dst, "e"), 'l')
 		dst = append(appendText(appendNumber(dst, int64(m.Code)), m.Reason), 'e')
+	}
+	if m.SeenAt.IsValid() {
+		dst = appendText(appendText(dst, "ip"), appendAddr(nil, m.SeenAt))
 	}
 	switch m.Kind {
 	case Query:
@@ -145,6 +150,10 @@ func Decode(packet []byte) (m Message, err error) {
 			arguments = v
 		case "e":
 			refusal = v
+		case "ip":
+			if a, ok := addrOf(text(v)); ok {
+				m.SeenAt = a
+			}
 		case "q":
 			m.Method = string(text(v))
 		case "r":

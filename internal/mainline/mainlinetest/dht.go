@@ -25,6 +25,9 @@ const (
 
 // DHT is a set of nodes that know each other. All methods are safe for concurrent use.
 type DHT struct {
+	// Memory, if not nil, is the network of the nodes instead of real sockets. Set it before the first call of Add.
+	Memory *Memory
+
 	queries atomic.Int64
 
 	mu    sync.RWMutex // guards the following, and the tables of the nodes
@@ -35,7 +38,7 @@ type DHT struct {
 type Node struct {
 	krpc.Node
 	d      *DHT
-	sock   *net.UDPConn
+	sock   krpc.Socket
 	terse  bool // it names other nodes only if it has no peers, as BEP 5 allows
 	answer func(*Node, krpc.Message, netip.AddrPort) [][]byte
 	table  []krpc.Node
@@ -64,12 +67,12 @@ func (d *DHT) Add(id krpc.ID, answer func(*Node, krpc.Message, netip.AddrPort) [
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ip := netip.AddrFrom4([4]byte{127, 0, 1, byte(len(d.nodes) + 1)})
-	sock, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, 0)))
+	sock, addr, err := d.listen(ip)
 	if err != nil {
 		return nil, fmt.Errorf("mainlinetest: %w", err)
 	}
 	n := &Node{
-		Node:   krpc.Node{ID: id, Addr: sock.LocalAddr().(*net.UDPAddr).AddrPort()},
+		Node:   krpc.Node{ID: id, Addr: addr},
 		d:      d,
 		sock:   sock,
 		terse:  len(d.nodes)%2 == 0,
@@ -87,6 +90,18 @@ func (d *DHT) Add(id krpc.ID, answer func(*Node, krpc.Message, netip.AddrPort) [
 	}
 	go n.run()
 	return n, nil
+}
+
+func (d *DHT) listen(ip netip.Addr) (krpc.Socket, netip.AddrPort, error) {
+	if d.Memory != nil {
+		sock, addr := d.Memory.Listen(ip)
+		return sock, addr, nil
+	}
+	sock, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(ip, 0)))
+	if err != nil {
+		return nil, netip.AddrPort{}, err
+	}
+	return sock, sock.LocalAddr().(*net.UDPAddr).AddrPort(), nil
 }
 
 // learn fills the table of a node: a few nodes of each distance.

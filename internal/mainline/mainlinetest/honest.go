@@ -24,6 +24,7 @@ func (n *Node) Reply(q krpc.Message) krpc.Message {
 // Honest answers a query as the protocol wants it.
 func (n *Node) Honest(q krpc.Message, from netip.AddrPort) [][]byte {
 	a := n.Reply(q)
+	a.SeenAt = from
 	refuse := func(code int, reason string) {
 		a = krpc.Message{Transaction: q.Transaction, Kind: krpc.Refuse, Code: code, Reason: reason}
 	}

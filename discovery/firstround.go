@@ -1,0 +1,104 @@
+package discovery
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/words"
+)
+
+// The first round of discovery ends when every source has looked for peers once, and the first attempt to reach each peer
+// that it found has ended. Until then an empty catalog does not mean that the node is the first of its network.
+
+const (
+	// maxFirstRound bounds the first round, whatever the sources and the peers do.
+	maxFirstRound = 45 * time.Second
+	// maxAwaitedFromBook is how many peers of an address book the first round waits for. The book may list many nodes that
+	// have stopped, and one peer is enough to learn of all others.
+	maxAwaitedFromBook = 4
+	maxPendingShown    = 3
+)
+
+// firstRound is the state of the first round that neither the sources nor the contacts hold.
+type firstRound struct {
+	registryRead atomic.Bool
+	warn         sync.Once
+	deadline     time.Time // guarded by the mutex of neighbours
+}
+
+// Discovering implements [agent.Agent].
+func (d inner) Discovering() string {
+	// The sources come first: a source adds its contacts before it reports that it is done.
+	var pending []string
+	if d.registry != nil && !d.first.registryRead.Load() {
+		pending = append(pending, "the same-host registry")
+	}
+	for _, s := range d.sources {
+		if !s.firstRoundDone.Load() {
+			pending = append(pending, describeFirstRound(s.Name()))
+		}
+	}
+	h := d.neighbours
+	h.mu.Lock()
+	targets := h.addresses.Untried()
+	for _, p := range h.contacts.Awaited() {
+		targets = append(targets, d.Describe(p))
+	}
+	expired := time.Now().After(d.first.deadline)
+	h.mu.Unlock()
+	if len(targets) > maxPendingShown {
+		targets = []string{words.Count(len(targets), "peer")}
+	}
+	for _, t := range targets {
+		pending = append(pending, "the first attempt to reach "+t)
+	}
+	if len(pending) == 0 {
+		d.store.flush() // the caller reads the catalog next
+		return ""
+	}
+	text := strings.Join(pending, " and ")
+	if expired {
+		d.first.warn.Do(func() {
+			d.log.Warn("the first round of discovery timed out; groups are bootstrapped without its result", "pending", text, "after", maxFirstRound)
+		})
+		return ""
+	}
+	return text
+}
+
+func describeFirstRound(source string) string {
+	switch source {
+	case "dht":
+		return "the first DHT lookup and its dials"
+	case "lan":
+		return "the responses to the first mDNS queries"
+	}
+	return "the first round of " + source
+}
+
+// await makes the first round wait for the next attempt to reach a contact.
+func (h *neighbours) await(p PeerID) {
+	h.mu.Lock()
+	h.contacts.Await(p)
+	h.mu.Unlock()
+	h.wake()
+}
+
+// awaitBookLocked makes the first round wait for the most recently seen peers of an address book, which a store may supply
+// long after the node has started. Peers on this host are left to the same-host registry.
+func (h *neighbours) awaitBookLocked(peers []bookEntry) {
+	if _, alone := h.core.Alone(); !alone {
+		return
+	}
+	peers = slices.DeleteFunc(slices.Clone(peers), func(e bookEntry) bool { return allOnLoopback(e.Peer.Addrs) })
+	slices.SortStableFunc(peers, func(a, b bookEntry) int { return b.Seen.Compare(a.Seen) })
+	for _, e := range peers[:min(len(peers), maxAwaitedFromBook)] {
+		if k, _ := h.contacts.Get(e.Peer.ID); k.Retry.Fails == 0 {
+			h.contacts.Await(e.Peer.ID)
+			h.d.first.deadline = time.Now().Add(maxFirstRound)
+		}
+	}
+}

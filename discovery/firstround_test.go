@@ -1,0 +1,108 @@
+package discovery
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// scripted is a source that runs a function.
+type scripted func(agent.Seeker)
+
+func (scripted) Name() string { return "script" }
+
+func (s scripted) Run(ctx context.Context, node agent.Seeker) {
+	s(node)
+	<-ctx.Done()
+}
+
+// slowDials is a host whose lookups and dials take four seconds.
+type slowDials struct{ transport.Host }
+
+func (h slowDials) Resolve(ctx context.Context, address string) ([]transport.Site, error) {
+	time.Sleep(4 * time.Second)
+	return h.Host.Resolve(ctx, address)
+}
+
+func (h slowDials) Connect(ctx context.Context, a PeerAddr) error {
+	time.Sleep(4 * time.Second)
+	return h.Host.Connect(ctx, a)
+}
+
+// fixedBook is an address book with constant content.
+type fixedBook struct{ data []byte }
+
+func (b *fixedBook) LoadPeers(id.ID) ([]byte, error) { return b.data, nil }
+func (b *fixedBook) SavePeers(id.ID, []byte) error   { return nil }
+
+// However a node learns of a peer, the first round lasts until the first attempt to reach it has ended.
+func TestFirstRound(t *testing.T) {
+	for name, configure := range map[string]func(*nodeOptions, PeerAddr){
+		"seed address":   func(o *nodeOptions, a PeerAddr) { o.peers = a.Addrs[:1] },
+		"bootstrap peer": func(o *nodeOptions, a PeerAddr) { o.pinned = []PeerAddr{a} },
+		"address book": func(o *nodeOptions, a PeerAddr) {
+			data, _ := json.Marshal(bookContent{bookVersion, []bookEntry{{a, time.Now()}}})
+			o.book = &fixedBook{data}
+		},
+		"source": func(o *nodeOptions, a PeerAddr) {
+			o.sources = []agent.Source{scripted(func(node agent.Seeker) {
+				node.Found(a)
+				node.FirstRoundDone()
+			})}
+		},
+	} {
+		for state, up := range map[string]bool{"up": true, "down": false} {
+			t.Run(name+" is "+state, func(t *testing.T) {
+				inWorld(t, func(t *testing.T, w *world) {
+					other := w.node()
+					if pending := other.Discovering(); pending != "" {
+						t.Errorf("a node without sources waits for %s", pending)
+					}
+					o := nodeOptions{wrap: func(h transport.Host) transport.Host { return slowDials{h} }}
+					configure(&o, other.host.Addr())
+					if !up {
+						other.stop()
+					}
+					n := w.start(o)
+					time.Sleep(3 * time.Second)
+					if pending := n.Discovering(); !strings.Contains(pending, "the first attempt to reach") {
+						t.Errorf("during the first attempt the node waits for %q", pending)
+					}
+					for began := time.Now(); n.Discovering() != ""; time.Sleep(time.Millisecond) {
+						if time.Since(began) > 15*time.Second {
+							t.Fatal("the node still waits for", n.Discovering())
+						}
+					}
+					if got := n.Catalog().Len() == 1; got != up {
+						t.Errorf("after the first round the catalog has %d peers", n.Catalog().Len())
+					}
+				})
+			})
+		}
+	}
+}
+
+// A peer that a source finds again at the same address is dialed at once, however long its backoff has become.
+func TestSourceEndsBackoff(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		seeker := make(chan agent.Seeker, 1)
+		key := w.newKey()
+		other := w.start(nodeOptions{key: key, listen: "/memory/77"})
+		at := other.host.Addr()
+		other.stop()
+		data, _ := json.Marshal(bookContent{bookVersion, []bookEntry{{at, time.Now()}}})
+		n := w.start(nodeOptions{book: &fixedBook{data}, sources: []agent.Source{scripted(func(s agent.Seeker) { seeker <- s })}})
+		for time.Until(n.Status().Contacts[0].Next) < time.Minute {
+			time.Sleep(5 * time.Second)
+		}
+		other = w.start(nodeOptions{key: key, listen: "/memory/77"})
+		(<-seeker).Found(at)
+		meet(t, 2*time.Second, n, other)
+	})
+}
