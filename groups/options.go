@@ -34,8 +34,8 @@ type Consensus struct {
 	// A leader whose connection is seen to close is replaced without waiting.
 	ElectionTimeout time.Duration
 
-	// BootstrapDelay is how long a member that finds no group looks around before it founds one. Default 3 s, at least
-	// 100 ms.
+	// BootstrapDelay is how long a member that finds no group looks around before it founds one. It also waits for the
+	// first round of discovery, which runs concurrently and takes at most 45 s. Default 3 s, at least 100 ms.
 	BootstrapDelay time.Duration
 
 	// RemoveAfter is how long a voting member must be unreachable before the leader removes it, provided that a
@@ -53,7 +53,8 @@ type Consensus struct {
 	MaxVoters int
 
 	// Patience is how long a call of this member waits while no leader is known before it fails with [ErrOffline], or
-	// with [ErrOutcomeUnknown] if it had been sent. Default 10 s.
+	// with [ErrOutcomeUnknown] if it had been sent. Time by which the first round of discovery exceeds BootstrapDelay
+	// does not count. Default 10 s.
 	Patience time.Duration
 }
 

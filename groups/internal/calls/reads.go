@@ -157,6 +157,13 @@ func (q *Reads) Answered(n, index uint64) {
 	q.asked = slices.Delete(q.asked, 0, i+1)
 }
 
+// Postpone makes the timeout of the waiting reads start no earlier than since.
+func (q *Reads) Postpone(since time.Duration) {
+	for _, x := range q.waiting {
+		x.since = max(x.since, since)
+	}
+}
+
 // Tick asks again, in case that the last question or its answer was lost, and gives up.
 func (q *Reads) Tick(leader id.PeerID) {
 	q.asked = slices.DeleteFunc(q.asked, func(g *readGroup) bool {

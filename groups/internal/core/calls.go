@@ -66,8 +66,10 @@ func (r *Replica) checkSession() {
 	}
 }
 
-// leaderless returns since when no leader can be reached.
-func (r *Replica) leaderless() time.Duration {
+// leaderless returns since when no leader can be reached. Time that slow discovery has taken does not count.
+func (r *Replica) leaderless() time.Duration { return max(r.leaderLostAt(), r.bootstrap.delayedTo) }
+
+func (r *Replica) leaderLostAt() time.Duration {
 	if r.rn == nil {
 		return r.bootstrap.unjoinedSince
 	}

@@ -45,6 +45,10 @@ type bootstrap struct {
 	hinderedAt time.Duration // last moment at which an obstacle that is not listed kept this member from founding
 	late       bool          // a group should have been founded by now
 	held       bool          // it would have been but for the obstacles
+
+	// delayedTo is when the bootstrap delay would have started in order to end with the first round of discovery. The
+	// timeout of calls and reads counts from then, so that slow discovery does not make them fail.
+	delayedTo time.Duration
 }
 
 // request is one to join.
@@ -254,6 +258,10 @@ type Obstacle struct {
 
 	// Ticket: this member needs another ticket. Without it, a group that it founds has no other member.
 	Ticket bool
+
+	// Discovery: the first round of discovery is in progress, so members with a history may not be listed yet. This is a
+	// normal part of starting, ends by itself, and runs concurrently with the bootstrap delay.
+	Discovery bool
 }
 
 // formerText is why a member whose log was part of the group founds no other one.
@@ -270,7 +278,7 @@ func (r *Replica) Obstacles(now time.Duration, list []Obstacle) {
 
 // hinders reports whether an obstacle keeps this member from founding a group, and from voting for one.
 func (b *bootstrap) hinders(o Obstacle) bool {
-	return !b.cfg.FoundAlone && (o.Refused || genesis.Quorum(b.r.founding.expected()) == 1)
+	return !b.cfg.FoundAlone && (o.Refused || o.Discovery || genesis.Quorum(b.r.founding.expected()) == 1)
 }
 
 // heldBack reports whether anything does.
@@ -284,11 +292,28 @@ func (b *bootstrap) hasLeft() bool { return b.former && b.cfg.Durable && !b.cfg.
 // tickObstacles notes since when an unjoined member is free to found a group, and for the status whether it could have
 // founded one by now, and would have.
 func (b *bootstrap) tickObstacles() {
-	if slices.ContainsFunc(b.obstacles, func(o Obstacle) bool { return b.hinders(o) && !o.Listed }) {
+	if slices.ContainsFunc(b.obstacles, func(o Obstacle) bool { return b.hinders(o) && !o.Listed && !o.Discovery }) {
 		b.hinderedAt = b.now
 	}
 	late := b.now >= b.unjoinedSince+b.foundDelay()
-	b.setHeld(late, late && b.heldBack())
+	if b.discovering() != "" {
+		b.delayedTo = b.now - b.cfg.BootstrapDelay
+		b.r.reads.Postpone(b.delayedTo)
+	}
+	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
+	connecting := b.delayedTo > b.unjoinedSince && b.now < b.delayedTo+2*b.cfg.BootstrapDelay
+	lasting := func(o Obstacle) bool { return b.hinders(o) && !o.Discovery && !(connecting && o.Listed && !o.Refused) }
+	b.setHeld(late, late && (b.hasLeft() || slices.ContainsFunc(b.obstacles, lasting)))
+}
+
+// discovering says what discovery is waiting for, if that keeps this member from bootstrapping the group.
+func (b *bootstrap) discovering() string {
+	for _, o := range b.obstacles {
+		if o.Discovery && b.hinders(o) {
+			return o.Text
+		}
+	}
+	return ""
 }
 
 func (b *bootstrap) setHeld(late, held bool) {

@@ -249,6 +249,17 @@ func visited(x *discovery.StrangerStatus) bool {
 
 // obstacles returns what speaks against founding the group now, in the words that Status shows.
 func (l *loop) obstacles() []core.Obstacle {
+	// Discovery is asked first: once it reports that it is done, the catalog lists the members that it has found.
+	pending := l.svc.node.Agent.Discovering()
+	list := l.knownObstacles()
+	if pending != "" {
+		list = append(list, core.Obstacle{Text: "discovery is waiting for " + pending, Discovery: true})
+	}
+	return list
+}
+
+// knownObstacles returns the obstacles that concern this node itself or a particular peer.
+func (l *loop) knownObstacles() []core.Obstacle {
 	var refused, silent []core.Obstacle
 	add := func(isRefused, isListed bool, format string, args ...any) {
 		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Refused: isRefused, Listed: isListed}
