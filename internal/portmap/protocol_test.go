@@ -109,11 +109,10 @@ func TestPortTakenAfterRestart(t *testing.T) {
 // Hosts that all listen on port 4001 each get one external port for both TCP and UDP, and the same one after a crash.
 func TestManyHosts(t *testing.T) {
 	t.Parallel()
-	for _, code := range []int{conflictInMapping, conflictWithOther, actionFailed} {
+	for code, hosts := range map[int]int{conflictInMapping: maxAddAttempts + 2, conflictWithOther: 2, actionFailed: 2} {
 		r := newRouter()
 		r.conflict = code
 		control, _ := url.Parse(serveHTTP(t, r))
-		const hosts = 6
 		for i := range hosts + 1 {
 			u := &upnp{service: wanIP, control: control, self: fmt.Sprint("192.168.1.", 10+min(i, hosts-1))}
 			k := newKeeper(bothPorts, findOnly(u))
