@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"context"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -45,6 +46,7 @@ func (s *source) Moved() <-chan struct{}          { return s.readdr }
 func (s *source) Alone() bool                     { return s.d.alone() }
 func (s *source) Size() int                       { return s.d.store.size() }
 func (s *source) Knows(p PeerID) bool             { return s.d.store.known(p) }
+func (s *source) SeenAt(ip netip.Addr)            { s.d.unreachable.addOwn(ip) }
 func (s *source) FirstRoundDone()                 { s.firstRoundDone.Store(true) }
 
 func (s *source) Lost() int {

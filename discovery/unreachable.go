@@ -3,6 +3,7 @@ package discovery
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 const (
 	maxUnreachable      = 64
 	maxUnreachableNotes = 4
+	maxOwnIPs           = 8
 	unreachableAfter    = time.Second // an attempt that is in flight for this long is reported
 )
 
@@ -52,6 +54,16 @@ func (u UnreachableStatus) Problem() string {
 type unreachable struct {
 	mu       sync.Mutex
 	attempts []*announcedDial // oldest first
+	own      []netip.Addr     // the latest public addresses of this host, oldest first
+}
+
+// addOwn records a public address of this host. It ignores the zero address.
+func (u *unreachable) addOwn(ip netip.Addr) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if ip.IsValid() && !slices.Contains(u.own, ip) {
+		u.own = append(u.own[max(0, len(u.own)+1-maxOwnIPs):], ip)
+	}
 }
 
 // announcedDial is the latest dial of an announced address.
@@ -83,12 +95,14 @@ func (u *unreachable) begin(way string, site transport.Site, now time.Time) (don
 	}
 }
 
-// status returns the addresses that are not reached. It forgets those that have expired, and those for which known is true.
+// status returns the addresses that are not reached. It forgets those that have expired, those of this host, and those for
+// which known is true.
 func (u *unreachable) status(now time.Time, known func(addr string) bool) (out []UnreachableStatus) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.attempts = slices.DeleteFunc(u.attempts, func(a *announcedDial) bool {
-		return now.Sub(a.last) > unreachableFor(a.Way) || slices.ContainsFunc(a.Addrs, known)
+		return now.Sub(a.last) > unreachableFor(a.Way) || slices.Contains(u.own, transport.IPOf(a.Addrs[0])) ||
+			slices.ContainsFunc(a.Addrs, known)
 	})
 	for _, a := range u.attempts {
 		if a.Err != nil || now.Sub(a.Since) > unreachableAfter {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -98,6 +99,18 @@ func TestUnreachableIsBounded(t *testing.T) {
 	s := Status{Unreachable: u.status(now, func(string) bool { return false }), isolated: true}
 	if notes := s.unreachableNotes(); len(s.Unreachable) != maxUnreachable || len(notes) != maxUnreachableNotes+1 {
 		t.Errorf("%d addresses, notes %q", len(s.Unreachable), notes)
+	}
+}
+
+// A host behind a NAT finds its own announcement in the DHT, and often cannot dial it.
+func TestUnreachableOmitsOwnAddress(t *testing.T) {
+	t.Parallel()
+	var u unreachable
+	now := time.Now()
+	u.addOwn(netip.MustParseAddr("198.51.100.1"))
+	u.begin("dht", transport.Site{"/ip4/198.51.100.1/tcp/4001"}, now)(errors.New("timeout"))
+	if got := u.status(now, func(string) bool { return false }); len(got) > 0 {
+		t.Errorf("got %v", got)
 	}
 }
 

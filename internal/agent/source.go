@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"net/netip"
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -42,6 +43,9 @@ type Seeker interface {
 	Learn(id.PeerAddr)
 	// Identify asks who answers at a site, see [transport.Host].
 	Identify(ctx context.Context, site transport.Site) (id.PeerID, error)
+	// SeenAt reports a public IP address of this host. A failed dial to it is not reported in the status, because many
+	// routers do not let a host dial its own public address.
+	SeenAt(netip.Addr)
 	// FirstRoundDone reports that the source has looked for peers once and has passed all that responded to Found, or that
 	// it cannot work. Every source must call it, because groups are not bootstrapped before, see [Agent.Discovering].
 	FirstRoundDone()

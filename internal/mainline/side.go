@@ -199,6 +199,7 @@ func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err er
 			return false, errAllSilent
 		}
 		d.own = search.seenAt()
+		node.SeenAt(d.own)
 		added, refused := d.announce(ctx, c, search)
 		if len(d.ports) == 0 && !node.Silent() {
 			refused = d.leaveWord(ctx, c, &r, self)

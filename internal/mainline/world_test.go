@@ -59,6 +59,7 @@ func (p *peer) Moved() <-chan struct{} { return p.moved }
 func (p *peer) Alone() bool            { return p.Size() == 0 }
 func (p *peer) Learn(id.PeerAddr)      {}
 func (p *peer) Lost() int              { return int(p.lost.Load()) }
+func (p *peer) SeenAt(netip.Addr)      {}
 func (p *peer) FirstRoundDone()        { p.roundDone.Store(true) }
 
 func (p *peer) Listeners() []transport.Listener { return nil }

@@ -16,7 +16,11 @@ import (
 func NotFound(net *mosaik.Network, wait time.Duration) error {
 	n := node.Of(net)
 	text := fmt.Sprintf("no node of network %q was found within %s", n.Called, words.Span(wait))
-	if notes := net.Status().Notes; len(notes) > 0 {
+	notes := net.Status().Notes
+	if pending := n.Agent.Discovering(); pending != "" && len(notes) == 0 {
+		notes = []string{"discovery still waits for " + pending}
+	}
+	if len(notes) > 0 {
 		text += ":\n" + strings.TrimSuffix(sentences("  ", notes), "\n")
 	}
 	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(sentences("", advice(n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)), "\n"))
