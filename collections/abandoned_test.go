@@ -72,11 +72,12 @@ func TestWriteAbandonedDuringOutage(t *testing.T) {
 					}
 					net.Isolate(1)
 					net.Reset(0, 1)
+					time.Sleep(2 * time.Second) // the node is offline then and does not send the command
 				})
 				if err == nil || calls != 3 {
 					t.Fatalf("%d calls: %v", calls, err)
 				}
-				time.Sleep(40 * time.Second)
+				time.Sleep(30 * time.Second) // longer than any request waits for a leader
 				net.Heal()
 				ctx, cancel = context.WithTimeout(t.Context(), 30*time.Second)
 				defer cancel()

@@ -16,6 +16,7 @@ type outcome struct {
 	Value   any                 `json:"value"`
 	OK      bool                `json:"ok"`
 	Version collections.Version `json:"version"`
+	Evicted bool                `json:"evicted,omitempty"` // a full queue did not keep the pushed entry
 }
 
 // outcomeOf makes the answer to a write.
@@ -23,12 +24,12 @@ func outcomeOf(o collections.Outcome[collections.JSON], err error) (answer, erro
 	if err != nil {
 		return answer{}, err
 	}
-	return answer{value: outcome{raw(o.Value), o.OK, o.Version}}, nil
+	return answer{value: outcome{Value: raw(o.Value), OK: o.OK, Version: o.Version, Evicted: o.Evicted}}, nil
 }
 
 // countOf makes the answer to a write of several elements.
 func countOf(o collections.Outcome[int], err error) (answer, error) {
-	return answer{value: outcome{o.Value, o.OK, o.Version}}, err
+	return answer{value: outcome{Value: o.Value, OK: o.OK, Version: o.Version}}, err
 }
 
 // entry is an entry of a map.

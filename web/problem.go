@@ -144,6 +144,7 @@ var causes = []struct {
 	{functions.ErrTypeMismatch, functions.FailedPrecondition},
 	{groups.ErrAccessMismatch, functions.PermissionDenied},
 	{collections.ErrLost, functions.Aborted},
+	{collections.ErrQueueFull, functions.ResourceExhausted},
 	{groups.ErrOverloaded, functions.ResourceExhausted},
 	{streams.ErrOffline, functions.Unavailable},
 	{streams.ErrClosed, functions.Unavailable},

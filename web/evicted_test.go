@@ -1,0 +1,19 @@
+package web
+
+import (
+	"testing"
+
+	"github.com/mosaik-go/mosaik/collections"
+)
+
+// A push to a full queue reports that its entry was not kept.
+func TestPushToFullQueue(t *testing.T) {
+	t.Parallel()
+	program, own := pair(t)
+	must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q", collections.Bounded(1)))
+	c := serve(t, own)
+	c.want(200, `"ok":false`, "PUT", "api/queues/q/a", "1")
+	c.want(200, `"evicted":true`, "PUT", "api/queues/q/b", "2")
+	c.want(200, `"key":"a"`, "POST", "api/queues/q/take?wait=10s", "")
+	c.want(429, "the queue is full", "PUT", "api/queues/q/c?priority=1", "3")
+}
