@@ -26,7 +26,7 @@ type Config struct {
 	Wait    time.Duration        // for the programs that have the collection
 	In      io.Reader
 	Out     io.Writer
-	Log     io.Writer // what it waits for
+	Log     io.Writer // what it waits for, and warnings
 }
 
 // text is a key or a value.
@@ -126,9 +126,16 @@ func (k *Kind) Put(ctx context.Context, c Config, args []string, expire time.Dur
 		if err != nil {
 			return err
 		}
-		return typeError(k.put(ctx, h, args, opts))
+		if err = k.put(ctx, h, args, opts); err == errEvicted {
+			_, err = fmt.Fprintln(c.Log, "mosaik: warning:", err)
+		}
+		return typeError(err)
 	})
 }
+
+// errEvicted is the result of a put that a bounded queue has evicted at once. The command warns and succeeds, because
+// such a queue is meant to keep only the highest priorities.
+var errEvicted = errors.New("the queue is full and did not keep the entry, because no waiting entry has a lower priority")
 
 // typeError returns an error without where it comes from if it says that an argument does not have the type of the collection.
 func typeError(err error) error {

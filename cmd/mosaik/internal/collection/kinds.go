@@ -150,7 +150,10 @@ var queueKind = &Kind{
 		return nil
 	},
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		_, err := h.(*jsonQueue).Push(ctx, text(args[0]), text(args[1]), text(args[2]))
+		o, err := h.(*jsonQueue).Push(ctx, text(args[0]), text(args[1]), text(args[2]))
+		if err == nil && o.Evicted {
+			return errEvicted
+		}
 		return err
 	},
 	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
