@@ -50,7 +50,7 @@ type options struct {
 
 func collect(name string, opts []Option) (options, error) {
 	o := options{name: input.Text(name), given: name, lease: leaseTime}
-	o.key = groups.OpenKey("collection " + o.name).Formerly(groups.OpenKey("collection " + name))
+	o.key = groups.OpenKey("collection " + o.name).FormerlySpelled(groups.OpenKey("collection " + name))
 	if o.name == "" {
 		return o, errors.New("collections: the name is empty")
 	}
@@ -127,7 +127,7 @@ func (o *options) keepWith(k groups.Key) {
 	o.secret = true
 	key := k.Derive(o.key.String())
 	for _, before := range o.key.Former() {
-		key = key.Formerly(k.Derive(before.String()))
+		key = key.FormerlySpelled(k.Derive(before.String())) // the last one has the name as it was given
 	}
 	o.key = key
 }
@@ -175,10 +175,14 @@ func WithGroup(opts ...groups.Option) Option {
 	}
 }
 
-// Bounded limits a [PriorityQueue] or a [Vec] to n entries. A push to a full queue evicts the latest entry of the lowest
-// priority, which may be the new one. A list keeps the latest elements: a full one loses its first element when one is
-// added, or its last one when that is added at the front. The limit of the first writer applies; Status reports it if
+// Bounded limits a [PriorityQueue] or a [Vec] to n entries. The limit of the first writer applies; Status reports it if
 // this node asked for another one. Other collections ignore the option.
+//
+// A push to a full queue evicts the latest entry of the lowest priority, which may be the new one; see
+// [PriorityQueue.Push]. Jobs that are taken or have failed count towards the limit but are not evicted; see docs/jobs.md.
+//
+// A list keeps the latest elements: a full one loses its first element when one is added, or its last one when that is
+// added at the front. A list that v0.2 has filled beyond the limit loses no elements while it is larger than the limit.
 func Bounded(n int) Option {
 	return func(o *options) error {
 		if n < 1 {

@@ -29,6 +29,9 @@ type Key struct {
 	// how a text becomes a key has to pass the old result to [Key.Formerly], so that stores made before still open. It is
 	// a string so that keys can be compared.
 	former string
+
+	// typed is the secret that v0.2 derived from the same texts without normalizing them; zero if that is the same one.
+	typed id.ID
 }
 
 // formerMost bounds the secrets that a key had before; the earliest are dropped.
@@ -53,6 +56,17 @@ func (k Key) Formerly(old Key) Key {
 		}
 	}
 	return k
+}
+
+// FormerlySpelled is [Key.Formerly] for an old key that was derived from the same name before the name was normalized.
+// Several spellings of a name were different groups then. If a node's store has the group of old and also the group of
+// k or of another spelling, [Join] keeps them apart and uses old for this one. [KeyFrom], [OpenKey] and [Key.Derive] do this
+// for the texts that they normalize.
+func (k Key) FormerlySpelled(old Key) Key {
+	if typed := cmp.Or(old.typed, old.origin()); !k.IsZero() && !typed.IsZero() && typed != k.origin() {
+		k.typed = typed
+	}
+	return k.Formerly(old)
 }
 
 // Changing returns the key with which the members of a running group change their secret from that of k to that of next.
@@ -80,7 +94,7 @@ func (k Key) Changed(next Key) Key {
 	if k.IsZero() || next.IsZero() {
 		return Key{}
 	}
-	return Key{secret: next.secret, root: k.origin(), former: k.former}
+	return Key{secret: next.secret, root: k.origin(), former: k.former, typed: k.typed}
 }
 
 // isChanging reports whether k accepts two secrets, see [Key.Changing].
@@ -139,7 +153,7 @@ func KeyFrom(secret string) Key {
 	}
 	k := keyFrom(clean)
 	if clean != secret {
-		k = k.Formerly(keyFrom(secret)) // which earlier versions made of it
+		k = k.FormerlySpelled(keyFrom(secret)) // which earlier versions made of it
 	}
 	return k
 }
@@ -181,7 +195,7 @@ func (k Key) Derive(label string) Key {
 		derived = derived.Formerly(before.derive(clean))
 		derived = derived.Formerly(before.derive(label)) // with the label as it was given: earlier versions took it so
 	}
-	return derived
+	return derived.FormerlySpelled(Key{secret: cmp.Or(k.typed, k.origin())}.derive(label))
 }
 
 func (k Key) derive(label string) Key {
@@ -203,7 +217,7 @@ func KeyOf(v tickets.Validator) Key {
 
 // OpenKey returns the key of a group that is open to every node of its network: it is derived from a name alone and no
 // secret. What keeps others out is the secret of the network, or tickets, see [RequireTicket].
-func OpenKey(name string) Key { return openKey(input.Text(name)).Formerly(openKey(name)) }
+func OpenKey(name string) Key { return openKey(input.Text(name)).FormerlySpelled(openKey(name)) }
 
 func openKey(name string) Key {
 	return Key{secret: id.ID{}.Derive([]byte("groups.OpenKey"), []byte(name))}

@@ -149,6 +149,7 @@ type inventory struct {
 	since  time.Time
 	held   []held
 	joined map[id.ID]bool
+	apart  map[id.ID]bool // results of Service.StoredApart
 }
 
 // held is a group in a store, and what that says of it.
