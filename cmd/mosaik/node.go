@@ -35,7 +35,9 @@ are a replicated store for shells and programs in any language:
   mosaik map put shop stock apples 12
 
 A collection that "mosaik map put" writes first has text for keys and values. Go programs that open
-it first give it their own types.`,
+it first give it their own types.
+
+The secret of the collections, if they have one, is in $` + collectionSecretEnv + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := network.options()
 			if err != nil {
@@ -59,7 +61,7 @@ it first give it their own types.`,
 			if cfg.Access, err = require.options(); err != nil {
 				return err
 			}
-			if len(cfg.Access) > 0 && len(cfg.Keep) == 0 {
+			if require.given() && len(cfg.Keep) == 0 {
 				return errors.New("--require-ticket applies to the collections that the node keeps, and none is given")
 			}
 			var least slog.Level

@@ -131,23 +131,40 @@ func (f *requireFlags) add(cmd *cobra.Command) {
 		"`settings` of the validator that the collection was created with, if that has changed since; none if it had no validator; may be repeated")
 }
 
+// given reports whether one of the flags is set.
+func (f *requireFlags) given() bool { return len(f.current)+len(f.created) > 0 }
+
+// options returns the validators, and the collection's secrets from the environment.
 func (f *requireFlags) options() ([]collections.Option, error) {
-	opts, err := requireTickets("require-ticket", f.current)
-	if err != nil || len(f.created) == 0 {
-		return opts, err
+	secrets, err := collectionSecretsFromEnv()
+	if err != nil {
+		return nil, err
 	}
-	first, err := requireTickets("created-with-ticket", slices.DeleteFunc(slices.Clone(f.created), func(s string) bool { return input.Setting(s) == "none" }))
-	return append(opts, collections.CreatedWith(first...)), err
+	validators, err := requireTickets("require-ticket", f.current)
+	if err != nil {
+		return nil, err
+	}
+	opts := append(secrets.accepted(), validators...)
+	switch {
+	case len(f.created) > 0:
+		validators, err = requireTickets("created-with-ticket", slices.DeleteFunc(slices.Clone(f.created), func(s string) bool { return input.Setting(s) == "none" }))
+	case !secrets.changed():
+		return opts, nil
+	}
+	return append(opts, collections.CreatedWith(append(secrets.created(), validators...)...)), err
 }
 
-// webOptions applies the validators to the collections that are given as KIND/NAME.
+// webOptions applies the validators and secrets to the collections that are given as KIND/NAME.
 func (f *requireFlags) webOptions(guarded []string) (opts []web.Option, err error) {
 	access, err := f.options()
 	if err != nil {
 		return nil, err
 	}
-	if (len(access) == 0) != (len(guarded) == 0) {
+	if f.given() && len(guarded) == 0 {
 		return nil, errors.New("--require-ticket and --collection need each other: the first is the validator, the second names its collections")
+	}
+	if len(access) == 0 && len(guarded) > 0 {
+		return nil, errors.New("--collection needs --require-ticket or $" + collectionSecretEnv)
 	}
 	kinds := []string{"lock", "once"}
 	for _, k := range collection.Kinds {

@@ -78,7 +78,7 @@ need a token: that in $` + webTokenEnv + ` or in a file, or else a random one, w
 	network.add(cmd)
 	require.add(cmd)
 	flags := cmd.Flags()
-	flags.StringArrayVar(&guarded, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket applies, such as queue/jobs; may be repeated")
+	flags.StringArrayVar(&guarded, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+collectionSecretEnv+" apply, such as queue/jobs; may be repeated")
 	flags.StringVar(&cfg.http, "http", "127.0.0.1:7070", "`address` of the page")
 	flags.StringVar(&cfg.tokenFile, "token-file", "", "`file` with the token that clients need, of at least 16 characters (default $"+webTokenEnv+")")
 	flags.StringArrayVar(&cfg.origins, "origin", nil, "`origin` of a web site whose pages may use the interface, such as https://shop.example; may be repeated")

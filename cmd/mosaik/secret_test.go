@@ -1,0 +1,64 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// The variables open the same collection as a program's options. Two handles of one node also need the same current secrets
+// if one has CreatedWith, so the test covers those too.
+func TestCollectionSecretsFromEnvironment(t *testing.T) {
+	type options = []collections.Option
+	a, b, optional := collections.WithSecret("a"), collections.WithSecret("b"), collections.WithSecretOptional()
+	for _, c := range []struct {
+		current, former, first string
+		createdWithTicket      []string
+		program                options // nil: the settings are invalid
+	}{
+		{current: "a\n", program: options{collections.CreatedWith(a), a}},
+		{current: "none", program: options{collections.CreatedWith()}},
+		{current: "b", former: "a", program: options{collections.WithChangingSecret("a", "b")}},
+		{current: "b", first: "a", program: options{collections.WithChangedSecret("a", "b")}},
+		{current: "a", former: "b", first: "none", program: options{collections.CreatedWith(), collections.WithChangingSecret("b", "a")}},
+		{current: "a", former: "'none'", program: options{collections.CreatedWith(), a, optional}},
+		{current: "none", former: "b", program: options{collections.CreatedWith(b), b, optional}},
+		{current: "a", createdWithTicket: []string{"none"}, program: options{a}},
+		{current: " "},
+		{first: "a"},
+	} {
+		t.Setenv(collectionSecretEnv, c.current)
+		t.Setenv(collectionFormerSecretEnv, c.former)
+		t.Setenv(collectionFirstSecretEnv, c.first)
+		if c.current == "" {
+			os.Unsetenv(collectionSecretEnv)
+		}
+		command, err := (&requireFlags{created: c.createdWithTicket}).options()
+		if c.program == nil {
+			if err == nil || !strings.Contains(err.Error(), collectionSecretEnv) {
+				t.Errorf("%+v: got %v", c, err)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			node := testnet.Simulated(t, 1).Node(0)
+			var handles [2]*collections.Map[int, int]
+			for i, opts := range []options{c.program, command} {
+				if handles[i], err = collections.NewMap[int, int](node, "m", opts...); err != nil {
+					t.Fatalf("%+v: %v", c, err)
+				}
+				defer handles[i].Close()
+			}
+			if handles[0].Status().Group.Group != handles[1].Status().Group.Group {
+				t.Errorf("%+v opens another collection", c)
+			}
+		})
+	}
+}
