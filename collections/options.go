@@ -100,8 +100,8 @@ func WithChangingSecret(old, next string) Option {
 
 // WithChangedSecret takes the place of [WithSecret] for a collection that has changed its secret from old to next.
 // Only nodes that know next can join it. old must be the secret that the collection was created with, also after further
-// changes, because the collection's identity is derived from it. The option opens the same collection as WithSecret(next)
-// with CreatedWith(WithSecret(old)).
+// changes, because the collection's identity is derived from it. With [CreatedWith], the option is equivalent to
+// WithSecret(next).
 func WithChangedSecret(old, next string) Option {
 	return changeSecret("WithChangedSecret", old, next, groups.Key.Changed)
 }
