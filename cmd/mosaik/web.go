@@ -63,7 +63,8 @@ Under /api/ programs in any language read and write collections, call functions 
   curl http://127.0.0.1:7070/api/status
 
 Programs on the same machine need nothing else. On another address than a loopback one all clients
-need a token: that in $` + webTokenEnv + ` or in a file, or else a random one, which is printed.`,
+need a token: that in $` + webTokenEnv + ` or in a file, or else a random one, which is printed.
+Always set a token behind a reverse proxy: the server cannot detect every proxy on the same host.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cfg.options, err = network.options(); err != nil {
 				return err
