@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -81,8 +82,12 @@ func (b *logBuffer) count(part string) int {
 // A request addresses the key that the client meant, or fails if the proxy reports that it has changed the path.
 func TestKeysBehindProxy(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testKeysBehindProxy)
+}
+
+func testKeysBehindProxy(t *testing.T) {
 	var log logBuffer
-	nodes := testnet.Loopback(t, 0)
+	nodes := testnet.Simulated(t, 0)
 	own := nodes.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 	roles := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](own, "roles"))
 	h := Handler(own, Authorize(func(*http.Request) error { return nil }))
