@@ -4,10 +4,12 @@ go 1.26.0
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // latency percentiles of the demo and the benchmarks, in constant memory
+	github.com/KimMachineGun/automemlimit v1.0.2 // reads the memory limit of the process from cgroups v1 and v2
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks that histories are linearizable
 	github.com/cockroachdb/datadriven v1.0.3 // tests: scripts of the consensus engine; the raft library uses it too
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the log store on disk, only in groups/logstore/pebble: synced batches, checksums, range deletes that free space
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // ES256K in tickets/jwt; libp2p uses it too
+	github.com/dustin/go-humanize v1.1.0 // the command: sizes such as 512MiB in flags
 	github.com/fxamacker/cbor/v2 v2.10.0 // codec.CBOR: a deterministic mode, and limits against hostile input
 	github.com/golang-jwt/jwt/v5 v5.3.1 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
 	github.com/google/nftables v0.3.0 // tests: routers that translate addresses, in internal/netlab; the program nft is not on every machine

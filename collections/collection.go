@@ -58,6 +58,8 @@ type collection struct {
 	taker    *taker // of writers of queues, else nil
 	attempts uint64 // see MaxAttempts
 
+	newQuota atomic.Pointer[int64] // the value of the option Quota, until it is stored in the collection
+
 	current atomic.Bool // a strong read has confirmed the length of a list, see keepOverfull
 }
 
@@ -91,6 +93,8 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	}
 	own := &instance{kind: k, name: name, secret: o.secret, tickets: o.tickets}
 	own.observes.Store(!votes)
+	logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
+	own.memory.log = logger
 	g, err := groups.Join(net, o.key, func() *machine { return newMachine(k, own) }, append(group, o.groups...)...)
 	if err != nil {
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
@@ -120,8 +124,11 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	if k.ranked && !reader {
 		c.taker = newTaker(net, c)
 	}
+	if o.quota != nil && !reader && k != kindLock {
+		c.newQuota.Store(o.quota)
+		c.work.Go(func() { c.storeQuota(*o.quota) })
+	}
 	c.work.Go(func() {
-		logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
 		err := c.when().Online(c.life)
 		if err == nil && len(o.key.Former()) > 0 {
 			tellFormer(net, g.ID(), k.name+" "+name, logger)
@@ -236,6 +243,11 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*wrote, 
 	if err := c.keepOverfull(ctx, &cmd); err != nil {
 		return new(wrote), 0, err
 	}
+	reserved, err := c.checkQuota(ctx, &cmd)
+	if err != nil {
+		return new(wrote), 0, err
+	}
+	defer c.instance.usage.release(reserved)
 	ctx = c.named(ctx, &cmd)
 	for {
 		newer := cmd.V3 || cmd.Turn != 0

@@ -20,6 +20,8 @@ type instance struct {
 
 	token   atomic.Uint64 // the highest fencing token that this node knows of, in any history of the collection
 	numbers numbers
+	usage   usage
+	memory  memoryWatch
 	pushing atomic.Int64  // rows that this node is pushing to a queue
 	taking  chan struct{} // semaphore of the handles' takers, see taker.execute
 
@@ -96,4 +98,7 @@ func (m *machine) teach() {
 	}
 	m.instance.saw(m.data.Token())
 	m.instance.numbers.elements.Set(int64(m.data.Len()))
+	m.instance.usage.size.Set(m.data.Size())
+	m.instance.usage.quota.Set(m.data.Quota())
+	m.instance.memory.observe(m.data.Size())
 }

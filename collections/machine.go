@@ -136,6 +136,13 @@ func (m *machine) freeze() *replica.Frozen {
 	return m.frozen
 }
 
+// clone returns a copy of the rows that the caller may modify.
+func (m *machine) clone() *replica.Frozen {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.data.Freeze()
+}
+
 // snapshot is a frozen replica as groups.View.
 type snapshot struct{ *replica.Frozen }
 

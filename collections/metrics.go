@@ -54,6 +54,8 @@ const lookTime = 100 * time.Millisecond
 func series(part *metric.Part) *metric.Set[instance] {
 	s := metric.NewSet[instance](part, "collection")
 	s.Largest("elements", "Elements in this node's copy.", func(i *instance) *metric.Number { return &i.numbers.elements })
+	s.Largest("size_bytes", "Bytes of the encoded keys, priorities and values in this node's copy.", func(i *instance) *metric.Number { return &i.usage.size })
+	s.Largest("quota_bytes", "Limit on size_bytes; zero if there is none.", func(i *instance) *metric.Number { return &i.usage.quota })
 	s.Gauge("watchers", "Loops over Watch.", func(i *instance) *metric.Number { return &i.numbers.watchers })
 	s.Counter("watch_resets_total", "Times that a loop over Watch had missed changes, and got all elements instead.",
 		func(i *instance) *metric.Number { return &i.numbers.resets })

@@ -38,6 +38,7 @@ type options struct {
 	changes  bool          // and an option that changes it has set it
 	bound    uint64        // capacity of a queue or a list; zero: not set
 	lease    time.Duration // see LeaseTime
+	quota    *int64        // see Quota; nil if the option is not given
 	attempts uint64        // see MaxAttempts; zero: no limit
 	votes    bool          // see Voter
 	tickets  bool          // see RequireTicket

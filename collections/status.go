@@ -16,6 +16,8 @@ type Status struct {
 	Reason     string // why it does not, or why this program cannot use it; empty otherwise
 	Version    Version
 	Len        int
+	Size       int64    // bytes of the encoded keys, priorities and values
+	Quota      int64    // limit on Size, see [Quota]; zero: unlimited
 	Keys       string   // type of the keys; empty before the first writer, and for kinds without keys
 	Priorities string   // type of the priorities, for queues
 	Values     []string // versions of the value type, in the order of their first use
@@ -28,6 +30,7 @@ type Status struct {
 func (c *collection) status() Status {
 	s := Status{Name: c.name, Kind: c.kind.name, Reader: c.reader, Len: c.length(), Group: c.group.Status()}
 	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
+	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
 	var schema replica.Schema
 	var overfull bool
 	c.see(func(m *machine) { schema, overfull = *m.data.Schema(), m.data.Overfull() })

@@ -191,9 +191,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 func (c *collection) beginTx() (t *txn) {
 	c.see(func(m *machine) {
 		begin := m.freeze()
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		own := &machine{kind: m.kind, instance: m.instance, data: &m.data.Freeze().Replica}
+		own := &machine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
 		t = &txn{begin: begin, copy: own, types: c.types, rows: make(map[string]*replica.Text), whole: m.kind.rows != replica.KindTable}
 	})
 	return t

@@ -76,7 +76,7 @@ func TestBodiesAsSent(t *testing.T) {
 	program, own := pair(t)
 	texts := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "texts"))
 	prices := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](program, "prices"))
-	files := must[*collections.Map[string, []byte]](t)(collections.NewMap[string, []byte](program, "files"))
+	files := must[*collections.Map[string, []byte]](t)(collections.NewMap[string, []byte](program, "files", collections.Quota(1000)))
 	must[*functions.Handler](t)(functions.Serve(program, "count", func(_ context.Context, s string) (int, error) { return len(s), nil }))
 	for _, when := range []*collections.When{texts.When(), prices.When(), files.When()} {
 		if err := when.Online(t.Context()); err != nil {
@@ -101,6 +101,7 @@ func TestBodiesAsSent(t *testing.T) {
 	long := strings.Repeat("x", 5<<20)
 	c.want(413, `"effect":"none"`, "PUT", "api/maps/texts/k", long)
 	c.want(413, `"effect":"none"`, "POST", "api/functions/count", long)
+	c.want(507, `"effect":"none"`, "PUT", "api/maps/files/k", long[:2000])
 }
 
 // A client that sends its body slowly gets an error, and one that asks too often, too.

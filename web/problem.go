@@ -111,6 +111,10 @@ func explain(err error) *problem {
 		p.Code = codeName(functions.ResourceExhausted)
 		return p.with(http.StatusRequestEntityTooLarge) // clients repeat requests after the status of that code
 	}
+	if errors.Is(err, collections.ErrQuotaExceeded) {
+		p.Code = codeName(functions.ResourceExhausted)
+		return p.with(http.StatusInsufficientStorage)
+	}
 	for _, c := range causes {
 		if errors.Is(err, c.is) {
 			p.Code = codeName(c.code)

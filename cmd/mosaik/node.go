@@ -4,22 +4,25 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/input"
 )
 
 func nodeCommand() *cobra.Command {
 	network := networkFlags{identityFlags: identityFlags{mayWait: true}}
 	var require requireFlags
 	var advertise, tags []string
-	var name, level string
+	var name, level, quota string
 	var noMapping bool
 	cfg := daemon.Config{}
 	cmd := &cobra.Command{
@@ -68,6 +71,13 @@ The secret of the collections, if they have one, is in $` + collectionSecretEnv 
 			if err := least.UnmarshalText([]byte(level)); err != nil {
 				return fmt.Errorf("--log: unknown level %q: want debug, info, warn or error", level)
 			}
+			if quota != "" {
+				bytes, err := humanize.ParseBytes(input.Setting(quota))
+				if err != nil || bytes > math.MaxInt64 {
+					return fmt.Errorf("--quota: %q is not a size such as 512MiB or 2GB", quota)
+				}
+				cfg.Quota = new(int64(bytes))
+			}
 			if err := checkData(cfg.Data); err != nil {
 				return fmt.Errorf("--data: %w", err)
 			}
@@ -85,6 +95,7 @@ The secret of the collections, if they have one, is in $` + collectionSecretEnv 
 	flags.Var(&keepFlag{&cfg.Keep, "lock", keepLock}, "lock", "`name` of a lock to keep; may be repeated")
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and its collections; without it they are lost when it ends")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that keep the collections, the same on all: more than half must be there before one begins")
+	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection, such as 512MiB; it is stored in the collection, and 0 removes it")
 	flags.StringArrayVar(&advertise, "advertise", nil, "`address` at which others reach the node, behind a router or the published port of a container; may be repeated")
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with reach internet: do not ask the router (NAT-PMP, UPnP) to pass ports on to the node")
 	flags.StringVar(&name, "name", "", "readable name of the node (default the names of host and program)")

@@ -272,6 +272,16 @@ groups:
             says which. Start more nodes that serve it.
             Manual: functions.md, Which node gets a call
 
+      - alert: MosaikCollectionNearQuota
+        expr: max by (network, collection, collection_id) (mosaik_collections_size_bytes / (mosaik_collections_quota_bytes > 0)) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.collection }}: the collection uses more than 80 % of its quota"
+          description: >-
+            Writes that would exceed the quota are rejected. Delete elements, or raise the quota if every node has enough memory.
+            Manual: collections.md, Limit the size
+
       - alert: MosaikJobsSetAside
         expr: max by (network, collection, collection_id) (mosaik_collections_jobs{state="failed"}) > 0
         for: 5m

@@ -37,7 +37,7 @@ func TestAlarms(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, began := newWorld(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*world) []fault{hosts, machines, members, stores, calls, jobs, logs, addresses, processes} {
+	for _, prepare := range []func(*world) []fault{hosts, machines, members, stores, calls, jobs, quotas, logs, addresses, processes} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -271,6 +271,19 @@ func jobs(w *world) []fault {
 	next := 0
 	w.again(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a mail") })
 	return []fault{{[]string{"MosaikJobsSetAside queue mails"}, func() { fail.Store(true) }}}
+}
+
+// A map fills its quota.
+func quotas(w *world) []fault {
+	m, err := collections.NewMap[int, string](w.service("quotas", 1).Node(0), "stock", collections.Quota(100))
+	if err != nil {
+		w.Fatal(err)
+	}
+	return []fault{{[]string{"MosaikCollectionNearQuota map stock"}, func() {
+		if _, err := m.Put(w.ctx, 1, strings.Repeat("x", 90)); err != nil {
+			w.Error(err)
+		}
+	}}}
 }
 
 // blocked is a log that stops once it is told to.

@@ -30,6 +30,7 @@ var layers = []layer{
 	{0, "internal/leak", "a check for tests that knows nothing of mosaik"},
 	{0, "internal/alloc", "a check for tests that knows nothing of mosaik"},
 	{0, "internal/parallel", "a setting of tests that knows nothing of mosaik"},
+	{0, "internal/memory", "the heap and the memory limit of the process, whatever fills them"},
 	{0, "internal/platform", "differences between operating systems, which know nothing of mosaik"},
 	{0, "internal/proctest", "child processes of tests, whatever they run"},
 	{0, "internal/tier", "how much a test run does, whatever it tests"},

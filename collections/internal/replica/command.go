@@ -45,6 +45,9 @@ const (
 
 	// Edit is Put for a row that exists: it keeps its expiry. TTL is the rest of that, for programs with version 2.
 	Edit Action = 24
+
+	// SetQuota stores At as the quota of a collection of any kind. Replicas of v0.3 ignore it.
+	SetQuota Action = 25
 )
 
 // Last is the position after the last element for Insert, and that of the last element for Remove.

@@ -8,6 +8,7 @@ package replica
 
 import (
 	"errors"
+	"math"
 
 	"github.com/mosaik-go/mosaik/internal/fields"
 )
@@ -53,6 +54,8 @@ type Replica struct {
 	changed uint64 // version of the latest change
 	token   uint64 // the highest granted token
 	step    uint64 // number of completed operations of the current command
+	size    int64  // see Size
+	quota   int64  // see Quota
 	schema  Schema
 	rows    rows
 	line    []waiter // by turn; immutable, as copies share it
@@ -164,9 +167,12 @@ func (r *Replica) execute(c *Command) Answer {
 	}
 	for i := range c.Do {
 		r.op = c.Do[i].plain()
-		if r.op.act == Declare {
+		switch r.op.act {
+		case Declare:
 			r.answer.Problem = r.schema.declare(&r.op, r.at.Time)
-		} else {
+		case SetQuota:
+			r.quota = int64(min(r.op.at, math.MaxInt64))
+		default:
 			r.rows.do(r, &r.op, typ, &r.answer)
 		}
 		r.step++
@@ -193,6 +199,7 @@ func (r *Replica) emit(c Change) {
 	if r.v3 && len(r.schema.Types) > 1 && (c.What == WasDeleted || c.What == WasRemoved) && len(r.removed) < removedMost {
 		r.removed = append(r.removed, left{c.Key, c.Old})
 	}
+	r.account(&c)
 	kept := r.changes.add(c)
 	if r.Sink != nil {
 		r.Sink(kept)

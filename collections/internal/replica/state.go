@@ -17,15 +17,17 @@ type Frozen struct {
 // Freeze returns an immutable copy, in constant time. It must not be called concurrently with itself or with
 // Apply.
 func (r *Replica) Freeze() *Frozen {
-	f := &Frozen{Replica{kind: r.kind, at: r.at, begun: r.begun, changed: r.changed, token: r.token, schema: r.schema, rows: r.rows.frozen(), history: r.history, line: r.line}}
+	f := &Frozen{Replica{kind: r.kind, at: r.at, begun: r.begun, changed: r.changed, token: r.token, size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, line: r.line}}
 	f.schema.Types = f.schema.Types[:len(r.schema.Types):len(r.schema.Types)]
 	return f
 }
 
 // Rows returns the rows in order, as the changes that would create them.
-func (f *Frozen) Rows() iter.Seq[Change] {
+func (f *Frozen) Rows() iter.Seq[Change] { return f.creations() }
+
+func (r *Replica) creations() iter.Seq[Change] {
 	return func(yield func(Change) bool) {
-		switch rows := f.rows.(type) {
+		switch rows := r.rows.(type) {
 		case *Table:
 			for r := range rows.Range("", "") {
 				if !yield(Change{What: WasPut, Key: r.Key, New: r.Value, Expires: r.Expires}) {
@@ -48,11 +50,12 @@ func (f *Frozen) Rows() iter.Seq[Change] {
 	}
 }
 
-// Versions of the format of states. One without jobs and callers in line is written in version 1, which earlier programs
-// read.
+// Versions of the format of states. A state is written in the lowest version that can hold it, so that earlier programs
+// can read it.
 const (
 	stateV1 uint8 = 1
 	stateV2 uint8 = 2 // after the rows: the jobs of a queue, then the line
+	stateV3 uint8 = 3 // after the line: the quota
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -65,6 +68,9 @@ func (r *Replica) Restore(from io.Reader) error {
 		return errDamaged
 	}
 	r.changes.floor = r.at.Version
+	for c := range r.creations() {
+		r.account(&c)
+	}
 	return err
 }
 
@@ -74,8 +80,11 @@ func (r *Replica) Fields(c *fields.Cursor) {
 	if q, ok := r.rows.(*Queue); ok && q.jobs.count > 0 || len(r.line) > 0 {
 		version = stateV2
 	}
+	if r.quota != 0 {
+		version = stateV3
+	}
 	fields.Uint(c, &version)
-	if fields.Uint(c, &kind); version < stateV1 || version > stateV2 || kind != r.kind {
+	if fields.Uint(c, &kind); version < stateV1 || version > stateV3 || kind != r.kind {
 		c.Fail("version %d of kind %d", version, kind)
 	}
 	fields.Uint(c, &r.at.Version)
@@ -90,7 +99,9 @@ func (r *Replica) Fields(c *fields.Cursor) {
 	if q, ok := r.rows.(*Queue); ok {
 		q.jobFields(c)
 	}
-	r.lineFields(c)
+	if r.lineFields(c); version >= stateV3 {
+		fields.Int(c, &r.quota, math.MaxInt64)
+	}
 }
 
 // moment is a time of the group, or zero.

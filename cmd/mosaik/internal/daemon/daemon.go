@@ -28,6 +28,7 @@ type Config struct {
 	Keep    []Item
 	Access  []collections.Option // the ticket validators of all kept collections
 	Members int                  // nodes that keep the collections, see [collections.ExpectMembers]; zero: not told
+	Quota   *int64               // bytes for each collection, see [collections.Quota]; nil: the collections keep the quota that they have
 	Data    string               // directory for the node's key and store; empty: all is in memory
 	HTTP    string               // address for probes and metrics; empty: none
 	JSON    bool                 // print the announcement as JSON
@@ -122,6 +123,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // keep opens the collections.
 func (d *daemon) keep() error {
 	opts := slices.Clone(d.cfg.Access)
+	if d.cfg.Quota != nil {
+		opts = append(opts, collections.Quota(*d.cfg.Quota))
+	}
 	if d.cfg.Members > 0 {
 		opts = append(opts, collections.ExpectMembers(d.cfg.Members))
 	}

@@ -1,0 +1,50 @@
+package replica
+
+// Size returns the total length of the encoded keys, priorities and values, in bytes. It includes expired rows that no
+// command has removed yet.
+func (r *Replica) Size() int64 { return r.size }
+
+// Quota returns the limit on Size, or zero if there is none. Writers enforce it before they propose a command. Apply does
+// not, so that replicas of all releases have the same rows.
+func (r *Replica) Quota() int64 { return r.quota }
+
+// account adds the effect of a change to the size.
+func (r *Replica) account(c *Change) {
+	if c.What == WasCleared {
+		r.size = 0
+		return
+	}
+	if c.New.Type != 0 {
+		r.size += int64(len(c.Key) + len(c.Rank) + len(c.New.Data))
+	}
+	if c.Old.Type != 0 {
+		r.size -= int64(len(c.Key) + len(c.OldRank) + len(c.Old.Data))
+	}
+}
+
+// maxNumberSize is the largest encoding of a number, in bytes.
+const maxNumberSize = 10
+
+// MaxGrowth returns an upper bound on the bytes that the command adds to the size of a collection.
+func (c *Command) MaxGrowth() (n int64) {
+	for i := range c.Do {
+		switch op := &c.Do[i]; op.Act {
+		case Put, Edit, Insert, Replace, Push, Schedule, Rank, Revalue:
+			n += int64(op.Size())
+		case Add:
+			n += int64(len(op.Key) + maxNumberSize)
+		}
+	}
+	return n
+}
+
+// Trial applies a command to a copy that the caller owns, and returns the size before and after it. Rows that have expired
+// at the time now count in neither. The command does not wait for its turn, and does not depend on a version.
+func (f *Frozen) Trial(c Command, now int64) (before, after int64) {
+	at := At{Version: f.at.Version + 1, Time: now}
+	f.Apply(at, &Command{})
+	before = f.size
+	c.Since, c.History, c.Turn = 0, 0, 0
+	f.Apply(at, &c)
+	return before, f.size
+}

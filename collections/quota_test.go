@@ -1,0 +1,144 @@
+package collections_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+func exceedsQuota[T any](t *testing.T, what string) func(T, error) {
+	return func(_ T, err error) {
+		t.Helper()
+		if !errors.Is(err, collections.ErrQuotaExceeded) || !errors.Is(err, collections.ErrNotApplied) {
+			t.Errorf("%s: got %v, want a rejection by the quota", what, err)
+		}
+	}
+}
+
+// awaitQuota waits until the handle knows the quota.
+func awaitQuota(h interface{ Status() collections.Status }, quota int64) {
+	for h.Status().Quota != quota {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// The quota of one writer applies to all writers. A full collection accepts the writes that do not grow it.
+func TestQuota(t *testing.T) {
+	t.Parallel()
+	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+		type outcome = collections.Outcome[string]
+		ctx, value := t.Context(), strings.Repeat("x", 300)
+		open := func(node int, opts ...collections.Option) *collections.Map[string, string] {
+			return opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(node), "m", opts...))
+		}
+		first := open(0, collections.Quota(1000))
+		var writers sync.WaitGroup
+		for _, key := range strings.Split("abcdefghij", "") {
+			writers.Go(func() { first.Put(ctx, key, value) })
+		}
+		writers.Wait()
+		if s := first.Status(); s.Len < 1 || s.Size < 300 || s.Size > 1000 {
+			t.Fatalf("ten concurrent writes left %d elements with %d bytes, want 1 to 3", s.Len, s.Size)
+		}
+		done[int](t)(first.Clear(ctx))
+
+		second := open(1)
+		awaitQuota(second, 1000)
+		for _, key := range []string{"a", "b", "c"} {
+			done[string](t)(second.Put(ctx, key, value))
+		}
+		exceedsQuota[outcome](t, "a new key")(second.Put(ctx, "d", value))
+		exceedsQuota[outcome](t, "a larger value")(second.Put(ctx, "a", value+value))
+		exceedsQuota[outcome](t, "Update")(second.Update(ctx, "a", func(s string, _ bool) (string, bool) { return s + s, true }))
+		done[string](t)(second.Put(ctx, "a", strings.ToUpper(value)))
+		if o := done[string](t)(second.PutIfAbsent(ctx, "a", value+value)); o.OK {
+			t.Error("PutIfAbsent replaced a value")
+		}
+		done[string](t)(first.Delete(ctx, "a"))
+		done[string](t)(second.Put(ctx, "d", value))
+
+		open(2, collections.Quota(400))
+		awaitQuota(first, 400)
+		done[string](t)(first.Put(ctx, "b", "smaller"))
+		exceedsQuota[outcome](t, "above a lowered quota")(first.Put(ctx, "e", ""))
+		open(2, collections.Quota(0))
+		awaitQuota(first, 0)
+		done[string](t)(first.Put(ctx, "e", value+value+value))
+	})
+}
+
+// Workers can drain a full queue, and a full list that is also Bounded still accepts what replaces its oldest element.
+func TestQuotaOfOtherKinds(t *testing.T) {
+	t.Parallel()
+	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+		ctx, value, quota := t.Context(), strings.Repeat("x", 300), collections.Quota(400)
+		q := opened[*collections.PriorityQueue[int, int, string]](t)(collections.NewPriorityQueue[int, int, string](net.Node(0), "q", quota))
+		done[string](t)(q.Push(ctx, 1, 1, value))
+		exceedsQuota[collections.Outcome[string]](t, "Push")(q.Push(ctx, 1, 2, value))
+		job, err := q.Take(ctx, time.Minute)
+		if err == nil {
+			err = job.Done(ctx)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		done[string](t)(q.Push(ctx, 1, 2, value))
+
+		v := opened[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v", quota, collections.Bounded(1)))
+		for _, s := range []string{value, value, value + value} {
+			if _, err := v.PushBack(ctx, s); errors.Is(err, collections.ErrQuotaExceeded) != (s != value) {
+				t.Errorf("PushBack of %d bytes: %v", len(s), err)
+			}
+		}
+	})
+}
+
+// memoryWarnings is a log handler that counts the warnings about the memory limit.
+type memoryWarnings struct {
+	slog.Handler
+	seen chan struct{}
+}
+
+func (memoryWarnings) Enabled(context.Context, slog.Level) bool { return true }
+func (w memoryWarnings) WithAttrs([]slog.Attr) slog.Handler     { return w }
+func (w memoryWarnings) Handle(_ context.Context, r slog.Record) error {
+	if strings.Contains(r.Message, "near its memory limit") {
+		w.seen <- struct{}{}
+	}
+	return nil
+}
+
+// A collection that grows warns when the heap is near GOMEMLIMIT, and not before.
+func TestMemoryWarning(t *testing.T) { // It changes the limit of the process, so it is not parallel.
+	simulated(t, 0, func(t *testing.T, net *testnet.Net) {
+		warnings := memoryWarnings{slog.DiscardHandler, make(chan struct{}, 10)}
+		node := net.Add(mosaik.WithLogger(slog.New(warnings)))
+		m := opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](node, "m"))
+		grow := func(keys ...string) int {
+			for _, key := range keys {
+				done[string](t)(m.Put(t.Context(), key, strings.Repeat("x", 600<<10)))
+			}
+			synctest.Wait()
+			return len(warnings.seen)
+		}
+		if n := grow("a", "b"); n != 0 {
+			t.Fatalf("%d warnings without a limit", n)
+		}
+		runtime.GC()
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 20))
+		if n := grow("c", "d"); n != 1 {
+			t.Errorf("%d warnings above the limit, want 1", n)
+		}
+	})
+}

@@ -1,0 +1,41 @@
+// Package memory compares the heap of the process with its memory limit.
+package memory
+
+import (
+	"runtime/metrics"
+	"sync"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+// Usage is the memory of the process at one moment.
+type Usage struct {
+	Live   uint64 // bytes of the heap that the latest garbage collection found in use
+	Peak   uint64 // bytes that the heap needs until the next garbage collection
+	Limit  uint64 // bytes; zero if no limit is known
+	Source string // of the limit: "GOMEMLIMIT", "cgroup" or "physical memory"
+}
+
+// Read returns the current usage. It is safe for concurrent use. Only the first call reads files.
+func Read() Usage {
+	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/goal:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(s)
+	u := Usage{Live: s[0].Value.Uint64(), Peak: s[1].Value.Uint64()}
+	u.Limit, u.Source = systemLimit()
+	// The garbage collector keeps the peak below its own limit, so only the live heap can exceed that limit.
+	if soft := s[2].Value.Uint64(); soft <= u.Limit || u.Limit == 0 {
+		u.Peak, u.Limit, u.Source = u.Live, soft, "GOMEMLIMIT"
+	}
+	return u
+}
+
+// NearLimit reports whether the heap needs at least 80 % of the limit.
+func (u Usage) NearLimit() bool { return u.Limit != 0 && u.Peak >= u.Limit/10*8 }
+
+var systemLimit = sync.OnceValues(func() (bytes uint64, source string) {
+	physical, _ := memlimit.FromSystem()
+	if limit, err := memlimit.FromCgroup(); err == nil && (limit < physical || physical == 0) {
+		return limit, "cgroup"
+	}
+	return physical, "physical memory"
+})
