@@ -18,7 +18,7 @@ const (
 	renewEvery   = 10 * time.Minute // nodes of the DHT forget a peer after half an hour or more
 	renewAfter   = renewEvery * 9 / 10
 	wordFor      = 2 * renewEvery   // how long the word of another node is left in its slot
-	addressEvery = 15 * time.Second // between checks of the public address of an announced node
+	addressEvery = 10 * time.Second // between checks of the public address of an announced node
 )
 
 // errNotAccepted reports that lookups work, but other nodes cannot find this one.

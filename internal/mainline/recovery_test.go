@@ -182,7 +182,7 @@ func TestServerComesBack(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		server.stop()
 		laptop := prepare(n.start("laptop", 2))
-		time.Sleep(3 * time.Minute)
+		time.Sleep(2 * time.Minute)
 		server = n.serve("second server", 1)
 		n.finds(laptop, server)
 
@@ -192,12 +192,23 @@ func TestServerComesBack(t *testing.T) {
 	})
 }
 
+// A site that has looked in vain for a long time still finds a server that starts.
+func TestServerStartsLate(t *testing.T) {
+	aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
+		laptop := prepare(n.start("laptop", 2))
+		time.Sleep(10 * time.Minute)
+		server := n.serve("server", 1)
+		time.Sleep(2 * time.Second) // until its first lookup
+		n.finds(laptop, server)
+	})
+}
+
 // The server cannot see on its own interfaces that its router has a new public address.
 func TestNewPublicAddress(t *testing.T) {
 	aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 		server, laptop := prepare(n.serve("server", 1)), prepare(n.start("laptop", 2))
 		n.finds(laptop, server)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(3 * time.Minute)
 		n.route(server, 3)
 		laptop.lose(server.self.ID)
 		n.finds(laptop, server)
@@ -223,12 +234,10 @@ func TestAnnouncementIsRepeated(t *testing.T) {
 				if err := server.troubled(); err != c.want {
 					t.Errorf("the status reports %v, want %v", err, c.want)
 				}
-				time.Sleep(4 * time.Minute)
+				time.Sleep(2 * time.Minute)
 				n.intercept.Store(nil)
 				n.finds(n.start("laptop", 2), server)
-				if err := server.troubled(); err != nil {
-					t.Errorf("after the recovery the status reports %v", err)
-				}
+				n.within(5*time.Second, "the status reports no error", func() bool { return server.troubled() == nil })
 			})
 		})
 	}

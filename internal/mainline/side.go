@@ -50,7 +50,7 @@ const (
 
 var (
 	// offline is the backoff after failed visits.
-	offline = retry.Doubling(2*time.Second, 15*time.Second)
+	offline = retry.Doubling(2*time.Second, 8*time.Second)
 	// unused replaces it while the DHT of the other family works, as on a host without IPv6.
 	unused = retry.Doubling(5*time.Second, 5*time.Minute)
 )
@@ -134,13 +134,15 @@ func (d *side) run(ctx context.Context, node agent.Seeker) {
 		if alone, lost = node.Alone(), node.Lost(); alone != wasAlone || lost > hadLost {
 			since = now
 		}
+		interval := pause(alone, now.Sub(since))
 		if d.met(node) == 0 {
+			interval = min(interval, searchPause(node.Size()))
 			d.redial(ctx, node)
 		}
 		if len(d.announced) > 0 && failures.Tries == 0 && min(now.Sub(checked), now.Sub(last)) >= addressEvery {
 			checked, moved = now, moved || d.addressChanged(ctx)
 		}
-		due := last.Add(time.Duration(vary * float64(pause(alone, now.Sub(since)))))
+		due := last.Add(time.Duration(vary * float64(interval)))
 		switch {
 		case failures.Tries > 0:
 			due = failures.Retry

@@ -173,10 +173,14 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // which is likely only in the beginning, or after it has lost a peer.
 func pause(alone bool, since time.Duration) time.Duration {
 	if alone {
-		return min(max(since/2, minPause), 15*time.Second)
+		return min(max(since/4, minPause), searchPause(0))
 	}
-	return min(max(since/2, 5*time.Second), renewEvery)
+	return min(max(since/4, 5*time.Second), renewEvery)
 }
+
+// searchPause is the longest time between visits for a node with n peers that has met none of them through the DHT. They may
+// all be on its own site, so together they keep looking as often as one lone node.
+func searchPause(n int) time.Duration { return 10 * time.Second * time.Duration(min(n+1, announcers)) }
 
 // chosen reports whether this node is one of those that visit the DHT for a network of n peers.
 func chosen(n int) bool { return rand.IntN(max(n, 1)) < announcers }

@@ -203,8 +203,8 @@ func TestPause(t *testing.T) {
 		alone       bool
 		since, want time.Duration
 	}{
-		{true, 0, 3 * time.Second}, {true, 20 * time.Second, 10 * time.Second}, {true, time.Hour, 15 * time.Second},
-		{false, 0, 5 * time.Second}, {false, time.Minute, 30 * time.Second}, {false, time.Hour, 10 * time.Minute},
+		{true, 0, 3 * time.Second}, {true, 20 * time.Second, 5 * time.Second}, {true, time.Hour, 10 * time.Second},
+		{false, 0, 5 * time.Second}, {false, time.Minute, 15 * time.Second}, {false, time.Hour, 10 * time.Minute},
 	} {
 		if got := pause(c.alone, c.since); got != c.want {
 			t.Errorf("alone %v since %v: %v, want %v", c.alone, c.since, got, c.want)
