@@ -143,7 +143,7 @@ func TestDHTNewAddress(t *testing.T) {
 // The name server drops the queries for one of the bootstrap routers.
 func TestDHTNameHangs(t *testing.T) {
 	t.Parallel()
-	for _, router := range []string{"router.bittorrent.com", "dht.transmissionbt.com"} {
+	for _, router := range []string{"dht.libtorrent.org", "dht.transmissionbt.com"} {
 		t.Run(router, func(t *testing.T) {
 			l := newLab(t)
 			l.dht(dhtConfig{}).dropQueries(router)
