@@ -26,6 +26,7 @@ const nodeEnv = "MOSAIK_LAN_TEST_NODE"
 type spec struct {
 	Network   string
 	Secret    string   `json:",omitempty"`
+	Optional  bool     `json:",omitempty"` // the secret is optional
 	Former    string   `json:",omitempty"`
 	Peers     []string `json:",omitempty"`
 	Advertise string   `json:",omitempty"`
@@ -59,6 +60,9 @@ func runNode(text string) error {
 		return err
 	}
 	opts := []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithoutRegistry(), mosaik.WithPeers(s.Peers...)}
+	if s.Optional {
+		opts = append(opts, mosaik.WithSecretOptional())
+	}
 	if s.Secret != "" {
 		opts = append(opts, mosaik.WithSecret(s.Secret))
 	}

@@ -62,6 +62,16 @@ func TestSecretOnLAN(t *testing.T) {
 	}
 }
 
+// A node with an optional secret finds open nodes and those with the secret.
+func TestFirstSecretOnLAN(t *testing.T) {
+	t.Parallel()
+	s := newSwitch(t, 3)
+	start(t, s, 0, spec{Network: "first secret"}).ready()
+	start(t, s, 1, spec{Network: "first secret", Secret: "the first one"}).ready()
+	between := start(t, s, 2, spec{Network: "first secret", Secret: "the first one", Optional: true})
+	between.until(20*time.Second, "both nodes are found", reaches(2))
+}
+
 // Nodes without Multicast DNS connect to their listed peers. They stay apart from an installation on the same LAN that
 // has the same network name and uses Multicast DNS.
 func TestWithoutMDNS(t *testing.T) {
