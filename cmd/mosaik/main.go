@@ -10,7 +10,7 @@
 //	mosaik group list     what the store of a stopped node holds
 //	mosaik group recover  have that node continue without voters that are lost for good
 //	mosaik lock           run a command while holding a lock
-//	mosaik ticket         make keys and tickets, and explain a ticket
+//	mosaik ticket         make keys, and issue, explain and revoke tickets
 //	mosaik tdx            explain and check proofs of Intel TDX
 //	mosaik version        the version of the command
 //	mosaik web            a page that shows a network, and an HTTP interface to it

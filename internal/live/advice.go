@@ -71,6 +71,7 @@ type remark struct {
 
 // nodeRemarks are for notes of nodes.
 var nodeRemarks = []remark{
+	{"ticket validator", "validator", Warn, "a ticket validator of {who} needs attention", "Correct the option or the file that the reason names, as docs/tickets.md describes."},
 	{"the clock of peer", "clock", Warn, "the clocks of nodes differ", "Set the clocks of both machines with NTP, for instance with chrony."},
 	{"another node runs with this node's key", "duplicate", Error, "two nodes run with the key of {who}", "Stop the one that was started from a copy of the other's directory, and give it a directory of its own."},
 	{"refused: another network secret", "secret", Warn, "{who} refuses nodes that have another network secret", secretTodo},
