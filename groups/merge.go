@@ -139,8 +139,9 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 // [Group.Divergences]. A merge cannot be undone, so back up both histories first.
 //
 // Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. It fails
-// if this member cannot reach both leaders for the Patience of [Consensus]. An error wraps [ErrNotApplied] if nothing has
-// changed, or [ErrOutcomeUnknown] if the merge may have begun. It is safe to call Merge again: no command is applied twice.
+// if the merge has not started within the Patience of [Consensus], but at least 4 s: both histories need a leader, and
+// their members must know each other's commands. An error wraps [ErrNotApplied] if nothing has changed, or
+// [ErrOutcomeUnknown] if the merge may have begun. It is safe to call Merge again: no command is applied twice.
 func (g *Group[C, Q, R]) Merge(ctx context.Context, history string) error {
 	const op = "groups: merge"
 	if err := g.usable(ctx); err != nil {

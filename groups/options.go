@@ -188,6 +188,9 @@ func WithConsensus(c Consensus) Option {
 // the two histories merge when they meet. Start all members with the same number. Where they differ the largest one
 // counts among those that see each other, and no member votes for a founding with a smaller majority than it asks for
 // itself. From then on the number is part of the group's [Policy], for members that have to found the group again.
+//
+// If n is 2 or more and the group is on disk, it does not merge with another such history that was bootstrapped
+// separately. The members report a conflict instead, see [Group.Merge].
 func ExpectMembers(n int) Option {
 	return func(o *options) error {
 		if n < 1 || n > membersMost {
@@ -221,13 +224,14 @@ func FoundAlone() Option {
 type Retention struct {
 	// Keep is how many of the latest entries are kept for members that fall behind, beside those that a reachable member
 	// still lacks. While the log is whole, members that join get the log. Default 10,000. A log on disk is cut down to
-	// that only when the state is written out, which is when Most entries have come since the last time, or when it has
-	// more than Keep and half of MostBytes: until then it may have up to about Most + Keep.
+	// that only when the state is written out, which is when the leader's Most entries or half of its MostBytes have been
+	// added since the last time: until then it may have up to about Most + Keep.
 	Keep int
 
 	// Most and MostBytes bound the log, whatever other members lack. While members fetch the state the log may grow to
 	// four times as much. In a group of fewer than three voters only these bounds hold, since a merge with another
-	// history of the group needs the log. Defaults 100,000 and 128 MiB.
+	// history of the group needs the log. A log on disk also keeps all entries after the last complete snapshot. Defaults
+	// 100,000 and 128 MiB.
 	Most      int
 	MostBytes int64
 

@@ -210,11 +210,13 @@ func seen(at time.Time) string {
 // markRivals notes which groups have several histories.
 func markRivals(groups []Group) {
 	histories := make(map[id.ID]int)
+	conflict := make(map[id.ID]bool)
 	for _, g := range groups {
 		histories[g.ID]++
+		conflict[g.ID] = conflict[g.ID] || len(g.Conflicts) > 0
 	}
 	for i := range groups {
-		if n := histories[groups[i].ID]; n > 1 && len(groups[i].Conflicts) == 0 { // members report a conflict themselves
+		if n := histories[groups[i].ID]; n > 1 && !conflict[groups[i].ID] { // members report a conflict themselves
 			groups[i].Notes = append(groups[i].Notes, fmt.Sprintf("the group has %d histories, this is %s: they merge once they see each other", n, groups[i].History))
 		}
 	}

@@ -11,9 +11,11 @@ import (
 )
 
 func (v *view) groupFindings() (out []finding) {
-	histories := make(map[string]int)
+	histories, conflict := make(map[string]int), make(map[string]bool)
 	for i := range v.Groups {
-		histories[aboutGroup(v.Groups[i].ID)]++
+		key := aboutGroup(v.Groups[i].ID)
+		histories[key]++
+		conflict[key] = conflict[key] || len(v.Groups[i].Conflicts) > 0
 	}
 	said := make(map[string][]finding) // notes of members, by group
 	groups := make(map[id.ID]*Group)
@@ -31,7 +33,7 @@ func (v *view) groupFindings() (out []finding) {
 		if g.Online && g.Voters < g.VotersExpected {
 			out = append(out, v.fewVoters(g))
 		}
-		if n := histories[aboutGroup(g.ID)]; n > 1 && len(g.Conflicts) == 0 { // members report a conflict themselves
+		if n := histories[aboutGroup(g.ID)]; n > 1 && !conflict[aboutGroup(g.ID)] { // members report a conflict themselves
 			f := v.about(g, "histories", Warn)
 			f.Text = fmt.Sprintf("%s has %d separate histories", f.who, n)
 			f.Why = "the members were apart, and each side took commands or was founded again"

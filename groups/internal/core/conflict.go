@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -212,10 +213,11 @@ func (c *conflicts) pursue(q *Question) (a Answer, done bool) {
 		return Answer{Question: q, Outcome: q.outcome(outcome), Failure: why}, true
 	}
 	_, led := c.reachableLeader()
-	_, otherLed := c.r.merging.leaderOf(q.History)
-	if led && otherLed {
-		q.since = c.now
+	other, otherLed := c.r.merging.leaderOf(q.History)
+	if led && otherLed && (c.mergeState.Phase == genesis.Frozen || c.peers[other].hello.Frozen) {
+		q.since = c.now // the merge is in progress
 	}
+	late := c.now-q.since >= max(c.cfg.Patience, 2*orderTTL)
 	switch {
 	case c.mergedInto(q.own) == c.mergedInto(q.History):
 		return Answer{Question: q}, true
@@ -223,7 +225,9 @@ func (c *conflicts) pursue(q *Question) (a Answer, done bool) {
 		return fail(FailedCancelled, "the request was canceled")
 	case c.historyID != q.own:
 		return fail(FailedOffline, "this member has left its history")
-	case c.now-q.since >= c.cfg.Patience:
+	case late && led && otherLed:
+		return fail(FailedOffline, "the leaders have not started the merge; they must be connected, and all members of both histories must run the same version of the program")
+	case late:
 		return fail(FailedOffline, "a merge needs the leaders of both histories, and this member cannot reach one of them")
 	case !led || !otherLed || c.now-q.last < orderEvery:
 		return a, false

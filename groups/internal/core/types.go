@@ -85,7 +85,7 @@ func (s *settings) nameType() (wait bool) {
 // one that all peers read that are here; later members count too that are away.
 func (s *settings) typeToName() string {
 	inForce, types := s.policy.Types.Last(), []string{s.cfg.Type}
-	for _, who := range s.bonded() {
+	for _, who := range s.bondedIf(func(p *peer) bool { return !s.r.conflicts.with(p.hello) }) {
 		types = append(types, s.peers[who].commands)
 	}
 	if inForce != "" {

@@ -154,7 +154,9 @@ func (g *Group) NextType(s *State) (next string) {
 	}
 	newer(c.Type)
 	for i := range s.Bonds {
-		newer(s.Bonds[i].Type)
+		if !slices.ContainsFunc(s.Conflicts, func(c core.Conflict) bool { return slices.Contains(c.Peers, s.Bonds[i].Peer) }) {
+			newer(s.Bonds[i].Type)
+		}
 	}
 	return next
 }

@@ -22,6 +22,7 @@ type installations struct {
 func newInstallations(t *testing.T, expect int, onDisk, released [2]bool) *installations {
 	cryptotest.SetGlobalRandom(t, 1)
 	s := emptyStage(t, 1)
+	s.Program = "1"
 	s.Tune = func(c *core.Config) {
 		if i := int(c.Self[0]) - 1; i < 4 {
 			c.Flaws.MergeAll = released[i/2]
@@ -78,6 +79,15 @@ func (x *installations) reportsConflict(n *Node, with core.HistoryID) {
 	}
 }
 
+// order asks a member to merge with another history and waits for the answer.
+func (x *installations) order(n *Node, other core.HistoryID) (answer core.Answer) {
+	x.t.Helper()
+	q := &core.Question{Kind: core.AskMerge, History: other, Host: func(a core.Answer) { answer = a }}
+	n.do(func() { n.eng.Ask(n.clock(), q) })
+	x.within(30*time.Second, "answer", func() bool { return answer.Question != nil })
+	return answer
+}
+
 func (x *installations) merged() {
 	x.t.Helper()
 	x.within(30*time.Second, "one history", x.Whole)
@@ -117,13 +127,10 @@ func TestConflict(t *testing.T) {
 			x.stayApart()
 			n, other := x.follower(c.orders), []core.HistoryID{x.second, x.first}[c.orders]
 			x.reportsConflict(n, other)
-			var answer *core.Answer
-			q := &core.Question{Kind: core.AskMerge, History: other, Host: func(a core.Answer) { answer = &a }}
-			n.do(func() { n.eng.Ask(n.clock(), q) })
-			x.merged()
-			if answer == nil || answer.Failure != "" {
-				t.Errorf("the order ended with %+v", answer)
+			if answer := x.order(n, other); answer.Failure != "" {
+				t.Fatalf("the order ended with %+v", answer)
 			}
+			x.merged()
 		})
 	}
 }
@@ -145,16 +152,32 @@ func TestNoMergeThroughThirdHistory(t *testing.T) {
 	x.stayApart()
 }
 
+// Each side of a conflict upgrades its type of commands by itself. An order fails while the other side cannot read them.
+func TestUpgradeDuringConflict(t *testing.T) {
+	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
+	x.Program = "2"
+	for i, n := range x.nodes[:2] {
+		x.Crash(n, false)
+		x.Start(i, core.Normal, 2)
+	}
+	x.online()
+	x.Run(time.Second)
+	n := x.nodes[0]
+	x.add(n, 10*time.Second)
+	if got := n.Status.Policy.Types.Last(); got != "2" {
+		t.Errorf("the type in force is %q", got)
+	}
+	if answer := x.order(n, x.second); !strings.Contains(answer.Failure, "same version") {
+		t.Errorf("the order ended with %+v", answer)
+	}
+}
+
 // An order fails while the other leader is unreachable, and has no effect later.
 func TestMergeOrderNeedsBothLeaders(t *testing.T) {
 	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
 	x.Run(time.Second)
 	x.isolate(func(i int) int { return i / 2 }, 4)
-	var answer *core.Answer
-	n, q := x.nodes[0], &core.Question{Kind: core.AskMerge, History: x.second, Host: func(a core.Answer) { answer = &a }}
-	n.do(func() { n.eng.Ask(n.clock(), q) })
-	x.within(20*time.Second, "answer", func() bool { return answer != nil })
-	if answer.Outcome != core.FailedOffline {
+	if answer := x.order(x.nodes[0], x.second); answer.Outcome != core.FailedOffline {
 		t.Errorf("the order ended with %+v", answer)
 	}
 	x.Heal()
