@@ -37,7 +37,7 @@ var layers = []layer{
 	{0, "groups/internal/benchload", "load for benchmarks, whatever it calls"},
 	{0, "internal/netlab", "networks for tests, which know nothing of mosaik"},
 	{0, "internal/steady", "a clock, whatever is timed by it"},
-	{0, "internal/portmap", "asks routers, which know nothing of mosaik"},
+	{1, "internal/portmap", "asks routers, which know nothing of mosaik; it needs only backoff"},
 	{0, "internal/stretch", "a slow hash, whatever the secret is for"},
 	{10, "codec", "wire formats know bytes and types, not what they are for"},
 	{10, "status", "what a node says of itself is text and numbers; services fill it in"},
