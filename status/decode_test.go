@@ -42,7 +42,7 @@ func TestDecodeSmallParts(t *testing.T) {
 		Streams: []Stream{{Channels: make([]Channel, 1000), Refused: []string{}}},
 	}
 	for n := range 100 {
-		in.Groups = append(in.Groups, Group{ID: id.ID{byte(n)}, Members: make([]Member, 10), Notes: []string{}, Lineage: []Ancestor{}})
+		in.Groups = append(in.Groups, Group{ID: id.ID{byte(n)}, Conflicts: []string{}, Members: make([]Member, 10), Notes: []string{}, Lineage: []Ancestor{}})
 	}
 	body, err := json.Marshal(in)
 	if err != nil {

@@ -45,6 +45,7 @@ var Protocols = map[string]uint8{
 	"circuit/1":          3,
 	"reach/1":            3,
 	"punch/1":            3,
+	"merge/1":            5,
 }
 
 // String returns "version 2" or "versions 1 to 2".
