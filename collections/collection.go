@@ -91,6 +91,9 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	if !votes {
 		group = append(group, groups.WithPreference(groups.Observer))
 	}
+	if net == nil {
+		return nil, fmt.Errorf("collections: %s %q: the network is nil", k.name, name)
+	}
 	own := &instance{kind: k, name: name, secret: o.secret, tickets: o.tickets}
 	own.observes.Store(!votes)
 	logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
