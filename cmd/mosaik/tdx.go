@@ -43,8 +43,8 @@ func tdxCommandOn(m tdxMachine) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tdx",
 		Short: "Explain and check proofs of Intel TDX: which program a machine runs (experimental)",
-		Long: `Nodes in guests with Intel TDX can prove which program they run. Attestation is experimental: it has
-never run on real hardware.
+		Long: `Nodes in guests with Intel TDX can prove which program they run. Attestation is experimental: it
+has never run on real hardware.
 
   mosaik tdx build ./cmd/orders ...           an image that runs one program and can prove it
   mosaik tdx inspect                          what this machine proves

@@ -35,9 +35,9 @@ later:
   mosaik tdx build ./cmd/orders --name "orders 1.4.2" --out image --acpi confined \
     --kernel linux-image-*.deb --firmware ovmf_*.deb
 
-The host supplies the ACPI tables, and Linux normally runs the code in them. With --acpi confined the
-kernel finds its interrupt controllers in the tables, but does not start the interpreter for that
-code. Without the flag the kernel runs with acpi=off, and the image boots only under emulation.
+The host supplies the ACPI tables, and Linux normally runs the code in them. With --acpi confined
+the kernel finds its interrupt controllers in the tables, but does not start the interpreter for
+that code. Without the flag the kernel runs with acpi=off, and the image boots only under emulation.
 
 The same input gives the same bytes, on every machine with the same version of Go. In the guest
 the program has an address by DHCP and no disk. The machine ends with the program. EMULATE=1
