@@ -16,17 +16,26 @@ apt_get() {
 # install_tools installs the Debian packages of the programs that are missing. It fails if it cannot install them.
 install_tools() {
 	local tool missing=()
-	for tool in chromium:chromium curl:curl gcc:gcc ip:iproute2 node:nodejs python3:python3 shellcheck:shellcheck; do
+	for tool in chromium:chromium curl:curl gcc:gcc gunicorn:gunicorn ip:iproute2 node:nodejs python3:python3 \
+		shellcheck:shellcheck; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
 	done
 	if [ ${#missing[@]} -gt 0 ] && ! apt_get install -y --no-install-recommends "${missing[@]}"; then
 		echo "cannot install ${missing[*]}: install these programs, or run as root on Debian" >&2
 		return 1
 	fi
-	if ! command -v prometheus >/dev/null || ! command -v promtool >/dev/null; then
-		# The package is only unpacked, because installing it would start a server.
-		(cd "$temporary" && apt_get download prometheus && dpkg-deb -x prometheus_*.deb prometheus)
-		export PATH=$PATH:$temporary/prometheus/usr/bin
+	unpack_server prometheus bin prometheus promtool
+	unpack_server nginx sbin nginx
+}
+
+# unpack_server PACKAGE DIRECTORY PROGRAM... puts /usr/DIRECTORY of a Debian package on the PATH if a program is missing.
+# The package is only unpacked, because installing it would start a server.
+unpack_server() {
+	local package=$1 directory=$2
+	shift 2
+	if ! type "$@" >/dev/null 2>&1; then
+		(cd "$temporary" && apt_get download "$package" && dpkg-deb -x "$package"_*.deb "$package")
+		export PATH=$PATH:$temporary/$package/usr/$directory
 	fi
 }
 
