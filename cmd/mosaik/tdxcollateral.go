@@ -92,7 +92,7 @@ func replaceCollateral(path string, text []byte, now time.Time) error {
 		err = v.(interface{ CheckCollateral(time.Time) error }).CheckCollateral(now)
 	}
 	if err == nil {
-		err = platform.Rename(fresh, path)
+		err = platform.RenameSynced(fresh, path)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("%s stays as it was: %w", path, err), os.Remove(fresh))
