@@ -1,6 +1,7 @@
 package jwt
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -134,5 +135,18 @@ func TestNoteIsNoSecret(t *testing.T) {
 		if all, _ := v.file.Load(time.Now()); string(all.keys[0].k.public.([]byte)) != secret || len(v.Warnings()) > 0 {
 			t.Errorf("%q is read as %q, with the warnings %q", text, all.keys[0].k.public, v.Warnings())
 		}
+	}
+}
+
+// A public key can be added to a key file by appending the file that "mosaik ticket keygen" wrote.
+func TestConcatenatedKeySets(t *testing.T) {
+	t.Parallel()
+	const set = `{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "%s", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}` + "\n"
+	text := fmt.Sprintf(set, "old") + `{"keys": []}` + fmt.Sprintf(set, "new")
+	if got, err := parseKeys([]byte(text)); err != nil || len(got.keys) != 2 {
+		t.Errorf("%d keys, want 2; %v", len(got.keys), err)
+	}
+	if _, err := parseKeys([]byte(text[:len(text)-5])); err == nil {
+		t.Error("a file whose last set is incomplete was accepted")
 	}
 }

@@ -1,11 +1,14 @@
 package jwt
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"unicode"
@@ -245,8 +248,35 @@ type keySet struct {
 	Keys json.RawMessage `json:"keys"` // a list; Go programs write an empty one as null
 }
 
-// fromJSON decodes a JWK or a set. Unusable keys of a set are ignored (RFC 7517, section 5).
-func fromJSON(text []byte) (parsedKeys, error) {
+// fromJSON decodes one or more JWKs or sets. A file has several if public key files were concatenated.
+func fromJSON(text []byte) (all parsedKeys, err error) {
+	var empty error
+	for dec := json.NewDecoder(bytes.NewReader(text)); ; {
+		var value json.RawMessage
+		if err := dec.Decode(&value); err == io.EOF {
+			break
+		} else if err != nil {
+			return parsedKeys{}, fmt.Errorf("the JSON is no JWK: %w", err)
+		}
+		some, err := fromJSONValue(value)
+		if _, ok := errors.AsType[noKeysError](err); ok {
+			empty = err
+		} else if err != nil {
+			return parsedKeys{}, err
+		}
+		all.keys, all.unusable = append(all.keys, some.keys...), cmp.Or(all.unusable, some.unusable)
+		if len(all.keys) > maxKeys {
+			return parsedKeys{}, errTooMany
+		}
+	}
+	if len(all.keys) == 0 {
+		return parsedKeys{}, cmp.Or(empty, errors.New("the JSON is no JWK"))
+	}
+	return all, nil
+}
+
+// fromJSONValue decodes a JWK or a set. Unusable keys of a set are ignored (RFC 7517, section 5).
+func fromJSONValue(text []byte) (parsedKeys, error) {
 	var set keySet
 	if err := json.Unmarshal(text, &set); err != nil {
 		return parsedKeys{}, fmt.Errorf("the JSON is no JWK: %w", err)
