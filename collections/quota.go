@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -104,12 +105,14 @@ func (c *collection) effectiveQuota() int64 {
 }
 
 // storeQuota stores the handle's quota in the collection. It retries until it succeeds or the handle closes.
-func (c *collection) storeQuota(quota int64) {
+func (c *collection) storeQuota(quota int64, logger *slog.Logger) {
 	cmd := replica.NewCommand(0, replica.Op{Act: replica.SetQuota, At: uint64(quota)})
 	for {
 		err := c.strong(c.life)
-		if err == nil && c.instance.usage.quota.Get() != quota {
-			_, err = c.group.Execute(c.life, cmd)
+		if stored := c.instance.usage.quota.Get(); err == nil && stored != quota {
+			if _, err = c.group.Execute(c.life, cmd); err == nil && stored != 0 {
+				logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
+			}
 		}
 		if err == nil {
 			c.newQuota.Store(nil)

@@ -305,7 +305,7 @@ func open[H handle](ctx context.Context, c *call, k *kind) (h H, err error) {
 		cancel()
 		if err != nil && o.Version() == 0 { // there is no old copy to show
 			if what := c.takes(ctx, k, o.place.name, o.Status().Group.Bonds); what != "" {
-				return h, failf(functions.PermissionDenied, "the %s %q takes %s, and this node has none that fits: a program gives it with web.Collection", k.name, o.place.name, what)
+				return h, failf(functions.PermissionDenied, "the %s %q takes %s, and this node has none that fits: use web.Collection, or the flag --collection of mosaik web", k.name, o.place.name, what)
 			}
 			err = o.When().Online(ctx)
 		}

@@ -23,13 +23,17 @@ const noSecret = "none"
 type collectionSecrets struct {
 	current string
 	former  string // is also accepted, while the secret is being changed
-	first   string // the collection was created with it; the default is former, or else current
+	first   string // the collection was created with it; the default is current
 }
 
 func collectionSecretsFromEnv() (collectionSecrets, error) {
 	s := collectionSecrets{secretFromEnv(collectionSecretEnv), secretFromEnv(collectionFormerSecretEnv), secretFromEnv(collectionFirstSecretEnv)}
 	if _, set := os.LookupEnv(collectionSecretEnv); s.current == "" && (set || s.changed()) {
 		return s, fmt.Errorf("$%s is empty: set it to the secret, or to %q", collectionSecretEnv, noSecret)
+	}
+	if s.former != "" && s.first == "" { // A default would work now, and open an empty collection once former is removed.
+		return s, fmt.Errorf("$%s needs $%s: set it to the secret that the collections were created with, or to %q, and keep it permanently",
+			collectionFormerSecretEnv, collectionFirstSecretEnv, noSecret)
 	}
 	return s, nil
 }
@@ -48,7 +52,7 @@ func (s collectionSecrets) changed() bool { return s.former != "" || s.first != 
 
 // created returns the option for the secret that the collection was created with.
 func (s collectionSecrets) created() []collections.Option {
-	return withSecret(cmp.Or(s.first, s.former, s.current))
+	return withSecret(cmp.Or(s.first, s.current))
 }
 
 // accepted returns the options for the secrets that members can have now.

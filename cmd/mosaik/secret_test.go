@@ -22,14 +22,15 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 	}{
 		{current: "a\n", program: options{collections.CreatedWith(a), a}},
 		{current: "none", program: options{collections.CreatedWith()}},
-		{current: "b", former: "a", program: options{collections.WithChangingSecret("a", "b")}},
+		{current: "b", former: "a", first: "a", program: options{collections.WithChangingSecret("a", "b")}},
 		{current: "b", first: "a", program: options{collections.WithChangedSecret("a", "b")}},
 		{current: "a", former: "b", first: "none", program: options{collections.CreatedWith(), collections.WithChangingSecret("b", "a")}},
-		{current: "a", former: "'none'", program: options{collections.CreatedWith(), a, optional}},
-		{current: "none", former: "b", program: options{collections.CreatedWith(b), b, optional}},
+		{current: "a", former: "'none'", first: "none", program: options{collections.CreatedWith(), a, optional}},
+		{current: "none", former: "b", first: "b", program: options{collections.CreatedWith(b), b, optional}},
 		{current: "a", createdWithTicket: []string{"none"}, program: options{a}},
 		{current: " "},
 		{first: "a"},
+		{current: "b", former: "a"},
 	} {
 		t.Setenv(collectionSecretEnv, c.current)
 		t.Setenv(collectionFormerSecretEnv, c.former)
@@ -39,7 +40,7 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 		}
 		command, err := (&requireFlags{created: c.createdWithTicket}).options()
 		if c.program == nil {
-			if err == nil || !strings.Contains(err.Error(), collectionSecretEnv) {
+			if err == nil || !strings.Contains(err.Error(), "$MOSAIK_COLLECTION_") {
 				t.Errorf("%+v: got %v", c, err)
 			}
 			continue

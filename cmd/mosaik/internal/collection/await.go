@@ -74,7 +74,8 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handl
 			return fmt.Errorf("%q is a %s: use \"mosaik %s\"", c.Name, o.other, o.other)
 		case over && o.here && !o.same:
 			return fmt.Errorf("the %s %q is offline: its programs open it with another secret or other ticket validators than this command; "+
-				"give their secret in $MOSAIK_COLLECTION_SECRET, their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
+				"give their secret in $MOSAIK_COLLECTION_SECRET (after a change also the original one, in $MOSAIK_COLLECTION_FIRST_SECRET), "+
+				"their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
 		case over && o.here:
 			return fmt.Errorf("the %s %q is offline: %s", k.Name, c.Name, h.Status().Reason)
 		case over && o.nodes == 0:
