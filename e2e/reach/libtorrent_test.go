@@ -74,7 +74,9 @@ func (l *lab) dht(cfg dhtConfig) *dht {
 		d.silence(d.nodes[:cfg.silent])
 	}
 	d.start("dnsmasq", d.command("dnsmasq", dnsmasq...)).awaitLog("started")
-	d.libtorrent = d.start("libtorrent", d.command("/usr/bin/python3", args...)) // Debian's module is for Debian's Python.
+	python := d.command("/usr/bin/python3", args...)           // Debian's module is for Debian's Python.
+	python.Env = append(python.Env, "SSL_CERT_FILE=/dev/null") // Otherwise each node spends 50 ms on loading CA certificates.
+	d.libtorrent = d.start("libtorrent", python)
 	d.libtorrent.awaitLog("ready")
 	return d
 }
