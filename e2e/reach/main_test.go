@@ -29,8 +29,11 @@ func TestMain(m *testing.M) {
 	parallel.Tests(12)
 	os.Exit(netlab.Main(func() int {
 		return build.OnPath(func() int {
-			if err := isolateNames(); err != nil {
-				fmt.Fprintln(os.Stderr, "isolate name resolution:", err)
+			if !netlab.Private() {
+				return m.Run() // newLab fails each test.
+			}
+			if err := errors.Join(isolateNames(), hideConsole()); err != nil {
+				fmt.Fprintln(os.Stderr, "prepare the lab:", err)
 				return 1
 			}
 			return leak.Check(m.Run())
@@ -41,9 +44,6 @@ func TestMain(m *testing.M) {
 // isolateNames makes all processes use the lab's name server. It also hides /run, because the sockets of the host's resolver
 // and message bus are reachable from any network namespace. Only the private mounts of this process change.
 func isolateNames() error {
-	if !netlab.Private() {
-		return nil // newLab fails each test.
-	}
 	target, err := filepath.EvalSymlinks("/etc/resolv.conf")
 	if err != nil {
 		return err
@@ -59,4 +59,13 @@ func isolateNames() error {
 		return err
 	}
 	return syscall.Mount("/run/resolv.conf", target, "", syscall.MS_BIND, "")
+}
+
+// hideConsole keeps daemons from logging to the host's console, in the private mounts of this process. miniupnpd does that
+// when there is no syslog, and a serial console slows it down until requests time out.
+func hideConsole() error {
+	if err := syscall.Mount("/dev/null", "/dev/console", "", syscall.MS_BIND, ""); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
 }
