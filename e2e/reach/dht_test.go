@@ -27,7 +27,7 @@ func TestDHTMeet(t *testing.T) {
 	b := second.member()
 	l.meet(promptly, server, a, b)
 	l.await(promptly, "the homes connect directly", func() bool { return a.path(b) == "quic" })
-	first.mosaik("dht lab", 0, cloud.endpoint(), "1 member")
+	first.mosaik("dht lab", 0, cloud.endpoint(), "server ("+server.id.Short()+")")
 	second.mosaik("doctor lab", 0, "3 nodes answered")
 }
 
@@ -92,7 +92,7 @@ func TestDHTFirstAnnouncementLost(t *testing.T) {
 	cloud, home := l.server("server", line{}), l.home("home", routerConfig{})
 	d.silence(d.nodes)
 	server := cloud.member()
-	server.awaitLog(announcementSent)
+	server.awaitNote("no node of the DHT answers")
 	d.heal()
 	l.meet(recovery, server, home.member())
 	d.checkNotBanned()

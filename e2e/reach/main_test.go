@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	if tier.Current() < tier.Long {
 		os.Exit(m.Run()) // All tests skip.
 	}
-	parallel.Tests(12)
+	parallel.Tests(8)
 	os.Exit(netlab.Main(func() int {
 		return build.OnPath(func() int {
 			if !netlab.Private() {

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"errors"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -20,7 +19,10 @@ func Endpoint(addr string) string {
 	if len(parts) < 5 {
 		return addr
 	}
-	return net.JoinHostPort(parts[2]+zone, parts[4])
+	if strings.Contains(parts[2], ":") {
+		return "[" + parts[2] + zone + "]:" + parts[4]
+	}
+	return parts[2] + ":" + parts[4]
 }
 
 // IPOf returns the IP address at the start of a multiaddr. The result is invalid if there is none.
