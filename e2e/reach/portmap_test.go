@@ -11,8 +11,10 @@ import (
 var symmetric = routerConfig{symmetric: true}
 
 // Six hosts behind one router want the same port. Each gets a mapping, and removes it when it stops.
+//
+// It does not run beside the other tests. miniupnpd needs more CPU time for each request as its rules grow, and on a busy host
+// it misses the timeouts of the nodes.
 func TestPortMapping(t *testing.T) {
-	t.Parallel()
 	for name, c := range map[string]struct {
 		settings string
 		line     line
