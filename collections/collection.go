@@ -129,7 +129,7 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	}
 	if o.quota != nil && !reader && k != kindLock {
 		c.newQuota.Store(o.quota)
-		c.work.Go(func() { c.storeQuota(*o.quota, logger) })
+		c.work.Go(func() { c.storeQuota(node.Of(net), *o.quota, logger) })
 	}
 	c.work.Go(func() {
 		err := c.when().Online(c.life)

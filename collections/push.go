@@ -2,15 +2,15 @@ package collections
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
 // ErrQueueFull reports that a [Bounded] queue has no room for a new entry, because all its entries are jobs that are
-// taken or have failed. It wraps [ErrNotApplied].
-var ErrQueueFull = fmt.Errorf("%w: the queue is full of jobs that are taken or have failed", ErrNotApplied)
+// taken or have failed. Such an error also matches [ErrNotApplied].
+var ErrQueueFull = errors.New("the queue is full of jobs that are taken or have failed")
 
 // A replica evicts the lowest row of a full queue whatever its state, and replicas of all releases must do the same. The
 // pushing node therefore protects taken and failed jobs: when one is at risk, it chooses the row to evict in a
@@ -18,6 +18,10 @@ var ErrQueueFull = fmt.Errorf("%w: the queue is full of jobs that are taken or h
 
 // pushMargin is the number of pushes by other nodes that this node's copy is assumed to lack at most.
 const pushMargin = 256
+
+// strictAttempts is how often such a transaction is tried before it stops depending on the whole queue. By then it is first
+// in the wait queue, so other pushes wait for it, but the commands of busy workers would make it fail forever.
+const strictAttempts = 3
 
 // asFailed in the field At of a Push makes the new row a failed job. Only this package interprets it, see appendPush.
 const asFailed = 1
@@ -39,8 +43,8 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	return Outcome[one]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
 }
 
-// pushAll executes Push and Schedule operations as one command. full reports that a row was left out because no row was
-// waiting. The result is never nil.
+// pushAll executes Push and Schedule operations as one command. full reports that the command was not executed, because
+// no row was waiting that could be evicted. The result is never nil.
 func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, full bool, version Version, err error) {
 	if c.txn != nil {
 		a, full, err = c.admit(ctx, ops)
@@ -61,10 +65,15 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, f
 		return a, false, version, err
 	}
 	for confirmed := false; ; confirmed = true {
-		written := false
+		written, attempts := false, 0
 		version, err = c.transact(ctx, func(ctx context.Context, in core) (err error) {
 			tx := in.(*collection)
-			a, full, err = tx.admit(ctx, ops)
+			if a, full, err = tx.admit(ctx, ops); full {
+				tx.txn.writes = nil
+			}
+			if attempts++; attempts > strictAttempts {
+				tx.txn.whole = false
+			}
 			written = len(tx.txn.writes) > 0
 			return err
 		})

@@ -50,6 +50,9 @@ func TestFullQueueKeepsTakenAndFailedJobs(t *testing.T) {
 		take(t, q, time.Hour)
 		push(9, "high", true, collections.ErrQueueFull, "c taken 1"+kept)
 		push(0, "low", true, collections.ErrNotApplied, "c taken 1"+kept)
+		if o, err := q.PushAll(ctx, collections.Entry[int, string, int]{Priority: 9, Key: "high"}); !errors.Is(err, collections.ErrQueueFull) || o.Value != 0 {
+			t.Errorf("PushAll to a queue without waiting entries: %+v, %v", o, err)
+		}
 		_, err := q.Tx(ctx, func(ctx context.Context, tx *jobQueue) error {
 			_, _ = tx.Push(ctx, 9, "high", 1)
 			return nil
@@ -89,6 +92,31 @@ func TestConcurrentPushesKeepRunningJob(t *testing.T) {
 		pushers.Wait()
 		if err := job.Extend(t.Context(), time.Hour); err != nil || infos(qs[0]) != "12 ready 0, 11 ready 0, 10 ready 0, a taken 1" {
 			t.Errorf("the queue has %s: %v", infos(qs[0]), err)
+		}
+	})
+}
+
+// A push that has to protect running jobs completes although workers keep changing the queue.
+func TestPushBesideBusyWorkers(t *testing.T) {
+	t.Parallel()
+	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+		qs := serverAndWorkers(t, net, collections.Bounded(2))
+		job := take(t, qs[0], time.Hour)
+		done[int](t)(qs[0].Push(t.Context(), 1, "waiting", 1))
+		reach(t, qs[0].Version(), qs[1])
+		net.SetLink(0, 1, testnet.Link{Delay: 10 * time.Millisecond})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		var worker sync.WaitGroup
+		worker.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+				job.Extend(t.Context(), time.Hour)
+			}
+		})
+		_, err := qs[1].Push(ctx, 9, "urgent", 1)
+		cancel()
+		worker.Wait()
+		if got := infos(qs[1]); err != nil || got != "urgent ready 0, a taken 1" {
+			t.Errorf("the queue has %s: %v", got, err)
 		}
 	})
 }

@@ -138,7 +138,8 @@ func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r request) (out Outco
 }
 
 // PushAll pushes entries, in order and in batches as [Map.PutAll]. The outcome has the number of new keys. Evicted is set
-// if a full [Bounded] queue had no room for one of the entries; that is not an error.
+// if a full [Bounded] queue had no room for one of the entries. If all entries of the queue are taken or failed jobs,
+// PushAll also fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P, K, V]) (Outcome[int], error) {
 	return q.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range entries {

@@ -10,6 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // ErrQuotaExceeded reports that a write would grow a collection beyond its [Quota]. Such an error also matches
@@ -23,8 +25,8 @@ var ErrQuotaExceeded = errors.New("the quota of the collection is exceeded")
 // The quota is stored in the collection and applies to all writers, also to those without the option. The writer that
 // opened the collection last with the option decides; Quota(0) removes the limit. Readers and locks ignore the option.
 //
-// Each node checks its own writes, so concurrent writes of several nodes can exceed the limit by their size. Set a quota
-// only after all nodes that open the collection have been upgraded from v0.3.
+// Each node checks its own writes, so concurrent writes of several nodes can exceed the limit by their size. The quota is
+// stored once every member is reachable and none runs v0.3 or earlier; until then it applies only to this handle.
 func Quota(bytes int64) Option {
 	return func(o *options) error {
 		if bytes < 0 {
@@ -39,44 +41,61 @@ func Quota(bytes int64) Option {
 type usage struct {
 	size, quota metric.Number // of the replica, as of the latest command
 
-	mu       sync.Mutex // guards inFlight
-	inFlight int64      // bytes that this node's unfinished writes may add
+	mu       sync.Mutex    // guards all following fields
+	inFlight int64         // bytes that this node's unfinished writes may add
+	released chan struct{} // closed by the next release; nil if no write waits for one
 }
 
-// reserve counts growth as in flight if it fits into the quota beside size.
-func (u *usage) reserve(size, growth, quota int64) bool {
+// reserveEstimate counts an upper bound on a write's growth as in flight. It fails if that does not fit into the quota, or
+// if another write is waiting for room.
+func (u *usage) reserveEstimate(growth, quota int64) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if size+u.inFlight+growth > quota {
+	if u.released != nil || u.size.Get()+u.inFlight+growth > quota {
 		return false
 	}
 	u.inFlight += growth
 	return true
 }
 
+// reserve counts a write's exact growth as in flight, and returns nil. If other writes in flight may need the room, it
+// returns a channel that is closed when one of them has ended.
+func (u *usage) reserve(growth, quota int64) (retry <-chan struct{}) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.inFlight == 0 || u.size.Get()+u.inFlight+growth <= quota {
+		u.inFlight += growth
+		return nil
+	}
+	if u.released == nil {
+		u.released = make(chan struct{})
+	}
+	return u.released
+}
+
 func (u *usage) release(growth int64) {
-	if growth > 0 {
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		u.inFlight -= growth
+	if growth == 0 {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.inFlight -= growth; u.released != nil {
+		close(u.released)
+		u.released = nil
 	}
 }
 
 // checkQuota checks a command against the quota. The caller releases the reserved bytes when the command has ended.
 func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (reserved int64, err error) {
 	u := &c.instance.usage
-	quota := c.effectiveQuota()
-	if quota == 0 {
+	if quota := c.effectiveQuota(); quota == 0 {
 		return 0, nil
-	}
-	growth := cmd.MaxGrowth()
-	if growth == 0 || u.reserve(u.size.Get(), growth, quota) {
+	} else if growth := cmd.MaxGrowth(); growth == 0 || u.reserveEstimate(growth, quota) {
 		return growth, nil
 	}
-	// Near the limit the exact growth matters. A rejection needs a strong read, because another node may just have deleted
-	// elements or raised the quota.
-	var before, after int64
-	for _, consistency := range []groups.Consistency{groups.Weak, groups.Strong} {
+	// Near the limit the exact growth matters. A rejection or a failed condition needs a strong read, because another node
+	// may just have deleted elements or raised the quota.
+	for consistency := groups.Weak; ; {
 		var own *replica.Frozen
 		if err := c.ask(ctx, look(func(m *machine) { own = m.clone() }), consistency); err != nil {
 			if !errors.Is(err, ErrNotApplied) {
@@ -84,16 +103,32 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 			}
 			return 0, err
 		}
-		before, after = own.Trial(*cmd, c.now())
-		if quota = c.effectiveQuota(); quota == 0 || after <= before {
+		seen := own.Size()
+		before, after, held := own.Trial(*cmd, c.now())
+		switch quota := c.effectiveQuota(); {
+		case quota == 0, after <= before && (held || consistency == groups.Strong):
 			return 0, nil
-		}
-		if u.reserve(before, after-before, quota) {
-			return after - before, nil
+		case consistency == groups.Weak && (!held || after > quota):
+			consistency = groups.Strong
+		case after > quota:
+			return 0, refused(fmt.Errorf("%w: %s %q holds %d of %d bytes, and the write adds %d; delete elements or raise the quota",
+				ErrQuotaExceeded, c.kind.name, c.name, before, quota, after-before))
+		default:
+			retry := u.reserve(after-before, quota)
+			if retry == nil && u.size.Get()-seen+after > quota { // Another write was applied during the trial.
+				u.release(after - before)
+				continue
+			}
+			if retry == nil {
+				return after - before, nil
+			}
+			select {
+			case <-retry:
+			case <-ctx.Done():
+				return 0, refused(context.Cause(ctx))
+			}
 		}
 	}
-	return 0, refused(fmt.Errorf("%w: %s %q holds %d of %d bytes, and the write adds %d; delete elements or raise the quota",
-		ErrQuotaExceeded, c.kind.name, c.name, before, quota, after-before))
 }
 
 // effectiveQuota returns the handle's own quota until it has been stored, and then the quota of the collection.
@@ -105,21 +140,45 @@ func (c *collection) effectiveQuota() int64 {
 }
 
 // storeQuota stores the handle's quota in the collection. It retries until it succeeds or the handle closes.
-func (c *collection) storeQuota(quota int64, logger *slog.Logger) {
-	cmd := replica.NewCommand(0, replica.Op{Act: replica.SetQuota, At: uint64(quota)})
-	for {
-		err := c.strong(c.life)
-		if stored := c.instance.usage.quota.Get(); err == nil && stored != quota {
-			if _, err = c.group.Execute(c.life, cmd); err == nil && stored != 0 {
-				logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
-			}
-		}
+func (c *collection) storeQuota(n *node.Node, quota int64, logger *slog.Logger) {
+	for warned := false; ; {
+		err := c.tryStoreQuota(n, quota, logger)
 		if err == nil {
 			c.newQuota.Store(nil)
 			return
+		}
+		if errors.Is(err, errQuotaDeferred) && !warned {
+			warned = true
+			logger.Warn("the quota does not apply to other nodes yet", "err", err)
 		}
 		if !c.pause(c.life, keepPause) {
 			return
 		}
 	}
+}
+
+var errQuotaDeferred = errors.New("a member may not support quotas")
+
+func (c *collection) tryStoreQuota(n *node.Node, quota int64, logger *slog.Logger) error {
+	err := c.strong(c.life)
+	stored := c.instance.usage.quota.Get()
+	if err != nil || stored == quota {
+		return err
+	}
+	// Replicas of v0.3 cannot restore a snapshot that has a quota, so the first quota waits until they are upgraded.
+	for _, m := range c.group.Members() {
+		if stored != 0 {
+			break
+		}
+		if version, err := n.VersionOf(c.life, m.Peer); err != nil {
+			return fmt.Errorf("%w: %s cannot be reached: %w", errQuotaDeferred, m.Peer.Short(), err)
+		} else if version < transport.VersionQuota {
+			return fmt.Errorf("%w: %s runs v0.3 or earlier", errQuotaDeferred, m.Peer.Short())
+		}
+	}
+	_, err = c.group.Execute(c.life, replica.NewCommand(0, replica.Op{Act: replica.SetQuota, At: uint64(quota)}))
+	if err == nil && stored != 0 {
+		logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
+	}
+	return err
 }

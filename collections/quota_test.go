@@ -14,6 +14,8 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -39,8 +41,8 @@ func TestQuota(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
 		type outcome = collections.Outcome[string]
 		ctx, value := t.Context(), strings.Repeat("x", 300)
-		open := func(node int, opts ...collections.Option) *collections.Map[string, string] {
-			return opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(node), "m", opts...))
+		open := func(i int, opts ...collections.Option) *collections.Map[string, string] {
+			return opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(i), "m", opts...))
 		}
 		first := open(0, collections.Quota(1000))
 		var writers sync.WaitGroup
@@ -48,8 +50,8 @@ func TestQuota(t *testing.T) {
 			writers.Go(func() { first.Put(ctx, key, value) })
 		}
 		writers.Wait()
-		if s := first.Status(); s.Len < 1 || s.Size < 300 || s.Size > 1000 {
-			t.Fatalf("ten concurrent writes left %d elements with %d bytes, want 1 to 3", s.Len, s.Size)
+		if s := first.Status(); s.Len != 3 || s.Size < 900 || s.Size > 1000 {
+			t.Fatalf("ten concurrent writes left %d elements with %d bytes, want 3", s.Len, s.Size)
 		}
 		done[int](t)(first.Clear(ctx))
 
@@ -104,6 +106,76 @@ func TestQuotaOfOtherKinds(t *testing.T) {
 	})
 }
 
+// The quota rejects a write because of the collection's size, and not because of other calls or a stale copy.
+func TestQuotaUnderConcurrency(t *testing.T) {
+	t.Parallel()
+	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+		type stringMap = collections.Map[string, string]
+		ctx, value := t.Context(), strings.Repeat("x", 1000)
+		server := opened[*stringMap](t)(collections.NewMap[string, string](net.Node(0), "m", collections.Quota(5000)))
+		m := opened[*stringMap](t)(collections.NewMap[string, string](net.Node(1), "m", collections.Observer()))
+		awaitQuota(m, 5000)
+		net.SetLink(0, 1, testnet.Link{Delay: 5 * time.Millisecond})
+		done[string](t)(m.Put(ctx, "a", value))
+
+		var calls sync.WaitGroup
+		for range 8 {
+			calls.Go(func() {
+				for range 4 {
+					m.Put(ctx, "a", value)
+				}
+			})
+		}
+		synctest.Wait()
+		if _, err := m.Put(ctx, "b", value); err != nil {
+			t.Errorf("a put beside overwrites: %v", err)
+		}
+		calls.Wait()
+
+		done[string](t)(server.Delete(ctx, "b"))
+		exceedsQuota[collections.Outcome[string]](t, "PutIfAbsent on a stale copy")(m.PutIfAbsent(ctx, "b", strings.Repeat(value, 10)))
+
+		done[string](t)(server.Put(ctx, "a", "changed")) // The first attempts fail, so the updates share a command.
+		for i := range 6 {
+			calls.Go(func() {
+				_, err := m.Update(ctx, "a", func(string, bool) (string, bool) { return strings.Repeat(value, 10), i == 5 })
+				if errors.Is(err, collections.ErrQuotaExceeded) != (i == 5) {
+					t.Errorf("update %d: %v", i, err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		calls.Wait()
+	})
+}
+
+// A quota is not stored while a member could not restore a snapshot that has it.
+func TestQuotaWaitsForUpgrade(t *testing.T) {
+	t.Parallel()
+	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+		type intMap = collections.Map[int, int]
+		other := opened[*intMap](t)(collections.NewMap[int, int](net.Node(0), "m"))
+		previous := net.Add(func(c *node.Config) error {
+			open := c.NewHost
+			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
+				cfg.Speaks = transport.Versions{Min: 1, Max: transport.VersionQuota - 1}
+				return open(cfg)
+			}
+			return nil
+		})
+		net.DiscoverAll(t.Context())
+		old := opened[*intMap](t)(collections.NewMap[int, int](previous, "m", collections.Observer()))
+		m := opened[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Quota(1)))
+		time.Sleep(5 * time.Second)
+		if quota := other.Status().Quota; quota != 0 {
+			t.Errorf("the quota %d was stored beside an old member", quota)
+		}
+		exceedsQuota[collections.Outcome[int]](t, "a put of the handle with the option")(m.Put(t.Context(), 1, 1))
+		old.Close()
+		awaitQuota(other, 1)
+	})
+}
+
 // memoryWarnings is a log handler that counts the warnings about the memory limit.
 type memoryWarnings struct {
 	slog.Handler
@@ -123,8 +195,8 @@ func (w memoryWarnings) Handle(_ context.Context, r slog.Record) error {
 func TestMemoryWarning(t *testing.T) { // It changes the limit of the process, so it is not parallel.
 	simulated(t, 0, func(t *testing.T, net *testnet.Net) {
 		warnings := memoryWarnings{slog.DiscardHandler, make(chan struct{}, 10)}
-		node := net.Add(mosaik.WithLogger(slog.New(warnings)))
-		m := opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](node, "m"))
+		logged := net.Add(mosaik.WithLogger(slog.New(warnings)))
+		m := opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](logged, "m"))
 		grow := func(keys ...string) int {
 			for _, key := range keys {
 				done[string](t)(m.Put(t.Context(), key, strings.Repeat("x", 600<<10)))

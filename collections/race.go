@@ -156,10 +156,27 @@ func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost boo
 		c.races.add(key, true, xs...)
 		return true
 	}
+	if len(xs) > 1 && errors.Is(err, ErrQuotaExceeded) {
+		return c.serveSingly(key, turn, xs)
+	}
 	if err != nil {
 		c.leave(turn)
 	}
 	finish(xs, steps, version, err)
+	return false
+}
+
+// serveSingly is serve with one command for each call, so that the quota rejects only the calls that exceed it.
+func (c *collection) serveSingly(key replica.Text, turn uint64, xs []*racer) (lost bool) {
+	for _, x := range xs {
+		x.sent.Store(false)
+	}
+	for i := range xs {
+		if c.serve(key, turn, xs[i:i+1]) {
+			c.races.add(key, false, xs[i+1:]...)
+			return true
+		}
+	}
 	return false
 }
 

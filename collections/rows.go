@@ -186,7 +186,10 @@ func (c *collection) batches(ctx context.Context, ops []replica.Op) (Outcome[int
 		var a *wrote
 		var v Version
 		if act := ops[0].Act; act == replica.Push || act == replica.Schedule {
-			a, _, v, err = c.pushAll(ctx, ops[:n])
+			var full bool
+			if a, full, v, err = c.pushAll(ctx, ops[:n]); full && err == nil {
+				evicted, err = true, c.refuse(ErrQueueFull)
+			}
 		} else {
 			a, v, err = c.apply(ctx, c.command(ops[:n]...))
 		}

@@ -26,6 +26,9 @@ const VersionTraced = 4
 // VersionBaggage is the first version whose functions/1 and streams/1 have frames with baggage.
 const VersionBaggage = 5
 
+// VersionQuota is the first version whose collections can store a quota.
+const VersionQuota = 5
+
 // Protocols has all protocols that nodes speak, each with the version that brought it. A test compares them with the
 // source. The hello, which tells the versions, stays as it is.
 var Protocols = map[string]uint8{

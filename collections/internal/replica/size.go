@@ -38,13 +38,14 @@ func (c *Command) MaxGrowth() (n int64) {
 	return n
 }
 
-// Trial applies a command to a copy that the caller owns, and returns the size before and after it. Rows that have expired
-// at the time now count in neither. The command does not wait for its turn, and does not depend on a version.
-func (f *Frozen) Trial(c Command, now int64) (before, after int64) {
+// Trial applies a command to a copy that the caller owns. It returns the size before and after the command, and whether
+// the command's conditions held. Rows that have expired at the time now count in neither size. The command does not wait
+// for its turn, and does not depend on a version.
+func (f *Frozen) Trial(c Command, now int64) (before, after int64, held bool) {
 	at := At{Version: f.at.Version + 1, Time: now}
 	f.Apply(at, &Command{})
 	before = f.size
 	c.Since, c.History, c.Turn = 0, 0, 0
-	f.Apply(at, &c)
-	return before, f.size
+	held = f.Apply(at, &c).Problem == None
+	return before, f.size, held
 }

@@ -24,7 +24,7 @@ func TestSize(t *testing.T) {
 		for v := uint64(2); v < 1000; v++ {
 			op := Op{Act: actions[rng.IntN(len(actions))], Key: text(), To: rank(), Value: text(), At: rng.Uint64N(4), With: rng.Uint64N(4), TTL: rng.Int64N(9)}
 			cmd := NewCommand(typ.Digest(), op)
-			before, predicted := r.Freeze().Trial(cmd, int64(v))
+			before, predicted, _ := r.Freeze().Trial(cmd, int64(v))
 			r.Apply(At{Version: v, Time: int64(v)}, &cmd)
 			var sum int64
 			for row := range r.Freeze().Rows() {

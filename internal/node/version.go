@@ -1,0 +1,23 @@
+package node
+
+import (
+	"context"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// VersionOf returns the latest protocol version of a peer, which may be this node. It connects to the peer if necessary,
+// and gives up after 10 s if ctx has no deadline.
+func (n *Node) VersionOf(ctx context.Context, peer id.PeerID) (uint8, error) {
+	if peer == n.Host.ID() {
+		return transport.Spoken.Max, nil
+	}
+	s, err := n.Host.Open(ctx, peer, protocolStatus) // The peer never sees a stream that ends before its first byte.
+	if err != nil {
+		return 0, err
+	}
+	defer s.Abort(link.CodeCancelled)
+	return s.Speaks().Max, nil
+}
