@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, race, sim, e2e, faults, hostile, fuzz, qemu, 32bit, bench]
+        part: [tests, race, sim, e2e, faults, hostile, reach, fuzz, qemu, 32bit, bench]
     container:
       image: golang:1.26-bookworm
       options: --privileged
