@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -72,6 +73,17 @@ func flood(t *testing.T, s transport.Stream, block []byte, times int) {
 	}
 }
 
+// awaitHeap waits until the heap is at most mayGrow above before. The transport's buffers hold a part of a flood until the
+// node has read it.
+func awaitHeap(net *testnet.Net, before uint64, when string) {
+	net.WaitUntil("the heap is small "+when, func() error {
+		if grown := int64(heap()) - int64(before); grown > mayGrow {
+			return fmt.Errorf("it has grown by %d KiB", grown>>10)
+		}
+		return nil
+	})
+}
+
 // floods are how much a hostile peer writes: some hundred thousand frames.
 const (
 	framesInBlock = 10_000
@@ -115,9 +127,7 @@ func TestFloodOfRetries(t *testing.T) {
 		others = append(others, framed(wire.AppendRetry(nil, stream))...)
 	}
 	flood(t, s, others, blocks)
-	if grown := int64(heap()) - int64(before); grown > mayGrow {
-		t.Errorf("the heap has grown by %d KiB", grown>>10)
-	}
+	awaitHeap(net, before, "after retries")
 	b.lower()
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -163,9 +173,7 @@ func TestFloodOfCancels(t *testing.T) {
 		cancels = append(cancels, framed(wire.Cancel{Channel: uint32(i)}.Append(nil))...)
 	}
 	flood(t, s, cancels, blocks)
-	if grown := int64(heap()) - int64(before); grown > mayGrow {
-		t.Errorf("after cancels the heap has grown by %d KiB", grown>>10)
-	}
+	awaitHeap(net, before, "after cancels")
 	// Requests that were cancelled take a place until the loop has seen them, so that more are refused at some time.
 	channel := uint32(1)
 	for range blocks / 6 {
@@ -178,9 +186,7 @@ func TestFloodOfCancels(t *testing.T) {
 		}
 		flood(t, s, both, 1)
 	}
-	if grown := int64(heap()) - int64(before); grown > mayGrow {
-		t.Errorf("after subscriptions and cancels the heap has grown by %d KiB", grown>>10)
-	}
+	awaitHeap(net, before, "after subscriptions and cancels")
 	b.lower()
 	s.Abort(link.CodeCancelled)
 	c := consume[int](t, net.Node(1), streams.Named("flooded"))

@@ -114,7 +114,11 @@ func (r *relay) pass(ctx context.Context, c net.Conn) (h heard) {
 			h.err = err
 			return h
 		}
-		if h.err = x.say(answer); h.err != nil || refused {
+		if h.err = x.say(answer); h.err != nil {
+			return h
+		}
+		if refused {
+			io.Copy(io.Discard, x.stream) // The node closes the connection when it has read the refusal.
 			return h
 		}
 	}
