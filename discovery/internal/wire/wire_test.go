@@ -153,7 +153,9 @@ func TestNoFrameIsDecodedFromAPrefixOrWithATail(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		body := genFrame(t).Append(nil)
 		if f, err := Decode(body[:rapid.IntRange(0, len(body)-1).Draw(t, "cut")]); err == nil {
-			t.Fatalf("decoded a prefix as %#v", f)
+			if o, ok := f.(*Open); !ok || o.Self.Entry != nil { // The entry at the end of an Open is optional.
+				t.Fatalf("decoded a prefix as %#v", f)
+			}
 		}
 		if f, err := Decode(append(body, 0)); !errors.Is(err, fields.ErrMalformed) {
 			t.Fatalf("decoded with a tail as %#v, %v", f, err)
