@@ -248,8 +248,9 @@ func ExampleNewLock() {
 	// Output: true
 }
 
-// Declared once, a collection has the same name and types wherever it is opened.
-var Prices = collections.DefineMap[string, int]("prices")
+// Declared once, a collection has the same name, types and options wherever it is opened.
+var Prices = collections.DefineMap[string, int]("prices",
+	collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 10 * time.Millisecond})))
 
 func ExampleDefineMap() {
 	ctx := context.Background()

@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
@@ -43,8 +44,9 @@ func ExampleOpen_restart() {
 		}
 		defer net.Close()
 
+		alone := groups.WithConsensus(groups.Consensus{BootstrapDelay: 10 * time.Millisecond}) // No other member will come.
 		group, err := groups.Join(net, groups.KeyFrom("stock keepers"), NewStock,
-			groups.WithStorage(store), groups.ExpectMembers(1))
+			groups.WithStorage(store), groups.ExpectMembers(1), alone)
 		if err != nil {
 			log.Fatal(err)
 		}

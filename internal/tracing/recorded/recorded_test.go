@@ -4,10 +4,12 @@ import (
 	"context"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/tracing/recorded"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams"
@@ -23,7 +25,8 @@ func TestThreeNodes(t *testing.T) {
 	net := testnet.Loopback(t, 3, testnet.Nodes(mosaik.WithTracing(spans)))
 	net.DiscoverAll(t.Context())
 	orders := func(i int) *collections.Map[string, int] {
-		m, err := collections.NewMap[string, int](net.Node(i), "orders")
+		m, err := collections.NewMap[string, int](net.Node(i), "orders",
+			collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
 		if err != nil {
 			t.Fatal(err)
 		}
