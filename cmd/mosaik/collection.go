@@ -84,9 +84,13 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 	verb(joined("watch", name), "Print "+all+", and then each change", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return k.Watch(cmd.Context(), c)
 	})
-	verb(joined("export", name), "Print "+all+" as lines of JSON", func(cmd *cobra.Command, c collection.Config, _ []string) error {
-		return k.Export(cmd.Context(), c)
+	var jobStates bool
+	export := verb(joined("export", name), "Print "+all+" as lines of JSON", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		return k.Export(cmd.Context(), c, jobStates)
 	})
+	if k.Name == "queue" {
+		export.Flags().BoolVar(&jobStates, "job-states", false, "include which jobs are delayed, taken or failed, so that an import keeps that")
+	}
 	verb(joined("import", name), k.ImportDoes, func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		added, known, err := k.Import(cmd.Context(), c)
 		if err == nil || added > 0 {

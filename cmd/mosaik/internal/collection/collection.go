@@ -170,15 +170,6 @@ func (k *Kind) Watch(ctx context.Context, c Config) error {
 	})
 }
 
-// Export prints all elements as lines that Import reads.
-func (k *Kind) Export(ctx context.Context, c Config) error {
-	return k.with(ctx, c, false, func(h handle) error {
-		if err := h.Strong(ctx); err != nil {
-			return err
-		}
-		return h.Export(ctx, c.Out)
-	})
-}
 
 // printer prints one JSON text in a line, until writing fails.
 type printer struct {
