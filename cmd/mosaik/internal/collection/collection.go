@@ -170,7 +170,6 @@ func (k *Kind) Watch(ctx context.Context, c Config) error {
 	})
 }
 
-
 // printer prints one JSON text in a line, until writing fails.
 type printer struct {
 	to   io.Writer
