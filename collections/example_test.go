@@ -250,7 +250,7 @@ func ExampleNewLock() {
 
 // Declared once, a collection has the same name, types and options wherever it is opened.
 var Prices = collections.DefineMap[string, int]("prices",
-	collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 10 * time.Millisecond})))
+	collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
 
 func ExampleDefineMap() {
 	ctx := context.Background()

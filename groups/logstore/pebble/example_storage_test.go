@@ -44,7 +44,7 @@ func ExampleOpen_restart() {
 		}
 		defer net.Close()
 
-		alone := groups.WithConsensus(groups.Consensus{BootstrapDelay: 10 * time.Millisecond}) // No other member will come.
+		alone := groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}) // No other member will come.
 		group, err := groups.Join(net, groups.KeyFrom("stock keepers"), NewStock,
 			groups.WithStorage(store), groups.ExpectMembers(1), alone)
 		if err != nil {
