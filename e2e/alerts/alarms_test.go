@@ -37,7 +37,7 @@ func TestAlarms(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, began := newWorld(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*world) []fault{hosts, machines, members, stores, calls, jobs, quotas, logs, addresses, processes} {
+	for _, prepare := range []func(*world) []fault{hosts, machines, members, stores, installations, calls, jobs, quotas, logs, addresses, processes} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -210,6 +210,31 @@ func stores(w *world) []fault {
 		alarms: []string{"MosaikDiskSlow alone0", "MosaikCommandsSlow slow disk"},
 		happen: func() { slow.set(func(d *disk) { d.slow = 700 * time.Millisecond }) },
 	}}
+}
+
+// Two installations of one program, each with two members on disk, meet.
+func installations(w *world) []fault {
+	s := w.service("installations", 0)
+	var members []*member[add]
+	for i := range 4 {
+		s.addOn(&disk{dir: w.TempDir()})
+		members = append(members, join[add](w, s.Node(i), "twice", new(replica), groups.ExpectMembers(2)))
+	}
+	connect := func(a, b int) {
+		if err := s.Node(a).Discovery().Dial(w.ctx, s.Node(b).Addr()); err != nil {
+			w.Error(err)
+		}
+	}
+	connect(0, 1)
+	connect(2, 3)
+	return []fault{{[]string{"MosaikHistoryConflict twice"}, func() {
+		for _, m := range members {
+			if err := m.When().Online(w.ctx); err != nil {
+				w.Error(err)
+			}
+		}
+		connect(0, 2)
+	}}}
 }
 
 // tick is an item of a stream.

@@ -266,10 +266,12 @@ func checkDashboard(t *testing.T, s *server) {
 	ask = func(p shown) {
 		for _, q := range p.Targets {
 			asked++
-			series, err := s.query(chosen.Replace(q.Expr))
-			if err != nil || len(series) == 0 {
-				t.Errorf("%s: %d series, %v: %s", p.Title, len(series), err, q.Expr)
-			}
+			s.waitFor("the panel "+p.Title+" has data", func() string { // One process is still being restarted.
+				if series, err := s.query(chosen.Replace(q.Expr)); err != nil || len(series) == 0 {
+					return fmt.Sprintf("%d series, %v: %s", len(series), err, q.Expr)
+				}
+				return ""
+			})
 		}
 		for _, inner := range p.Panels {
 			ask(inner)
