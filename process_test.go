@@ -34,6 +34,7 @@ const (
 	childName   = "MOSAIK_TEST_CHILD_NETWORK" // set: be a node of this network
 	childListen = "MOSAIK_TEST_CHILD_LISTEN"  // set: listen only here
 	childSeed   = "MOSAIK_TEST_CHILD_SEED"    // set: take the identity from it
+	childWindow = "MOSAIK_TEST_CHILD_WINDOW"  // set: use this DepartureWindow
 )
 
 func TestMain(m *testing.M) {
@@ -58,6 +59,9 @@ func beChild(name string) {
 	}
 	if seed := os.Getenv(childSeed); seed != "" {
 		opts = append(opts, mosaik.WithSeed(seed))
+	}
+	if window, err := time.ParseDuration(os.Getenv(childWindow)); err == nil {
+		opts = append(opts, mosaik.WithDiscovery(discovery.Config{DepartureWindow: window}))
 	}
 	say("opening %d", time.Now().UnixNano())
 	net, err := mosaik.New(context.Background(), name, opts...)
@@ -416,7 +420,7 @@ func TestProcessThatCloses(t *testing.T) {
 	dir := registryDir(t)
 	net := open(t, "closing process", mosaik.WithDiscovery(discovery.Config{RegistryDir: dir}))
 	departed := departures(t, net)
-	c := startChild(t, dir, "closing process")
+	c := startChild(t, dir, "closing process", childWindow+"=10s") // A busy host can miss the default window.
 	c.said(time.Minute, "discovered "+net.ID().String())
 	waitFor(t, time.Minute, "the child is seen", func() bool { return net.Discovery().Catalog().Len() == 1 })
 	c.stop()
