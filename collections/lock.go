@@ -197,7 +197,7 @@ func heldUntil(m *machine) int64 {
 // leaveAll removes all callers of the handle from the line. If the lock was granted to one of calls, leaveAll frees it.
 // Another handle of the node can have the same number.
 func (l *Lock) leaveAll(ctx context.Context, calls map[uint64]bool) {
-	// The group applies the commands of a node in their order, so it has executed those of the callers, or never will.
+	// The group applies the commands of a node in their order, so it has executed the callers' commands, or never will.
 	a, _, err := l.apply(ctx, replica.Command{Turn: replica.NewTurn(0, l.turns.handle)})
 	if err == nil && a.Token != 0 && calls[a.Turn] {
 		_ = l.free(ctx, a.Token)

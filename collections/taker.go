@@ -373,7 +373,7 @@ func (t *taker) drop(token uint64) {
 	delete(t.held, token)
 }
 
-// hold adds a job to those of the handle, and reports whether it is new.
+// hold adds a job to the handle's jobs, and reports whether it is new.
 func (t *taker) hold(token uint64, key replica.Text) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -130,7 +130,7 @@ func (c *collection) removeAbandoned() {
 			cmds = append(cmds, replica.Command{Turn: replica.NewTurn(0, t.handle)})
 		}
 		if !c.persist(c.life, func(ctx context.Context) error {
-			// The group applies the commands of a node in order, so it has applied those of the callers or never will.
+			// The group applies the commands of a node in order, so it has applied the callers' commands or never will.
 			res, err := c.group.ExecuteMany(ctx, cmds...)
 			if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no line
 				return nil

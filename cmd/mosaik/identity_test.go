@@ -86,7 +86,7 @@ func networkCommands(cmd *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
-// Every command that joins a network reads an identity and a ticket. Here the ticket is that of another node, so each
+// Every command that joins a network reads an identity and a ticket. Here the ticket belongs to another node, so each
 // command fails before it opens its node.
 func TestEveryNetworkCommandTakesTicket(t *testing.T) {
 	t.Parallel()

@@ -23,7 +23,7 @@ func mergeCommand() *cobra.Command {
 
 Histories that are on disk and were bootstrapped separately usually belong to different
 installations, so they merge only on request. By default the commands of the losing history are
-applied after those of the other one. If both logs were compacted, the loser's state is discarded.
+applied after the winner's commands. If both logs were compacted, the loser's state is discarded.
 A merge cannot be undone: run "mosaik backup" in both installations first.
 
 Without --yes the command only prints what it would merge.`,
