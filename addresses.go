@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/mainline"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
@@ -92,7 +92,7 @@ func addPeers(c *node.Config, lists ...string) error {
 func addRouters(c *node.Config, lists ...string) error {
 	for _, list := range lists {
 		for _, text := range splitList(list) {
-			if err := mainline.CheckRouter(text); err != nil {
+			if err := dht.CheckRouter(text); err != nil {
 				return err
 			}
 			c.DHTRouters = append(c.DHTRouters, text)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	inner "github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
 // BenchmarkIdle measures what nodes cost that do nothing but stay in touch: processor time and traffic of one node. Each

@@ -12,7 +12,7 @@ require (
 	github.com/dustin/go-humanize v1.1.0 // the command: sizes such as 512MiB in flags
 	github.com/fxamacker/cbor/v2 v2.10.0 // codec.CBOR: a deterministic mode, and limits against hostile input
 	github.com/golang-jwt/jwt/v5 v5.3.1 // tokens in tickets/jwt: small, no dependencies, and each algorithm can be used without its global table
-	github.com/google/nftables v0.3.0 // tests: routers that translate addresses, in internal/netlab; the program nft is not on every machine
+	github.com/google/nftables v0.3.0 // tests: routers that translate addresses, in internal/testutil/netlab; the program nft is not on every machine
 	github.com/libp2p/go-libp2p v0.52.0 // connections, only in internal/transport/p2p: TCP and QUIC behind one interface, limits for each peer
 	github.com/libp2p/go-yamux/v5 v5.1.0 // settings of the multiplexer that libp2p uses on TCP
 	github.com/multiformats/go-multiaddr v0.16.1 // libp2p's type for addresses
@@ -31,7 +31,7 @@ require (
 	go.uber.org/goleak v1.3.0 // tests: no goroutine outlives Close
 	go.yaml.in/yaml/v3 v3.0.6 // tests: the Kubernetes manifest of the documentation, strictly
 	golang.org/x/crypto v0.59.0 // Argon2id for the network secret
-	golang.org/x/net v0.62.0 // messages of Multicast DNS, only in internal/lan: a parser that hostile input cannot make allocate
+	golang.org/x/net v0.62.0 // messages of Multicast DNS, only in internal/rendezvous/mdns: a parser that hostile input cannot make allocate
 	golang.org/x/sys v0.50.0 // addresses of the machine without netlink; tests: network namespaces
 	golang.org/x/term v0.48.0 // whether the output is a terminal
 	golang.org/x/text v0.44.0 // names and files as people save them: normal forms, byte-order marks

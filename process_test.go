@@ -21,11 +21,11 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
-	"github.com/mosaik-go/mosaik/internal/isolate"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/parallel"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // Some tests need nodes in processes of their own. For these the test binary starts itself again; the environment says

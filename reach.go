@@ -2,9 +2,9 @@ package mosaik
 
 import (
 	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/lan"
-	"github.com/mosaik-go/mosaik/internal/mainline"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -12,10 +12,10 @@ import (
 // registry. A node that keeps to its host has none, and sends nothing beyond it.
 func sources(c *node.Config) (out []agent.Source) {
 	if c.Reach >= transport.ReachLAN && !c.WithoutMDNS {
-		out = append(out, lan.New(c.Network, append([]string{c.Secret}, c.FormerSecrets...)...))
+		out = append(out, mdns.New(c.Network, append([]string{c.Secret}, c.FormerSecrets...)...))
 	}
 	if c.Reach == transport.ReachInternet && !c.WithoutDHT {
-		out = append(out, mainline.New(mainline.Config{
+		out = append(out, dht.New(dht.Config{
 			Network: c.Network,
 			Secret:  c.Secret,
 			Former:  c.FormerSecrets,

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"

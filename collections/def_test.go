@@ -7,7 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 

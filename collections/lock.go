@@ -13,7 +13,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/internal/steady"
+	"github.com/mosaik-go/mosaik/internal/monotime"
 )
 
 // leaseTime is the default of [LeaseTime].
@@ -37,7 +37,7 @@ type lock struct {
 	*collection
 	self  string
 	ttl   time.Duration
-	clock *steady.Clock // measures leases on this node: this copy of the group's time may lag
+	clock *monotime.Clock // measures leases on this node: this copy of the group's time may lag
 
 	open   context.Context // ends when the lock is closed, before life
 	stop   context.CancelFunc
@@ -80,7 +80,7 @@ func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Lock{&lock{handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: steady.New(0), mine: make(map[*Lease]struct{}), calls: make(map[uint64]bool)}}
+	l := &Lock{&lock{handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: monotime.New(0), mine: make(map[*Lease]struct{}), calls: make(map[uint64]bool)}}
 	open, stop := context.WithCancelCause(context.Background())
 	l.open, l.stop = open, func() { stop(ErrClosed) }
 	c.turns.granted = func(ctx context.Context, token uint64) { _ = l.free(ctx, token) } // or the lease expires

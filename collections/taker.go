@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/monotime"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/steady"
 )
 
 // taker takes jobs for the calls of Take that wait on a handle, first come, first served. One goroutine does it while
@@ -22,8 +22,8 @@ type taker struct {
 	c      *collection
 	worker string // name of the node
 	logger *slog.Logger
-	clock  *steady.Clock // measures leases on this node
-	warned sync.Once     // see warnUnreadable
+	clock  *monotime.Clock // measures leases on this node
+	warned sync.Once       // see warnUnreadable
 
 	open   context.Context // ends when no more jobs are to be taken, before the life of the collection
 	stop   context.CancelFunc
@@ -41,7 +41,7 @@ type taker struct {
 
 func newTaker(net *mosaik.Network, c *collection) *taker {
 	t := &taker{
-		c: c, worker: net.Discovery().Describe(net.ID()), clock: steady.New(0),
+		c: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
 		held: make(map[uint64]replica.Text), running: make(map[*job]func()),
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}

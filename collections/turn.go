@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/retry"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // turns gives the callers of a handle their places in the line of the collection, see [replica.NewTurn].
@@ -162,9 +162,9 @@ func (t *turns) pending() []uint64 {
 
 // persist calls try with backoff until it succeeds. It returns false if ctx or the group ended first.
 func (c *collection) persist(ctx context.Context, try func(context.Context) error) bool {
-	backoff := retry.Doubling(10*time.Millisecond, time.Second)
+	backoff := backoff.Exponential(10*time.Millisecond, time.Second)
 	for failures := 1; try(ctx) != nil; failures++ {
-		if !c.pause(ctx, backoff.After(failures, rand.Float64())) {
+		if !c.pause(ctx, backoff.Delay(failures, rand.Float64())) {
 			return false
 		}
 	}

@@ -3,7 +3,7 @@ package discovery
 import (
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
 // A peer of this host is gone if the registry has nothing of it. Of one that has been elsewhere the registry knows
@@ -19,7 +19,7 @@ func TestGoneHere(t *testing.T) {
 	if !a.GoneHere(here) || a.GoneHere(far) || a.GoneHere(PeerAddr{ID: other}) {
 		t.Errorf("not in the registry: here %v, elsewhere %v", a.GoneHere(here), a.GoneHere(far))
 	}
-	reg, err := registry.Open(dir, w.network, other)
+	reg, err := local.Open(dir, w.network, other)
 	if err != nil {
 		t.Fatal(err)
 	}

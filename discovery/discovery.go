@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/monotime"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/steady"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -90,7 +90,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 		env.Clock = time.Now
 	}
 	if env.Elapsed == nil {
-		clock := steady.New(0)
+		clock := monotime.New(0)
 		env.Elapsed = func() time.Duration {
 			passed, _ := clock.Read()
 			return passed

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -47,7 +47,7 @@ func (s *hostRegistry) find(l life) (found bool) {
 }
 
 // watch waits, beside the caller, for the end of a process that a connected peer runs in.
-func (s *hostRegistry) watch(f registry.Found) {
+func (s *hostRegistry) watch(f local.Found) {
 	l := life{f.Addr.ID, transport.Incarnation(f.Life)}
 	if l.incarnation == 0 || !f.Watchable() || !s.d.host.Connected(l.peer) || !s.ends.begin(l) {
 		return

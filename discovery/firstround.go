@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // The first round of discovery ends when every source has looked for peers once, and the first attempt to reach each peer
@@ -50,7 +50,7 @@ func (d inner) Discovering() string {
 	expired := time.Now().After(d.first.deadline)
 	h.mu.Unlock()
 	if len(targets) > maxPendingShown {
-		targets = []string{words.Count(len(targets), "peer")}
+		targets = []string{humanize.Count(len(targets), "peer")}
 	}
 	for _, t := range targets {
 		pending = append(pending, "the first attempt to reach "+t)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/retry"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -31,7 +31,7 @@ type former struct {
 // comes back knows no other node, and only those that stayed know where it is.
 func (d *Discovery) runFormer() {
 	events := d.bus.subscribe(d.loopCtx, 4*formerMost)
-	pauses := retry.Doubling(formerMin, formerMax)
+	pauses := backoff.Exponential(formerMin, formerMax)
 	var places []former
 	tries := 0
 	timer := time.NewTimer(formerMin)
@@ -55,7 +55,7 @@ func (d *Discovery) runFormer() {
 				d.lookAtFormer(places)
 				tries++
 			}
-			timer.Reset(pauses.After(max(1, tries), rand.Float64()))
+			timer.Reset(pauses.Delay(max(1, tries), rand.Float64()))
 		}
 	}
 }

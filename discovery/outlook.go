@@ -3,9 +3,9 @@ package discovery
 import (
 	"strings"
 
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // describeOutlook says in a sentence whether others can reach a node, how, and if not, why. It is empty for a simulated
@@ -38,7 +38,7 @@ func describeOutlook(o transport.Outlook, table *names.Table) string {
 			text += "; peers that cannot dial that address reach it through " + strings.Join(relays, " and ")
 		}
 		if o.Relayed > 0 {
-			text += "; it relays for " + words.Count(o.Relayed, "peer")
+			text += "; it relays for " + humanize.Count(o.Relayed, "peer")
 		}
 		return text
 	case len(o.Relays) == 0:

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
 // Times between looks into the same-host registry.
@@ -19,10 +19,10 @@ const (
 // hostRegistry is a node's use of the same-host registry. A nil hostRegistry does nothing.
 type hostRegistry struct {
 	d       *Discovery
-	regs    []*registry.Registry // those that could be used at the start
-	readdr  chan struct{}        // capacity one: the addresses or the incarnation changed
-	missing chan PeerID          // peers that were listed and did not answer
-	arrived chan life            // peers to which a connection is up
+	regs    []*local.Registry // those that could be used at the start
+	readdr  chan struct{}     // capacity one: the addresses or the incarnation changed
+	missing chan PeerID       // peers that were listed and did not answer
+	arrived chan life         // peers to which a connection is up
 	ends    ends
 	stopped chan struct{} // closed when runRegistry has ended
 
@@ -46,13 +46,13 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 		arrived: make(chan life, 64),
 		stopped: make(chan struct{}),
 	}
-	wanted := registry.Dirs()
+	wanted := local.Dirs()
 	if d.cfg.RegistryDir != "" {
 		wanted = []string{d.cfg.RegistryDir}
 	}
 	var errs []error
 	for _, dir := range wanted {
-		reg, err := registry.Open(dir, d.env.Network, d.self)
+		reg, err := local.Open(dir, d.env.Network, d.self)
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -77,7 +77,7 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 }
 
 // claim makes sure that no other process of this host runs this node.
-func claim(reg *registry.Registry) error {
+func claim(reg *local.Registry) error {
 	for end := time.Now().Add(holderGrace); ; time.Sleep(10 * time.Millisecond) {
 		pid, ok := reg.Claim()
 		switch {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/registry"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // These tests use real files, whose times are of the real clock, so they run in real time.
@@ -32,7 +32,7 @@ func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 		t.Errorf("status %+v", s.Registry)
 	}
 	files := func() int {
-		reg, err := registry.Open(o.RegistryDir, w.network, PeerID{})
+		reg, err := local.Open(o.RegistryDir, w.network, PeerID{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +95,7 @@ func TestRegistryAfterLogout(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	run, temp := t.TempDir(), t.TempDir()
 	session := filepath.Join(run, "1000")
-	t.Setenv(registry.Env, "")
+	t.Setenv(local.Env, "")
 	t.Setenv("XDG_RUNTIME_DIR", session)
 	t.Setenv("TMPDIR", temp)
 	node := newWorld(t).start(nodeOptions{registry: true})

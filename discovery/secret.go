@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // Limits of what is remembered and logged of strangers. Any program that knows the network's name can be one, under any
@@ -145,7 +145,7 @@ func (d *Discovery) Note() string {
 
 // strangersNote says that n peers are refused.
 func strangersNote(n int) string {
-	text := words.Count(n, "peer") + " of this network"
+	text := humanize.Count(n, "peer") + " of this network"
 	switch {
 	case n == 1:
 		text += " is"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // Status explains the state of discovery on a node.
@@ -215,19 +215,19 @@ func (h *neighbours) contactStatus() (out []ContactStatus) {
 // String explains the status in a few lines.
 func (s Status) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s\n", words.Count(s.Peers, "peer"), words.Count(len(s.Neighbours), "neighbour"))
+	fmt.Fprintf(&b, "%s, %s\n", humanize.Count(s.Peers, "peer"), humanize.Count(len(s.Neighbours), "neighbour"))
 	over := make(map[string]int)
 	for _, c := range s.Connections {
 		over[c.Transport]++
 	}
 	for _, transport := range slices.Sorted(maps.Keys(over)) {
-		fmt.Fprintf(&b, "%s over %s\n", words.Count(over[transport], "connection"), transport)
+		fmt.Fprintf(&b, "%s over %s\n", humanize.Count(over[transport], "connection"), transport)
 	}
 	if !s.AloneSince.IsZero() {
 		fmt.Fprintf(&b, "no neighbour since %s\n", s.AloneSince.Format(time.TimeOnly))
 	}
 	if s.Lost > 0 {
-		fmt.Fprintf(&b, "%s cannot be reached\n", words.Count(s.Lost, "known peer"))
+		fmt.Fprintf(&b, "%s cannot be reached\n", humanize.Count(s.Lost, "known peer"))
 	}
 	for _, note := range s.Notes() {
 		b.WriteString(note)
@@ -280,22 +280,22 @@ func (s Status) Notes() []string {
 	if len(silent) > 0 && s.Peers == 0 { // a node in company does without them: they may have been replaced
 		c := silent[0]
 		note("no sign of life from %s, such as %s, last seen %s",
-			words.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), words.Moment(c.Seen))
+			humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), humanize.Moment(c.Seen))
 	}
 	out = append(out, s.unreachableNotes()...)
 	if len(s.Strangers) > 0 {
 		x := slices.MaxFunc(s.Strangers, func(a, b StrangerStatus) int { return a.Last.Compare(b.Last) })
-		note("%s; the latest was %s at %s", strangersNote(len(s.Strangers)), s.names.Describe(x.Peer), words.Moment(x.Last))
+		note("%s; the latest was %s at %s", strangersNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Moment(x.Last))
 	}
 	if s.Drift != nil {
 		side := "behind"
 		if s.Drift.Ahead {
 			side = "ahead of"
 		}
-		note("the clock of peer %s is %s %s this node's", s.names.Describe(s.Drift.Peer), words.Span(s.Drift.Off), side)
+		note("the clock of peer %s is %s %s this node's", s.names.Describe(s.Drift.Peer), humanize.Span(s.Drift.Off), side)
 	}
 	if s.Duplicate != nil {
-		note("%s; last noticed at %s", duplicateNote, words.Moment(s.Duplicate.At))
+		note("%s; last noticed at %s", duplicateNote, humanize.Moment(s.Duplicate.At))
 	}
 	if len(s.Self.Addrs) == 0 {
 		note(noAddressNote)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
 // A node that is not to be listed learns of all others, and none of them ever has a sign of it.
@@ -53,7 +53,7 @@ func TestUnlistedNodeIsNotInTheRegistry(t *testing.T) {
 	o.unlisted = true
 	quiet := w.start(o)
 	eventually(t, time.Minute, "the quiet node sees the other", func() bool { return quiet.sees(a) })
-	reg, err := registry.Open(o.RegistryDir, w.network, PeerID{})
+	reg, err := local.Open(o.RegistryDir, w.network, PeerID{})
 	if err != nil {
 		t.Fatal(err)
 	}

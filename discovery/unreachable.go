@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // Limits of the record of unreachable addresses. Any host can announce any number of addresses.
@@ -192,7 +192,7 @@ func (s Status) unreachableNotes() (notes []string) {
 		notes = append(notes, u.Problem())
 	}
 	if more := len(s.Unreachable) - len(notes); more > 0 {
-		notes = append(notes, fmt.Sprintf("%s cannot be reached either", words.Count(more, "other announced node")))
+		notes = append(notes, fmt.Sprintf("%s cannot be reached either", humanize.Count(more, "other announced node")))
 	}
 	return notes
 }

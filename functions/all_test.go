@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // BackupInfo describes a backup.
@@ -38,9 +38,9 @@ type BackupInfo struct {
 
 // String returns a description in one line.
 func (b BackupInfo) String() string {
-	text := fmt.Sprintf("backup of group %s after %s, taken at %s", b.Group.Short(), words.Count(b.Index, "command"), b.Taken.Format(time.RFC3339))
+	text := fmt.Sprintf("backup of group %s after %s, taken at %s", b.Group.Short(), humanize.Count(b.Index, "command"), b.Taken.Format(time.RFC3339))
 	if b.Replay > 0 {
-		text += ", " + words.Number(b.Replay) + " of them to be replayed"
+		text += ", " + humanize.Number(b.Replay) + " of them to be replayed"
 	}
 	return text
 }

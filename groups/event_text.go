@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // String describes the event in a line.
@@ -17,13 +17,13 @@ func (e Event) String() string {
 			b.WriteString(": there is no leader")
 		}
 	case Lagged:
-		fmt.Fprintf(&b, ": %s missed", words.Count(e.Missed, "event"))
+		fmt.Fprintf(&b, ": %s missed", humanize.Count(e.Missed, "event"))
 	case Merged:
-		fmt.Fprintf(&b, ": history %s with %s is part of %s", e.From, words.Count(e.Commands, "command"), e.Into)
+		fmt.Fprintf(&b, ": history %s with %s is part of %s", e.From, humanize.Count(e.Commands, "command"), e.Into)
 	case Diverged:
-		fmt.Fprintf(&b, ": %s of history %s not taken over into %s", words.Count(e.Commands, "command"), e.From, e.Into)
+		fmt.Fprintf(&b, ": %s of history %s not taken over into %s", humanize.Count(e.Commands, "command"), e.From, e.Into)
 	case Forked:
-		fmt.Fprintf(&b, ": from history %s, which lost %s, to %s", e.From, words.Count(len(e.Lost), "voter"), e.Into)
+		fmt.Fprintf(&b, ": from history %s, which lost %s, to %s", e.From, humanize.Count(len(e.Lost), "voter"), e.Into)
 		if e.Lossy {
 			b.WriteString("; acknowledged commands may be missing")
 		}

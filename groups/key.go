@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/stretch"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -167,7 +167,7 @@ func keyFrom(secret string) Key {
 	if known {
 		return k
 	}
-	k = Key{secret: stretch.Key(hashed[:], []byte(argonSalt), argonPasses, argonMemory)}
+	k = Key{secret: handshake.StretchKey(hashed[:], []byte(argonSalt), argonPasses, argonMemory)}
 	keys.Lock()
 	defer keys.Unlock()
 	if keys.of == nil || len(keys.of) >= keysMax {

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
 // memberEnv makes the test binary a member of the group of this name, until its input ends.
@@ -67,7 +67,7 @@ func TestOneOfTwoProcessesIsKilled(t *testing.T) {
 			g := join(t, net, groups.KeyFrom(c.name))
 			within(t, patience, "online", g.When().Online)
 
-			other := proctest.Start(t, proctest.Self(memberEnv+"="+c.name, memberEnv+"_LISTEN="+c.listen, registry.Env+"="+dir))
+			other := proctest.Start(t, proctest.Self(memberEnv+"="+c.name, memberEnv+"_LISTEN="+c.listen, local.Env+"="+dir))
 			defer other.Kill()
 			other.Expect("^online$")
 			settled(t, []*counterGroup{g, g})

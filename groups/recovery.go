@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // LeadershipTransfer makes the peer the leader, which must be a voting member that is there and not far behind. It
@@ -65,7 +65,7 @@ func (p Plan) String() string {
 	}
 	fmt.Fprintf(&b, "recovery of history %s: %s continues", p.History, p.names.Describe(p.Founder))
 	if n := len(p.Survivors) - 1; n > 0 {
-		b.WriteString(" with " + words.Count(n, "other member"))
+		b.WriteString(" with " + humanize.Count(n, "other member"))
 	} else {
 		b.WriteString(" alone")
 	}
@@ -75,12 +75,12 @@ func (p Plan) String() string {
 		b.WriteString("\n  commands that only the missing voters have are lost, unless those come back")
 	}
 	for _, s := range p.Survivors {
-		fmt.Fprintf(&b, "\n  %s survives: log up to %d of term %d, %s committed", p.names.Describe(s.Peer), s.Last, s.Term, words.Count(s.Committed, "command"))
+		fmt.Fprintf(&b, "\n  %s survives: log up to %d of term %d, %s committed", p.names.Describe(s.Peer), s.Last, s.Term, humanize.Count(s.Committed, "command"))
 	}
 	for _, m := range p.Missing {
 		fmt.Fprintf(&b, "\n  %s is missing: %s", p.names.Describe(m.Peer), m.Why)
 		if !m.Seen.IsZero() {
-			fmt.Fprintf(&b, ", last seen %s ago", words.Span(time.Since(m.Seen)))
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(time.Since(m.Seen)))
 		}
 	}
 	return b.String()

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // schema is what the commands of a group are: what members compare when they meet, and what a log on disk says of itself,
@@ -89,13 +89,13 @@ func (e *olderProgram) Is(target error) bool { return target == ErrSchemaMismatc
 // payloads did not name types.
 const schemaVersion = 3
 
-// Fields implements [fields.Message].
-func (s *schema) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (s *schema) Fields(c *wirefmt.Cursor) {
 	version, description := uint8(schemaVersion), []byte(s.description)
 	if s.untyped {
 		version = 2
 	}
-	if fields.Byte(c, &version); version < 1 || version > schemaVersion {
+	if wirefmt.Byte(c, &version); version < 1 || version > schemaVersion {
 		c.FailWith(errors.New("it is in a form that this version does not know"))
 	}
 	c.Array(s.fingerprint[:])
@@ -107,10 +107,10 @@ func (s *schema) Fields(c *fields.Cursor) {
 	s.untyped, s.description = version < 3, string(description)
 }
 
-func (s schema) encode() []byte { return fields.Append(nil, &s) }
+func (s schema) encode() []byte { return wirefmt.Append(nil, &s) }
 
 func decodeSchema(b []byte) (s schema, err error) {
-	if err = fields.Decode(b, &s); errors.Is(err, fields.ErrMalformed) {
+	if err = wirefmt.Decode(b, &s); errors.Is(err, wirefmt.ErrMalformed) {
 		err = errors.New("it is cut off")
 	}
 	return s, err

@@ -16,11 +16,11 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -431,7 +431,7 @@ func TestStateIsNotForStrangers(t *testing.T) {
 	}
 	ask := func(s transport.Stream, group id.ID) {
 		t.Helper()
-		if _, err := s.Write(frame(fields.Append(nil, &snap.Question{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
+		if _, err := s.Write(frame(wirefmt.Append(nil, &snap.Question{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
 			t.Fatal(err)
 		}
 		got := make([]byte, 5)
@@ -459,7 +459,7 @@ func TestStateIsNotForStrangers(t *testing.T) {
 	refused := 0
 	for range 12 {
 		s := open()
-		s.Write(frame(fields.Append(nil, &snap.Question{})))
+		s.Write(frame(wirefmt.Append(nil, &snap.Question{})))
 		if _, err := io.ReadFull(s, make([]byte, 5)); err != nil {
 			refused++
 		}

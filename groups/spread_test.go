@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -204,7 +204,7 @@ func (g *Group[C, Q, R]) Status() Status {
 	st.LogEntries, st.LogBytes = int(s.LogLast+1-s.LogFirst), s.LogBytes
 	st.LogCut = s.LogCut
 	for _, r := range g.host.Refusals() {
-		st.Refused = append(st.Refused, Refusal{Peer: r.Peer, Reason: r.String(), Since: r.Since, Retry: r.Retry})
+		st.Refused = append(st.Refused, Refusal{Peer: r.Peer, Reason: r.String(), Since: r.Since, Retry: r.NextAttempt})
 	}
 	return st
 }
@@ -252,12 +252,12 @@ func (m Member) String() string {
 	case !m.Reachable:
 		b.WriteString(" is not reachable")
 		if !m.LastSeen.IsZero() {
-			fmt.Fprintf(&b, ", last seen %s ago", words.Span(time.Since(m.LastSeen)))
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(time.Since(m.LastSeen)))
 		}
 	case m.Leader:
 		b.WriteString(" leads")
 	case !m.Stalled.IsZero():
-		fmt.Fprintf(&b, " is connected, and its disk has confirmed no writes for %s", words.Span(time.Since(m.Stalled)))
+		fmt.Fprintf(&b, " is connected, and its disk has confirmed no writes for %s", humanize.Span(time.Since(m.Stalled)))
 	}
 	return b.String()
 }
@@ -271,7 +271,7 @@ func (s Status) String() string {
 	fmt.Fprintf(&b, "group %s on %s: ", names.Label(s.Name, s.Group.Short()), s.names.Describe(s.Self))
 	role, since := cmp.Or(s.role, s.Role.String()), ""
 	if !s.Since.IsZero() {
-		since = " for " + words.Span(time.Since(s.Since))
+		since = " for " + humanize.Span(time.Since(s.Since))
 	}
 	switch {
 	case s.Failed != nil:
@@ -289,7 +289,7 @@ func (s Status) String() string {
 	} else {
 		fmt.Fprintf(&b, "led by %s", s.names.Describe(s.Leader))
 	}
-	fmt.Fprintf(&b, ", %s applied, %d of %s vote", words.Count(s.Committed, "command"), s.Voters, words.Count(len(s.Members), "member"))
+	fmt.Fprintf(&b, ", %s applied, %d of %s vote", humanize.Count(s.Committed, "command"), s.Voters, humanize.Count(len(s.Members), "member"))
 	if s.Note != "" {
 		fmt.Fprintf(&b, "\n  %s", s.Note)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // Network is what the nodes of a network say, put together.
@@ -150,7 +150,7 @@ func mergeViews(nodes []Peer, views []view) Group {
 		}
 	}
 	if lacks := g.VotersExpected - g.Voters; g.Online && lacks > 0 {
-		g.Notes = append(g.Notes, fmt.Sprintf("the group has %d of %d expected voters: start %s", g.Voters, g.VotersExpected, words.Count(lacks, "more member")))
+		g.Notes = append(g.Notes, fmt.Sprintf("the group has %d of %d expected voters: start %s", g.Voters, g.VotersExpected, humanize.Count(lacks, "more member")))
 	}
 	for _, v := range views[1:] {
 		if v.leads() && first.leads() && v.Online {
@@ -204,7 +204,7 @@ func seen(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
-	return ", last seen at " + words.Moment(at)
+	return ", last seen at " + humanize.Moment(at)
 }
 
 // markRivals notes which groups have several histories.

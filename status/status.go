@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // Node is what a node knows.
@@ -134,7 +134,7 @@ type Ancestor struct {
 
 // String describes the history.
 func (a Ancestor) String() string {
-	text := fmt.Sprintf("continues history %s of %s: %s", a.History, words.Count(a.Commands, "command"), a.How)
+	text := fmt.Sprintf("continues history %s of %s: %s", a.History, humanize.Count(a.Commands, "command"), a.How)
 	if a.Lossy {
 		text += "; acknowledged commands may be missing"
 	}
@@ -213,7 +213,7 @@ type Channel struct {
 // String describes the node in a few lines.
 func (n Node) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "node %s sees %s\n", n.Label(), words.Count(n.Known, "peer"))
+	fmt.Fprintf(&b, "node %s sees %s\n", n.Label(), humanize.Count(n.Known, "peer"))
 	for _, g := range n.Groups {
 		fmt.Fprintf(&b, "group %s: %s\n", g.Label(), g.state())
 		for _, note := range g.Notes {
@@ -225,7 +225,7 @@ func (n Node) String() string {
 		if s.Producer {
 			what, others = "produces", "consumer"
 		}
-		fmt.Fprintf(&b, "%s %s: %s", what, s.Label(), words.Count(len(s.Channels), others))
+		fmt.Fprintf(&b, "%s %s: %s", what, s.Label(), humanize.Count(len(s.Channels), others))
 		if s.Reason != "" {
 			fmt.Fprintf(&b, "; %s", s.Reason)
 		}
@@ -258,7 +258,7 @@ func (g *Group) state() string {
 	case !g.Online:
 		return fmt.Sprintf("offline as %s: %s", g.Role, g.Reason)
 	default:
-		return fmt.Sprintf("online as %s, %s, %s applied", g.Role, words.Count(len(g.Members), "member"), words.Count(g.Applied, "command"))
+		return fmt.Sprintf("online as %s, %s, %s applied", g.Role, humanize.Count(len(g.Members), "member"), humanize.Count(g.Applied, "command"))
 	}
 }
 

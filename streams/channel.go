@@ -6,9 +6,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
@@ -80,10 +80,10 @@ func (c Channel) String() string {
 	}
 	s := c.Stats()
 	if s.Connected {
-		state += " for " + words.Span(s.Uptime)
+		state += " for " + humanize.Span(s.Uptime)
 	}
 	if keys := c.Keys(); len(keys) > 0 {
-		state += ", " + words.Count(len(keys), "key")
+		state += ", " + humanize.Count(len(keys), "key")
 	}
 	return fmt.Sprintf("%s to %s (%d), %s, %s", c.names.Describe(c.Producer()), c.names.Describe(c.Consumer()), c.Number(), state, s.counts())
 }
@@ -114,24 +114,24 @@ type Stats struct {
 func (s Stats) String() string {
 	up := "not connected"
 	if s.Connected {
-		up = "up for " + words.Span(s.Uptime)
+		up = "up for " + humanize.Span(s.Uptime)
 	}
 	return up + ", " + s.counts()
 }
 
 func (s Stats) counts() string {
-	out := words.Count(s.Items, "item")
+	out := humanize.Count(s.Items, "item")
 	if s.Items > 0 {
 		out += " of " + humanBytes(s.Bytes)
 	}
 	if s.Dropped > 0 {
-		out += ", " + words.Number(s.Dropped) + " dropped"
+		out += ", " + humanize.Number(s.Dropped) + " dropped"
 	}
 	if s.Undelivered > 0 {
-		out += ", " + words.Number(s.Undelivered) + " undelivered"
+		out += ", " + humanize.Number(s.Undelivered) + " undelivered"
 	}
 	if s.Queued > 0 {
-		out += ", " + words.Number(s.Queued) + " queued"
+		out += ", " + humanize.Number(s.Queued) + " queued"
 	}
 	return out
 }
@@ -139,7 +139,7 @@ func (s Stats) counts() string {
 func humanBytes(n uint64) string {
 	const unit = 1024
 	if n < unit {
-		return words.Count(n, "byte")
+		return humanize.Count(n, "byte")
 	}
 	value, prefix := float64(n)/unit, 0
 	for value >= unit && prefix < 3 {

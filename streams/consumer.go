@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/retry"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
@@ -49,7 +49,7 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 	if err != nil {
 		return nil, err
 	}
-	backoff, err := s.backoff.withDefaults()
+	b, err := s.backoff.withDefaults()
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +65,8 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 		Admit:   s.admit,
 		Online:  s.onlineRule(0),
 		Backoff: engine.Backoff{
-			Pauses: retry.Pauses{First: backoff.Initial, Max: backoff.Max, Factor: backoff.Multiplier, Jitter: backoff.Jitter},
-			GiveUp: backoff.GiveUp,
+			Policy: backoff.Policy{Initial: b.Initial, Max: b.Max, Factor: b.Multiplier, Jitter: b.Jitter},
+			GiveUp: b.GiveUp,
 		},
 		RemoteOnly: s.remoteOnly,
 		Nearest:    s.nearest,

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"

@@ -3,7 +3,7 @@ package streams
 import (
 	"fmt"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
@@ -27,7 +27,7 @@ func (g Gap) String() string {
 	default:
 		about = "at most "
 	}
-	return fmt.Sprintf("missing %s%s of %s: %v", about, words.Count(g.Lost, "item"), g.Producer.Short(), g.Cause)
+	return fmt.Sprintf("missing %s%s of %s: %v", about, humanize.Count(g.Lost, "item"), g.Producer.Short(), g.Cause)
 }
 
 // GapCause says why items are missing.

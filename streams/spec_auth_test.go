@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
-	"github.com/mosaik-go/mosaik/internal/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/tickets"

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/retry"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
@@ -28,7 +28,7 @@ type Refusal struct {
 
 // String describes the refusal.
 func (r Refusal) String() string {
-	return r.names.Describe(r.Peer) + ": " + engine.Refusal{Code: link.Code(r.Reason), Detail: r.Detail, Remote: r.Remote, Attempts: retry.Attempts{Tries: r.Tries}}.String()
+	return r.names.Describe(r.Peer) + ": " + engine.Refusal{Code: link.Code(r.Reason), Detail: r.Detail, Remote: r.Remote, State: backoff.State{Failures: r.Tries}}.String()
 }
 
 func refusals(table *names.Table, in []engine.Refusal) []Refusal {
@@ -37,7 +37,7 @@ func refusals(table *names.Table, in []engine.Refusal) []Refusal {
 		out[i] = Refusal{
 			names: table,
 			Peer:  r.Peer, Reason: Reason(r.Code), Detail: r.Detail, Remote: r.Remote,
-			Since: r.Since, Tries: r.Tries, Retry: r.Retry,
+			Since: r.Since, Tries: r.Failures, Retry: r.NextAttempt,
 		}
 	}
 	return out
@@ -107,7 +107,7 @@ func (s Status) String() string {
 	if s.Reason != "" {
 		state += ": " + s.Reason
 	}
-	fmt.Fprintf(&b, "%s of %q (%s), %s, %s", what, s.Name, s.Stream.Short(), state, words.Count(len(s.Channels), others))
+	fmt.Fprintf(&b, "%s of %q (%s), %s, %s", what, s.Name, s.Stream.Short(), state, humanize.Count(len(s.Channels), others))
 	if len(s.Channels) == 0 && len(s.Refused) == 0 && !s.Producer {
 		b.WriteString("; no node that is known produces the stream")
 	}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/leak"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 var followersFlag = flags.Int("followers", 200, "`number` of clients that follow a map in TestManyFollowers")

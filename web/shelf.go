@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // handle is a collection of any kind, with keys and values as JSON.
@@ -273,7 +273,7 @@ func missing(what, name string, names []string) error {
 			list[i] = fmt.Sprintf("%q", names[i])
 		}
 		if there = "there is " + strings.Join(list, ", "); n > namesMost {
-			there += " and " + words.Number(n-namesMost) + " more"
+			there += " and " + humanize.Number(n-namesMost) + " more"
 		}
 	}
 	return failf(functions.NotFound, "no node has a %s %.80q: %s", what, name, there)

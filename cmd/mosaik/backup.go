@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/platform"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 func groupBackupCommand() *cobra.Command {
@@ -36,7 +36,7 @@ Group.Backup.`,
 				return newFile(args[2], func(w io.Writer) error {
 					index, err := groups.BackupStore(cmd.Context(), store, chosen[0].Group, w)
 					if err == nil {
-						fmt.Fprintf(cmd.OutOrStdout(), "wrote the state of group %s after %s to %s\n", label(&chosen[0]), words.Count(index, "command"), args[2])
+						fmt.Fprintf(cmd.OutOrStdout(), "wrote the state of group %s after %s to %s\n", label(&chosen[0]), humanize.Count(index, "command"), args[2])
 					}
 					return err
 				})
@@ -149,7 +149,7 @@ used.`,
 			if fresh {
 				fmt.Fprintf(cmd.OutOrStdout(), "made a new store in %s\n", args[0])
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "group %s begins with the state after %s when its node starts\n", group, words.Count(info.Index, "command"))
+			fmt.Fprintf(cmd.OutOrStdout(), "group %s begins with the state after %s when its node starts\n", group, humanize.Count(info.Index, "command"))
 			return nil
 		},
 	}

@@ -17,10 +17,10 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/platform"
-	"github.com/mosaik-go/mosaik/internal/registry"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -31,7 +31,7 @@ func backupCommand() *cobra.Command {
 		Short: "Write all groups and collections of running nodes to files",
 		Long: `Writes the state of each group and collection that the nodes of this user on this machine have, to a
 file of its own in DIR, which is made if it is not there. The nodes keep running. Run it as the
-user of the service, and, if that has one, with its $` + registry.Env + `.
+user of the service, and, if that has one, with its $` + local.Env + `.
 
 Each file has what was acknowledged anywhere before the command read it. "mosaik group check" reads
 a file, and "mosaik group restore" puts it into the store of a stopped node, one after the other.`,
@@ -98,10 +98,10 @@ func backupNodes(ctx context.Context, net *mosaik.Network, network, dir string, 
 			fmt.Fprintf(out, "%s (%s): %v\n", g.Name, g.ID.Short(), err)
 			continue
 		}
-		fmt.Fprintf(out, "%s (%s): wrote the state after %s to %s\n", g.Name, g.ID.Short(), words.Count(info.Index, "command"), path)
+		fmt.Fprintf(out, "%s (%s): wrote the state after %s to %s\n", g.Name, g.ID.Short(), humanize.Count(info.Index, "command"), path)
 	}
 	if failed > 0 {
-		return fmt.Errorf("%s of %d not written", words.Count(failed, "group"), len(holders))
+		return fmt.Errorf("%s of %d not written", humanize.Count(failed, "group"), len(holders))
 	}
 	return nil
 }
@@ -112,8 +112,8 @@ func localGroups(ctx context.Context, net *mosaik.Network, out io.Writer) (holde
 	position := make(map[id.ID]int)
 	asked := make(map[mosaik.PeerID]bool)
 	n := node.Of(net)
-	for _, dir := range registry.Dirs() {
-		r, err := registry.Open(dir, net.NetworkID(), net.ID())
+	for _, dir := range local.Dirs() {
+		r, err := local.Open(dir, net.NetworkID(), net.ID())
 		if err != nil {
 			return nil, err
 		}

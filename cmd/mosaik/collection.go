@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // collectionCommands returns one command for each kind of collection.
@@ -94,9 +94,9 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 	verb(joined("import", name), k.ImportDoes, func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		added, known, err := k.Import(cmd.Context(), c)
 		if err == nil || added > 0 {
-			text := words.Count(added, "element") + " added"
+			text := humanize.Count(added, "element") + " added"
 			if known > 0 {
-				text += fmt.Sprintf(", %s %s", words.Number(known), k.ImportMet)
+				text += fmt.Sprintf(", %s %s", humanize.Number(known), k.ImportMet)
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
 		}

@@ -11,14 +11,14 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/mainline"
-	"github.com/mosaik-go/mosaik/internal/mainline/mainlinetest"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
+	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // runDHT runs the command with routers on loopback: it sends nothing beyond the machine.
-func runDHT(t *testing.T, d *mainlinetest.DHT, args ...string) (string, error) {
+func runDHT(t *testing.T, d *dhttest.DHT, args ...string) (string, error) {
 	t.Helper()
 	args = append([]string{"dht"}, args...)
 	for _, r := range d.Routers() {
@@ -36,14 +36,14 @@ func runDHT(t *testing.T, d *mainlinetest.DHT, args ...string) (string, error) {
 func TestDHT(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	d, err := mainlinetest.New(12)
+	d, err := dhttest.New(12)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(d.Close)
 	open := func(name, called string) *mosaik.Network {
 		opened, err := mosaik.New(t.Context(), name, mosaik.WithName(called), mosaik.WithoutRegistry(), func(c *node.Config) error {
-			c.Sources = []agent.Source{mainline.New(mainline.Config{Network: id.Of("dht command"), Routers: d.Routers()})}
+			c.Sources = []agent.Source{dht.New(dht.Config{Network: id.Of("dht command"), Routers: d.Routers()})}
 			return nil
 		})
 		if err != nil {
@@ -65,7 +65,7 @@ func TestDHT(t *testing.T) {
 		t.Skip("the port is in use:", err)
 	}
 	t.Cleanup(func() { deaf.Close() })
-	d.Announce(mainline.Place(id.Of("dht command"), ""), dead)
+	d.Announce(dht.Place(id.Of("dht command"), ""), dead)
 
 	line := func(text string) *regexp.Regexp { return regexp.MustCompile(`(?m)^` + text + `$`) }
 	var out string

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 func groupCommand() *cobra.Command {
@@ -128,11 +128,11 @@ func printStored(out io.Writer, g *groups.StoredGroup) {
 		if a.Lossy {
 			lossy = ", acknowledged commands may be missing"
 		}
-		fmt.Fprintf(out, "             from %s (%v, %s%s)\n", a.History, a.How, words.Count(a.Commands, "command"), lossy)
+		fmt.Fprintf(out, "             from %s (%v, %s%s)\n", a.History, a.How, humanize.Count(a.Commands, "command"), lossy)
 	}
 	if !g.Self.IsZero() {
 		fmt.Fprintf(out, "  node       %s\n", g.Self)
-		fmt.Fprintf(out, "  log        up to %d of term %d, %s, %s of them known to be committed\n", g.Last, g.Term, words.Count(g.Commands, "command"), words.Number(g.Committed))
+		fmt.Fprintf(out, "  log        up to %d of term %d, %s, %s of them known to be committed\n", g.Last, g.Term, humanize.Count(g.Commands, "command"), humanize.Number(g.Committed))
 	}
 	if g.Schema != "" {
 		fmt.Fprintf(out, "  commands   %s\n", g.Schema)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/tdx"
 )

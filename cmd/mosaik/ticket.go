@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/revocation"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -358,7 +358,7 @@ func explain(out io.Writer, t *jwt.Token, now time.Time) {
 		line("for", "%q, which is not the id of a node: only validators that bind by the audience or another claim can accept it", t.Subject)
 	}
 	if t.NotBefore.After(now) {
-		line("valid", "from %s, in %s", t.NotBefore.Format(time.RFC3339), words.Span(t.NotBefore.Sub(now)))
+		line("valid", "from %s, in %s", t.NotBefore.Format(time.RFC3339), humanize.Span(t.NotBefore.Sub(now)))
 	}
 	line("valid", "%s", ending(t.Expires, now))
 	if t.Issuer != "" || !t.IssuedAt.IsZero() {
@@ -401,8 +401,8 @@ func ending(at, now time.Time) string {
 	case at.IsZero():
 		return "for ever"
 	case left <= 0:
-		return fmt.Sprintf("until %s: it expired %s ago", at.Format(time.RFC3339), words.Span(-left))
+		return fmt.Sprintf("until %s: it expired %s ago", at.Format(time.RFC3339), humanize.Span(-left))
 	default:
-		return fmt.Sprintf("until %s, for another %s", at.Format(time.RFC3339), words.Span(left))
+		return fmt.Sprintf("until %s, for another %s", at.Format(time.RFC3339), humanize.Span(left))
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/isolate"
+	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
 )
 
 // Goroutines that are left behind are not looked for: those of a store whose disk has failed stay.

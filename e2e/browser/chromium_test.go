@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A browser is driven through the DevTools protocol: JSON that ends with a zero byte, over two pipes. See

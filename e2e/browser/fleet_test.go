@@ -16,9 +16,9 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/isolate"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/streams"
 )
 

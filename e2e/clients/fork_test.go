@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/web"
 )

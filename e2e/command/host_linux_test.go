@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // host runs commands in a network namespace.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
 // exitLockLost is the documented exit code of mosaik lock for a lock that was lost.

@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
-	"github.com/mosaik-go/mosaik/internal/isolate"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/netlab"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
 // TestMain builds the command. The test binary itself is the programs shelf and late.

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/parallel"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
 // exampleEnv selects the example that the combined program runs. The processes that an example starts inherit it.
@@ -80,7 +80,7 @@ func newHost(t *testing.T) *host {
 
 func (h *host) command(example string, args ...string) *exec.Cmd {
 	cmd := exec.Command(combined, args...)
-	cmd.Env = append(os.Environ(), exampleEnv+"="+example, registry.Env+"="+h.registry)
+	cmd.Env = append(os.Environ(), exampleEnv+"="+example, local.Env+"="+h.registry)
 	return cmd
 }
 

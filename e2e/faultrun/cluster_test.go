@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
 // cluster is nodes, each a process in a namespace of its own.

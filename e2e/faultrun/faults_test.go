@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
 // split cuts a random part off from the rest, in both directions or in one.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A split that lasts longer than PurgeAfter leaves no node with a peer of the other side, and the network finds

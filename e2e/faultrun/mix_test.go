@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 var (

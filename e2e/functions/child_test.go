@@ -11,9 +11,9 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/isolate"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
 // Environment variables of a test binary that is a handler in a process of its own.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // worker is a process with a handler, in all its lives.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 )
 
 func TestMain(m *testing.M) {

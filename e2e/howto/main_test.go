@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
 // TestMain makes the test binary as much of curl as the pages need, when it is started under that name.

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/mod/zip"
 
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // release is the name under which the tests publish the working tree.

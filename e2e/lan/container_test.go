@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // Containers on two hosts have the same address, as Docker gives the first one of each host. They reach each other at the

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/lan"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
 )
 
 // A neighbour sends whatever it can: packets that are no messages, the largest there are, questions, nodes of other
@@ -79,7 +79,7 @@ func TestFlood(t *testing.T) {
 // flood sends some thousand packets a second.
 func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID) {
 	to := netip.MustParseAddrPort("224.0.0.251:5353")
-	question, err := lan.Question(network)
+	question, err := mdns.Question(network)
 	if err != nil {
 		t.Error(err)
 		return
@@ -98,11 +98,11 @@ func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID
 		case 2:
 			packet = question
 		case 3:
-			packet, err = lan.FalseNotice(id.Random(), peer, own, 4001)
+			packet, err = mdns.FalseNotice(id.Random(), peer, own, 4001)
 		case 4:
-			packet, err = lan.FalseNotice(network, peer, netip.MustParseAddr("10.0.0.200"), 4001) // no host has it
+			packet, err = mdns.FalseNotice(network, peer, netip.MustParseAddr("10.0.0.200"), 4001) // no host has it
 		default:
-			packet, err = lan.FalseNotice(network, peer, own, 4001)
+			packet, err = mdns.FalseNotice(network, peer, own, 4001)
 		}
 		if err != nil {
 			t.Error(err)

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
 // Two hosts on a switch find each other with nothing but the network's name, in less than a second. A machine that is busy

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/e2e/internal/build"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/parallel"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // TestMain builds the command. The test binary itself is the program that members run.

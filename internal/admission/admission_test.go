@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
-	"github.com/mosaik-go/mosaik/internal/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 

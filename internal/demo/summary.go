@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // summary is the outcome of a run.
@@ -58,7 +58,7 @@ func (s *summary) print(out io.Writer) {
 	var p50, p99, gap int64
 	var tallies map[string]int64
 	row := func(name, fate string, acked, held int64) {
-		fmt.Fprintf(out, "%-8s %-8s %17s %17s %12s\n", name, fate, words.Number(acked), words.Number(held), words.Number(held-acked))
+		fmt.Fprintf(out, "%-8s %-8s %17s %17s %12s\n", name, fate, humanize.Number(acked), humanize.Number(held), humanize.Number(held-acked))
 	}
 	for _, st := range s.states {
 		calls += st.last.Calls
@@ -78,10 +78,10 @@ func (s *summary) print(out io.Writer) {
 		held += tallies[st.name]
 	}
 	row("all", "", acked, held)
-	fmt.Fprintf(out, "\ncommands acknowledged  %s, each of which adds 1 to %d to the sum\n", words.Number(calls), maxAmount)
+	fmt.Fprintf(out, "\ncommands acknowledged  %s, each of which adds 1 to %d to the sum\n", humanize.Number(calls), maxAmount)
 	fmt.Fprintf(out, "latency p50 / p99      %s / %s, of the slowest process\n", milliseconds(p50), milliseconds(p99))
-	fmt.Fprintf(out, "kill to new leader     %s, until the last survivor reported it; calls resume earlier\n", words.Span(s.takeover))
-	fmt.Fprintf(out, "longest pause          %s without an acknowledgement at a survivor\n\n", words.Span(time.Duration(gap)*time.Millisecond))
+	fmt.Fprintf(out, "kill to new leader     %s, until the last survivor reported it; calls resume earlier\n", humanize.Span(s.takeover))
+	fmt.Fprintf(out, "longest pause          %s without an acknowledgement at a survivor\n\n", humanize.Span(time.Duration(gap)*time.Millisecond))
 	if s.verdict() == nil {
 		fmt.Fprintln(out, "Every acknowledged command is in the group, once. Unconfirmed is what a process\n"+
 			"added without a known answer; if it was killed, in the last 0.1s before.")

@@ -13,7 +13,6 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/stretch"
 )
 
 // Sizes in bytes.
@@ -109,7 +108,7 @@ func KeyOf(secret string, network id.ID) Key {
 	if ok {
 		return k
 	}
-	k = stretch.Key([]byte(secret), network[:], argonPasses, argonMemory)
+	k = StretchKey([]byte(secret), network[:], argonPasses, argonMemory)
 	if len(keys.cache) >= keysKept {
 		clear(keys.cache)
 	}

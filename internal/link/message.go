@@ -5,15 +5,15 @@ import (
 	"errors"
 	"io"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Send writes messages as frames, with one Write. They must be shorter than 16 MiB.
-func Send(to io.Writer, messages ...fields.Message) error {
+func Send(to io.Writer, messages ...wirefmt.Message) error {
 	var b []byte
 	for _, m := range messages {
 		at := len(b)
-		b = fields.Append(append(b, make([]byte, HeaderSize)...), m)
+		b = wirefmt.Append(append(b, make([]byte, HeaderSize)...), m)
 		binary.BigEndian.PutUint32(b[at:], uint32(len(b)-at-HeaderSize))
 	}
 	_, err := to.Write(b)
@@ -23,7 +23,7 @@ func Send(to io.Writer, messages ...fields.Message) error {
 // Receive reads one frame, and nothing behind it, into a message that has its zero value. It is for the few messages
 // before a stream is used in another way; a [Reader] is faster. A frame of more than max bytes, or one that is not such a
 // message, fails with a *[CloseError].
-func Receive(from io.Reader, max int, m fields.Message) error {
+func Receive(from io.Reader, max int, m wirefmt.Message) error {
 	var header [HeaderSize]byte
 	if _, err := io.ReadFull(from, header[:]); err != nil {
 		return err
@@ -39,7 +39,7 @@ func Receive(from io.Reader, max int, m fields.Message) error {
 		}
 		return err
 	}
-	if err := fields.Decode(b, m); errors.Is(err, fields.ErrMalformed) {
+	if err := wirefmt.Decode(b, m); errors.Is(err, wirefmt.ErrMalformed) {
 		return &CloseError{Code: CodeProtocolViolation}
 	} else if err != nil {
 		return err

@@ -5,13 +5,13 @@ import (
 	"io"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 type note struct{ text string }
 
-func (n *note) Fields(c *fields.Cursor) { c.Text(&n.text, 10) }
+func (n *note) Fields(c *wirefmt.Cursor) { c.Text(&n.text, 10) }
 
 // Receive takes one message and leaves what follows it.
 func TestMessages(t *testing.T) {

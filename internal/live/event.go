@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -77,7 +77,7 @@ func (c *Core) watchNodes(v *view, heard map[id.PeerID]time.Time) {
 	c.lives = v.lives
 	if first {
 		if len(came) > 0 {
-			c.tell(v.at, Event{Kind: "joined", Level: Info, Text: words.Count(len(came), "node") + " in the network when this page began to watch it"})
+			c.tell(v.at, Event{Kind: "joined", Level: Info, Text: humanize.Count(len(came), "node") + " in the network when this page began to watch it"})
 		}
 		return
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // finding is something that is wrong in one round.
@@ -136,7 +136,7 @@ func fold(all []finding) (out []finding) {
 			}
 		}
 		one.About = firsts(one.About)
-		one.Text = words.Number(len(same)) + " " + f.many + ": " + list(who)
+		one.Text = humanize.Number(len(same)) + " " + f.many + ": " + list(who)
 		one.Why = f.who + ": " + f.Why
 		out = append(out, one)
 	}

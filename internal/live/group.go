@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -102,10 +102,10 @@ func (v *view) fewVoters(g *Group) finding {
 	f.Text = fmt.Sprintf("%s has %d of %d expected voters", f.who, g.Voters, g.VotersExpected)
 	f.Why = "the next failure of a voter can stop the group"
 	if n := v.spare(g); n > 0 {
-		f.Why = fmt.Sprintf("the group tolerates %s instead of %d", words.Count(n, "failure"), (g.VotersExpected-1)/2)
+		f.Why = fmt.Sprintf("the group tolerates %s instead of %d", humanize.Count(n, "failure"), (g.VotersExpected-1)/2)
 	}
 	f.Todo = fmt.Sprintf("Start %s: a member that was removed joins as a new one. If the group is to stay smaller, lower ExpectMembers with Group.Configure.",
-		words.Count(g.VotersExpected-g.Voters, "more member"))
+		humanize.Count(g.VotersExpected-g.Voters, "more member"))
 	return f
 }
 
@@ -138,12 +138,12 @@ func (v *view) member(g *Group, m *status.Member) (out []finding) {
 	case m.Answered && m.Online && g.Online && float64(m.Behind) > lagMost*g.Rate && m.Behind > 0:
 		why := "the leader applies " + rateText(g.Rate) + " commands a second"
 		if g.Rate > 0 {
-			why += fmt.Sprintf(", so this is %s", words.Span(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second))))
+			why += fmt.Sprintf(", so this is %s", humanize.Span(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second))))
 		}
 		if rtt := v.roundTrip(g, m); rtt != "" {
 			why += "; " + rtt
 		}
-		find("member-behind", Warn, 2*briefly, fmt.Sprintf("%s is %s behind in %s", who, words.Count(m.Behind, "command"), group), why,
+		find("member-behind", Warn, 2*briefly, fmt.Sprintf("%s is %s behind in %s", who, humanize.Count(m.Behind, "command"), group), why,
 			"Look at the processor, the disk and the network of its machine. Until it has caught up, reads on this node show old data.", who+" has caught up in "+group)
 	case !m.Answered && node != nil && node.Answered:
 		find("member-absent", Warn, starts, who+" has not joined "+group, "its program runs, and has not opened the group since it was started",
@@ -151,13 +151,13 @@ func (v *view) member(g *Group, m *status.Member) (out []finding) {
 	case !m.Answered && node == nil && !m.Reachable:
 		why := "it is not in the network any more"
 		if !m.Seen.IsZero() {
-			why += ", and was last seen at " + words.Moment(m.Seen)
+			why += ", and was last seen at " + humanize.Moment(m.Seen)
 		}
 		find("member-gone", Warn, 2*briefly, who+", a member of "+group+", is gone", why,
 			"Start it again with its key and data. If it is lost for good, start a node on another machine: the group replaces the member by itself, on disk after 5 minutes.", "")
 	}
 	if !m.Stalled.IsZero() && (m.Answered || m.Reachable) {
-		find("disk-stalled", Error, 0, "the disk of "+who+" confirms no writes", "since "+words.Moment(m.Stalled)+", in "+group, diskTodo, "the disk of "+who+" works again")
+		find("disk-stalled", Error, 0, "the disk of "+who+" confirms no writes", "since "+humanize.Moment(m.Stalled)+", in "+group, diskTodo, "the disk of "+who+" works again")
 	}
 	return out
 }

@@ -4,8 +4,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/isolate"
-	"github.com/mosaik-go/mosaik/internal/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(isolate.Run(m))) }

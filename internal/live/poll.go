@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -63,7 +63,7 @@ func (p *poll) look(now time.Time, own status.Node, gone func(*status.Peer) bool
 		}
 		t.peer = peer
 		if !peer.Lost.IsZero() {
-			why := "it cannot be reached since " + words.Moment(peer.Lost)
+			why := "it cannot be reached since " + humanize.Moment(peer.Lost)
 			if gone(&peer) {
 				why = ProcessEnded
 			}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -177,7 +177,7 @@ func (v *view) apart() (out []finding) {
 		f := finding{who: v.node(v.Nodes[i].ID, ""), many: "nodes are out of reach for others", patience: briefly, linger: briefly}
 		f.Kind, f.Level, f.About, f.apart = "apart", Warn, g.about, aboutNode(v.Nodes[i].ID)
 		f.Text = list(g.names) + " cannot reach " + f.who
-		f.Why = "the connection broke, and could not be made again since " + words.Moment(g.since)
+		f.Why = "the connection broke, and could not be made again since " + humanize.Moment(g.since)
 		f.Todo = v.fill(doctorTodo)
 		out = append(out, f)
 	}
@@ -358,8 +358,8 @@ func (v *view) functionFindings() (out []finding) {
 		if fn.Serves && fn.Waiting > 0 {
 			w := f
 			w.Kind, w.many, w.patience = "function-busy", "functions have more calls than they can run", 2*briefly
-			w.Text = fmt.Sprintf("%s of %s wait on %s", words.Count(fn.Waiting, "call"), name, node)
-			w.Why = "it runs as many as it may: " + words.Number(fn.Running)
+			w.Text = fmt.Sprintf("%s of %s wait on %s", humanize.Count(fn.Waiting, "call"), name, node)
+			w.Why = "it runs as many as it may: " + humanize.Number(fn.Running)
 			w.Todo = "Start more nodes that serve it, or raise its Concurrency."
 			w.over = "no calls of " + name + " wait on " + node + " any more"
 			out = append(out, w)
@@ -392,5 +392,5 @@ func rateText(r float64) string {
 	if r < 10 {
 		return fmt.Sprintf("%.1f", r)
 	}
-	return words.Number(uint64(r))
+	return humanize.Number(uint64(r))
 }

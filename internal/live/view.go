@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -90,6 +90,6 @@ func list(names []string) string {
 	case n <= shown:
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	default:
-		return strings.Join(names[:shown], ", ") + fmt.Sprintf(" and %s more", words.Number(n-shown))
+		return strings.Join(names[:shown], ", ") + fmt.Sprintf(" and %s more", humanize.Number(n-shown))
 	}
 }

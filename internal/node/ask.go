@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -81,7 +81,7 @@ func (n *Node) StatusOf(ctx context.Context, peer id.PeerID) (status.Node, error
 func Silence(err error, within time.Duration) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), link.CodeOf(err) == link.CodeTimeout:
-		return "no answer within " + words.Span(within)
+		return "no answer within " + humanize.Span(within)
 	case errors.Is(err, transport.ErrUnreachable), errors.Is(err, transport.ErrNoAddress):
 		return "it cannot be reached from here"
 	case link.CodeOf(err) == link.CodeUnknownProtocol:

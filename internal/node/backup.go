@@ -12,7 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -20,7 +20,7 @@ import (
 // [backupRequest] in JSON. The answer is a line with a [backupAnswer] in JSON and then, if that has no error, the backup.
 //
 // The state of a group is for those that know its key. A process of the same user on the same host could read that from
-// the node's memory or files anyway; it shows who it is by a proof, see [registry.Registry.Prove]. No one else is answered.
+// the node's memory or files anyway; it shows who it is by a proof, see [local.Registry.Prove]. No one else is answered.
 const protocolBackup = "backup/1"
 
 const (
@@ -101,8 +101,8 @@ func (n *Node) backup(q backupRequest, w io.Writer) error {
 
 // proven reports whether a proof was made on this host by the user of this process.
 func (n *Node) proven(proof string) bool {
-	for _, dir := range registry.Dirs() {
-		if r, err := registry.Open(dir, n.Network, n.ID()); err == nil && r.Proven(proof) {
+	for _, dir := range local.Dirs() {
+		if r, err := local.Open(dir, n.Network, n.ID()); err == nil && r.Proven(proof) {
 			return true
 		}
 	}
@@ -148,8 +148,8 @@ func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.W
 // requestLocal sends a request to a node of this user on this host, and copies the body of the response to w. It sets
 // *proof, a field of the request, first. unsupported describes a node that does not know the protocol.
 func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, q any, proof *string, w io.Writer, unsupported string) error {
-	for _, dir := range registry.Dirs() {
-		r, err := registry.Open(dir, n.Network, n.ID())
+	for _, dir := range local.Dirs() {
+		r, err := local.Open(dir, n.Network, n.ID())
 		if err != nil {
 			continue
 		}

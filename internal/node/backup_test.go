@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
@@ -30,7 +30,7 @@ func (keeper) Merge(context.Context, id.ID, string) error { return nil }
 
 // A node gives the state of its groups to processes of its user on its host, and to no others.
 func TestBackupOf(t *testing.T) {
-	t.Setenv(registry.Env, t.TempDir()+"/registry")
+	t.Setenv(local.Env, t.TempDir()+"/registry")
 	fabric, d := simnet.New(simnet.Options{}), new(diary)
 	open := func(key string) *node.Node {
 		cfg := config(fabric, d)

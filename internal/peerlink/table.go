@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -23,7 +23,7 @@ const (
 	idleAfter   = 30 * time.Second // an unneeded link is closed after this time
 )
 
-var pauses = retry.Doubling(250*time.Millisecond, 15*time.Second)
+var pauses = backoff.Exponential(250*time.Millisecond, 15*time.Second)
 
 // ErrReplaced reports that the peer has opened another link, which replaces this one.
 var ErrReplaced = errors.New("another link to the peer took over")
@@ -88,7 +88,7 @@ type peer[U User] struct {
 
 // Failure describes the failed attempts to reach a peer since the last link.
 type Failure struct {
-	retry.Attempts
+	backoff.State
 	Err error // error of the latest attempt
 }
 
@@ -133,7 +133,7 @@ func (t *Table[U]) Need(who id.PeerID, now time.Time) (due time.Time) {
 	if p.missed.IsZero() {
 		p.missed = now
 	}
-	due = p.failure.Retry
+	due = p.failure.NextAttempt
 	if t.cfg.Shared && t.cfg.Host.ID().Compare(who) > 0 {
 		if yield := p.missed.Add(yieldTime); due.Before(yield) {
 			due = yield
@@ -170,7 +170,7 @@ func (t *Table[U]) Failure(who id.PeerID) (f Failure, ok bool) {
 	if p := t.peers[who]; p != nil && p.link == nil {
 		f = p.failure
 	}
-	return f, f.Tries > 0
+	return f, f.Failures > 0
 }
 
 // Tend sends pings, closes idle links and forgets unneeded peers. Call it after Need and Keep for all needed
@@ -186,7 +186,7 @@ func (t *Table[U]) Tend(now time.Time) (again bool) {
 		case p.link != nil:
 			p.link.KeepAlive()
 		case p.dialing || p.needed.Equal(now):
-		case now.Before(p.failure.Retry): // it may be needed again soon
+		case now.Before(p.failure.NextAttempt): // it may be needed again soon
 			p.missed = time.Time{}
 		default:
 			delete(t.peers, who)
@@ -332,5 +332,5 @@ func (p *peer[U]) drop(why error) {
 // failed records a failed dial, or a link that ended too early.
 func (p *peer[U]) failed(err error, now time.Time) {
 	p.failure.Err = err
-	p.failure.Failed(pauses, now)
+	p.failure.RecordFailure(pauses, now)
 }

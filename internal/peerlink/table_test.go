@@ -125,7 +125,7 @@ func TestRetries(t *testing.T) {
 		s0.need(h1)
 		time.Sleep(10 * time.Minute)
 		f := s0.failure(h1)
-		if f.Tries < 600/25 || f.Tries > 600/10 || f.Err == nil || time.Since(f.Since) < 9*time.Minute {
+		if f.Failures < 600/25 || f.Failures > 600/10 || f.Err == nil || time.Since(f.Since) < 9*time.Minute {
 			t.Errorf("after ten minutes: %+v", f)
 		}
 		w.Rejoin(h1.ID())
@@ -134,7 +134,7 @@ func TestRetries(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		s0.expect("up dialed=true", "hello")
 		s1.expect("up dialed=false", "hello")
-		if f := s0.failure(h1); f.Tries != 0 {
+		if f := s0.failure(h1); f.Failures != 0 {
 			t.Errorf("linked: %+v", f)
 		}
 	})

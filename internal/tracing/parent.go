@@ -6,7 +6,7 @@ import (
 	"go.opentelemetry.io/otel/baggage"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Parent is the trace context that a message carries to another node. It has a valid span context, baggage, or both.
@@ -65,20 +65,20 @@ func (p *Parent) WithBaggage(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Fields implements [fields.Message] for the span context, which must be valid. A malformed trace state is dropped.
-func (p *Parent) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message] for the span context, which must be valid. A malformed trace state is dropped.
+func (p *Parent) Fields(c *wirefmt.Cursor) {
 	if p.spanFields(c); !c.Writes() && !p.IsValid() {
 		c.Fail("a span without an id")
 	}
 }
 
 // FieldsWithBaggage encodes or decodes the span context, which may be invalid, and the baggage.
-func (p *Parent) FieldsWithBaggage(c *fields.Cursor) {
+func (p *Parent) FieldsWithBaggage(c *wirefmt.Cursor) {
 	p.spanFields(c)
 	c.Text(&p.Baggage, MaxBaggage)
 }
 
-func (p *Parent) spanFields(c *fields.Cursor) {
+func (p *Parent) spanFields(c *wirefmt.Cursor) {
 	traceID, spanID, flags, state := p.TraceID(), p.SpanID(), p.TraceFlags(), ""
 	if c.Writes() && p.TraceState().Len() > 0 {
 		if state = p.TraceState().String(); len(state) > maxTraceState {
@@ -87,7 +87,7 @@ func (p *Parent) spanFields(c *fields.Cursor) {
 	}
 	c.Array(traceID[:])
 	c.Array(spanID[:])
-	fields.Byte(c, &flags)
+	wirefmt.Byte(c, &flags)
 	c.Text(&state, maxTraceState)
 	if !c.Writes() {
 		parsed, _ := trace.ParseTraceState(state)

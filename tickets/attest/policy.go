@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
@@ -202,7 +202,7 @@ func (s *published) ignored() string {
 	case len(names) == 0:
 		return ""
 	case len(names) > most:
-		return fmt.Sprintf("; %s without the signature of the publisher", words.Count(len(names), "file"))
+		return fmt.Sprintf("; %s without the signature of the publisher", humanize.Count(len(names), "file"))
 	}
 	return fmt.Sprintf("; without the signature of the publisher: %s", strings.Join(names, ", "))
 }

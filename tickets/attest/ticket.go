@@ -12,7 +12,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -73,7 +73,7 @@ func Read(t tickets.Ticket) (Proof, error) {
 
 // Report returns what evidence for this ticket must contain: a digest of the network, the peer and the times.
 func (p *Proof) Report() (report [64]byte) {
-	c := fields.To(nil)
+	c := wirefmt.To(nil)
 	label := binding
 	c.Text(&label, len(binding))
 	p.bound(&c)
@@ -84,7 +84,7 @@ func (p *Proof) Report() (report [64]byte) {
 }
 
 // bound describes the fields that the evidence is bound to.
-func (p *Proof) bound(c *fields.Cursor) {
+func (p *Proof) bound(c *wirefmt.Cursor) {
 	c.Array(p.Network[:])
 	c.Array(p.Peer[:])
 	moment(c, &p.Issued)
@@ -92,10 +92,10 @@ func (p *Proof) bound(c *fields.Cursor) {
 }
 
 // moment is a time in milliseconds since 1970.
-func moment(c *fields.Cursor, t *time.Time) {
+func moment(c *wirefmt.Cursor, t *time.Time) {
 	const most = 1 << 48 // the year 10889
 	ms := t.UnixMilli()
-	fields.Int(c, &ms, most)
+	wirefmt.Int(c, &ms, most)
 	if !c.Writes() {
 		*t = time.UnixMilli(ms)
 	}
@@ -104,8 +104,8 @@ func moment(c *fields.Cursor, t *time.Time) {
 // content is a proof in a ticket.
 type content Proof
 
-// Fields implements fields.Message.
-func (p *content) Fields(c *fields.Cursor) {
+// Fields implements wirefmt.Message.
+func (p *content) Fields(c *wirefmt.Cursor) {
 	(*Proof)(p).bound(c)
 	c.Text(&p.Evidence.Kind, maxKind)
 	c.Bytes(&p.Evidence.Quote, maxUnpacked)
@@ -115,7 +115,7 @@ func (p *content) Fields(c *fields.Cursor) {
 var errTooLarge = fmt.Errorf("the evidence does not fit into a ticket, which has at most %d bytes", maxTicket)
 
 func (p *Proof) pack() ([]byte, error) {
-	text := fields.Append(nil, (*content)(p))
+	text := wirefmt.Append(nil, (*content)(p))
 	if len(text) > maxUnpacked {
 		return nil, errTooLarge
 	}
@@ -151,7 +151,7 @@ func unpack(data []byte) (p Proof, err error) {
 	case in.Len() > 0:
 		return p, errors.New("the ticket is damaged: there are bytes behind its end")
 	}
-	if err := fields.Decode(text, (*content)(&p)); err != nil {
+	if err := wirefmt.Decode(text, (*content)(&p)); err != nil {
 		return Proof{}, fmt.Errorf("the ticket is damaged: %w", err)
 	}
 	return p, nil

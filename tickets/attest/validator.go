@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -142,15 +142,15 @@ func (v *validator) current(p *Proof, now time.Time) error {
 	switch {
 	case age < -maxAhead:
 		return &tickets.NotYetError{At: p.Issued.Add(-maxAhead),
-			Err: fmt.Errorf("the ticket was issued at %s, in %s: the clock of the peer or of this node is wrong", stamp(p.Issued), words.Span(-age))}
+			Err: fmt.Errorf("the ticket was issued at %s, in %s: the clock of the peer or of this node is wrong", stamp(p.Issued), humanize.Span(-age))}
 	case v.maxAge > 0 && age > v.maxAge:
-		return fmt.Errorf("the ticket was issued %s ago, want at most %s", words.Span(age), words.Span(v.maxAge))
+		return fmt.Errorf("the ticket was issued %s ago, want at most %s", humanize.Span(age), humanize.Span(v.maxAge))
 	case !v.notBefore.IsZero() && p.Issued.Before(v.notBefore):
 		return fmt.Errorf("the ticket was issued at %s, want %s or later", stamp(p.Issued), stamp(v.notBefore))
 	case v.maxLifetime > 0 && life > v.maxLifetime:
-		return fmt.Errorf("the ticket is valid for %s, want at most %s", words.Span(life), words.Span(v.maxLifetime))
+		return fmt.Errorf("the ticket is valid for %s, want at most %s", humanize.Span(life), humanize.Span(v.maxLifetime))
 	case !now.Before(p.Expires):
-		return fmt.Errorf("the ticket expired at %s, %s ago", stamp(p.Expires), words.Span(now.Sub(p.Expires)))
+		return fmt.Errorf("the ticket expired at %s, %s ago", stamp(p.Expires), humanize.Span(now.Sub(p.Expires)))
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/tickets/jwt"

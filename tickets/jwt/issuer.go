@@ -10,7 +10,7 @@ import (
 	jose "github.com/golang-jwt/jwt/v5"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -86,7 +86,7 @@ func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tick
 		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: %w", err)
 	}
 	if len(text) > maxBytes {
-		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: it has %s, at most %s are allowed", words.Count(len(text), "byte"), words.Number(maxBytes))
+		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: it has %s, at most %s are allowed", humanize.Count(len(text), "byte"), humanize.Number(maxBytes))
 	}
 	return tickets.Ticket{Class: class, Data: []byte(text)}, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	jose "github.com/golang-jwt/jwt/v5"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // minRSA is the least length of an RSA key in bits (RFC 7518, section 3.3).
@@ -135,7 +135,7 @@ func privateOf(alg string, b []byte) (any, error) {
 		}
 		return k, nil
 	case alg == "EdDSA":
-		return nil, fmt.Errorf("%s, want %d or %d", words.Count(len(b), "byte"), ed25519.SeedSize, ed25519.PrivateKeySize)
+		return nil, fmt.Errorf("%s, want %d or %d", humanize.Count(len(b), "byte"), ed25519.SeedSize, ed25519.PrivateKeySize)
 	case methods[alg] != nil:
 		return nil, errors.New("an RSA key has no raw form; use PEM or JWK")
 	}
@@ -161,7 +161,7 @@ func publicOf(alg string, b []byte) (any, error) {
 	case alg == "EdDSA" && len(b) == ed25519.PublicKeySize:
 		return ed25519.PublicKey(bytes.Clone(b)), nil
 	case alg == "EdDSA":
-		return nil, fmt.Errorf("%s, want %d", words.Count(len(b), "byte"), ed25519.PublicKeySize)
+		return nil, fmt.Errorf("%s, want %d", humanize.Count(len(b), "byte"), ed25519.PublicKeySize)
 	case secretBytes[alg] > 0:
 		return nil, errors.New("the algorithm has a shared secret and no public keys")
 	case methods[alg] != nil:
@@ -175,7 +175,7 @@ func pointOf(curve elliptic.Curve, b []byte) (*ecdsa.PublicKey, error) {
 	if len(b) > 0 && (b[0] == 2 || b[0] == 3) {
 		x, y := elliptic.UnmarshalCompressed(curve, b)
 		if x == nil {
-			return nil, fmt.Errorf("%s that are no compressed point of %s", words.Count(len(b), "byte"), curve.Params().Name)
+			return nil, fmt.Errorf("%s that are no compressed point of %s", humanize.Count(len(b), "byte"), curve.Params().Name)
 		}
 		size := (curve.Params().BitSize + 7) / 8
 		b = append([]byte{4}, make([]byte, 2*size)...)
@@ -224,7 +224,7 @@ func usualAlgorithm(public any) (string, error) {
 				return alg, nil
 			}
 		}
-		return "", fmt.Errorf("the secret has %s, want at least %d", words.Count(len(k), "byte"), secretBytes["HS256"])
+		return "", fmt.Errorf("the secret has %s, want at least %d", humanize.Count(len(k), "byte"), secretBytes["HS256"])
 	case *ecdsa.PublicKey:
 		for alg, curve := range curves {
 			if k.Curve == curve {
@@ -253,7 +253,7 @@ func (k *key) fits(usual string) error {
 		return unknownAlgorithm(k.alg)
 	case shared && need > 0:
 		if len(secret) < need {
-			return fmt.Errorf("the secret has %s, want at least %d for %s", words.Count(len(secret), "byte"), need, k.alg)
+			return fmt.Errorf("the secret has %s, want at least %d for %s", humanize.Count(len(secret), "byte"), need, k.alg)
 		}
 	case isRSA(usual) && isRSA(k.alg), usual == k.alg:
 	default:

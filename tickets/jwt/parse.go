@@ -14,8 +14,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // maxKeys bounds the keys of a file and of a validator: a token that names no key is tried with all of them.
@@ -38,7 +38,7 @@ const maxKeys = 100
 func ParseKey(data []byte) (Key, error) {
 	all, err := parseKeys(data)
 	if err == nil && len(all.keys) != 1 {
-		err = fmt.Errorf("%s, want one; KeyFile reads several", words.Count(len(all.keys), "key"))
+		err = fmt.Errorf("%s, want one; KeyFile reads several", humanize.Count(len(all.keys), "key"))
 	}
 	if err != nil {
 		return Key{}, fmt.Errorf("jwt: parse a key: %w", err)
@@ -189,7 +189,7 @@ func fromBytes(b []byte) (Key, error) {
 			return newKey("", k)
 		}
 	}
-	return Key{}, fmt.Errorf("it has %s; a secret has 32, 48 or 64", words.Count(len(b), "byte"))
+	return Key{}, fmt.Errorf("it has %s; a secret has 32, 48 or 64", humanize.Count(len(b), "byte"))
 }
 
 // fromPEM decodes all keys of a text. Lines can be indented, as in YAML, or joined with \n, as in environment

@@ -13,8 +13,8 @@ import (
 	"unicode"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -79,7 +79,7 @@ type signed struct {
 // split decodes the header and the signature of a token.
 func split(data []byte) (*signed, error) {
 	if len(data) > maxBytes {
-		return nil, fmt.Errorf("the token has %s, at most %s are allowed", words.Count(len(data), "byte"), words.Number(maxBytes))
+		return nil, fmt.Errorf("the token has %s, at most %s are allowed", humanize.Count(len(data), "byte"), humanize.Number(maxBytes))
 	}
 	parts := strings.Split(string(data), ".")
 	switch {
@@ -90,7 +90,7 @@ func split(data []byte) (*signed, error) {
 	case len(parts) == 5:
 		return nil, errors.New("the token is encrypted (JWE), want a signed one")
 	case len(parts) != 3:
-		return nil, fmt.Errorf("the token has %s, want 3 with dots between them", words.Count(len(parts), "part"))
+		return nil, fmt.Errorf("the token has %s, want 3 with dots between them", humanize.Count(len(parts), "part"))
 	}
 	header, err := object(parts[0], "header")
 	if err != nil {

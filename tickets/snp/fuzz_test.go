@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/alloc"
+	"github.com/mosaik-go/mosaik/internal/testutil/alloc"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/alloc"
+	"github.com/mosaik-go/mosaik/internal/testutil/alloc"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/measure"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // JobState says whether a row of a queue can be taken.
@@ -279,7 +279,7 @@ func tokenAfter(token uint64, at At) bool {
 }
 
 // jobFields is what is known of rows as jobs. It follows the rows.
-func (q *Queue) jobFields(c *fields.Cursor) {
+func (q *Queue) jobFields(c *wirefmt.Cursor) {
 	type row struct {
 		key string
 		Job
@@ -288,13 +288,13 @@ func (q *Queue) jobFields(c *fields.Cursor) {
 		q.keys.Scan(func(key string, p place) bool { return p.job == nil || yield(row{key, *p.job}) })
 	}
 	last := ""
-	fields.Each(c, q.jobs.count, all, func(r *row, c *fields.Cursor) {
+	wirefmt.Each(c, q.jobs.count, all, func(r *row, c *wirefmt.Cursor) {
 		c.Text(&r.key, textMost)
-		fields.Uint(c, &r.State)
-		fields.Uint(c, &r.Attempts)
-		fields.Uint(c, &r.Limit)
+		wirefmt.Uint(c, &r.State)
+		wirefmt.Uint(c, &r.Attempts)
+		wirefmt.Uint(c, &r.Limit)
 		moment(c, &r.Until)
-		fields.Uint(c, &r.Token)
+		wirefmt.Uint(c, &r.Token)
 		c.Text(&r.Worker, textMost)
 	}, func(r *row) {
 		p, ok := q.keys.Get(r.key)

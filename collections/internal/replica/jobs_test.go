@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // plainJob is a row of a queue in the plainest form.

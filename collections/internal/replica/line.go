@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // A caller of Update, Tx or Acquire sends a command until it has an effect. When another caller was faster, the next
@@ -224,11 +224,11 @@ func (r *Replica) leave(turn uint64) {
 }
 
 // lineFields is the line.
-func (r *Replica) lineFields(c *fields.Cursor) {
-	fields.List(c, &r.line, lineMost, 3, func(w *waiter, c *fields.Cursor) {
-		fields.Uint(c, &w.turn)
+func (r *Replica) lineFields(c *wirefmt.Cursor) {
+	wirefmt.List(c, &r.line, lineMost, 3, func(w *waiter, c *wirefmt.Cursor) {
+		wirefmt.Uint(c, &w.turn)
 		moment(c, &w.asked)
-		fields.List(c, &w.wants, wantsMost+1, 1, func(key *uint64, c *fields.Cursor) { fields.Uint(c, key) })
+		wirefmt.List(c, &w.wants, wantsMost+1, 1, func(key *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, key) })
 	})
-	fields.Ascending(c, r.line, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
+	wirefmt.Ascending(c, r.line, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
 }

@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"github.com/mosaik-go/mosaik/collections/internal/list"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // List holds values by position.
@@ -110,7 +110,7 @@ func (*List) expire(*Replica, int64) {}
 
 func (l *List) frozen() rows { return &List{*l.values.Snapshot()} }
 
-func (l *List) fields(c *fields.Cursor) {
+func (l *List) fields(c *wirefmt.Cursor) {
 	all := func(yield func(Value) bool) {
 		for _, v := range l.values.All() {
 			if !yield(v) {
@@ -118,5 +118,5 @@ func (l *List) fields(c *fields.Cursor) {
 			}
 		}
 	}
-	fields.Each(c, l.values.Len(), all, (*Value).fields, func(v *Value) { l.values.Insert(l.values.Len(), *v) })
+	wirefmt.Each(c, l.values.Len(), all, (*Value).fields, func(v *Value) { l.values.Insert(l.values.Len(), *v) })
 }

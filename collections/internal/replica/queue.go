@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Queue holds rows with a key and a priority. Rows of equal priority are in the order of their arrival.
@@ -241,7 +241,7 @@ func (q *Queue) frozen() rows {
 	return f
 }
 
-func (q *Queue) fields(c *fields.Cursor) {
+func (q *Queue) fields(c *wirefmt.Cursor) {
 	type row struct {
 		place, key string
 		Value
@@ -253,7 +253,7 @@ func (q *Queue) fields(c *fields.Cursor) {
 		})
 	}
 	last := ""
-	fields.Each(c, q.order.Len(), all, func(r *row, c *fields.Cursor) {
+	wirefmt.Each(c, q.order.Len(), all, func(r *row, c *wirefmt.Cursor) {
 		c.Text(&r.place, textMost)
 		c.Text(&r.key, textMost)
 		r.Value.fields(c)

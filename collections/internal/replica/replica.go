@@ -10,7 +10,7 @@ import (
 	"errors"
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Kind is the data structure of a collection.
@@ -42,7 +42,7 @@ type rows interface {
 	do(r *Replica, op *operation, typ uint16, a *Answer) // executes op, whose value has the type typ
 	expire(r *Replica, now int64)                        // removes rows that expire at now or before
 	frozen() rows                                        // returns an immutable copy, in constant time
-	fields(c *fields.Cursor)                             // reads into an empty structure
+	fields(c *wirefmt.Cursor)                            // reads into an empty structure
 }
 
 // Replica is the state of a collection. Apply must not be called concurrently with any method. The other

@@ -9,7 +9,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"github.com/mosaik-go/mosaik/codec"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // typesMost is the maximum number of value types in one collection. Each is one version of the type in a
@@ -64,14 +64,14 @@ func (s *Schema) declare(op *operation, now int64) Problem {
 }
 
 // fields is the schema in a state.
-func (s *Schema) fields(c *fields.Cursor) {
-	fields.Uint(c, &s.Bound)
+func (s *Schema) fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &s.Bound)
 	moment(c, &s.RefusedAt)
 	for _, t := range []*string{&s.Key, &s.Rank, &s.Refused.Key, &s.Refused.Rank, &s.Refused.Value} {
 		c.Text(t, textMost)
 	}
 	types := s.Types
-	if fields.List(c, &types, typesMost, 1, func(t *string, c *fields.Cursor) { c.Text(t, textMost) }); c.Writes() {
+	if wirefmt.List(c, &types, typesMost, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, textMost) }); c.Writes() {
 		return
 	}
 	for _, t := range types {

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Frozen is an immutable copy of a collection at one version. It is safe for concurrent use.
@@ -59,12 +59,12 @@ const (
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
-func (f *Frozen) WriteTo(to io.Writer) (int64, error) { return fields.Write(to, &f.Replica) }
+func (f *Frozen) WriteTo(to io.Writer) (int64, error) { return wirefmt.Write(to, &f.Replica) }
 
 // Restore reads the output of WriteTo into an empty collection.
 func (r *Replica) Restore(from io.Reader) error {
-	err := fields.Read(from, r)
-	if errors.Is(err, fields.ErrMalformed) {
+	err := wirefmt.Read(from, r)
+	if errors.Is(err, wirefmt.ErrMalformed) {
 		return errDamaged
 	}
 	r.changes.floor = r.at.Version
@@ -74,8 +74,8 @@ func (r *Replica) Restore(from io.Reader) error {
 	return err
 }
 
-// Fields implements [fields.Message]. They are those of a state.
-func (r *Replica) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message]. They are those of a state.
+func (r *Replica) Fields(c *wirefmt.Cursor) {
 	version, kind := stateV1, r.kind
 	if q, ok := r.rows.(*Queue); ok && q.jobs.count > 0 || len(r.line) > 0 {
 		version = stateV2
@@ -83,15 +83,15 @@ func (r *Replica) Fields(c *fields.Cursor) {
 	if r.quota != 0 {
 		version = stateV3
 	}
-	fields.Uint(c, &version)
-	if fields.Uint(c, &kind); version < stateV1 || version > stateV3 || kind != r.kind {
+	wirefmt.Uint(c, &version)
+	if wirefmt.Uint(c, &kind); version < stateV1 || version > stateV3 || kind != r.kind {
 		c.Fail("version %d of kind %d", version, kind)
 	}
-	fields.Uint(c, &r.at.Version)
+	wirefmt.Uint(c, &r.at.Version)
 	moment(c, &r.at.Time)
 	moment(c, &r.begun)
-	fields.Uint(c, &r.changed)
-	fields.Uint(c, &r.token)
+	wirefmt.Uint(c, &r.changed)
+	wirefmt.Uint(c, &r.token)
 	r.schema.fields(c)
 	if r.rows.fields(c); version == stateV1 {
 		return
@@ -100,18 +100,18 @@ func (r *Replica) Fields(c *fields.Cursor) {
 		q.jobFields(c)
 	}
 	if r.lineFields(c); version >= stateV3 {
-		fields.Int(c, &r.quota, math.MaxInt64)
+		wirefmt.Int(c, &r.quota, math.MaxInt64)
 	}
 }
 
 // moment is a time of the group, or zero.
-func moment(c *fields.Cursor, v *int64) { fields.Int(c, v, math.MaxInt64) }
+func moment(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
 // textMost is the maximum length of a key or a value, in bytes. A command cannot hold a longer one.
 const textMost = 2 << 20
 
-func (v *Value) fields(c *fields.Cursor) {
-	if fields.Uint(c, &v.Type); v.Type > typesMost {
+func (v *Value) fields(c *wirefmt.Cursor) {
+	if wirefmt.Uint(c, &v.Type); v.Type > typesMost {
 		c.Fail("type %d", v.Type)
 	}
 	c.Text(&v.Data, textMost)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Table holds rows in key order. A row may have an expiry.
@@ -200,9 +200,9 @@ func (t *Table) expire(r *Replica, now int64) {
 // frozen returns an immutable copy. It marks shared nodes of the tree, so it must not be called concurrently.
 func (t *Table) frozen() rows { return &Table{t.tree.copy(), *t.due.Copy()} }
 
-func (t *Table) fields(c *fields.Cursor) {
+func (t *Table) fields(c *wirefmt.Cursor) {
 	last := ""
-	fields.Each(c, t.tree.len, t.Range("", ""), func(r *Row, c *fields.Cursor) {
+	wirefmt.Each(c, t.tree.len, t.Range("", ""), func(r *Row, c *wirefmt.Cursor) {
 		c.Text(&r.Key, textMost)
 		r.Value.fields(c)
 		moment(c, &r.Expires)

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/retry"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // Pauses between attempts to reach one peer.
@@ -26,5 +26,5 @@ func (r Retry) Next(now time.Time, rng *rand.Rand) Retry {
 
 // pause returns how long to wait after so many earlier failures.
 func pause(first, most time.Duration, fails int, rng *rand.Rand) time.Duration {
-	return retry.Doubling(first, most).After(fails+1, rng.Float64())
+	return backoff.Exponential(first, most).Delay(fails+1, rng.Float64())
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -156,8 +156,8 @@ func (e *Entry) size() int {
 	return n
 }
 
-// Fields implements [fields.Message], for what follows the format.
-func (e *Entry) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message], for what follows the format.
+func (e *Entry) Fields(c *wirefmt.Cursor) {
 	c.Array(e.Network[:])
 	c.Array(e.Peer[:])
 	name(c, &e.Name)
@@ -167,31 +167,31 @@ func (e *Entry) Fields(c *fields.Cursor) {
 		c.Fail("an update before the start")
 	}
 	c.Text(&e.Protocol, maxProtocol)
-	fields.List(c, &e.Addrs, MaxAddrs, 1, func(addr *string, c *fields.Cursor) { c.Text(addr, MaxAddrBytes) })
-	fields.Ascending(c, e.Addrs, strings.Compare)
+	wirefmt.List(c, &e.Addrs, MaxAddrs, 1, func(addr *string, c *wirefmt.Cursor) { c.Text(addr, MaxAddrBytes) })
+	wirefmt.Ascending(c, e.Addrs, strings.Compare)
 	for i, most := range []int{MaxTags, MaxStreams, MaxGroups, MaxFunctions} {
 		named(c, e.named()[i], most)
 	}
-	fields.List(c, &e.Tickets, MaxTickets, id.Size+1, func(t *tickets.Ticket, c *fields.Cursor) {
+	wirefmt.List(c, &e.Tickets, MaxTickets, id.Size+1, func(t *tickets.Ticket, c *wirefmt.Cursor) {
 		c.Array(t.Class[:])
 		c.Bytes(&t.Data, MaxTicketBytes)
 	})
-	fields.Ascending(c, e.Tickets, compareTickets)
+	wirefmt.Ascending(c, e.Tickets, compareTickets)
 }
 
 // Append appends the encoding of a sorted entry to dst.
-func (e *Entry) Append(dst []byte) []byte { return fields.Append(append(dst, entryFormat), e) }
+func (e *Entry) Append(dst []byte) []byte { return wirefmt.Append(append(dst, entryFormat), e) }
 
 // DecodeEntry reads an encoded entry. The entry shares no memory with b.
 func DecodeEntry(b []byte) (*Entry, error) {
 	switch {
 	case len(b) == 0 || len(b) > MaxEntryBytes:
-		return nil, fmt.Errorf("entry: %w: %d bytes, at most %d allowed", fields.ErrMalformed, len(b), MaxEntryBytes)
+		return nil, fmt.Errorf("entry: %w: %d bytes, at most %d allowed", wirefmt.ErrMalformed, len(b), MaxEntryBytes)
 	case b[0] != entryFormat:
 		return nil, fmt.Errorf("entry: format %d: %w", b[0], ErrIncompatible)
 	}
 	e := new(Entry)
-	if err := fields.Decode(b[1:], e); err != nil {
+	if err := wirefmt.Decode(b[1:], e); err != nil {
 		return nil, fmt.Errorf("entry: %w", err)
 	}
 	return e, nil

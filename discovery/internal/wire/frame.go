@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Longest frame bodies.
@@ -56,13 +56,13 @@ type Alive struct{}
 type Done struct{}
 
 // Append implements [Frame].
-func (g *Greet) Append(dst []byte) []byte { return fields.Append(append(dst, frameGreet), g) }
+func (g *Greet) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameGreet), g) }
 
 // Append implements [Frame].
-func (u Updates) Append(dst []byte) []byte { return fields.Append(append(dst, frameUpdates), &u) }
+func (u Updates) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameUpdates), &u) }
 
 // Append implements [Frame].
-func (w Wants) Append(dst []byte) []byte { return fields.Append(append(dst, frameWants), &w) }
+func (w Wants) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameWants), &w) }
 
 // Append implements [Frame].
 func (Alive) Append(dst []byte) []byte { return append(dst, frameAlive) }
@@ -70,8 +70,8 @@ func (Alive) Append(dst []byte) []byte { return append(dst, frameAlive) }
 // Append implements [Frame].
 func (Done) Append(dst []byte) []byte { return append(dst, frameDone) }
 
-// Fields implements [fields.Message].
-func (g *Greet) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (g *Greet) Fields(c *wirefmt.Cursor) {
 	c.Bool(&g.Lonely)
 	moment(c, &g.Clock)
 	if g.Self.Fields(c); g.Self.Entry == nil {
@@ -79,22 +79,22 @@ func (g *Greet) Fields(c *fields.Cursor) {
 	}
 }
 
-// Fields implements [fields.Message].
-func (u *Updates) Fields(c *fields.Cursor) {
-	fields.List(c, (*[]Update)(u), MaxUpdates, minUpdate, (*Update).Fields)
+// Fields implements [wirefmt.Message].
+func (u *Updates) Fields(c *wirefmt.Cursor) {
+	wirefmt.List(c, (*[]Update)(u), MaxUpdates, minUpdate, (*Update).Fields)
 }
 
-// Fields implements [fields.Message].
-func (w *Wants) Fields(c *fields.Cursor) {
-	fields.List(c, (*[]id.PeerID)(w), MaxWants, id.Size, func(p *id.PeerID, c *fields.Cursor) { c.Array(p[:]) })
+// Fields implements [wirefmt.Message].
+func (w *Wants) Fields(c *wirefmt.Cursor) {
+	wirefmt.List(c, (*[]id.PeerID)(w), MaxWants, id.Size, func(p *id.PeerID, c *wirefmt.Cursor) { c.Array(p[:]) })
 }
 
 // Decode reads the body of a frame.
 func Decode(body []byte) (Frame, error) {
 	if len(body) == 0 {
-		return nil, fmt.Errorf("%w: an empty frame", fields.ErrMalformed)
+		return nil, fmt.Errorf("%w: an empty frame", wirefmt.ErrMalformed)
 	}
-	c := fields.From(body[1:])
+	c := wirefmt.From(body[1:])
 	var f Frame
 	switch body[0] {
 	case frameGreet:

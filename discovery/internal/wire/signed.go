@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // ErrBadSignature reports that a signature is not the named peer's.
@@ -56,8 +56,8 @@ func SignEntry(e *Entry, key ed25519.PrivateKey) *Signed {
 // Verify checks the signature.
 func (s *Signed) Verify() error { return verify(s.Peer, domainEntry, s.Network, s.Body, &s.Sig) }
 
-// Fields implements [fields.Message].
-func (s *Signed) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (s *Signed) Fields(c *wirefmt.Cursor) {
 	c.Bytes(&s.Body, MaxEntryBytes)
 	c.Array(s.Sig[:])
 	if c.Writes() || c.Err() != nil {
@@ -70,12 +70,12 @@ func (s *Signed) Fields(c *fields.Cursor) {
 }
 
 // Append appends the encoding to dst.
-func (s *Signed) Append(dst []byte) []byte { return fields.Append(dst, s) }
+func (s *Signed) Append(dst []byte) []byte { return wirefmt.Append(dst, s) }
 
 // DecodeSigned reads what Append wrote and nothing else. It does not verify the signature.
 func DecodeSigned(b []byte) (*Signed, error) {
 	s := new(Signed)
-	if err := fields.Decode(b, s); err != nil {
+	if err := wirefmt.Decode(b, s); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -89,7 +89,7 @@ type Beat struct {
 }
 
 // said is what the signature is of.
-func (b *Beat) said(c *fields.Cursor) {
+func (b *Beat) said(c *wirefmt.Cursor) {
 	c.Array(b.Peer[:])
 	moment(c, &b.Start)
 	moment(c, &b.Content)
@@ -99,8 +99,8 @@ func (b *Beat) said(c *fields.Cursor) {
 func (b *Beat) body() []byte { return said(b.said) }
 
 // said returns the bytes of what a signature is of.
-func said(fieldsOf func(*fields.Cursor)) []byte {
-	c := fields.To(make([]byte, 0, id.Size+3*8))
+func said(fieldsOf func(*wirefmt.Cursor)) []byte {
+	c := wirefmt.To(make([]byte, 0, id.Size+3*8))
 	fieldsOf(&c)
 	return c.Written()
 }
@@ -115,8 +115,8 @@ func (b *Beat) Verify(network id.ID) error {
 	return verify(b.Peer, domainBeat, network, b.body(), &b.Sig)
 }
 
-// Fields implements [fields.Message].
-func (b *Beat) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (b *Beat) Fields(c *wirefmt.Cursor) {
 	b.said(c)
 	c.Array(b.Sig[:])
 	if b.At < b.Content || b.Content < b.Start {
@@ -131,7 +131,7 @@ type Depart struct {
 	Sig       Signature
 }
 
-func (d *Depart) said(c *fields.Cursor) {
+func (d *Depart) said(c *wirefmt.Cursor) {
 	c.Array(d.Peer[:])
 	moment(c, &d.Start)
 	moment(c, &d.At)
@@ -149,8 +149,8 @@ func (d *Depart) Verify(network id.ID) error {
 	return verify(d.Peer, domainDepart, network, d.body(), &d.Sig)
 }
 
-// Fields implements [fields.Message].
-func (d *Depart) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (d *Depart) Fields(c *wirefmt.Cursor) {
 	d.said(c)
 	c.Array(d.Sig[:])
 	if d.At < d.Start {

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // PrefixSize is how much of a peer id a sync uses to name a peer.
@@ -50,16 +50,16 @@ type Rows struct {
 type Prefixes struct{ Entries, Beats []Prefix }
 
 // Append implements [Frame].
-func (o *Open) Append(dst []byte) []byte { return fields.Append(append(dst, frameOpen), o) }
+func (o *Open) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameOpen), o) }
 
-// Fields implements [fields.Message].
-func (o *Open) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (o *Open) Fields(c *wirefmt.Cursor) {
 	c.Array(o.Salt[:])
 	if moment(c, &o.Step); o.Step == 0 {
 		c.Fail("a step of zero")
 	}
 	buckets := uint8(bits.TrailingZeros(uint(len(o.Digests))))
-	fields.Uint(c, &buckets)
+	wirefmt.Uint(c, &buckets)
 	if !c.Writes() {
 		n := 1 << min(buckets, 31)
 		if n < minBuckets || n > MaxBuckets || 8*n > c.Left() {
@@ -83,17 +83,17 @@ func (o *Open) Fields(c *fields.Cursor) {
 const minRow = PrefixSize + 3 + 1 + 4 + 1
 
 // Append implements [Frame].
-func (rs *Rows) Append(dst []byte) []byte { return fields.Append(append(dst, frameRows), rs) }
+func (rs *Rows) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameRows), rs) }
 
-// Fields implements [fields.Message].
-func (rs *Rows) Fields(c *fields.Cursor) {
-	fields.List(c, &rs.Buckets, MaxBuckets, 1, func(b *uint32, c *fields.Cursor) {
-		if fields.Uint(c, b); *b >= MaxBuckets {
+// Fields implements [wirefmt.Message].
+func (rs *Rows) Fields(c *wirefmt.Cursor) {
+	wirefmt.List(c, &rs.Buckets, MaxBuckets, 1, func(b *uint32, c *wirefmt.Cursor) {
+		if wirefmt.Uint(c, b); *b >= MaxBuckets {
 			c.Fail("bucket %d", *b)
 		}
 	})
-	fields.Ascending(c, rs.Buckets, cmp.Compare)
-	fields.List(c, &rs.Rows, MaxRows, minRow, func(row *Row, c *fields.Cursor) {
+	wirefmt.Ascending(c, rs.Buckets, cmp.Compare)
+	wirefmt.List(c, &rs.Rows, MaxRows, minRow, func(row *Row, c *wirefmt.Cursor) {
 		c.Array(row.Prefix[:])
 		moment(c, &row.Start)
 		moment(c, &row.Update)
@@ -105,11 +105,11 @@ func (rs *Rows) Fields(c *fields.Cursor) {
 }
 
 // Append implements [Frame].
-func (p *Prefixes) Append(dst []byte) []byte { return fields.Append(append(dst, framePrefixes), p) }
+func (p *Prefixes) Append(dst []byte) []byte { return wirefmt.Append(append(dst, framePrefixes), p) }
 
-// Fields implements [fields.Message].
-func (p *Prefixes) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (p *Prefixes) Fields(c *wirefmt.Cursor) {
 	for _, list := range []*[]Prefix{&p.Entries, &p.Beats} {
-		fields.List(c, list, MaxRows, PrefixSize, func(x *Prefix, c *fields.Cursor) { c.Array(x[:]) })
+		wirefmt.List(c, list, MaxRows, PrefixSize, func(x *Prefix, c *wirefmt.Cursor) { c.Array(x[:]) })
 	}
 }

@@ -2,7 +2,7 @@ package wire
 
 import (
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Update is one piece of news about one peer: an entry with or without its latest beat, a beat alone, or a departure.
@@ -65,10 +65,10 @@ const (
 // minUpdate is the least size of an update, which is that of a departure: kind, peer, two times, signature, age.
 const minUpdate = 1 + id.Size + 2 + len(Signature{}) + 1
 
-// Fields implements [fields.Message].
-func (u *Update) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (u *Update) Fields(c *wirefmt.Cursor) {
 	kind := u.kind()
-	fields.Uint(c, &kind)
+	wirefmt.Uint(c, &kind)
 	if !c.Writes() {
 		switch kind {
 		case kindEntry:

@@ -16,7 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -157,7 +157,7 @@ func TestNoFrameIsDecodedFromAPrefixOrWithATail(t *testing.T) {
 				t.Fatalf("decoded a prefix as %#v", f)
 			}
 		}
-		if f, err := Decode(append(body, 0)); !errors.Is(err, fields.ErrMalformed) {
+		if f, err := Decode(append(body, 0)); !errors.Is(err, wirefmt.ErrMalformed) {
 			t.Fatalf("decoded with a tail as %#v, %v", f, err)
 		}
 	})
@@ -267,7 +267,7 @@ func TestUpdateOfTwoPeersIsRefused(t *testing.T) {
 	e := SignEntry(&Entry{Network: testNetwork, Peer: id.PeerIDOf(testKey), Start: 1, Update: 1}, testKey)
 	b := &Beat{Peer: id.PeerIDOf(other), Start: 1, Content: 1, At: 1}
 	b.Sign(testNetwork, other)
-	if f, err := Decode((Updates{{Entry: e, Beat: b}}).Append(nil)); !errors.Is(err, fields.ErrMalformed) {
+	if f, err := Decode((Updates{{Entry: e, Beat: b}}).Append(nil)); !errors.Is(err, wirefmt.ErrMalformed) {
 		t.Errorf("got %#v, %v", f, err)
 	}
 }
@@ -443,7 +443,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeEntry(b)
 		if err != nil {
-			if e != nil || !errors.Is(err, fields.ErrMalformed) && !errors.Is(err, ErrIncompatible) {
+			if e != nil || !errors.Is(err, wirefmt.ErrMalformed) && !errors.Is(err, ErrIncompatible) {
 				t.Fatalf("%+v, %v", e, err)
 			}
 			return

@@ -201,11 +201,11 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 			return c, nil
 		}
 		failure, _ := s.links.Failure(peer)
-		if tries >= 0 && failure.Tries > tries {
+		if tries >= 0 && failure.Failures > tries {
 			s.mu.Unlock()
 			return nil, failure.Err
 		}
-		tries = failure.Tries
+		tries = failure.Failures
 		due := s.links.Need(peer, time.Now())
 		linked := s.linked
 		s.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"errors"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Protocol is the protocol of the links. The first frame has the version of the frames.
@@ -124,38 +124,38 @@ const (
 	Refused                // the function was not called; a retry can succeed only after a change of either node
 )
 
-// Fields implements [fields.Message].
-func (f *Frame) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (f *Frame) Fields(c *wirefmt.Cursor) {
 	switch f.Kind {
 	case KindPreface:
 		version := uint64(Version)
-		fields.Uint(c, &version)
+		wirefmt.Uint(c, &version)
 		c.Array(f.Network[:])
 		if version != Version {
 			c.FailWith(&link.CloseError{Code: link.CodeIncompatibleVersion})
 		}
 	case KindPing, KindClosed:
 	case KindBind:
-		fields.Uint(c, &f.Binding)
+		wirefmt.Uint(c, &f.Binding)
 		c.Array(f.Function[:])
 		c.Text(&f.Request, MaxType)
 		c.Text(&f.Response, MaxType)
 	case KindUnbind:
-		fields.Uint(c, &f.Binding)
+		wirefmt.Uint(c, &f.Binding)
 	case KindBound:
-		fields.Uint(c, &f.Binding)
+		wirefmt.Uint(c, &f.Binding)
 		c.Text(&f.Response, MaxType)
 	case KindCall:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Binding)
-		fields.Uint(c, &f.Timeout)
-		fields.Uint(c, &f.Size)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Binding)
+		wirefmt.Uint(c, &f.Timeout)
+		wirefmt.Uint(c, &f.Size)
 		c.Rest(&f.Body)
 	case KindTraced, KindBaggage:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Binding)
-		fields.Uint(c, &f.Timeout)
-		fields.Uint(c, &f.Size)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Binding)
+		wirefmt.Uint(c, &f.Timeout)
+		wirefmt.Uint(c, &f.Size)
 		if !c.Writes() {
 			f.Parent = new(tracing.Parent)
 		}
@@ -166,32 +166,32 @@ func (f *Frame) Fields(c *fields.Cursor) {
 		}
 		c.Rest(&f.Body)
 	case KindPart:
-		fields.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Call)
 		c.Rest(&f.Body)
 	case KindCancel:
-		fields.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Call)
 	case KindCredit:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Size)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Size)
 	case KindReply:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Load)
-		fields.Uint(c, &f.Size)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Load)
+		wirefmt.Uint(c, &f.Size)
 		c.Rest(&f.Body)
 	case KindItem:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Size)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Size)
 		c.Rest(&f.Body)
 	case KindEnd:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Load)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Load)
 	case KindFail:
-		fields.Uint(c, &f.Call)
-		fields.Uint(c, &f.Load)
-		fields.Uint(c, &f.Outcome)
-		fields.Uint(c, &f.Code)
+		wirefmt.Uint(c, &f.Call)
+		wirefmt.Uint(c, &f.Load)
+		wirefmt.Uint(c, &f.Outcome)
+		wirefmt.Uint(c, &f.Code)
 		c.Text(&f.Text, MaxText)
-		fields.Uint(c, &f.Detail)
+		wirefmt.Uint(c, &f.Detail)
 		c.Text(&f.Details, MaxDetail)
 	default:
 		c.Fail("kind %d", f.Kind)
@@ -200,7 +200,7 @@ func (f *Frame) Fields(c *fields.Cursor) {
 
 // Append appends the encoded frame to dst.
 func (f *Frame) Append(dst []byte) []byte {
-	c := fields.To(append(dst, byte(f.Kind)))
+	c := wirefmt.To(append(dst, byte(f.Kind)))
 	f.Fields(&c)
 	return c.Written()
 }
@@ -211,16 +211,16 @@ func (f *Frame) Decode(body []byte) error {
 		return link.Violation("empty frame")
 	}
 	*f = Frame{Kind: Kind(body[0])}
-	c := fields.From(body[1:])
+	c := wirefmt.From(body[1:])
 	f.Fields(&c)
 	err := c.End()
 	switch {
-	case errors.Is(err, fields.ErrMalformed):
+	case errors.Is(err, wirefmt.ErrMalformed):
 		return link.Violation("%w", err)
 	case err != nil:
 		return err
 	case f.Size > MaxMessage && f.Kind != KindCredit, uint64(len(f.Body)) > f.Size && f.Kind != KindPart, len(f.Body) > MaxPart, f.Kind == KindPart && len(f.Body) == 0:
-		return link.Violation("%w: a message of %d bytes, of which %d are here", fields.ErrMalformed, f.Size, len(f.Body))
+		return link.Violation("%w: a message of %d bytes, of which %d are here", wirefmt.ErrMalformed, f.Size, len(f.Body))
 	}
 	return nil
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 )
 
 // checkTickets runs a task of a group's admission, and wakes the loop for new verdicts.
@@ -56,7 +56,7 @@ func (m *Mesh) admitLocked(l *local, now time.Time) {
 func (m *Mesh) admitPeerLocked(l *local, e discovery.PeerInfo, now time.Time) {
 	v := l.admission.Judge(e, now)
 	if r := l.refused[e.ID()]; v.Decision == admission.Allowed && r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote {
-		r.Retry = time.Time{} // the reason is gone
+		r.NextAttempt = time.Time{} // the reason is gone
 	}
 	x, ok := m.links.Get(e.ID())
 	if !ok {
@@ -91,7 +91,7 @@ func (l *local) denialsLocked(now time.Time) (out []PeerRefusal) {
 	for _, e := range l.listed {
 		if v := l.admission.Judge(e, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
 			r := Refusal{Code: link.CodeGroupNotAllowed, Reason: describe(v.Reason)}
-			out = append(out, PeerRefusal{Refusal: r, Peer: e.ID(), Attempts: retry.Attempts{Since: v.Since, Retry: v.Retry}})
+			out = append(out, PeerRefusal{Refusal: r, Peer: e.ID(), State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
 		}
 	}
 	return out

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/tickettest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 	"github.com/mosaik-go/mosaik/tickets"
 )

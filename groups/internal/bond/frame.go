@@ -6,9 +6,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Protocol is the protocol of the links between members. Its version is in the first frame.
@@ -90,18 +90,20 @@ func (levelFrame) append(dst []byte) []byte {
 	return binary.AppendUvarint(pingFrame{}.append(dst), wire.Level)
 }
 
-// Fields implements [fields.Message].
-func (f *helloFrame) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (f *helloFrame) Fields(c *wirefmt.Cursor) {
 	c.Array(f.group[:])
-	fields.Uint(c, &f.channel)
+	wirefmt.Uint(c, &f.channel)
 	c.Array(f.nonce[:])
 }
 
-func (f *helloFrame) append(dst []byte) []byte { return fields.Append(append(dst, byte(kindHello)), f) }
+func (f *helloFrame) append(dst []byte) []byte {
+	return wirefmt.Append(append(dst, byte(kindHello)), f)
+}
 
-// Fields implements [fields.Message].
-func (f *proofFrame) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.channel)
+// Fields implements [wirefmt.Message].
+func (f *proofFrame) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.channel)
 	c.Array(f.answers[:])
 	c.Array(f.mac[:])
 	c.Array(f.commands.Fingerprint[:])
@@ -112,16 +114,20 @@ func (f *proofFrame) Fields(c *fields.Cursor) {
 	}
 }
 
-func (f *proofFrame) append(dst []byte) []byte { return fields.Append(append(dst, byte(kindProof)), f) }
+func (f *proofFrame) append(dst []byte) []byte {
+	return wirefmt.Append(append(dst, byte(kindProof)), f)
+}
 
-// Fields implements [fields.Message].
-func (f *closeFrame) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (f *closeFrame) Fields(c *wirefmt.Cursor) {
 	c.Array(f.group[:])
-	fields.Uint(c, &f.code)
+	wirefmt.Uint(c, &f.code)
 	c.Text(&f.reason, maxReason)
 }
 
-func (f *closeFrame) append(dst []byte) []byte { return fields.Append(append(dst, byte(kindClose)), f) }
+func (f *closeFrame) append(dst []byte) []byte {
+	return wirefmt.Append(append(dst, byte(kindClose)), f)
+}
 
 // appendDataHeader begins a data frame; the message follows.
 func appendDataHeader(dst []byte, channel uint32) []byte {
@@ -129,8 +135,8 @@ func appendDataHeader(dst []byte, channel uint32) []byte {
 }
 
 func decodePreface(body []byte) error {
-	c, v := fields.From(body), uint32(0)
-	fields.Uint(&c, &v)
+	c, v := wirefmt.From(body), uint32(0)
+	wirefmt.Uint(&c, &v)
 	if err := c.End(); err != nil {
 		return fmt.Errorf("preface: %w", err)
 	}
@@ -145,15 +151,15 @@ func decodePing(body []byte) (level uint32, told bool, err error) {
 	if len(body) == 0 {
 		return 0, false, nil
 	}
-	c := fields.From(body)
-	fields.Uint(&c, &level)
+	c := wirefmt.From(body)
+	wirefmt.Uint(&c, &level)
 	return level, true, c.Err()
 }
 
 // decodeData returns the channel and the bytes of the message, which alias body.
 func decodeData(body []byte) (channel uint32, message []byte, err error) {
-	c := fields.From(body)
-	fields.Uint(&c, &channel)
+	c := wirefmt.From(body)
+	wirefmt.Uint(&c, &channel)
 	c.Rest(&message)
 	return channel, message, c.Err()
 }

@@ -7,23 +7,23 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 func decodeHello(b []byte) (f helloFrame, err error) {
-	err = fields.Decode(b, &f)
+	err = wirefmt.Decode(b, &f)
 	return f, err
 }
 
 func decodeProof(b []byte) (f proofFrame, err error) {
-	err = fields.Decode(b, &f)
+	err = wirefmt.Decode(b, &f)
 	return f, err
 }
 
 func decodeClose(b []byte) (f closeFrame, err error) {
-	err = fields.Decode(b, &f)
+	err = wirefmt.Decode(b, &f)
 	return f, err
 }
 

@@ -7,10 +7,10 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/handshake"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Two members know each other's level when their bond comes up. A program that tells none gets messages as it knows them.
@@ -57,7 +57,7 @@ func TestBesideSecret(t *testing.T) {
 			var f proofFrame
 			f.mac, f.beside = prove(testNetwork, pair[0], a, b, na, nb)
 			var there proofFrame
-			if err := fields.Decode(f.append(nil)[1:], &there); err != nil || there != f {
+			if err := wirefmt.Decode(f.append(nil)[1:], &there); err != nil || there != f {
 				t.Fatalf("%+v comes back as %+v, %v", f, there, err)
 			}
 			if verify(&there, testNetwork, pair[1], a, b, na, nb) != c.meet {

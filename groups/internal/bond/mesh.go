@@ -292,7 +292,7 @@ func (m *Mesh) listLocked(l *local) {
 		}
 		if known && old.Version() != e.Version() {
 			if r := l.refused[who]; r != nil {
-				r.Retry = time.Time{}
+				r.NextAttempt = time.Time{}
 			}
 			m.links.Retry(who)
 		}
@@ -323,7 +323,7 @@ func (m *Mesh) wantsLocked(l *local, who id.PeerID, now time.Time) bool {
 	if m.bondLocked(l, who) != nil {
 		return false
 	}
-	if r := l.refused[who]; r != nil && now.Before(r.Retry) {
+	if r := l.refused[who]; r != nil && now.Before(r.NextAttempt) {
 		return false
 	}
 	if l.admission == nil {

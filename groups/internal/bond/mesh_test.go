@@ -99,8 +99,8 @@ func TestWrongKey(t *testing.T) {
 				t.Fatalf("refusals: %+v", rs)
 			}
 			// In ten minutes with pauses that double up to five there is time for about a dozen tries of each side.
-			if last := rs[len(rs)-1]; last.Tries < 3 || last.Tries > 30 {
-				t.Errorf("%d tries in ten minutes", last.Tries)
+			if last := rs[len(rs)-1]; last.Failures < 3 || last.Failures > 30 {
+				t.Errorf("%d tries in ten minutes", last.Failures)
 			}
 		}
 		if _, _, _, refused := wrong.count(); refused != 2 {

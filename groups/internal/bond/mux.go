@@ -7,9 +7,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // mux is the link to a peer with the bonds of all groups that both are in.
@@ -180,19 +180,19 @@ func (x *mux) handle(k kind, body []byte) error {
 		}
 	case kindHello:
 		var f helloFrame
-		if err := fields.Decode(body, &f); err != nil {
+		if err := wirefmt.Decode(body, &f); err != nil {
 			return link.Violation("%w", err)
 		}
 		x.mesh.onHello(x, f)
 	case kindProof:
 		var f proofFrame
-		if err := fields.Decode(body, &f); err != nil {
+		if err := wirefmt.Decode(body, &f); err != nil {
 			return link.Violation("%w", err)
 		}
 		x.mesh.onProof(x, f)
 	case kindClose:
 		var f closeFrame
-		if err := fields.Decode(body, &f); err != nil {
+		if err := wirefmt.Decode(body, &f); err != nil {
 			return link.Violation("%w", err)
 		}
 		x.mesh.onClose(x, f)

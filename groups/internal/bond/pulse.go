@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Pulses counts the heartbeats of groups at rest and the answers to them, and the frames that carried them.
@@ -67,10 +67,10 @@ func (x *mux) sendBurst(k kind, p *burst) {
 // onPulses hands pulses to their groups, and sends what answers there are, in one frame.
 func (x *mux) onPulses(body []byte) error {
 	var answers burst
-	for c := fields.From(body); c.Left() > 0; {
+	for c := wirefmt.From(body); c.Left() > 0; {
 		var channel uint32
 		var pulse wire.Pulse
-		fields.Uint(&c, &channel)
+		wirefmt.Uint(&c, &channel)
 		if pulse.Fields(&c); c.Err() != nil {
 			return c.Err()
 		}
@@ -92,10 +92,10 @@ func (x *mux) onPulses(body []byte) error {
 
 // onPulsed hands answers to their groups.
 func (x *mux) onPulsed(body []byte) error {
-	for c := fields.From(body); c.Left() > 0; {
+	for c := wirefmt.From(body); c.Left() > 0; {
 		var channel uint32
 		var answer wire.Pulsed
-		fields.Uint(&c, &channel)
+		wirefmt.Uint(&c, &channel)
 		if answer.Fields(&c); c.Err() != nil {
 			return c.Err()
 		}

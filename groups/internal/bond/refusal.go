@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 )
 
 // Refusal says why there is no bond to a peer.
@@ -36,8 +36,8 @@ func (r Refusal) Lasting() bool {
 // PeerRefusal is a refusal that is remembered.
 type PeerRefusal struct {
 	Refusal
-	Peer           id.PeerID
-	retry.Attempts // in a row; the next is made sooner if the peer tries or its entry changes
+	Peer          id.PeerID
+	backoff.State // in a row; the next is made sooner if the peer tries or its entry changes
 
 	told time.Time // when a refusal of the peer was last reported
 	what string    // label of its code
@@ -63,16 +63,16 @@ func (r *PeerRefusal) report(now time.Time) bool {
 
 // pausesFor returns the pauses after refusals of one kind: short for what a moment may change, long for what an
 // operator has to repair.
-func pausesFor(code link.Code) retry.Pauses {
+func pausesFor(code link.Code) backoff.Policy {
 	switch code {
 	case link.CodeGroupNotFound, link.CodeShutdown, link.CodeUnknownPeer, link.CodeGroupFailed:
-		return retry.Doubling(500*time.Millisecond, time.Minute)
+		return backoff.Exponential(500*time.Millisecond, time.Minute)
 	case link.CodeGroupTimeout:
-		return retry.Doubling(time.Second, time.Minute)
+		return backoff.Exponential(time.Second, time.Minute)
 	case link.CodeGroupNotAllowed:
-		return retry.Doubling(2*time.Second, time.Minute)
+		return backoff.Exponential(2*time.Second, time.Minute)
 	default:
-		return retry.Doubling(5*time.Second, 5*time.Minute)
+		return backoff.Exponential(5*time.Second, 5*time.Minute)
 	}
 }
 
@@ -85,10 +85,10 @@ func remember(before *PeerRefusal, peer id.PeerID, r Refusal, now time.Time) *Pe
 	if before != nil {
 		next.told, next.what = before.told, before.what
 		if before.Code == r.Code {
-			next.Attempts = before.Attempts
+			next.State = before.State
 		}
 	}
-	next.Failed(pausesFor(r.Code), now)
+	next.RecordFailure(pausesFor(r.Code), now)
 	return next
 }
 

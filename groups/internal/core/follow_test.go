@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // afterFork returns five members of which three have lost their memory at once, at the moment when one of the two

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/genesis"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // State is the engine's part of a snapshot: everything that it has derived from the log up to some position. It depends
@@ -39,13 +39,13 @@ var errState = errors.New("core: malformed state in a snapshot")
 
 // Encode returns the state as bytes, as Fields describes them.
 func (s *State) Encode() []byte {
-	return fields.Append(make([]byte, 0, 256+64*s.Table.Len()), s)
+	return wirefmt.Append(make([]byte, 0, 256+64*s.Table.Len()), s)
 }
 
 // DecodeState reads what Encode wrote. In version 1 the state has no policy, see complete.
 func DecodeState(b []byte) (*State, error) {
 	s := &State{Table: member.NewTable(nil, member.NewSessions(0))}
-	if err := fields.Decode(b, s); err != nil || !validFounding(&s.Ancestry) || s.Index == 0 || s.Term == 0 || len(s.Conf.Voters) == 0 {
+	if err := wirefmt.Decode(b, s); err != nil || !validFounding(&s.Ancestry) || s.Index == 0 || s.Term == 0 || len(s.Conf.Voters) == 0 {
 		return nil, errState
 	}
 	return s, nil
@@ -63,10 +63,10 @@ func (s *State) version() byte {
 	}
 }
 
-// Fields implements [fields.Message]. In version 1 the ancestry is in format 1, and there is no policy.
-func (s *State) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message]. In version 1 the ancestry is in format 1, and there is no policy.
+func (s *State) Fields(c *wirefmt.Cursor) {
 	version := s.version()
-	if fields.Byte(c, &version); version < stateFormat1 || version > stateVersion {
+	if wirefmt.Byte(c, &version); version < stateFormat1 || version > stateVersion {
 		c.Fail("version %d", version)
 		return
 	}
@@ -80,12 +80,12 @@ func (s *State) Fields(c *fields.Cursor) {
 			c.Fail("a policy that cannot be")
 		}
 	}
-	fields.Uint(c, &s.Index)
-	fields.Uint(c, &s.Term)
+	wirefmt.Uint(c, &s.Index)
+	wirefmt.Uint(c, &s.Term)
 	wire.Conf(c, &s.Conf)
-	fields.Uint(c, &s.User)
+	wirefmt.Uint(c, &s.User)
 	if version == stateVersion {
-		if fields.Int(c, &s.Time, clock.Most); s.Time == 0 {
+		if wirefmt.Int(c, &s.Time, clock.Most); s.Time == 0 {
 			c.Fail("no time")
 		}
 	}

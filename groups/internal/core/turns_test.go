@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A leader whose connections close is replaced at once, without the votes being split, also though all clocks tick at

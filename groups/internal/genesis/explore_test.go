@@ -9,7 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // The explorer plays the merging protocol with random schedules. A history is modelled as one log that takes entries

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Phase of a history.
@@ -82,9 +82,9 @@ type Entry struct {
 // errEntry reports an entry that cannot be read.
 var errEntry = errors.New("historyID: malformed entry in the log")
 
-// Fields implements [fields.Message]. They are those of the entry in the log, without its kind.
-func (e *Entry) Fields(c *fields.Cursor) {
-	fields.Uint(c, &e.Attempt)
+// Fields implements [wirefmt.Message]. They are those of the entry in the log, without its kind.
+func (e *Entry) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &e.Attempt)
 	c.Array(e.Other[:])
 	flags := byte(0)
 	for i, on := range []*bool{&e.Key.Fixed, &e.Booked, &e.Lost} {
@@ -92,19 +92,19 @@ func (e *Entry) Fields(c *fields.Cursor) {
 			flags |= 1 << i
 		}
 	}
-	if fields.Byte(c, &flags); flags > 7 {
+	if wirefmt.Byte(c, &flags); flags > 7 {
 		c.Fail("an entry with the flags %x", flags)
 	}
 	if !c.Writes() {
 		e.Key.Fixed, e.Booked, e.Lost = flags&1 != 0, flags&2 != 0, flags&4 != 0
 	}
-	fields.Uint(c, &e.Key.Forced)
-	fields.Uint(c, &e.Key.Commands)
-	fields.Uint(c, &e.Commands)
+	wirefmt.Uint(c, &e.Key.Forced)
+	wirefmt.Uint(c, &e.Key.Commands)
+	wirefmt.Uint(c, &e.Commands)
 }
 
 // Append appends the entry as it stands in the log, without its kind.
-func (e *Entry) Append(b []byte) []byte { return fields.Append(b, e) }
+func (e *Entry) Append(b []byte) []byte { return wirefmt.Append(b, e) }
 
 // Decode reads what Append wrote.
 func Decode(kind byte, b []byte) (Entry, error) {
@@ -112,7 +112,7 @@ func Decode(kind byte, b []byte) (Entry, error) {
 	if kind < Freeze || kind > Dissolve {
 		return e, errEntry
 	}
-	err := fields.Decode(b, &e)
+	err := wirefmt.Decode(b, &e)
 	return e, err
 }
 
@@ -167,9 +167,9 @@ func (l *MergeState) Fence() bool {
 	return true
 }
 
-// Fields implements [fields.Message].
-func (l *MergeState) Fields(c *fields.Cursor) {
-	if fields.Byte(c, &l.Phase); l.Phase > Fenced {
+// Fields implements [wirefmt.Message].
+func (l *MergeState) Fields(c *wirefmt.Cursor) {
+	if wirefmt.Byte(c, &l.Phase); l.Phase > Fenced {
 		c.Fail("phase %d", l.Phase)
 	}
 	freeze := Entry{Attempt: l.Attempt, Other: l.Into, Key: l.Key}
@@ -178,11 +178,11 @@ func (l *MergeState) Fields(c *fields.Cursor) {
 		l.Attempt, l.Into, l.Key = freeze.Attempt, freeze.Other, freeze.Key
 	}
 	c.Array(l.Key.ID[:])
-	fields.List(c, &l.Absorbed, absorbedMost, 1, (*Absorption).Fields)
+	wirefmt.List(c, &l.Absorbed, absorbedMost, 1, (*Absorption).Fields)
 }
 
-// Fields implements [fields.Message]. They are those of the entry in the log.
-func (a *Absorption) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message]. They are those of the entry in the log.
+func (a *Absorption) Fields(c *wirefmt.Cursor) {
 	e := Entry{Attempt: a.Attempt, Other: a.From, Booked: a.Booked, Commands: a.Commands, Lost: a.Lost}
 	if sized(c, &e); !c.Writes() {
 		*a = Absorption{From: e.Other, Attempt: e.Attempt, Booked: e.Booked, Commands: e.Commands, Lost: e.Lost}
@@ -190,7 +190,7 @@ func (a *Absorption) Fields(c *fields.Cursor) {
 }
 
 // sized is an entry with its length in front.
-func sized(c *fields.Cursor, e *Entry) {
+func sized(c *wirefmt.Cursor, e *Entry) {
 	var b []byte
 	if c.Writes() {
 		b = e.Append(nil)
@@ -198,7 +198,7 @@ func sized(c *fields.Cursor, e *Entry) {
 	if c.Part(&b); c.Writes() || c.Err() != nil {
 		return
 	}
-	if err := fields.Decode(b, e); err != nil {
+	if err := wirefmt.Decode(b, e); err != nil {
 		c.FailWith(err)
 	}
 }

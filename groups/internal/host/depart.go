@@ -10,8 +10,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // parting is how a member goes.
@@ -93,7 +93,7 @@ func (g *Group) departed(how parting) error {
 		return nil
 	case g.abandoned:
 		g.log.Warn("the last member that had the state has left: commands are lost", "commands", s.Committed)
-		return fmt.Errorf("groups: close %s: %w: %s lost", g.cfg.label(), ErrLastCopy, words.Count(s.Committed, "command"))
+		return fmt.Errorf("groups: close %s: %w: %s lost", g.cfg.label(), ErrLastCopy, humanize.Count(s.Committed, "command"))
 	case len(s.Members) == 1 && s.Role == core.RoleLeader:
 		g.log.Info("the group ends with its last member; it was in memory", "commands", s.Committed)
 	}

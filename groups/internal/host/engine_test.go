@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/steady"
+	"github.com/mosaik-go/mosaik/internal/monotime"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
@@ -228,7 +228,7 @@ func openTestGroup(t testing.TB, e *lineEngine, m Machine, cfg GroupConfig, save
 		log:       slog.New(slog.DiscardHandler),
 		metrics:   testMetrics(t, nil, "test"),
 		start:     time.Now().Add(-time.Second),
-		steady:    steady.New(time.Second),
+		steady:    monotime.New(time.Second),
 		groups:    make(map[id.ID]*membership),
 		peers:     func() int { return 1 },
 		strangers: func() string { return "" },

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // Machine is the typed state machine as the driver sees it. Apply is called by one goroutine at a time.
@@ -161,7 +161,7 @@ func (l *loop) watchMachine(now time.Duration) {
 func (g *Group) Slow(s *State) string {
 	var texts []string
 	for _, x := range s.Slow {
-		texts = append(texts, fmt.Sprintf("%s for %s", x.What, words.Span(g.svc.now()-x.Since)))
+		texts = append(texts, fmt.Sprintf("%s for %s", x.What, humanize.Span(g.svc.now()-x.Since)))
 	}
 	return strings.Join(texts, "; ")
 }

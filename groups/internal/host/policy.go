@@ -10,7 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // Configure has the group take over the parts of a policy that are wished for, and waits until this member has applied
@@ -269,7 +269,7 @@ func (g *Group) awaitsProgram(s *State) bool {
 // whyAwaiting says for how many nodes the group waits.
 func (g *Group) whyAwaiting(s *State) string {
 	if more := g.cfg.Engine.Expect/2 - len(s.Bonds); more > 0 {
-		return fmt.Sprintf("waiting for %s with the new program; until then the nodes with the earlier program take commands", words.Count(more, "more node"))
+		return fmt.Sprintf("waiting for %s with the new program; until then the nodes with the earlier program take commands", humanize.Count(more, "more node"))
 	}
 	return "enough nodes have the new program: the group begins in a moment"
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // driver is a group as the transfer of its snapshots uses it. It implements transfer.Driver.
@@ -158,7 +158,7 @@ func (l *loop) fetched(ev *transfer.Event) {
 		}
 	default:
 		l.meter.fetchTime.observe(ev.Took, fetchFirst)
-		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), words.Count(ev.Sources, "member"), words.Span(ev.Took))
+		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Span(ev.Took))
 		l.events.emit(Event{Kind: StateFetched, Reason: text})
 		l.log.Info("fetched the state of the group", "what", text)
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // relay hands what a log reports to its group, which is made after the log.
@@ -296,7 +296,7 @@ func unjoined(left []held) string {
 	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the machine's signature and the ticket validators. "+
 		"To keep a group when its secret or validators change, pass the original ones to CreatedWith. "+
 		"Stop the node to see them with mosaik group list, and to remove those whose state is not needed any more with mosaik group delete",
-		words.Count(len(left), "group"), left[0])
+		humanize.Count(len(left), "group"), left[0])
 }
 
 // The id of a group depends on its key and on the rule by which ids are made. If one of them changes, a store has the

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
-	"github.com/mosaik-go/mosaik/internal/steady"
+	"github.com/mosaik-go/mosaik/internal/monotime"
 )
 
 // groupClock is the group's time as the engine knew it last, for callers to read.
 type groupClock struct {
-	steady *steady.Clock
+	steady *monotime.Clock
 	at     atomic.Pointer[clock.Clock]
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // whyMost bounds the refusals that are told in one line.
@@ -48,7 +48,7 @@ func (g *Group) Why(s *State) string {
 		b.WriteString("; " + text)
 	}
 	if s.DiskStalled != 0 {
-		fmt.Fprintf(&b, "; the disk has confirmed no write for %s", words.Span(g.svc.now()-s.DiskStalled))
+		fmt.Fprintf(&b, "; the disk has confirmed no write for %s", humanize.Span(g.svc.now()-s.DiskStalled))
 	}
 	for i, r := range refused {
 		if i == whyMost {
@@ -60,7 +60,7 @@ func (g *Group) Why(s *State) string {
 	if s.Role == core.RoleUnjoined && !awaits && len(s.Bonds) == 0 && len(refused) == 0 {
 		if n := g.elsewhere(); n > 0 {
 			fmt.Fprintf(&b, "; no peer is in this group, and %s in others: "+
-				"members need the same key, machine signature and validators", words.Count(n, "peer"))
+				"members need the same key, machine signature and validators", humanize.Count(n, "peer"))
 		}
 	}
 	return b.String()
@@ -101,7 +101,7 @@ func (g *Group) reason(s *State, refused []bond.PeerRefusal) string {
 		}
 		fmt.Fprintf(&b, "%s, %s", g.svc.node.Names.Describe(m.Peer), m.Why)
 		if m.Seen > 0 {
-			fmt.Fprintf(&b, ", last seen %s ago", words.Span(g.svc.now()-m.Seen))
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(g.svc.now()-m.Seen))
 		}
 	}
 	if outlook != "" {
@@ -164,7 +164,7 @@ func (g *Group) Note(s *State) string {
 	}
 	if u := s.Unwritten; u != nil {
 		notes = append(notes, fmt.Sprintf("this member cannot write out its state for those who need it, for %s: %v",
-			words.Span(g.svc.now()-u.Since), u.Err))
+			humanize.Span(g.svc.now()-u.Since), u.Err))
 	}
 	parts, unmet := g.unmet(s)
 	if parts == core.PartExpect { // counts only while a group begins
@@ -327,7 +327,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 			refused[len(refused)-1].Ticket = r.Code == link.CodeGroupNotAllowed
 		default:
 			add(false, true, "member %s cannot be reached; if it does not come back it is forgotten at %s",
-				disc.Describe(p.ID()), words.Moment(disc.ExpiresAt(p)))
+				disc.Describe(p.ID()), humanize.Moment(disc.ExpiresAt(p)))
 		}
 	})
 	all := append(refused, silent...)

@@ -3,18 +3,18 @@ package member
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Fields implements [fields.Message]: members in order, each as a change that adds it, and its vote; then who was taken
+// Fields implements [wirefmt.Message]: members in order, each as a change that adds it, and its vote; then who was taken
 // out; then the sessions by their last use, with the number of the last call. Tables with equal content have equal
 // encodings. A table that is read must be empty.
-func (t *Table) Fields(c *fields.Cursor) {
+func (t *Table) Fields(c *wirefmt.Cursor) {
 	var rows []*Row
 	if c.Writes() {
 		rows = t.All()
 	}
-	fields.List(c, &rows, math.MaxInt, opSize+1, func(r **Row, c *fields.Cursor) {
+	wirefmt.List(c, &rows, math.MaxInt, opSize+1, func(r **Row, c *wirefmt.Cursor) {
 		if !c.Writes() {
 			*r = new(Row)
 		}
@@ -29,19 +29,19 @@ func (t *Table) Fields(c *fields.Cursor) {
 		}
 		t.rows[op.Member.ID] = *r
 	})
-	fields.List(c, &t.removed, removedKept, 1, func(id *uint64, c *fields.Cursor) { fields.Uint(c, id) })
+	wirefmt.List(c, &t.removed, removedKept, 1, func(id *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, id) })
 	n := c.Length(t.Sessions.Len(), t.Sessions.most, 2)
 	if c.Writes() {
 		for id, calls := range t.Sessions.All {
-			fields.Uint(c, &id)
-			fields.Uint(c, &calls)
+			wirefmt.Uint(c, &id)
+			wirefmt.Uint(c, &calls)
 		}
 		return
 	}
 	for range n {
 		var id, calls uint64
-		fields.Uint(c, &id)
-		fields.Uint(c, &calls)
+		wirefmt.Uint(c, &id)
+		wirefmt.Uint(c, &calls)
 		if id == 0 || calls == 0 || t.Sessions.Calls(id) != 0 {
 			c.Fail("a session without number or calls, or twice")
 			return

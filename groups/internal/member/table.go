@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Preference of a member, as in its row.
@@ -156,13 +156,13 @@ func (t *Table) Apply(op Op) bool {
 // opSize is the length of an encoded operation.
 const opSize = 1 + 8 + id.Size + 8 + 1 + 1
 
-// Fields implements [fields.Message].
-func (op *Op) Fields(c *fields.Cursor) {
-	fields.Byte(c, &op.Kind)
+// Fields implements [wirefmt.Message].
+func (op *Op) Fields(c *wirefmt.Cursor) {
+	wirefmt.Byte(c, &op.Kind)
 	c.Fixed64(&op.Member.ID)
 	c.Array(op.Member.Peer[:])
 	c.Fixed64(&op.Member.Nonce)
-	fields.Byte(c, &op.Member.Preference)
+	wirefmt.Byte(c, &op.Member.Preference)
 	c.Bool(&op.Member.Durable)
 	if op.Kind < Add || op.Kind > Remove || op.Member.ID == 0 || op.Member.Preference > Observer {
 		c.Fail("a change of members that means nothing")
@@ -170,10 +170,10 @@ func (op *Op) Fields(c *fields.Cursor) {
 }
 
 // Encode returns an operation as it stands in the log.
-func Encode(op Op) []byte { return fields.Append(make([]byte, 0, opSize), &op) }
+func Encode(op Op) []byte { return wirefmt.Append(make([]byte, 0, opSize), &op) }
 
 // Decode reads what Encode wrote.
 func Decode(b []byte) (op Op, err error) {
-	err = fields.Decode(b, &op)
+	err = wirefmt.Decode(b, &op)
 	return op, err
 }

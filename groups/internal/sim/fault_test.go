@@ -9,7 +9,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 var (

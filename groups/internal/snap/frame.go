@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Protocol is the protocol of the streams on which state travels. A stream belongs to one fetch: the side that opened it
@@ -40,15 +40,15 @@ type Question struct {
 	Request
 }
 
-// Fields implements [fields.Message].
-func (q *Question) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (q *Question) Fields(c *wirefmt.Cursor) {
 	c.Array(q.Group[:])
 	c.Array(q.Root[:])
 	what := 0
 	if !q.Manifest {
 		what = q.Chunk + 1
 	}
-	if fields.Int(c, &what, math.MaxInt32); !c.Writes() {
+	if wirefmt.Int(c, &what, math.MaxInt32); !c.Writes() {
 		q.Request = Request{Manifest: what == 0, Chunk: max(what-1, 0)}
 	}
 }

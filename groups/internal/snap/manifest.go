@@ -7,7 +7,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Manifest describes a snapshot: the state cut into chunks of equal size, the last of which may be shorter, and the
@@ -36,14 +36,14 @@ var ErrManifest = errors.New("snap: malformed manifest")
 
 const manifestVersion = 1
 
-// Fields implements [fields.Message].
-func (m *Manifest) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Manifest) Fields(c *wirefmt.Cursor) {
 	version := uint8(manifestVersion)
-	if fields.Byte(c, &version); version != manifestVersion {
+	if wirefmt.Byte(c, &version); version != manifestVersion {
 		c.Fail("version %d", version)
 	}
-	fields.Int(c, &m.Chunk, ChunkMost)
-	fields.Int(c, &m.Size, 1<<62)
+	wirefmt.Int(c, &m.Chunk, ChunkMost)
+	wirefmt.Int(c, &m.Size, 1<<62)
 	c.Bytes(&m.Engine, ManifestMost)
 	if !c.Writes() {
 		n := c.Left() / len(Hash{})
@@ -60,13 +60,13 @@ func (m *Manifest) Fields(c *fields.Cursor) {
 
 // Encode returns the manifest as bytes.
 func (m *Manifest) Encode() []byte {
-	return fields.Append(make([]byte, 0, len(m.Engine)+len(m.Hashes)*len(Hash{})+32), m)
+	return wirefmt.Append(make([]byte, 0, len(m.Engine)+len(m.Hashes)*len(Hash{})+32), m)
 }
 
 // DecodeManifest reads what Encode wrote.
 func DecodeManifest(b []byte) (*Manifest, error) {
 	m := new(Manifest)
-	if len(b) > ManifestMost || fields.Decode(b, m) != nil {
+	if len(b) > ManifestMost || wirefmt.Decode(b, m) != nil {
 		return nil, ErrManifest
 	}
 	return m, nil

@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -139,14 +139,14 @@ func TestBytes(t *testing.T) {
 	group, root := id.ID{1}, id.ID{2}
 	ids := "01" + strings.Repeat("00", 31) + "02" + strings.Repeat("00", 31)
 	for _, c := range []struct {
-		m    fields.Message
+		m    wirefmt.Message
 		want string
 	}{
 		{m, "01c801fa0106656e67696e65592132015e834b369e85c4752808f079cfbdb4425f8d1c955678a08d7e657a3616f882d36996557f86daa6badb121f5b65bfa163c40d0c18d75894d8c30e0bd0"},
 		{&Question{group, root, Request{Chunk: 200}}, ids + "c901"},
 		{&Question{group, root, Request{Manifest: true}}, ids + "00"},
 	} {
-		if got := hex.EncodeToString(fields.Append(nil, c.m)); got != c.want {
+		if got := hex.EncodeToString(wirefmt.Append(nil, c.m)); got != c.want {
 			t.Errorf("%+v is written as\n%s, want\n%s", c.m, got, c.want)
 		}
 	}
@@ -179,25 +179,25 @@ func TestQuestionEncoding(t *testing.T) {
 		if q.Manifest = rapid.Bool().Draw(t, "manifest"); !q.Manifest {
 			q.Chunk = rapid.IntRange(0, math.MaxInt32-1).Draw(t, "chunk")
 		}
-		raw := fields.Append(nil, &q)
+		raw := wirefmt.Append(nil, &q)
 		var got Question
-		if err := fields.Decode(raw, &got); err != nil || got != q {
+		if err := wirefmt.Decode(raw, &got); err != nil || got != q {
 			t.Fatalf("%+v, %v", got, err)
 		}
-		if fields.Decode(raw[:len(raw)-1], new(Question)) == nil {
+		if wirefmt.Decode(raw[:len(raw)-1], new(Question)) == nil {
 			t.Fatal("a byte too few")
 		}
-		if fields.Decode(append(raw, 0), new(Question)) == nil {
+		if wirefmt.Decode(append(raw, 0), new(Question)) == nil {
 			t.Fatal("a byte too many")
 		}
 	})
 }
 
 func FuzzDecodeQuestion(f *testing.F) {
-	f.Add(fields.Append(nil, &Question{Request: Request{Chunk: 3}}))
+	f.Add(wirefmt.Append(nil, &Question{Request: Request{Chunk: 3}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var q Question
-		if err := fields.Decode(b, &q); err == nil && q.Chunk < 0 {
+		if err := wirefmt.Decode(b, &q); err == nil && q.Chunk < 0 {
 			t.Fatal(q)
 		}
 	})

@@ -9,9 +9,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // answer is the result of one request.
@@ -91,7 +91,7 @@ func (f *fetch) converse(peer id.PeerID, requests <-chan snap.Request) {
 
 // question sends one request and returns its answer.
 func (f *fetch) question(s transport.Stream, r snap.Request) (snap.Reply, []byte, error) {
-	q := fields.Append(make([]byte, link.HeaderSize, questionFrame), &snap.Question{Group: f.group, Root: f.order.Root, Request: r})
+	q := wirefmt.Append(make([]byte, link.HeaderSize, questionFrame), &snap.Question{Group: f.group, Root: f.order.Root, Request: r})
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
 	deadline := time.Now().Add(answerMost)
 	s.SetWriteDeadline(deadline)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Limits of the streams that carry state.
@@ -112,7 +112,7 @@ func (b *Server) answer(s transport.Stream) error {
 			return err
 		}
 		var q snap.Question
-		if err := fields.Decode(question, &q); err != nil {
+		if err := wirefmt.Decode(question, &q); err != nil {
 			return violated(err)
 		}
 		if answer, err = b.lookUp(answer[:0], s.Peer(), q, &last); err != nil {

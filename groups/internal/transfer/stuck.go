@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // ErrStuck is the error of calls and strong queries on a member that is stuck, see [CatchUp].
@@ -40,7 +40,7 @@ func (s *Stuck) String() string { return s.Text("") }
 // Text is String without the parts that told has already. told is a text that is shown before it.
 func (s *Stuck) Text(told string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "has got no further for %s", words.Span(s.driver.Now()-s.Since))
+	fmt.Fprintf(&b, "has got no further for %s", humanize.Span(s.driver.Now()-s.Since))
 	if s.disk && told == "" {
 		b.WriteString("; its disk confirms no writes")
 	}

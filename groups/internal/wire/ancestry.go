@@ -3,7 +3,7 @@ package wire
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Ancestry says how a history began. All members of the history know it, in the same words.
@@ -87,47 +87,47 @@ const (
 	goneMin   = 16 + 16 + 1 + 1
 )
 
-// Fields implements [fields.Message].
-func (o *Ancestry) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (o *Ancestry) Fields(c *wirefmt.Cursor) {
 	o.founding(c)
 	o.Policy.Fields(c)
 	parents(c, &o.Parents)
 }
 
-func (o *Ancestry) founding(c *fields.Cursor) {
+func (o *Ancestry) founding(c *wirefmt.Cursor) {
 	c.Array(o.HistoryID[:])
-	fields.Uint(c, &o.Forced)
-	fields.List(c, &o.Founders, math.MaxInt, memberMin, (*Member).Fields)
+	wirefmt.Uint(c, &o.Forced)
+	wirefmt.List(c, &o.Founders, math.MaxInt, memberMin, (*Member).Fields)
 }
 
-func parents(c *fields.Cursor, list *[]Parent) {
-	fields.List(c, list, ParentsMost, parentMin, (*Parent).Fields)
+func parents(c *wirefmt.Cursor, list *[]Parent) {
+	wirefmt.List(c, list, ParentsMost, parentMin, (*Parent).Fields)
 }
 
-// Fields implements [fields.Message].
-func (p *Parent) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (p *Parent) Fields(c *wirefmt.Cursor) {
 	c.Array(p.HistoryID[:])
-	fields.Uint(c, &p.Raft)
-	fields.Uint(c, &p.Last)
-	fields.Uint(c, &p.Term)
-	fields.Uint(c, &p.Commands)
-	fields.Byte(c, &p.Reason)
+	wirefmt.Uint(c, &p.Raft)
+	wirefmt.Uint(c, &p.Last)
+	wirefmt.Uint(c, &p.Term)
+	wirefmt.Uint(c, &p.Commands)
+	wirefmt.Byte(c, &p.Reason)
 	c.Bool(&p.Lossy)
 }
 
-func gone(c *fields.Cursor, list *[]Gone) {
-	fields.List(c, list, math.MaxInt, goneMin, (*Gone).Fields)
+func gone(c *wirefmt.Cursor, list *[]Gone) {
+	wirefmt.List(c, list, math.MaxInt, goneMin, (*Gone).Fields)
 }
 
-// Fields implements [fields.Message].
-func (g *Gone) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (g *Gone) Fields(c *wirefmt.Cursor) {
 	g.ending(c)
 	c.Bool(&g.Surfaced)
 }
 
-func (g *Gone) ending(c *fields.Cursor) {
+func (g *Gone) ending(c *wirefmt.Cursor) {
 	c.Array(g.From[:])
 	c.Array(g.Into[:])
-	fields.Uint(c, &g.Round)
+	wirefmt.Uint(c, &g.Round)
 	c.Bool(&g.Lost)
 }

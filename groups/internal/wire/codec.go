@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // ErrMalformed reports bytes that are no message.
-var ErrMalformed = fields.ErrMalformed
+var ErrMalformed = wirefmt.ErrMalformed
 
 // Append appends the encoded message to dst.
-func Append(dst []byte, m Message) []byte { return fields.Append(append(dst, m.kind()), m) }
+func Append(dst []byte, m Message) []byte { return wirefmt.Append(append(dst, m.kind()), m) }
 
 // Decode reads a message. It keeps nothing of src. The error wraps [ErrMalformed].
 func Decode(src []byte) (Message, error) {
@@ -24,7 +24,7 @@ func Decode(src []byte) (Message, error) {
 	if m == nil {
 		return nil, fmt.Errorf("%w: unknown kind %d", ErrMalformed, src[0])
 	}
-	if err := fields.Decode(src[1:], m); err != nil {
+	if err := wirefmt.Decode(src[1:], m); err != nil {
 		return nil, fmt.Errorf("kind %d: %w", src[0], err)
 	}
 	return m, nil
@@ -117,138 +117,138 @@ func fresh(kind byte) Message {
 	return nil
 }
 
-// Fields implements [fields.Message]. A hello with a condition is of a kind of its own, and never has an empty one.
-func (m *Hello) Fields(c *fields.Cursor) {
-	fields.Uint(c, &m.Seq)
-	fields.Uint(c, &m.Heard)
+// Fields implements [wirefmt.Message]. A hello with a condition is of a kind of its own, and never has an empty one.
+func (m *Hello) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &m.Seq)
+	wirefmt.Uint(c, &m.Heard)
 	c.Bool(&m.Ask)
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Nonce)
-	fields.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Nonce)
+	wirefmt.Uint(c, &m.Member)
 	preference(c, &m.Preference)
 	members(c, &m.Expect)
 	duration(c, &m.Heartbeat, HeartbeatMost)
 	c.Bool(&m.Leaving)
 	c.Bool(&m.Joining)
 	c.Array(m.Leader[:])
-	fields.Uint(c, &m.Commands)
-	fields.Uint(c, &m.Forced)
-	fields.Uint(c, &m.Cut)
+	wirefmt.Uint(c, &m.Commands)
+	wirefmt.Uint(c, &m.Forced)
+	wirefmt.Uint(c, &m.Cut)
 	parents(c, &m.Parents)
 	c.Bool(&m.Frozen)
 	gone(c, &m.Gone)
-	fields.Uint(c, &m.Committed)
-	fields.Uint(c, &m.CommittedTerm)
+	wirefmt.Uint(c, &m.Committed)
+	wirefmt.Uint(c, &m.CommittedTerm)
 	moment(c, &m.Time)
 	types(c, &m.Types)
 	if m.Condition != 0 {
-		if fields.Uint(c, &m.Condition); m.Condition == 0 {
+		if wirefmt.Uint(c, &m.Condition); m.Condition == 0 {
 			c.Fail("a hello without its condition")
 		}
 	}
 }
 
-// Fields implements [fields.Message].
-func (m *Join) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Join) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Member)
-	fields.Uint(c, &m.Nonce)
+	wirefmt.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Nonce)
 	preference(c, &m.Preference)
 	c.Bool(&m.Durable)
 }
 
-// Fields implements [fields.Message].
-func (m *Admitted) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Admitted) Fields(c *wirefmt.Cursor) {
 	m.Ancestry.Fields(c)
-	fields.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Member)
 }
 
-// Fields implements [fields.Message].
-func (m *Removed) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Removed) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Member)
 }
 
-// Fields implements [fields.Message].
-func (m *Leave) Fields(c *fields.Cursor) { (*Removed)(m).Fields(c) }
+// Fields implements [wirefmt.Message].
+func (m *Leave) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
 
-// Fields implements [fields.Message].
-func (m *Left) Fields(c *fields.Cursor) { (*Removed)(m).Fields(c) }
+// Fields implements [wirefmt.Message].
+func (m *Left) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
 
-// Fields implements [fields.Message].
-func (m *Forward) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Forward) Fields(c *wirefmt.Cursor) {
 	c.Own()
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Member)
-	fields.Uint(c, &m.Session)
-	fields.Uint(c, &m.First)
-	fields.Uint(c, &m.Attempt)
+	wirefmt.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Session)
+	wirefmt.Uint(c, &m.First)
+	wirefmt.Uint(c, &m.Attempt)
 	c.Bool(&m.Ack)
-	fields.List(c, &m.Items, math.MaxInt, 2, (*Item).Fields)
+	wirefmt.List(c, &m.Items, math.MaxInt, 2, (*Item).Fields)
 	if m.Traced {
 		m.traces(c)
 	}
 }
 
-// Fields implements [fields.Message].
-func (x *Item) Fields(c *fields.Cursor) {
-	if fields.Uint(c, &x.Count); x.Count == 0 {
+// Fields implements [wirefmt.Message].
+func (x *Item) Fields(c *wirefmt.Cursor) {
+	if wirefmt.Uint(c, &x.Count); x.Count == 0 {
 		c.Fail("a call without commands")
 	}
 	c.Part(&x.Payload)
 }
 
-// Fields implements [fields.Message].
-func (m *Ack) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Ack) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.First)
-	fields.Uint(c, &m.Calls)
-	fields.Uint(c, &m.Index)
+	wirefmt.Uint(c, &m.First)
+	wirefmt.Uint(c, &m.Calls)
+	wirefmt.Uint(c, &m.Index)
 }
 
-// Fields implements [fields.Message].
-func (m *Expect) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Expect) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Next)
-	fields.Uint(c, &m.Attempt)
+	wirefmt.Uint(c, &m.Next)
+	wirefmt.Uint(c, &m.Attempt)
 }
 
-// Fields implements [fields.Message].
-func (m *Read) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Read) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.ID)
+	wirefmt.Uint(c, &m.ID)
 }
 
-// Fields implements [fields.Message].
-func (m *ReadIndex) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *ReadIndex) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.ID)
-	fields.Uint(c, &m.Index)
+	wirefmt.Uint(c, &m.ID)
+	wirefmt.Uint(c, &m.Index)
 }
 
-// Fields implements [fields.Message].
-func (m *Member) Fields(c *fields.Cursor) {
-	fields.Uint(c, &m.ID)
+// Fields implements [wirefmt.Message].
+func (m *Member) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &m.ID)
 	c.Array(m.Peer[:])
-	fields.Uint(c, &m.Nonce)
+	wirefmt.Uint(c, &m.Nonce)
 	preference(c, &m.Preference)
 	c.Bool(&m.Durable)
 }
 
-func preference(c *fields.Cursor, v *uint8) {
-	if fields.Byte(c, v); *v > PreferenceMost {
+func preference(c *wirefmt.Cursor, v *uint8) {
+	if wirefmt.Byte(c, v); *v > PreferenceMost {
 		c.Fail("preference %d", *v)
 	}
 }
 
 // members is a number of members.
-func members(c *fields.Cursor, v *int) { fields.Int(c, v, MembersMost) }
+func members(c *wirefmt.Cursor, v *int) { wirefmt.Int(c, v, MembersMost) }
 
-func duration(c *fields.Cursor, v *time.Duration, most time.Duration) { fields.Int(c, v, most) }
+func duration(c *wirefmt.Cursor, v *time.Duration, most time.Duration) { wirefmt.Int(c, v, most) }
 
 // moment is a time of the group.
-func moment(c *fields.Cursor, v *clock.Time) { fields.Int(c, v, clock.Most) }
+func moment(c *wirefmt.Cursor, v *clock.Time) { wirefmt.Int(c, v, clock.Most) }
 
-func uints(c *fields.Cursor, list *[]uint64) {
-	fields.List(c, list, math.MaxInt, 1, func(v *uint64, c *fields.Cursor) { fields.Uint(c, v) })
+func uints(c *wirefmt.Cursor, list *[]uint64) {
+	wirefmt.List(c, list, math.MaxInt, 1, func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) })
 }

@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/mosaik-go/mosaik/internal/fields"
+import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 // kindFence is apart from the others, which are numbered.
 const kindFence byte = 60
@@ -11,5 +11,5 @@ type Fence struct{ HistoryID HistoryID }
 func (*Fence) kind() byte           { return kindFence }
 func (m *Fence) History() HistoryID { return m.HistoryID }
 
-// Fields implements [fields.Message].
-func (m *Fence) Fields(c *fields.Cursor) { c.Array(m.HistoryID[:]) }
+// Fields implements [wirefmt.Message].
+func (m *Fence) Fields(c *wirefmt.Cursor) { c.Array(m.HistoryID[:]) }

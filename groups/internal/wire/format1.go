@@ -3,16 +3,16 @@ package wire
 import (
 	"math"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Ancestry1 is [Ancestry.Fields] in format 1, see package core: there is no [Policy].
-func Ancestry1(c *fields.Cursor, o *Ancestry) {
+func Ancestry1(c *wirefmt.Cursor, o *Ancestry) {
 	o.founding(c)
 	parents(c, &o.Parents)
 }
 
 // Histories1 is [Histories] in format 1: there is no Surfaced.
-func Histories1(c *fields.Cursor, list *[]Gone) {
-	fields.List(c, list, math.MaxInt, goneMin-1, (*Gone).ending)
+func Histories1(c *wirefmt.Cursor, list *[]Gone) {
+	wirefmt.List(c, list, math.MaxInt, goneMin-1, (*Gone).ending)
 }

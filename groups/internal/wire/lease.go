@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/mosaik-go/mosaik/internal/fields"
+import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const (
 	kindLease  byte = 27
@@ -26,12 +26,12 @@ func (*Leased) kind() byte           { return kindLeased }
 func (m *Lease) History() HistoryID  { return m.HistoryID }
 func (m *Leased) History() HistoryID { return m.HistoryID }
 
-// Fields implements [fields.Message].
-func (m *Lease) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Lease) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Term)
-	fields.Uint(c, &m.At)
+	wirefmt.Uint(c, &m.Term)
+	wirefmt.Uint(c, &m.At)
 }
 
-// Fields implements [fields.Message].
-func (m *Leased) Fields(c *fields.Cursor) { (*Lease)(m).Fields(c) }
+// Fields implements [wirefmt.Message].
+func (m *Leased) Fields(c *wirefmt.Cursor) { (*Lease)(m).Fields(c) }

@@ -2,7 +2,7 @@ package wire
 
 import (
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 const kindNoMajority byte = 26
@@ -42,20 +42,20 @@ type Absent struct {
 
 func (*NoMajority) kind() byte { return kindNoMajority }
 
-// Fields implements [fields.Message].
-func (m *NoMajority) Fields(c *fields.Cursor) {
-	fields.Uint(c, &m.Voters)
-	fields.Uint(c, &m.Here)
-	if fields.Byte(c, &m.Next); m.Next >= outlooks {
+// Fields implements [wirefmt.Message].
+func (m *NoMajority) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &m.Voters)
+	wirefmt.Uint(c, &m.Here)
+	if wirefmt.Byte(c, &m.Next); m.Next >= outlooks {
 		c.Fail("outlook %d", m.Next)
 	}
-	fields.List(c, &m.Absent, AbsentMost, absentMin, (*Absent).Fields)
+	wirefmt.List(c, &m.Absent, AbsentMost, absentMin, (*Absent).Fields)
 }
 
-// Fields implements [fields.Message].
-func (a *Absent) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (a *Absent) Fields(c *wirefmt.Cursor) {
 	c.Array(a.Peer[:])
-	fields.Uint(c, &a.Silent)
+	wirefmt.Uint(c, &a.Silent)
 	c.Bool(&a.Dead)
 	c.Bool(&a.Durable)
 }

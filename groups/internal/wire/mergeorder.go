@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/mosaik-go/mosaik/internal/fields"
+import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const kindMergeOrder byte = 62
 
@@ -13,8 +13,8 @@ type MergeOrder struct {
 
 func (*MergeOrder) kind() byte { return kindMergeOrder }
 
-// Fields implements [fields.Message].
-func (m *MergeOrder) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *MergeOrder) Fields(c *wirefmt.Cursor) {
 	c.Array(m.Own[:])
 	c.Array(m.Other[:])
 }

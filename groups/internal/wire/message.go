@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // HistoryID names one history of a group: 16 random bytes. The zero value is no history.
@@ -22,7 +22,7 @@ func (g HistoryID) IsZero() bool { return g == HistoryID{} }
 
 // Message is one message between two members' engines.
 type Message interface {
-	fields.Message
+	wirefmt.Message
 	kind() byte
 }
 

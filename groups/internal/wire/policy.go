@@ -3,7 +3,7 @@ package wire
 import (
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Policy is the settings that all members of a history have in common. They are part of its log: the founder writes them,
@@ -50,8 +50,8 @@ type SetPolicy struct {
 
 func (*SetPolicy) kind() byte { return kindSetPolicy }
 
-// Fields implements [fields.Message].
-func (m *SetPolicy) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *SetPolicy) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
 	m.Policy.Fields(c)
 }
@@ -59,18 +59,18 @@ func (m *SetPolicy) Fields(c *fields.Cursor) {
 // withTypes is added to the merge policy if the types of commands follow at the end.
 const withTypes = 0x80
 
-// Fields implements [fields.Message]. A policy is valid, or the zero value, which an ancestry has that is none.
-func (p *Policy) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message]. A policy is valid, or the zero value, which an ancestry has that is none.
+func (p *Policy) Fields(c *wirefmt.Cursor) {
 	merge := byte(p.Merge)
 	if p.Types != "" {
 		merge |= withTypes
 	}
 	members(c, &p.Expect)
 	members(c, &p.MaxVoters)
-	fields.Byte(c, &merge)
+	wirefmt.Byte(c, &merge)
 	duration(c, &p.Available, AvailableMost)
-	fields.Uint(c, &p.Revision)
-	fields.Uint(c, &p.Change)
+	wirefmt.Uint(c, &p.Revision)
+	wirefmt.Uint(c, &p.Change)
 	if merge&withTypes != 0 {
 		if types(c, &p.Types); p.Types == "" {
 			c.Fail("a policy without the types that it announces")

@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/mosaik-go/mosaik/internal/fields"
+import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const (
 	kindPulse  byte = 24
@@ -20,11 +20,11 @@ type Pulsed struct{ Term uint64 }
 func (*Pulse) kind() byte  { return kindPulse }
 func (*Pulsed) kind() byte { return kindPulsed }
 
-// Fields implements [fields.Message].
-func (m *Pulse) Fields(c *fields.Cursor) {
-	fields.Uint(c, &m.Member)
-	fields.Uint(c, &m.Term)
+// Fields implements [wirefmt.Message].
+func (m *Pulse) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Term)
 }
 
-// Fields implements [fields.Message].
-func (m *Pulsed) Fields(c *fields.Cursor) { fields.Uint(c, &m.Term) }
+// Fields implements [wirefmt.Message].
+func (m *Pulsed) Fields(c *wirefmt.Cursor) { wirefmt.Uint(c, &m.Term) }

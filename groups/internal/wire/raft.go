@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // The library's messages have a protobuf encoding of their own. This one is smaller and decodes into a few blocks of
@@ -55,31 +55,31 @@ func headerOf(x *Raft) header {
 	return h
 }
 
-func (h *header) fields(c *fields.Cursor, x *Raft) {
+func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
 	typ := byte(h.typ)
-	fields.Byte(c, &typ)
-	fields.Byte(c, &h.flags)
+	wirefmt.Byte(c, &typ)
+	wirefmt.Byte(c, &h.flags)
 	h.typ = raftpb.MessageType(typ)
 	if !Exchanged(h.typ) || h.flags >= flagTime<<1 || (h.typ == raftpb.MsgSnap) != (h.flags&flagSnapshot != 0) {
 		c.Fail("a raft message of type %d with the flags %x", typ, h.flags)
 		return
 	}
-	fields.Uint(c, &h.to)
-	fields.Uint(c, &h.from)
-	fields.Uint(c, &h.term)
-	fields.Uint(c, &h.logTerm)
-	fields.Uint(c, &h.index)
-	fields.Uint(c, &h.commit)
+	wirefmt.Uint(c, &h.to)
+	wirefmt.Uint(c, &h.from)
+	wirefmt.Uint(c, &h.term)
+	wirefmt.Uint(c, &h.logTerm)
+	wirefmt.Uint(c, &h.index)
+	wirefmt.Uint(c, &h.commit)
 	if h.flags&flagTime != 0 {
 		if moment(c, &x.Time); x.Time == 0 {
 			c.Fail("a message without the time that it announces")
 		}
 		if isVote(h.typ) {
-			fields.Uint(c, &x.TimeTerm)
+			wirefmt.Uint(c, &x.TimeTerm)
 		}
 	}
 	if h.flags&flagReject != 0 {
-		fields.Uint(c, &h.hint)
+		wirefmt.Uint(c, &h.hint)
 	}
 }
 
@@ -90,8 +90,8 @@ type rafted struct {
 	reject bool
 }
 
-// Fields implements [fields.Message].
-func (x *Raft) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (x *Raft) Fields(c *wirefmt.Cursor) {
 	c.Array(x.HistoryID[:])
 	var flags byte
 	if c.Writes() {
@@ -130,10 +130,10 @@ type entried struct {
 	term, index uint64
 }
 
-func (e *entried) fields(c *fields.Cursor) {
+func (e *entried) fields(c *wirefmt.Cursor) {
 	typ := byte(e.typ)
-	fields.Byte(c, &typ)
-	fields.Uint(c, &e.term)
+	wirefmt.Byte(c, &typ)
+	wirefmt.Uint(c, &e.term)
 	c.Part(&e.entry.Data)
 	if e.typ = raftpb.EntryType(typ); e.typ != raftpb.EntryNormal && e.typ != raftpb.EntryConfChangeV2 {
 		c.Fail("an entry of type %d", typ)
@@ -154,7 +154,7 @@ const (
 )
 
 // entries are those of a message, which follow on its index.
-func entries(c *fields.Cursor, m *raftpb.Message) {
+func entries(c *wirefmt.Cursor, m *raftpb.Message) {
 	n := c.Length(len(m.Entries), entriesMost, entryMin)
 	if c.Writes() {
 		for _, e := range m.Entries {

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Ballot numbers a try to found a history: first by round, then by who tries.
@@ -180,28 +180,28 @@ func (*RecoveryAbort) kind() byte { return kindRecoveryAbort }
 func (*LogReport) kind() byte     { return kindLogReport }
 func (*Fork) kind() byte          { return kindFork }
 
-// Fields implements [fields.Message].
-func (b *Ballot) Fields(c *fields.Cursor) {
-	fields.Uint(c, &b.Round)
-	fields.Uint(c, &b.Who)
+// Fields implements [wirefmt.Message].
+func (b *Ballot) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &b.Round)
+	wirefmt.Uint(c, &b.Who)
 }
 
 // forkReason is a reason to fork a history off.
-func forkReason(c *fields.Cursor, v *Reason) {
-	if fields.Byte(c, v); *v < Proven || *v > Availability {
+func forkReason(c *wirefmt.Cursor, v *Reason) {
+	if wirefmt.Byte(c, v); *v < Proven || *v > Availability {
 		c.Fail("reason %d", *v)
 	}
 }
 
-// Fields implements [fields.Message].
-func (m *Prepare) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Prepare) Fields(c *wirefmt.Cursor) {
 	m.Ballot.Fields(c)
 	members(c, &m.Expect)
 	c.Bool(&m.Seeded)
 }
 
-// Fields implements [fields.Message].
-func (m *Promise) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Promise) Fields(c *wirefmt.Cursor) {
 	m.Ballot.Fields(c)
 	c.Bool(&m.Refused)
 	m.Promised.Fields(c)
@@ -210,121 +210,121 @@ func (m *Promise) Fields(c *fields.Cursor) {
 	m.Value.Fields(c)
 }
 
-// Fields implements [fields.Message].
-func (m *Accept) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Accept) Fields(c *wirefmt.Cursor) {
 	m.Ballot.Fields(c)
 	members(c, &m.Expect)
 	m.Value.Fields(c)
 }
 
-// Fields implements [fields.Message].
-func (m *Accepted) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Accepted) Fields(c *wirefmt.Cursor) {
 	m.Ballot.Fields(c)
 	c.Bool(&m.Refused)
 	m.Promised.Fields(c)
 }
 
-// Fields implements [fields.Message].
-func (m *Founded) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Founded) Fields(c *wirefmt.Cursor) {
 	m.Value.Fields(c)
 }
 
-// Fields implements [fields.Message].
-func (m *Absorb) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Absorb) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.From[:])
-	fields.Uint(c, &m.Attempt)
-	fields.Uint(c, &m.Forced)
-	fields.Uint(c, &m.Commands)
+	wirefmt.Uint(c, &m.Attempt)
+	wirefmt.Uint(c, &m.Forced)
+	wirefmt.Uint(c, &m.Commands)
 	c.Bool(&m.Done)
 	c.Bool(&m.Lost)
 }
 
-// Fields implements [fields.Message].
-func (m *Verdict) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Verdict) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.Of[:])
-	fields.Uint(c, &m.Attempt)
-	fields.Byte(c, &m.Verdict)
-	fields.Uint(c, &m.Forced)
-	fields.Uint(c, &m.Commands)
+	wirefmt.Uint(c, &m.Attempt)
+	wirefmt.Byte(c, &m.Verdict)
+	wirefmt.Uint(c, &m.Forced)
+	wirefmt.Uint(c, &m.Commands)
 	c.Array(m.Into[:])
 	c.Bool(&m.Lost)
 	c.Bool(&m.Surfaced)
 	parents(c, &m.Parents)
 }
 
-// Fields implements [fields.Message].
-func (m *Repropose) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Repropose) Fields(c *wirefmt.Cursor) {
 	c.Own()
 	c.Array(m.HistoryID[:])
 	c.Array(m.From[:])
-	fields.Uint(c, &m.Attempt)
-	fields.Uint(c, &m.At)
-	fields.List(c, &m.Items, math.MaxInt, 4, (*Again).Fields)
+	wirefmt.Uint(c, &m.Attempt)
+	wirefmt.Uint(c, &m.At)
+	wirefmt.List(c, &m.Items, math.MaxInt, 4, (*Again).Fields)
 }
 
-// Fields implements [fields.Message].
-func (x *Again) Fields(c *fields.Cursor) {
-	fields.Uint(c, &x.Session)
-	fields.Uint(c, &x.Number)
+// Fields implements [wirefmt.Message].
+func (x *Again) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &x.Session)
+	wirefmt.Uint(c, &x.Number)
 	if x.Session == 0 || x.Number == 0 {
 		c.Fail("a call without its session or number")
 	}
 	x.Item.Fields(c)
 }
 
-// Fields implements [fields.Message].
-func (m *Reproposed) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Reproposed) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.Of[:])
-	fields.Uint(c, &m.Attempt)
-	fields.Uint(c, &m.At)
+	wirefmt.Uint(c, &m.Attempt)
+	wirefmt.Uint(c, &m.At)
 }
 
-// Fields implements [fields.Message].
-func (m *RecoveryRound) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *RecoveryRound) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Round)
+	wirefmt.Uint(c, &m.Round)
 	forkReason(c, &m.Reason)
 	c.Bool(&m.Peek)
-	fields.Uint(c, &m.Known)
+	wirefmt.Uint(c, &m.Known)
 	uints(c, &m.Ended)
 }
 
-// Fields implements [fields.Message].
-func (m *RecoveryAbort) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *RecoveryAbort) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Round)
+	wirefmt.Uint(c, &m.Round)
 }
 
-// Fields implements [fields.Message].
-func (m *LogReport) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *LogReport) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Round)
-	fields.Uint(c, &m.Member)
-	fields.Uint(c, &m.Term)
-	fields.Uint(c, &m.Last)
-	fields.Uint(c, &m.Commands)
+	wirefmt.Uint(c, &m.Round)
+	wirefmt.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Term)
+	wirefmt.Uint(c, &m.Last)
+	wirefmt.Uint(c, &m.Commands)
 	c.Bool(&m.Refused)
 }
 
-// Fields implements [fields.Message].
-func (m *Fork) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Fork) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Round)
+	wirefmt.Uint(c, &m.Round)
 	forkReason(c, &m.Reason)
 	c.Bool(&m.Lossy)
 }
 
-// Fields implements [fields.Message].
-func (m *Farewell) Fields(c *fields.Cursor) { (*Removed)(m).Fields(c) }
+// Fields implements [wirefmt.Message].
+func (m *Farewell) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
 
-// Fields implements [fields.Message].
-func (m *Expel) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Expel) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
 	c.Array(m.Peer[:])
 }
 
-// Fields implements [fields.Message].
-func (m *Transfer) Fields(c *fields.Cursor) { (*Removed)(m).Fields(c) }
+// Fields implements [wirefmt.Message].
+func (m *Transfer) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }

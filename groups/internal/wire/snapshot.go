@@ -3,7 +3,7 @@ package wire
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Kinds of messages about snapshots. State itself does not travel in messages but on streams of its own, see package
@@ -23,13 +23,13 @@ type Fetching struct {
 
 func (*Fetching) kind() byte { return kindFetching }
 
-// Fields implements [fields.Message].
-func (m *Fetching) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (m *Fetching) Fields(c *wirefmt.Cursor) {
 	c.Array(m.HistoryID[:])
-	fields.Uint(c, &m.Member)
-	fields.Uint(c, &m.Index)
-	fields.Uint(c, &m.Done)
-	fields.Uint(c, &m.Total)
+	wirefmt.Uint(c, &m.Member)
+	wirefmt.Uint(c, &m.Index)
+	wirefmt.Uint(c, &m.Done)
+	wirefmt.Uint(c, &m.Total)
 	c.Bool(&m.Failed)
 }
 
@@ -43,11 +43,11 @@ func (m *Fetching) Fields(c *fields.Cursor) {
 const referenceMost = 256
 
 // snapshot is that of a raft message.
-func snapshot(c *fields.Cursor, s **raftpb.Snapshot) {
+func snapshot(c *wirefmt.Cursor, s **raftpb.Snapshot) {
 	meta := (*s).GetMetadata()
 	index, term, votes, data := meta.GetIndex(), meta.GetTerm(), conf{meta.GetConfState()}, (*s).GetData()
-	fields.Uint(c, &index)
-	fields.Uint(c, &term)
+	wirefmt.Uint(c, &index)
+	wirefmt.Uint(c, &term)
 	votes.Fields(c)
 	c.Bytes(&data, referenceMost)
 	if !c.Writes() {
@@ -58,8 +58,8 @@ func snapshot(c *fields.Cursor, s **raftpb.Snapshot) {
 // conf is a configuration of voters and learners. Equal ones have equal encodings.
 type conf struct{ *raftpb.ConfState }
 
-// Fields implements [fields.Message].
-func (x *conf) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (x *conf) Fields(c *wirefmt.Cursor) {
 	s, auto := x.ConfState, x.GetAutoLeave()
 	if s == nil {
 		s = new(raftpb.ConfState)

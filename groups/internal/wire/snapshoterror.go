@@ -1,6 +1,6 @@
 package wire
 
-import "github.com/mosaik-go/mosaik/internal/fields"
+import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const kindSnapshotError byte = 21
 
@@ -12,5 +12,5 @@ type SnapshotError struct{ Text string }
 
 func (*SnapshotError) kind() byte { return kindSnapshotError }
 
-// Fields implements [fields.Message].
-func (m *SnapshotError) Fields(c *fields.Cursor) { c.Text(&m.Text, SnapshotErrorMost) }
+// Fields implements [wirefmt.Message].
+func (m *SnapshotError) Fields(c *wirefmt.Cursor) { c.Text(&m.Text, SnapshotErrorMost) }

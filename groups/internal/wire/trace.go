@@ -3,8 +3,8 @@ package wire
 import (
 	"cmp"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // kindForwardTraced is a Forward that says of some items which span they are part of. Programs of level 2 know it.
@@ -36,8 +36,8 @@ type traced struct {
 	*Trace
 }
 
-func (x *traced) Fields(c *fields.Cursor) {
-	fields.Uint(c, &x.item)
+func (x *traced) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &x.item)
 	if !c.Writes() {
 		x.Trace = new(Trace)
 	}
@@ -45,7 +45,7 @@ func (x *traced) Fields(c *fields.Cursor) {
 }
 
 // traces are those of the items.
-func (m *Forward) traces(c *fields.Cursor) {
+func (m *Forward) traces(c *wirefmt.Cursor) {
 	var list []traced
 	if c.Writes() {
 		for i := range m.Items {
@@ -54,8 +54,8 @@ func (m *Forward) traces(c *fields.Cursor) {
 			}
 		}
 	}
-	fields.List(c, &list, len(m.Items), 1+tracing.ParentMin, (*traced).Fields)
-	fields.Ascending(c, list, func(a, b traced) int { return cmp.Compare(a.item, b.item) })
+	wirefmt.List(c, &list, len(m.Items), 1+tracing.ParentMin, (*traced).Fields)
+	wirefmt.Ascending(c, list, func(a, b traced) int { return cmp.Compare(a.item, b.item) })
 	if c.Err() != nil {
 		return // the list may not be in order
 	}

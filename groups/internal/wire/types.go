@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Types is the types that the commands of a history were or are encoded as: their descriptions, each with its length
@@ -48,7 +48,7 @@ func (t Types) valid() bool {
 	return count <= TypesMost && len(t) <= TypeMost
 }
 
-func types(c *fields.Cursor, t *Types) {
+func types(c *wirefmt.Cursor, t *Types) {
 	if c.Text((*string)(t), TypeMost); !t.valid() {
 		c.Fail("a list of types that is none")
 	}

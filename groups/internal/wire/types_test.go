@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // A payload names its type in four bytes if the list has that, and can be read with the list, and with any other once
@@ -77,7 +77,7 @@ func FuzzTypes(f *testing.F) {
 	f.Add([]byte("\x05abc"), []byte{0, 0, 0, 0, 0xff, 0xff}, "")
 	f.Fuzz(func(t *testing.T, encoded, payload []byte, description string) {
 		var list Types
-		c := fields.From(append(binary.AppendUvarint(nil, uint64(len(encoded))), encoded...))
+		c := wirefmt.From(append(binary.AppendUvarint(nil, uint64(len(encoded))), encoded...))
 		if types(&c, &list); c.Err() != nil {
 			return
 		}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -21,7 +21,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // load writes to a log until stop returns true, and remembers everything. Entries say with which batch they came.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
 // lonely marks a process that runs one test by itself, and may leave goroutines behind.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // settledOn waits until all nodes are members of one history, and checks that each has these lines, whatever their order.

@@ -21,9 +21,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/proctest"
-	"github.com/mosaik-go/mosaik/internal/registry"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // The tests in this file run every node as a process of its own, this test binary again, so that it can be killed. Each
@@ -218,7 +218,7 @@ func (f *fleet) start(i int) {
 	spec := f.spec
 	spec.Index, spec.Life, spec.Dir = i, p.life, f.dirs[i]
 	text, _ := json.Marshal(spec)
-	p.Process = proctest.Start(f.t, proctest.Self(nodeEnv+"="+string(text), registry.Env+"="+f.registry),
+	p.Process = proctest.Start(f.t, proctest.Self(nodeEnv+"="+string(text), local.Env+"="+f.registry),
 		proctest.OnLine(func(line string) { f.record(p, line) }))
 	f.nodes[i] = p
 }

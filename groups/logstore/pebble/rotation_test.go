@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // A group on disk changes its key twice by rolling restarts. A second change without CreatedWith creates no empty group

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/relay"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 var circuitListen = ma.StringCast(transport.ThroughRelay)

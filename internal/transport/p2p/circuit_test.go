@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/relay"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 func everywhere(c *transport.Config) { c.Reach = transport.ReachInternet }

@@ -12,7 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/gologshim"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 

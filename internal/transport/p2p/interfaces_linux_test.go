@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/proctest"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 

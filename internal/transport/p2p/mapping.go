@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/portmap"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/portmap"
 )
 
 // portMapping is a host's port mapping at its router. The mutex of [outside] guards it.

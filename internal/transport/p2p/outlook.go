@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // This file is the part of finding out who can reach a host that only computes. A host asks some peers from where they see
@@ -31,10 +31,10 @@ type port struct {
 // question is what a host asks: to be dialled at these ports, at the address from which it asks.
 type question struct{ ports []port }
 
-func (m *question) Fields(c *fields.Cursor) {
-	fields.List(c, &m.ports, portsMax, 2, func(p *port, c *fields.Cursor) {
+func (m *question) Fields(c *wirefmt.Cursor) {
+	wirefmt.List(c, &m.ports, portsMax, 2, func(p *port, c *wirefmt.Cursor) {
 		c.Bool(&p.udp)
-		fields.Uint(c, &p.number)
+		wirefmt.Uint(c, &p.number)
 	})
 }
 
@@ -44,10 +44,10 @@ type seen struct {
 	udp bool
 }
 
-func (m *seen) Fields(c *fields.Cursor) {
+func (m *seen) Fields(c *wirefmt.Cursor) {
 	ip, number := m.at.Addr().As16(), m.at.Port()
 	c.Array(ip[:])
-	fields.Uint(c, &number)
+	wirefmt.Uint(c, &number)
 	c.Bool(&m.udp)
 	if c.Writes() {
 		return
@@ -64,7 +64,7 @@ func (m *seen) Fields(c *fields.Cursor) {
 // dialled is the second part of the answer: the ports at which this host answered.
 type dialled struct{ ports []port }
 
-func (m *dialled) Fields(c *fields.Cursor) { (*question)(m).Fields(c) }
+func (m *dialled) Fields(c *wirefmt.Cursor) { (*question)(m).Fields(c) }
 
 // sight is how a peer sees this host.
 type sight struct {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Peers that tried say whether a host can be reached; where they differ, most of those that see it at the same kind of address.
@@ -64,14 +64,14 @@ func TestSightsAreBounded(t *testing.T) {
 
 // What can be read of the questions and answers is written in the same way.
 func FuzzReachMessages(f *testing.F) {
-	all := func() []fields.Message { return []fields.Message{new(question), new(seen), new(dialled), new(offer)} }
-	f.Add(fields.Append(nil, &question{[]port{{true, 4001}, {false, 65535}}}))
-	f.Add(fields.Append(nil, &seen{netip.MustParseAddrPort("203.0.113.5:4001"), true}))
-	f.Add(fields.Append(nil, &seen{netip.MustParseAddrPort("[2001:db8::1]:1"), false}))
-	f.Add(fields.Append(nil, &offer{[]string{"/ip4/203.0.113.5/udp/4001/quic-v1"}}))
+	all := func() []wirefmt.Message { return []wirefmt.Message{new(question), new(seen), new(dialled), new(offer)} }
+	f.Add(wirefmt.Append(nil, &question{[]port{{true, 4001}, {false, 65535}}}))
+	f.Add(wirefmt.Append(nil, &seen{netip.MustParseAddrPort("203.0.113.5:4001"), true}))
+	f.Add(wirefmt.Append(nil, &seen{netip.MustParseAddrPort("[2001:db8::1]:1"), false}))
+	f.Add(wirefmt.Append(nil, &offer{[]string{"/ip4/203.0.113.5/udp/4001/quic-v1"}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range all() {
-			if fields.Decode(b, m) == nil && !bytes.Equal(fields.Append(nil, m), b) {
+			if wirefmt.Decode(b, m) == nil && !bytes.Equal(wirefmt.Append(nil, m), b) {
 				t.Errorf("%T %+v is not written as it was read", m, m)
 			}
 		}

@@ -11,10 +11,10 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/relay"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 // outside sees to it that others can reach a host whose reach is [transport.ReachInternet]. It asks peers whether they can
@@ -27,7 +27,7 @@ type outside struct {
 	mu      sync.Mutex // guards all following fields
 	sights  outlook
 	asking  map[id.PeerID]bool
-	mute    map[id.PeerID]*retry.Attempts // peers that did not answer a question, or did not give a place
+	mute    map[id.PeerID]*backoff.State // peers that did not answer a question, or did not give a place
 	held    map[id.PeerID]*heldPlace
 	seeking bool // a goroutine looks for relays
 	mapping portMapping
@@ -45,12 +45,12 @@ const (
 )
 
 // mutePauses are the pauses before a peer is asked again that refused. A relay may not know for a moment that it is one.
-var mutePauses = retry.Doubling(time.Second, 5*time.Minute)
+var mutePauses = backoff.Exponential(time.Second, 5*time.Minute)
 
 func newOutside(h *host) *outside {
 	o := &outside{
 		h: h, kick: make(chan struct{}, 1), sights: make(outlook),
-		asking: make(map[id.PeerID]bool), mute: make(map[id.PeerID]*retry.Attempts), held: make(map[id.PeerID]*heldPlace),
+		asking: make(map[id.PeerID]bool), mute: make(map[id.PeerID]*backoff.State), held: make(map[id.PeerID]*heldPlace),
 	}
 	o.server = relay.NewServer(o, relay.DefaultLimits)
 	return o
@@ -95,7 +95,7 @@ func (o *outside) run() {
 		if o.keepPlaces() {
 			timer.Reset(outsideEvery)
 		} else {
-			timer.Reset(mutePauses.First)
+			timer.Reset(mutePauses.Initial)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (o *outside) survey() {
 
 func (o *outside) muteLocked(p id.PeerID, now time.Time) bool {
 	a := o.mute[p]
-	return a != nil && now.Before(a.Retry)
+	return a != nil && now.Before(a.NextAttempt)
 }
 
 // refusedLocked notes that a peer is not to be asked again soon.
@@ -164,9 +164,9 @@ func (o *outside) refusedLocked(p id.PeerID) {
 		if len(o.mute) >= muteMax {
 			clear(o.mute)
 		}
-		o.mute[p] = new(retry.Attempts)
+		o.mute[p] = new(backoff.State)
 	}
-	o.mute[p].Failed(mutePauses, time.Now())
+	o.mute[p].RecordFailure(mutePauses, time.Now())
 }
 
 // ask asks a peer how it sees this host, and whether it can dial it.

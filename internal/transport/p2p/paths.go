@@ -8,10 +8,10 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/relay"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 // How a connection through relays is looked after by the side that dialled it. From the last sign of life until there is
@@ -27,7 +27,7 @@ const (
 
 // latePauses are the pauses between attempts to leave a path that carries, and is slow: the others may be no better, and
 // what is under way is sent again each time.
-var latePauses = retry.Doubling(circuitRetry, 30*time.Second)
+var latePauses = backoff.Exponential(circuitRetry, 30*time.Second)
 
 // tend looks after a connection that this host has dialled through a relay, until it ends. It goes over to a direct
 // connection when there is one, and to another path when the present one breaks, is silent or slow.
@@ -71,23 +71,23 @@ type path struct {
 // moves says when to look for another path.
 type moves struct {
 	last time.Time
-	slow retry.Attempts // to leave paths that carry
+	slow backoff.State // to leave paths that carry
 }
 
 // next reports whether to try another path now, and whether that is to leave the present one even for another relay. better
 // says that there is a direct connection.
 func (m *moves) next(now time.Time, p path, better bool) (leave, ok bool) {
 	lags := p.silent > circuitStall || p.relayed && p.late > circuitLate // a direct path that is late is a slow line
-	if !lags && now.Sub(m.slow.Retry) > latePauses.Max {
-		m.slow = retry.Attempts{}
+	if !lags && now.Sub(m.slow.NextAttempt) > latePauses.Max {
+		m.slow = backoff.State{}
 	}
-	leave = !p.carries || lags && !now.Before(m.slow.Retry)
+	leave = !p.carries || lags && !now.Before(m.slow.NextAttempt)
 	if !leave && !better || now.Sub(m.last) < circuitRetry {
 		return false, false
 	}
 	m.last = now
 	if leave && p.carries {
-		m.slow.Failed(latePauses, now)
+		m.slow.RecordFailure(latePauses, now)
 	}
 	return leave, true
 }

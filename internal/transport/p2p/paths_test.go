@@ -14,9 +14,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/protocol"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/transport/relay"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
 // lag is by how much a relay delays what it copies, which may grow with time.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 

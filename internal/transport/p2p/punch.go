@@ -12,9 +12,9 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Two hosts behind NATs connect directly when both send at the same time: what each sends has its own router let in what
@@ -47,8 +47,8 @@ var punchPauses = []time.Duration{0, time.Second, 5 * time.Second, 30 * time.Sec
 
 type offer struct{ addrs []string }
 
-func (m *offer) Fields(c *fields.Cursor) {
-	fields.List(c, &m.addrs, offerMax, 1, func(a *string, c *fields.Cursor) { c.Text(a, 128) })
+func (m *offer) Fields(c *wirefmt.Cursor) {
+	wirefmt.List(c, &m.addrs, offerMax, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, 128) })
 }
 
 // punch tries to replace a connection that this host has dialled through a relay by a direct one, as long as it lasts.

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/mosaik-go/mosaik/internal/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 	"github.com/mosaik-go/mosaik/internal/transport/transporttest"
 )

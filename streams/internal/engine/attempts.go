@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // Backoff is how the time between attempts to subscribe grows.
 type Backoff struct {
-	retry.Pauses
+	backoff.Policy
 	GiveUp time.Duration // after failing for so long; negative: never
 }
 
@@ -23,7 +23,7 @@ type Refusal struct {
 	Detail string
 	Remote bool // the other side refused
 
-	retry.Attempts // in a row; the next is made when something changes, at the latest at Retry if that is not zero
+	backoff.State // in a row; the next is made when something changes, at the latest at Retry if that is not zero
 }
 
 // String returns the refusal as text, without the peer.
@@ -32,8 +32,8 @@ func (r Refusal) String() string {
 	if r.Code != 0 {
 		text = r.Code.Apart(r.Detail, r.Remote)
 	}
-	if r.Tries > 1 {
-		text += fmt.Sprintf(" (%s times)", words.Number(r.Tries))
+	if r.Failures > 1 {
+		text += fmt.Sprintf(" (%s times)", humanize.Number(r.Failures))
 	}
 	return text
 }
@@ -46,18 +46,18 @@ type attempts struct {
 
 // failed notes a failure.
 func (a *attempts) failed(b Backoff, r Refusal, now time.Time) {
-	r.Attempts = a.last.Attempts
-	r.Failed(b.Pauses, now)
+	r.State = a.last.State
+	r.RecordFailure(b.Policy, now)
 	a.resting = b.GiveUp >= 0 && now.Sub(r.Since) >= b.GiveUp
 	if a.resting {
-		r.Retry = time.Time{}
+		r.NextAttempt = time.Time{}
 	}
 	a.last = r
 }
 
 // hurry makes the next attempt due at once, because something changed.
 func (a *attempts) hurry() {
-	a.last.Retry = time.Time{}
+	a.last.NextAttempt = time.Time{}
 	if a.resting {
 		a.settled()
 	}
@@ -67,4 +67,4 @@ func (a *attempts) hurry() {
 func (a *attempts) settled() { *a = attempts{} }
 
 // due reports whether it is time for an attempt.
-func (a *attempts) due(now time.Time) bool { return !a.resting && !now.Before(a.last.Retry) }
+func (a *attempts) due(now time.Time) bool { return !a.resting && !now.Before(a.last.NextAttempt) }

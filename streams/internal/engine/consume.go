@@ -127,7 +127,7 @@ func (s *Service) advance(t *subscription, plan *schedule) {
 	case t.state != subIdle || t.denied != "" || t.spare || t.syncing:
 	case !t.attempts.due(plan.now):
 		if !t.attempts.resting {
-			plan.at(t.attempts.last.Retry)
+			plan.at(t.attempts.last.NextAttempt)
 		}
 	case t.window.Items > 0 && t.src.full(t.peer, t.window): // the source says when it is not
 	case t.peer == s.self:
@@ -328,7 +328,7 @@ func (t *subscription) prompt(now time.Time) {
 	default:
 		t.prompted = now
 	}
-	t.attempts.last.Retry = t.prompted
+	t.attempts.last.NextAttempt = t.prompted
 }
 
 // sever ends what a subscription has, from this side.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -19,12 +19,12 @@ func (s *Sink) Why() string {
 		text := unmet(len(s.Channels()), "consumer")
 		if c, at := s.LastEnded(); c != nil {
 			code, detail := c.Reason()
-			text += fmt.Sprintf("; the channel to %s ended %s ago: %s", s.svc.node.Names.Describe(c.Consumer), words.Span(time.Since(at)), code.Explain(detail))
+			text += fmt.Sprintf("; the channel to %s ended %s ago: %s", s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(at)), code.Explain(detail))
 		}
 		return text
 	}
 	if c, since := s.WaitsFor(); c != nil {
-		return fmt.Sprintf("it waits for %s, which has taken nothing for %s", s.svc.node.Names.Describe(c.Consumer), words.Span(time.Since(since)))
+		return fmt.Sprintf("it waits for %s, which has taken nothing for %s", s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(since)))
 	}
 	return ""
 }
@@ -42,7 +42,7 @@ func unmet(n int, others string) string {
 	if n == 0 {
 		return "no " + others + " is connected"
 	}
-	return "its online condition is not met with " + words.Count(n, others)
+	return "its online condition is not met with " + humanize.Count(n, others)
 }
 
 // Describe adds the producers and consumers of this node to its status, those that are not online first.

@@ -9,14 +9,14 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 )
 
 // A consumer asks again after growing pauses, gives up after a while, and begins anew when something changes.
 func TestAttempts(t *testing.T) {
 	t.Parallel()
-	b := Backoff{Pauses: retry.Doubling(time.Second, 4*time.Second), GiveUp: 20 * time.Second}
+	b := Backoff{Policy: backoff.Exponential(time.Second, 4*time.Second), GiveUp: 20 * time.Second}
 	now := time.Unix(1000, 0)
 	var a attempts
 	tries := 0
@@ -32,7 +32,7 @@ func TestAttempts(t *testing.T) {
 	if tries < 5 || tries > 20 || a.due(now.Add(time.Hour)) {
 		t.Errorf("gave up after %d tries, and then tries again: %v", tries, a.due(now.Add(time.Hour)))
 	}
-	if a.hurry(); !a.due(now) || a.last.Tries != 0 {
+	if a.hurry(); !a.due(now) || a.last.Failures != 0 {
 		t.Errorf("after a change: %+v", a)
 	}
 }

@@ -187,7 +187,7 @@ func (s *Service) note(stream id.ID, r Refusal) {
 	key := turnedKey{stream, r.Peer}
 	now := time.Now()
 	if old := s.turned[key]; old != nil && old.Code == r.Code {
-		old.Tries++
+		old.Failures++
 		old.Detail, old.Remote = r.Detail, r.Remote
 		return
 	}
@@ -197,7 +197,7 @@ func (s *Service) note(stream id.ID, r Refusal) {
 			break
 		}
 	}
-	r.Since, r.Tries = now, 1
+	r.Since, r.Failures = now, 1
 	s.turned[key] = &r
 }
 

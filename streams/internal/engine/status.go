@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/retry"
 )
 
 // inLoop runs fn where the loop's fields may be read, and waits for it.
@@ -91,12 +91,12 @@ func (t *subscription) explain(s *Service) Refusal {
 	switch {
 	case t.denied != "":
 		return Refusal{Peer: t.peer, Code: link.CodeStreamNotAllowed, Detail: t.denied}
-	case t.attempts.last.Tries > 0: // while it is asked again, it is known why not last time
+	case t.attempts.last.Failures > 0: // while it is asked again, it is known why not last time
 		return t.attempts.last
 	case t.syncing:
 		return Refusal{Peer: t.peer, Detail: "asking the producer for what it knows or what its items are", Remote: true}
 	case t.state == subAsking:
-		return Refusal{Peer: t.peer, Detail: "waiting for the producer's answer", Remote: true, Attempts: retry.Attempts{Since: t.asked}}
+		return Refusal{Peer: t.peer, Detail: "waiting for the producer's answer", Remote: true, State: backoff.State{Since: t.asked}}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,7 +108,7 @@ func (t *subscription) explain(s *Service) Refusal {
 	if code == link.CodeUnexpectedClose {
 		detail = f.Err.Error()
 	}
-	return Refusal{Peer: t.peer, Code: code, Detail: detail, Attempts: f.Attempts}
+	return Refusal{Peer: t.peer, Code: code, Detail: detail, State: f.State}
 }
 
 // Refusals returns the peers that were refused lately and not accepted since, and why, by peer id.

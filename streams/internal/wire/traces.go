@@ -3,8 +3,8 @@ package wire
 import (
 	"cmp"
 
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/streams/internal/fan"
 )
 
@@ -15,11 +15,11 @@ type Traces struct {
 	Baggage bool // the frame has KindBaggage instead of KindTraces; set it before Decode
 }
 
-// Fields implements [fields.Message].
-func (f *Traces) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
-	fields.List(c, &f.Items, fan.MaxTraces, 1+tracing.ParentMin, func(t *fan.Trace, c *fields.Cursor) {
-		fields.Int(c, &t.Item, MaxWindow)
+// Fields implements [wirefmt.Message].
+func (f *Traces) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
+	wirefmt.List(c, &f.Items, fan.MaxTraces, 1+tracing.ParentMin, func(t *fan.Trace, c *wirefmt.Cursor) {
+		wirefmt.Int(c, &t.Item, MaxWindow)
 		if !c.Writes() {
 			t.Of = new(tracing.Parent)
 		}
@@ -29,7 +29,7 @@ func (f *Traces) Fields(c *fields.Cursor) {
 			t.Of.Fields(c)
 		}
 	})
-	fields.Ascending(c, f.Items, func(a, b fan.Trace) int { return cmp.Compare(a.Item, b.Item) })
+	wirefmt.Ascending(c, f.Items, func(a, b fan.Trace) int { return cmp.Compare(a.Item, b.Item) })
 }
 
 // Append appends the frame's body.
@@ -38,11 +38,11 @@ func (f Traces) Append(dst []byte) []byte {
 	if f.Baggage {
 		kind = KindBaggage
 	}
-	return fields.Append(append(dst, byte(kind)), &f)
+	return wirefmt.Append(append(dst, byte(kind)), &f)
 }
 
 // Decode reads what follows the kind.
 func (f *Traces) Decode(body []byte) error {
 	*f = Traces{Baggage: f.Baggage}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }

@@ -9,8 +9,8 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Protocol is the protocol of the links between consumers and producers. Its version is in the first frame.
@@ -100,8 +100,8 @@ type Schema struct {
 // not look at that, and send text.
 var AnyType = Schema{Codec: "postcard/1", Description: "string"}
 
-// Fields implements [fields.Message].
-func (f *Schema) Fields(c *fields.Cursor) {
+// Fields implements [wirefmt.Message].
+func (f *Schema) Fields(c *wirefmt.Cursor) {
 	c.Text(&f.Codec, MaxCodec)
 	c.Array(f.Fingerprint[:])
 	c.Text(&f.Description, MaxDescription)
@@ -112,13 +112,13 @@ func (f Schema) Append(dst []byte) []byte {
 	if len(f.Description) > MaxDescription {
 		f.Description = ""
 	}
-	return fields.Append(dst, &f)
+	return wirefmt.Append(dst, &f)
 }
 
 // Decode reads the answer.
 func (f *Schema) Decode(body []byte) error {
 	*f = Schema{}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }
 
 // Subscribe asks for a stream.
@@ -198,8 +198,8 @@ func DecodePreface(body []byte, network id.ID) error {
 	}
 	var version uint64
 	var other id.ID
-	c := fields.From(body[1:])
-	fields.Uint(&c, &version)
+	c := wirefmt.From(body[1:])
+	wirefmt.Uint(&c, &version)
 	if c.Err() == nil && version != Version {
 		return fmt.Errorf("version %d, want %d: %w", version, Version, &link.CloseError{Code: link.CodeIncompatibleVersion})
 	}
@@ -216,9 +216,9 @@ func DecodePreface(body []byte, network id.ID) error {
 // AppendPing appends a ping.
 func AppendPing(dst []byte) []byte { return append(dst, byte(KindPing)) }
 
-// Fields implements [fields.Message].
-func (f *Subscribe) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
+// Fields implements [wirefmt.Message].
+func (f *Subscribe) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
 	c.Array(f.Stream[:])
 	c.Array(f.Fingerprint[:])
 	c.Text(&f.Codec, MaxCodec)
@@ -226,141 +226,141 @@ func (f *Subscribe) Fields(c *fields.Cursor) {
 	c.Bool(&f.Resume)
 	if f.Resume {
 		c.Fixed64(&f.Epoch)
-		fields.Uint(c, &f.Position)
+		wirefmt.Uint(c, &f.Position)
 	}
-	fields.List(c, &f.Keys, MaxKeys, 1, func(key *string, c *fields.Cursor) { c.Text(key, MaxKey) })
+	wirefmt.List(c, &f.Keys, MaxKeys, 1, func(key *string, c *wirefmt.Cursor) { c.Text(key, MaxKey) })
 }
 
 // Append appends the frame's body.
 func (f *Subscribe) Append(dst []byte) []byte {
-	return fields.Append(append(dst, byte(KindSubscribe)), f)
+	return wirefmt.Append(append(dst, byte(KindSubscribe)), f)
 }
 
 // Decode reads what follows the kind.
 func (f *Subscribe) Decode(body []byte) error {
 	*f = Subscribe{}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }
 
-// Fields implements [fields.Message].
-func (f *Credit) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
-	fields.Uint(c, &f.Items)
-	fields.Uint(c, &f.Bytes)
+// Fields implements [wirefmt.Message].
+func (f *Credit) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
+	wirefmt.Uint(c, &f.Items)
+	wirefmt.Uint(c, &f.Bytes)
 }
 
 // Append appends the frame's body.
 func (f Credit) Append(dst []byte) []byte {
-	c := fields.To(append(dst, byte(KindCredit)))
+	c := wirefmt.To(append(dst, byte(KindCredit)))
 	f.Fields(&c)
 	return c.Written()
 }
 
 // Decode reads what follows the kind.
 func (f *Credit) Decode(body []byte) error {
-	c := fields.From(body)
+	c := wirefmt.From(body)
 	f.Fields(&c)
 	return c.End()
 }
 
-// Fields implements [fields.Message].
-func (f *Cancel) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
-	fields.Uint(c, &f.Code)
+// Fields implements [wirefmt.Message].
+func (f *Cancel) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
+	wirefmt.Uint(c, &f.Code)
 }
 
 // Append appends the frame's body.
 func (f Cancel) Append(dst []byte) []byte {
-	return fields.Append(append(dst, byte(KindCancel)), &f)
+	return wirefmt.Append(append(dst, byte(KindCancel)), &f)
 }
 
 // Decode reads what follows the kind.
 func (f *Cancel) Decode(body []byte) error {
 	*f = Cancel{}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }
 
-// Fields implements [fields.Message].
-func (f *Accept) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
+// Fields implements [wirefmt.Message].
+func (f *Accept) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
 	c.Fixed64(&f.Epoch)
-	fields.Uint(c, &f.Position)
-	fields.Uint(c, &f.Lost)
+	wirefmt.Uint(c, &f.Position)
+	wirefmt.Uint(c, &f.Lost)
 	c.Bool(&f.Exact)
 	f.Window.Fields(c)
 }
 
 // Append appends the frame's body.
 func (f Accept) Append(dst []byte) []byte {
-	return fields.Append(append(dst, byte(KindAccept)), &f)
+	return wirefmt.Append(append(dst, byte(KindAccept)), &f)
 }
 
 // Decode reads what follows the kind.
 func (f *Accept) Decode(body []byte) error {
 	*f = Accept{}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }
 
-// Fields implements [fields.Message].
-func (f *Refuse) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
-	fields.Uint(c, &f.Code)
+// Fields implements [wirefmt.Message].
+func (f *Refuse) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
+	wirefmt.Uint(c, &f.Code)
 	c.Text(&f.Detail, MaxDetail)
 }
 
 // Append appends the frame's body.
 func (f Refuse) Append(dst []byte) []byte {
 	f.Detail = short(f.Detail)
-	return fields.Append(append(dst, byte(KindRefuse)), &f)
+	return wirefmt.Append(append(dst, byte(KindRefuse)), &f)
 }
 
 // Decode reads what follows the kind.
 func (f *Refuse) Decode(body []byte) error {
 	*f = Refuse{}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }
 
-// Fields implements [fields.Message].
-func (f *Data) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
-	fields.Uint(c, &f.Last)
-	fields.Uint(c, &f.Lost)
+// Fields implements [wirefmt.Message].
+func (f *Data) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
+	wirefmt.Uint(c, &f.Last)
+	wirefmt.Uint(c, &f.Lost)
 	c.Rest(&f.Items)
 }
 
 // Append appends the frame's body. More items can follow.
 func (f Data) Append(dst []byte) []byte {
-	c := fields.To(append(dst, byte(KindData)))
+	c := wirefmt.To(append(dst, byte(KindData)))
 	f.Fields(&c)
 	return c.Written()
 }
 
 // Decode reads what follows the kind. Items point into body and are not checked.
 func (f *Data) Decode(body []byte) error {
-	c := fields.From(body)
+	c := wirefmt.From(body)
 	f.Fields(&c)
 	return c.End()
 }
 
-// Fields implements [fields.Message].
-func (f *End) Fields(c *fields.Cursor) {
-	fields.Uint(c, &f.Channel)
-	fields.Uint(c, &f.Code)
-	fields.Uint(c, &f.Last)
-	fields.Uint(c, &f.Lost)
+// Fields implements [wirefmt.Message].
+func (f *End) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &f.Channel)
+	wirefmt.Uint(c, &f.Code)
+	wirefmt.Uint(c, &f.Last)
+	wirefmt.Uint(c, &f.Lost)
 	c.Text(&f.Detail, MaxDetail)
 }
 
 // Append appends the frame's body.
 func (f End) Append(dst []byte) []byte {
 	f.Detail = short(f.Detail)
-	return fields.Append(append(dst, byte(KindEnd)), &f)
+	return wirefmt.Append(append(dst, byte(KindEnd)), &f)
 }
 
 // Decode reads what follows the kind.
 func (f *End) Decode(body []byte) error {
 	*f = End{}
-	return fields.Decode(body, f)
+	return wirefmt.Decode(body, f)
 }
 
 // AppendRetry appends a retry frame.
@@ -370,15 +370,15 @@ func AppendRetry(dst []byte, stream id.ID) []byte {
 
 // DecodeRetry reads what follows the kind.
 func DecodeRetry(body []byte) (stream id.ID, err error) {
-	c := fields.From(body)
+	c := wirefmt.From(body)
 	c.Array(stream[:])
 	return stream, c.End()
 }
 
-// Fields implements [fields.Message]. A window has room for something.
-func (w *Window) Fields(c *fields.Cursor) {
-	fields.Uint(c, &w.Items)
-	fields.Uint(c, &w.Bytes)
+// Fields implements [wirefmt.Message]. A window has room for something.
+func (w *Window) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &w.Items)
+	wirefmt.Uint(c, &w.Bytes)
 	if w.Items == 0 || w.Bytes == 0 || w.Items > MaxWindow || w.Bytes > MaxWindow {
 		c.Fail("a window of %d items and %d bytes", w.Items, w.Bytes)
 	}

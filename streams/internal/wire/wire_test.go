@@ -11,9 +11,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/streams/internal/fan"
 )
 
@@ -33,11 +33,11 @@ func roundTrip(t *testing.T, kind Kind, f frame, decode func([]byte) (any, error
 		t.Errorf("%+v came back as %+v, %v", f, got, err)
 	}
 	for n := range b[1:] {
-		if _, err := decode(b[1 : n+1]); !errors.Is(err, fields.ErrMalformed) {
+		if _, err := decode(b[1 : n+1]); !errors.Is(err, wirefmt.ErrMalformed) {
 			t.Errorf("%T cut to %d bytes: %v", f, n, err)
 		}
 	}
-	if _, err := decode(append(b[1:], 0)); !errors.Is(err, fields.ErrMalformed) {
+	if _, err := decode(append(b[1:], 0)); !errors.Is(err, wirefmt.ErrMalformed) {
 		t.Errorf("%T with a byte too many: %v", f, err)
 	}
 }
@@ -112,7 +112,7 @@ func TestLimits(t *testing.T) {
 		"no window":     {},
 		"a wide window": {Window: Window{MaxWindow + 1, 1}},
 	} {
-		if err := new(Subscribe).Decode(f.Append(nil)[1:]); !errors.Is(err, fields.ErrMalformed) {
+		if err := new(Subscribe).Decode(f.Append(nil)[1:]); !errors.Is(err, wirefmt.ErrMalformed) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

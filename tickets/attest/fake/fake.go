@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/fields"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/measure"
 )
@@ -42,7 +42,7 @@ type quote struct {
 }
 
 // Fields describes the evidence.
-func (q *quote) Fields(c *fields.Cursor) {
+func (q *quote) Fields(c *wirefmt.Cursor) {
 	for _, text := range []*string{&q.Kernel, &q.CommandLine, &q.Program, &q.Machine} {
 		c.Text(text, maxText)
 	}
@@ -51,7 +51,7 @@ func (q *quote) Fields(c *fields.Cursor) {
 
 // Attest implements [attest.Attester].
 func (g Guest) Attest(_ context.Context, report [64]byte) (attest.Evidence, error) {
-	return attest.Evidence{Kind: Kind, Quote: fields.Append(nil, &quote{g, report})}, nil
+	return attest.Evidence{Kind: Kind, Quote: wirefmt.Append(nil, &quote{g, report})}, nil
 }
 
 // Profile returns the measurements of the guest.
@@ -83,7 +83,7 @@ func (verifier) Verify(e attest.Evidence, report [64]byte, _ time.Time) (attest.
 		return attest.Claims{}, fmt.Errorf("fake attestation: the evidence is of kind %q, want %q", e.Kind, Kind)
 	}
 	var q quote
-	if err := fields.Decode(e.Quote, &q); err != nil {
+	if err := wirefmt.Decode(e.Quote, &q); err != nil {
 		return attest.Claims{}, fmt.Errorf("fake attestation: the evidence is damaged: %w", err)
 	}
 	if q.report != report {

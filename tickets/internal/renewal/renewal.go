@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/retry"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
@@ -19,7 +19,7 @@ const (
 )
 
 // pauses are between calls of Issue that fail.
-var pauses = retry.Doubling(time.Second, 30*time.Second)
+var pauses = backoff.Exponential(time.Second, 30*time.Second)
 
 // Carrier is where the tickets of a node are.
 type Carrier interface {
@@ -43,7 +43,7 @@ type Renewal struct {
 
 // Run renews the ticket until ctx ends, and returns the cause. The node keeps the latest two tickets.
 func (r *Renewal) Run(ctx context.Context) error {
-	var failed retry.Attempts
+	var failed backoff.State
 	for {
 		err := r.next(ctx)
 		if ctx.Err() != nil {
@@ -51,10 +51,10 @@ func (r *Renewal) Run(ctx context.Context) error {
 		}
 		due, since := r.due(), r.added.Round(0).Add(-maxAhead) // by the wall clock
 		if err == nil {
-			failed = retry.Attempts{}
+			failed = backoff.State{}
 		} else {
-			failed.Failed(pauses, time.Now())
-			due, since = failed.Retry, time.Time{}
+			failed.RecordFailure(pauses, time.Now())
+			due, since = failed.NextAttempt, time.Time{}
 			slog.Warn("cannot renew the ticket of this node", "node", r.Peer.Short(), "error", err, "expires", r.expires, "retry", due)
 		}
 		if !sleepUntil(ctx, due, since) {

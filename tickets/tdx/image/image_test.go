@@ -12,7 +12,7 @@ import (
 	"github.com/ulikunitz/xz/lzma"
 	"go.uber.org/goleak"
 
-	"github.com/mosaik-go/mosaik/internal/alloc"
+	"github.com/mosaik-go/mosaik/internal/testutil/alloc"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 const (
@@ -53,7 +53,7 @@ func (o offer) instead(kind string) string {
 	case len(o.names) == 0:
 		return "it has no " + kind
 	case more > 0:
-		return "it has " + strings.Join(o.names[:namesMost], ", ") + " and " + words.Number(more) + " more"
+		return "it has " + strings.Join(o.names[:namesMost], ", ") + " and " + humanize.Number(more) + " more"
 	default:
 		return "it has " + strings.Join(o.names, ", ")
 	}
@@ -84,7 +84,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handl
 			return fmt.Errorf("no program in network %q serves a %s %q: %s", c.Network, k.Name, c.Name, o.instead(k.Name))
 		case !o.here && o.nodes > 0 && !told:
 			told = true
-			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: network %q does not have it; %s\n", words.Span(c.Wait), k.Name, c.Name, c.Network, o.instead(k.Name))
+			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: network %q does not have it; %s\n", humanize.Span(c.Wait), k.Name, c.Name, c.Network, o.instead(k.Name))
 		}
 	}
 }

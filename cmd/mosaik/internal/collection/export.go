@@ -7,7 +7,7 @@ import (
 	"io"
 	"regexp"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // Export prints all elements as lines that Import reads. The states of a queue's jobs are printed only if jobStates is
@@ -24,7 +24,7 @@ func (k *Kind) Export(ctx context.Context, c Config, jobStates bool) error {
 		err := h.Export(ctx, filter)
 		if filter.omitted > 0 {
 			fmt.Fprintf(c.Log, "warning: the export omits the state of %s (delayed, taken or failed), which an import makes ready; use --job-states\n",
-				words.Count(filter.omitted, "job"))
+				humanize.Count(filter.omitted, "job"))
 		}
 		return err
 	})

@@ -6,7 +6,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
 // Jobs prints the entries of a queue with what has become of them as jobs, in the order in which workers get them.
@@ -20,7 +20,7 @@ func Jobs(ctx context.Context, c Config) error {
 		for j := range h.(*jsonQueue).Jobs() {
 			until := ""
 			if !j.Until.IsZero() {
-				until = "in " + words.Span(time.Until(j.Until))
+				until = "in " + humanize.Span(time.Until(j.Until))
 			}
 			fmt.Fprintf(w, "%s\t%s\t%v\t%d\t%s\t%s\n", j.Entry.Priority, j.Entry.Key, j.State, j.Attempts, j.Worker, until)
 		}

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/mainline"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 const (
@@ -42,10 +42,10 @@ type dhtEntry struct {
 func (p *patient) checkDHT(ctx context.Context) *dhtCheck {
 	lookup, cancel := context.WithTimeout(ctx, dhtFor)
 	defer cancel()
-	view, err := mainline.Look(lookup, mainline.Config{
+	view, err := dht.Look(lookup, dht.Config{
 		Network: p.opened.Network, Secret: p.opened.Secret, Former: p.opened.FormerSecrets, Routers: p.opened.DHTRouters,
 	})
-	entries := slices.DeleteFunc(view.Entries, func(e mainline.Entry) bool { return len(e.Addrs) == 0 })
+	entries := slices.DeleteFunc(view.Entries, func(e dht.Entry) bool { return len(e.Addrs) == 0 })
 	c := &dhtCheck{err, view.Asked, view.Answered, view.Echo, make([]dhtEntry, len(entries))}
 	var wait sync.WaitGroup
 	for i, e := range entries {
@@ -88,11 +88,11 @@ func (c *dhtCheck) results(remote bool) []Result {
 				"pass, or give the IP address of a DHT node in " + mosaik.DHTRoutersEnv + instead}}
 		}
 		if errors.Is(c.err, context.DeadlineExceeded) {
-			found = "no node of the DHT answers within " + words.Span(dhtFor)
+			found = "no node of the DHT answers within " + humanize.Span(dhtFor)
 		}
 		return []Result{{failed, check, found, openUDP}}
 	}
-	out := []Result{{OK, check, words.Number(c.answered) + " of " + words.Count(c.asked, "node") + " of the DHT answered", ""}}
+	out := []Result{{OK, check, humanize.Number(c.answered) + " of " + humanize.Count(c.asked, "node") + " of the DHT answered", ""}}
 	if len(c.own) == 0 {
 		out[0].State, out[0].Remedy = Warning, openUDP
 		out[0].Found += ", and others do not find what this machine announces"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // Config says what to look at.
@@ -87,7 +87,7 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 	}
 	if problems > 0 {
-		return fmt.Errorf("%s found", words.Count(problems, "problem"))
+		return fmt.Errorf("%s found", humanize.Count(problems, "problem"))
 	}
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/lan"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -66,7 +66,7 @@ func (p *patient) heard(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, lanFor)
 	defer cancel()
 	for !slices.ContainsFunc(p.opened.Sources, func(s agent.Source) bool {
-		l, ok := s.(*lan.Source)
+		l, ok := s.(*mdns.Source)
 		return ok && l.Heard()
 	}) {
 		select {

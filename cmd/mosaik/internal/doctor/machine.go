@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // What a node wants of its machine.
@@ -40,7 +40,7 @@ func loopback() []Result {
 }
 
 func files(limit uint64) Result {
-	r := Result{OK, "file descriptors", "a process may have " + words.Number(limit), ""}
+	r := Result{OK, "file descriptors", "a process may have " + humanize.Number(limit), ""}
 	if limit < filesWanted {
 		r.State = Warning
 		r.Remedy = fmt.Sprintf("raise the limit to %d: LimitNOFILE=65536 in a systemd unit, ulimit -n in a shell", filesWanted)
@@ -70,10 +70,10 @@ func buffers(size int, err error) Result {
 	case err != nil:
 		return Result{Problem, check, "no UDP socket can be opened: " + err.Error(), "allow the process to open UDP sockets, or use TCP alone: --listen /ip4/0.0.0.0/tcp/4001"}
 	case size < bufferWanted:
-		return Result{Warning, check, fmt.Sprintf("%s KiB, so that QUIC loses packets under load", words.Number(size>>10)),
+		return Result{Warning, check, fmt.Sprintf("%s KiB, so that QUIC loses packets under load", humanize.Number(size>>10)),
 			fmt.Sprintf("on the host, as root: sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", bufferWanted)}
 	default:
-		return Result{OK, check, words.Number(size>>10) + " KiB", ""}
+		return Result{OK, check, humanize.Number(size>>10) + " KiB", ""}
 	}
 }
 
@@ -150,7 +150,7 @@ func interfaces() (out []Result) {
 		r := Result{OK, "interface " + i.Name, strings.Join(texts, ", "), ""}
 		if i.MTU < mtuWanted {
 			r.State = Warning
-			r.Found += fmt.Sprintf("; its packets have %s bytes at most, too few for QUIC: connections use TCP", words.Number(i.MTU))
+			r.Found += fmt.Sprintf("; its packets have %s bytes at most, too few for QUIC: connections use TCP", humanize.Number(i.MTU))
 			r.Remedy = fmt.Sprintf("if the network carries larger ones: ip link set dev %s mtu 1500; at least %d are needed", i.Name, mtuWanted)
 		}
 		out = append(out, r)

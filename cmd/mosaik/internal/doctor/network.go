@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -163,7 +163,7 @@ func (p *patient) admission() (out []Result) {
 	}
 	switch secret := p.opened.Secret; {
 	case len(s.Strangers) > 0 && len(out) == 0:
-		out = append(out, Result{Problem, "secret", words.Count(len(s.Strangers), "node") + " of this network has another secret, or none",
+		out = append(out, Result{Problem, "secret", humanize.Count(len(s.Strangers), "node") + " of this network has another secret, or none",
 			"set the same MOSAIK_SECRET for all nodes, or for none"})
 	case secret == "":
 		out = append(out, Result{OK, "secret", "there is none: every program that knows the name and reaches a node can join", ""})
@@ -195,7 +195,7 @@ func remedyOf(c discovery.ContactStatus) string {
 
 // notFound is the result when no node of the network was found. What was found before may be the reason.
 func (p *patient) notFound(before []Result) Result {
-	r := Result{Problem, "nodes", fmt.Sprintf("none of network %q was found within %s", p.cfg.Network, words.Span(p.cfg.Wait)), ""}
+	r := Result{Problem, "nodes", fmt.Sprintf("none of network %q was found within %s", p.cfg.Network, humanize.Span(p.cfg.Wait)), ""}
 	switch {
 	case slices.ContainsFunc(before, func(r Result) bool { return r.State == Problem }):
 		r.Remedy = "solve the problems above first"
@@ -226,7 +226,7 @@ func (p *patient) nodes(own status.Node, said []status.Node, remote bool) (out [
 				side = "ahead of"
 			}
 			out = append(out, Result{Problem, "clocks", fmt.Sprintf("that of %s is %s %s this machine's, so that tickets may be refused",
-				who, words.Span(off.Abs()), side), "run a time service on both, such as chronyd or systemd-timesyncd"})
+				who, humanize.Span(off.Abs()), side), "run a time service on both, such as chronyd or systemd-timesyncd"})
 		}
 		for _, lost := range n.Peers { // those that it cannot reach
 			if silent[lost.ID] == "" && lost.ID != p.net.ID() && !lost.Lost.IsZero() {
@@ -247,10 +247,10 @@ func (p *patient) nodes(own status.Node, said []status.Node, remote bool) (out [
 	}
 	out = append(out, p.groups(own, said)...)
 	if len(said) > 0 && !remote && p.opened.Reach != transport.ReachHost {
-		return append(out, Result{Warning, "nodes", words.Count(len(said), "node") + " on this host responded, and none on another host", ""})
+		return append(out, Result{Warning, "nodes", humanize.Count(len(said), "node") + " on this host responded, and none on another host", ""})
 	}
 	if !slices.ContainsFunc(out, func(r Result) bool { return r.State != OK }) {
-		found := words.Count(len(said), "node") + " answered"
+		found := humanize.Count(len(said), "node") + " answered"
 		if len(said) > 1 {
 			found += ", and see each other"
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/ulikunitz/xz"
 	"go.uber.org/goleak"
 
-	"github.com/mosaik-go/mosaik/internal/alloc"
+	"github.com/mosaik-go/mosaik/internal/testutil/alloc"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 

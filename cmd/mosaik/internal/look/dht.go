@@ -15,11 +15,11 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/mainline"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 )
 
 // checkTimeout bounds finding out who is at an address from the DHT.
@@ -74,7 +74,7 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 	}
 	defer net.Close()
 	n := node.Of(net)
-	found, err := mainline.Look(ctx, mainline.Config{Network: n.Network, Secret: n.Secret, Former: n.FormerSecrets, Routers: n.DHTRouters})
+	found, err := dht.Look(ctx, dht.Config{Network: n.Network, Secret: n.Secret, Former: n.FormerSecrets, Routers: n.DHTRouters})
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (v *inDHT) add(e dhtEntry) {
 }
 
 // check finds out whether an entry leads to a member of the network.
-func check(ctx context.Context, net *mosaik.Network, found mainline.Entry) (e dhtEntry) {
+func check(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dhtEntry) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	e = dhtEntry{Peer: found.ID, Addrs: found.Addrs, KnownTo: found.Keepers, Left: found.Left}
@@ -164,13 +164,13 @@ func (v *inDHT) String() string {
 		if !e.Left.IsZero() {
 			at = "through " + at
 		}
-		t.row(who, at, words.Number(e.KnownTo), string(e.State))
+		t.row(who, at, humanize.Number(e.KnownTo), string(e.State))
 	}
-	out := fmt.Sprintf("%s in the DHT: %s, %s\n", v.Name, words.Count(len(v.Entries), "entry"), words.Count(members, "member"))
+	out := fmt.Sprintf("%s in the DHT: %s, %s\n", v.Name, humanize.Count(len(v.Entries), "entry"), humanize.Count(members, "member"))
 	if len(v.Entries) > 0 {
 		out += "\n" + t.String()
 	}
-	notes := []string{fmt.Sprintf("%d of %s of the DHT answered.", v.Answered, words.Count(v.Asked, "node"))}
+	notes := []string{fmt.Sprintf("%d of %s of the DHT answered.", v.Answered, humanize.Count(v.Asked, "node"))}
 	if len(v.SeenAs) > 0 {
 		at := make([]string, len(v.SeenAs))
 		for i, a := range v.SeenAs {

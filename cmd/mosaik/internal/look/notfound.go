@@ -6,16 +6,16 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // NotFound returns the error of a node that has found no other within wait: the reasons that it knows, where it has
 // looked, and what to check.
 func NotFound(net *mosaik.Network, wait time.Duration) error {
 	n := node.Of(net)
-	text := fmt.Sprintf("no node of network %q was found within %s", n.Called, words.Span(wait))
+	text := fmt.Sprintf("no node of network %q was found within %s", n.Called, humanize.Span(wait))
 	notes := net.Status().Notes
 	if pending := n.Agent.Discovering(); pending != "" && len(notes) == 0 {
 		notes = []string{"discovery still waits for " + pending}

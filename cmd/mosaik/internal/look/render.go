@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/words"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -17,7 +17,7 @@ const maxLabel = 36
 // Overview shows nodes, groups and streams, a line for each.
 func Overview(n status.Network) string {
 	streams := byStream(n.Streams)
-	out := heading(n, words.Count(len(n.Nodes), "node")+", "+words.Count(len(n.Groups), "group")+", "+words.Count(len(streams), "stream"))
+	out := heading(n, humanize.Count(len(n.Nodes), "node")+", "+humanize.Count(len(n.Groups), "group")+", "+humanize.Count(len(streams), "stream"))
 
 	led, joined, ends := make(map[id.PeerID]int), make(map[id.PeerID]int), make(map[id.PeerID]int)
 	for _, g := range n.Groups {
@@ -36,7 +36,7 @@ func Overview(n status.Network) string {
 		if !p.Answered {
 			state = "no answer"
 		}
-		t.row(fit(p.Label(), maxLabel), state, uptime(n, &p), words.Number(joined[p.ID]), words.Number(led[p.ID]), words.Number(ends[p.ID]))
+		t.row(fit(p.Label(), maxLabel), state, uptime(n, &p), humanize.Number(joined[p.ID]), humanize.Number(led[p.ID]), humanize.Number(ends[p.ID]))
 	}
 	out += "\n" + t.String()
 	if len(n.Groups) > 0 {
@@ -49,7 +49,7 @@ func Overview(n status.Network) string {
 					here++
 				}
 			}
-			t.row(fit(g.Label(), maxLabel), state(&g), leader(&g), fmt.Sprintf("%d of %d", here, len(g.Members)), words.Number(g.Applied))
+			t.row(fit(g.Label(), maxLabel), state(&g), leader(&g), fmt.Sprintf("%d of %d", here, len(g.Members)), humanize.Number(g.Applied))
 		}
 		out += "\n" + t.String()
 	}
@@ -57,7 +57,7 @@ func Overview(n status.Network) string {
 		t := table{}
 		t.row("STREAM", "PRODUCERS", "CONSUMERS", "ITEMS", "WAITING", "DROPPED")
 		for _, s := range streams {
-			t.row(fit(s.name, maxLabel), words.Number(s.producers), words.Number(s.consumers), words.Number(s.items), words.Number(s.waiting), words.Number(s.dropped))
+			t.row(fit(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped))
 		}
 		out += "\n" + t.String()
 	}
@@ -80,13 +80,13 @@ func Overview(n status.Network) string {
 
 // Peers shows the nodes.
 func Peers(n status.Network) string {
-	out := heading(n, words.Count(len(n.Nodes), "node"))
+	out := heading(n, humanize.Count(len(n.Nodes), "node"))
 	t := table{}
 	t.row("NODE", "ADDRESS", "PATH", "RTT", "UP FOR", "SEES", "VERSION", "TAGS")
 	for _, p := range n.Nodes {
 		sees, version := none, none
 		if p.Answered {
-			sees, version = words.Number(p.Known), p.Version
+			sees, version = humanize.Number(p.Known), p.Version
 		}
 		t.row(fit(p.Label(), 30), Address(p.Addrs), path(&p), roundTrip(p.RTT), uptime(n, &p), sees, fit(version, 10), fit(cmp.Or(strings.Join(p.Tags, " "), none), 14))
 	}
@@ -115,9 +115,9 @@ func roundTrip(ms float64) string {
 
 // Groups shows the groups with their members.
 func Groups(n status.Network) string {
-	out := heading(n, words.Count(len(n.Groups), "group"))
+	out := heading(n, humanize.Count(len(n.Groups), "group"))
 	for _, g := range n.Groups {
-		out += fmt.Sprintf("\n%s is %s: %s, term %d", g.Label(), state(&g), words.Count(g.Applied, "command"), g.Term)
+		out += fmt.Sprintf("\n%s is %s: %s, term %d", g.Label(), state(&g), humanize.Count(g.Applied, "command"), g.Term)
 		if g.History != "" {
 			out += ", history " + g.History
 		}
@@ -129,7 +129,7 @@ func Groups(n status.Network) string {
 			if m.Durable {
 				kind = "disk"
 			}
-			role, state, behind := m.Role, online(m.Online), words.Number(m.Behind)
+			role, state, behind := m.Role, online(m.Online), humanize.Number(m.Behind)
 			if !m.Answered {
 				state, behind, role = "no answer", none, "no vote"
 				if m.Voter {
@@ -153,14 +153,14 @@ func Groups(n status.Network) string {
 // Streams shows the streams with their producers and consumers.
 func Streams(n status.Network) string {
 	streams := byStream(n.Streams)
-	out := heading(n, words.Count(len(streams), "stream"))
+	out := heading(n, humanize.Count(len(streams), "stream"))
 	for _, s := range streams {
-		out += fmt.Sprintf("\n%s: %s, %s\n", s.name, words.Count(s.producers, "producer"), words.Count(s.consumers, "consumer"))
+		out += fmt.Sprintf("\n%s: %s, %s\n", s.name, humanize.Count(s.producers, "producer"), humanize.Count(s.consumers, "consumer"))
 		if len(s.pairs) > 0 {
 			t := table{indent: "  "}
 			t.row("PRODUCER", "CONSUMER", "ITEMS", "WAITING", "DROPPED")
 			for _, p := range s.pairs {
-				t.row(fit(label(n.Nodes, p.from), 30), fit(label(n.Nodes, p.to), 30), words.Number(p.items), words.Number(p.waiting), words.Number(p.dropped))
+				t.row(fit(label(n.Nodes, p.from), 30), fit(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped))
 			}
 			out += t.String()
 		}
@@ -186,9 +186,9 @@ func functionTable(n status.Network) *table {
 	for _, f := range n.Functions {
 		does, running, waiting := "calls it", none, none
 		if f.Serves {
-			does, running, waiting = "serves it", words.Number(f.Running), words.Number(f.Waiting)
+			does, running, waiting = "serves it", humanize.Number(f.Running), humanize.Number(f.Waiting)
 		}
-		t.row(fit(cmp.Or(f.Name, f.ID.Short()), maxLabel), fit(label(n.Nodes, f.Node), 30), does, words.Number(f.Calls), words.Number(f.Failed), running, waiting)
+		t.row(fit(cmp.Or(f.Name, f.ID.Short()), maxLabel), fit(label(n.Nodes, f.Node), 30), does, humanize.Number(f.Calls), humanize.Number(f.Failed), running, waiting)
 	}
 	return t
 }
@@ -198,7 +198,7 @@ func uptime(n status.Network, p *status.Peer) string {
 	if !p.Answered {
 		return none
 	}
-	return words.Span(n.At.Sub(p.Started))
+	return humanize.Span(n.At.Sub(p.Started))
 }
 
 func heading(n status.Network, what string) string {

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/platform"
-	"github.com/mosaik-go/mosaik/internal/words"
 )
 
 // screen shows one text after the other: in the same place of a terminal, below each other elsewhere.
@@ -47,5 +47,5 @@ func top(text string, most int) string {
 	if most < 2 || len(lines) <= most {
 		return text
 	}
-	return strings.Join(lines[:most-1], "") + "... and " + words.Number(len(lines)-most+1) + " more lines\n"
+	return strings.Join(lines[:most-1], "") + "... and " + humanize.Number(len(lines)-most+1) + " more lines\n"
 }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/words"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -137,7 +137,7 @@ func (c Config) first(ctx context.Context) (context.Context, context.CancelFunc)
 	if c.Wait == 0 {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, c.Wait, fmt.Errorf("no consumer within %s", words.Span(c.Wait)))
+	return context.WithTimeoutCause(ctx, c.Wait, fmt.Errorf("no consumer within %s", humanize.Span(c.Wait)))
 }
 
 func (c Config) unknownFormat() error {
@@ -200,7 +200,7 @@ func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awa
 		if c.Format == Any {
 			what = "of the stream's type"
 		}
-		return fmt.Errorf("%s of %s left out, since not %s", words.Number(bad), words.Count(number, "line"), what)
+		return fmt.Errorf("%s of %s left out, since not %s", humanize.Number(bad), humanize.Count(number, "line"), what)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show f
 		if !g.Exact {
 			about = "about "
 		}
-		j.say("missed %s%s of %s: %v", about, words.Count(g.Lost, "item"), net.Discovery().Describe(g.Producer), g.Cause)
+		j.say("missed %s%s of %s: %v", about, humanize.Count(g.Lost, "item"), net.Discovery().Describe(g.Producer), g.Cause)
 	})}
 	opts = append(opts, more...)
 	if len(c.Keys) > 0 {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/registry"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -114,7 +114,7 @@ func TestFormatMismatch(t *testing.T) {
 func TestSecretMismatch(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	t.Setenv(registry.Env, filepath.Join(t.TempDir(), "registry"))
+	t.Setenv(local.Env, filepath.Join(t.TempDir(), "registry"))
 	ends, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 2)

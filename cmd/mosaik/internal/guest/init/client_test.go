@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/internal/leak"
-	"github.com/mosaik-go/mosaik/internal/netlab"
-	"github.com/mosaik-go/mosaik/internal/tier"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 func TestMain(m *testing.M) {

@@ -1,0 +1,46 @@
+// Package backoff computes exponential backoff with jitter.
+package backoff
+
+import (
+	"math"
+	"math/rand/v2"
+	"time"
+)
+
+// Policy describes how the delay between attempts grows with consecutive failures.
+type Policy struct {
+	// Initial is the delay after the first failure.
+	Initial time.Duration
+	// Max limits the delay before jitter is applied.
+	Max time.Duration
+	// Factor multiplies the delay after each further failure.
+	Factor float64
+	// Jitter is between 0 and 1. Each delay is drawn from delay × [1-Jitter, 1+Jitter].
+	Jitter float64
+}
+
+// Exponential returns a policy whose delay doubles from initial to maxDelay, with 25% jitter.
+func Exponential(initial, maxDelay time.Duration) Policy { return Policy{initial, maxDelay, 2, 0.25} }
+
+// Delay returns how long to wait after the given number of consecutive failures, which must be at least 1. The caller
+// supplies random, a random number in [0, 1).
+func (p Policy) Delay(failures int, random float64) time.Duration {
+	d := min(float64(p.Initial)*math.Pow(p.Factor, float64(failures-1)), float64(p.Max))
+	return time.Duration(d * (1 - p.Jitter + 2*p.Jitter*random))
+}
+
+// State counts consecutive failures. The zero value means that the last attempt did not fail.
+type State struct {
+	Failures    int
+	Since       time.Time // time of the first failure
+	NextAttempt time.Time // earliest time of the next attempt
+}
+
+// RecordFailure counts a failure at now and schedules the next attempt.
+func (a *State) RecordFailure(p Policy, now time.Time) {
+	if a.Failures == 0 {
+		a.Since = now
+	}
+	a.Failures++
+	a.NextAttempt = now.Add(p.Delay(a.Failures, rand.Float64()))
+}

@@ -1,0 +1,121 @@
+package dht
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+)
+
+// Times of announcements.
+const (
+	renewEvery   = 10 * time.Minute // nodes of the DHT forget a peer after half an hour or more
+	renewAfter   = renewEvery * 9 / 10
+	wordFor      = 2 * renewEvery   // how long the word of another node is left in its slot
+	addressEvery = 10 * time.Second // between checks of the public address of an announced node
+)
+
+// errNotAccepted reports that lookups work, but other nodes cannot find this one.
+var errNotAccepted = errors.New("no node of the DHT accepts the announcement of this node, so other nodes cannot find it there")
+
+// announcement is a port that one node of the DHT stores for a target.
+type announcement struct {
+	target krpc.ID
+	keeper netip.AddrPort
+	port   uint16
+}
+
+// receipt records when something was stored, and with which token or content.
+type receipt struct {
+	at   time.Time
+	with string
+}
+
+// covers reports whether storing the same thing again is unnecessary.
+func (r receipt) covers(with []byte) bool {
+	return r.with == string(with) && time.Since(r.at) < renewAfter
+}
+
+// announce sends the node's ports to each keeper of a lookup that does not have them. It reports whether a keeper accepted
+// them for the first time, and fails if no keeper has them.
+//
+// A keeper derives its token from the sender's IP address. So a changed token also causes an announcement: the public address
+// may have changed.
+func (d *side) announce(ctx context.Context, c *client, s *search) (added bool, err error) {
+	maps.DeleteFunc(d.announced, func(_ announcement, r receipt) bool { return time.Since(r.at) > wordFor })
+	for _, port := range d.ports {
+		keepers := s.keepers()
+		missing := slices.DeleteFunc(slices.Clone(keepers), func(k place) bool {
+			return d.announced[announcement{s.target, k.Addr, port}].covers(k.token)
+		})
+		if len(missing) == 0 {
+			continue
+		}
+		accepted := c.store(ctx, s.target, missing, krpc.Message{Method: krpc.AnnouncePeer, Port: port})
+		for _, k := range accepted {
+			a := announcement{s.target, k.Addr, port}
+			_, before := d.announced[a]
+			added = added || !before
+			d.announced[a] = receipt{time.Now(), string(k.token)}
+		}
+		total := len(keepers) - len(missing) + len(accepted)
+		d.s.cfg.Logger.Debug("announced in the DHT", "port", port, "nodes", total)
+		if total == 0 {
+			err = errNotAccepted
+		}
+	}
+	return added, err
+}
+
+// leaveWord says through which nodes this one can be reached, unless another node has the slot: it is enough that one of the
+// network is found. The word is written again when the relays change.
+func (d *side) leaveWord(ctx context.Context, c *client, r *rendezvous, self id.PeerAddr) error {
+	data, ok := wordOf(self, c.scope)
+	if !ok || d.words[r.target].covers(data) {
+		return nil
+	}
+	slot := int(self.ID[0]) % slots
+	old, _, search := c.item(ctx, r, slot, d.begins.nodes())
+	seq := time.Now().Unix()
+	if old != nil {
+		who, ok := readWord(old.Data(), c.scope)
+		if ok && who.ID != self.ID && old.Seq > seq-int64(wordFor/time.Second) && old.Seq <= seq {
+			d.words[r.target] = receipt{time.Now(), string(data)}
+			return nil
+		}
+		seq = max(seq, old.Seq+1) // after the highest number there is none
+	}
+	kept := len(c.store(ctx, search.target, search.keepers(), krpc.Message{Method: krpc.Put, Item: krpc.NewItem(r.key, salt(slot), data, seq)}))
+	d.s.cfg.Logger.Debug("left word in the DHT", "slot", slot, "nodes", kept)
+	if kept == 0 {
+		return errNotAccepted
+	}
+	d.words[r.target] = receipt{time.Now(), string(data)}
+	return nil
+}
+
+// addressChanged pings one node of the DHT, and reports whether that node sees this host at another IP address than the last
+// lookup did. A NAT router changes its public address without any sign on the hosts behind it.
+func (d *side) addressChanged(ctx context.Context) bool {
+	known := d.begins.known
+	if len(known) == 0 {
+		return false
+	}
+	c, err := d.begins.open()
+	if err != nil {
+		return false
+	}
+	defer c.close()
+	for _, i := range rand.Perm(len(known))[:min(len(known), 3)] { // nodes leave the DHT, and some do not report the address
+		if m, err := c.ask(ctx, known[i], krpc.Message{Method: krpc.Ping}); err == nil && m.SeenAt.IsValid() {
+			return m.SeenAt.Addr() != d.own
+		}
+	}
+	return false
+}

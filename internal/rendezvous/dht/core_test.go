@@ -1,0 +1,233 @@
+package dht
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// The places where networks meet are the same for all versions.
+func TestRendezvous(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ secret, target, slot string }{
+		{"", "2a86a7311971074da3796fb7931412640e218dd1", "23afe5e2c25f44146031da2f69f67eeed4b1fa20"},
+		{"secret", "ef7a350bba24e1d459229728e0800865e3c007ce", "13d680e32006c95f62207edcb42ee79f135d9e8c"},
+	} {
+		r := rendezvousOf(id.Of("orders"), c.secret)
+		if r.target.String() != c.target || r.slot(3).String() != c.slot {
+			t.Errorf("secret %q: nodes meet at %s and leave word at %s, want %s and %s", c.secret, r.target, r.slot(3), c.target, c.slot)
+		}
+	}
+}
+
+func TestKinds(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]scope{
+		"8.8.8.8": public, "2a00:1450::1": public, "::ffff:8.8.8.8": public,
+		"10.0.0.1": private, "192.168.1.1": private, "100.64.0.1": private, "fd00::1": private,
+		"127.0.0.1": loopback, "127.9.9.9": loopback, "::1": loopback, "::ffff:127.0.0.1": loopback,
+		"0.0.0.0": 0, "::": 0, "169.254.1.1": 0, "fe80::1": 0, "224.0.0.1": 0, "ff02::1": 0, "255.255.255.255": 0,
+		"192.0.2.1": 0, "198.18.0.1": 0, "203.0.113.1": 0, "2001:db8::1": 0, "64:ff9b::808:808": 0, "2002:7f00:1::": 0,
+	} {
+		if got := kindOf(netip.MustParseAddr(text)); got != want {
+			t.Errorf("%s is %b, want %b", text, got, want)
+		}
+	}
+}
+
+// A DHT on loopback, and one of the internet, have no nodes of other kinds.
+func TestMay(t *testing.T) {
+	t.Parallel()
+	all := []netip.AddrPort{at("127.0.0.1:1"), at("8.8.8.8:1"), at("10.0.0.1:1"), at("0.0.0.0:1"), at("[::1]:1"), at("127.0.0.1:0"), at("8.8.8.8:0")}
+	for s, want := range map[scope]netip.AddrPort{loopback: all[0], public: all[1], private: all[2]} {
+		c := client{family: families[0], scope: s}
+		search := newSearch(krpc.ID{}, c.may, all)
+		if a, ok := search.next(time.Now()); !ok || a != want || len(search.list) != 1 {
+			t.Errorf("of %v the nodes %v may be asked, want %v", all, search.list, want)
+		}
+	}
+}
+
+// A node announces the ports at which others can dial it, and leaves word if there is none.
+func TestPorts(t *testing.T) {
+	t.Parallel()
+	circuit := "/ip4/8.8.8.8/udp/4001/quic-v1/p2p/x" + transport.ThroughRelay
+	for _, c := range []struct {
+		addrs []string
+		ports []uint16
+		word  bool
+	}{
+		{[]string{"/ip4/8.8.8.8/tcp/4001", "/ip4/8.8.8.8/udp/4001/quic-v1"}, []uint16{4001}, false},
+		{[]string{"/ip4/8.8.8.8/tcp/1", "/ip4/8.8.8.8/udp/2/quic-v1", "/ip4/8.8.4.4/tcp/3"}, []uint16{1, 2}, false},
+		{[]string{"/dns/a.example/tcp/31001"}, []uint16{31001}, false},
+		{[]string{"/ip4/10.0.0.1/tcp/7", "/ip4/8.8.8.8/tcp/4001"}, []uint16{4001}, false},
+		{[]string{"/ip4/10.0.0.1/tcp/7", "/ip6/fd00::1/tcp/8"}, []uint16{7}, false}, // as in a cloud
+		{[]string{"/ip4/127.0.0.1/tcp/4001", "/ip6/2a00:1450::1/tcp/9", "/ip4/x/tcp/1", "/memory/x", ""}, nil, false},
+		{[]string{"/ip4/10.0.0.1/tcp/4001", circuit, "/ip4/10.0.0.1/tcp/1/p2p/x" + transport.ThroughRelay}, nil, true},
+	} {
+		if got := portsOf(c.addrs, families[0], public); !slices.Equal(got, c.ports) {
+			t.Errorf("%q: ports %v, want %v", c.addrs, got, c.ports)
+		}
+		self := id.PeerAddr{ID: stranger, Addrs: c.addrs}
+		data, ok := wordOf(self, public)
+		if ok != c.word {
+			t.Errorf("%q: word is left: %v, want %v", c.addrs, ok, c.word)
+		}
+		if got, ok := readWord(data, public); ok != c.word || ok && (got.ID != self.ID || !slices.Equal(got.Addrs, []string{circuit})) {
+			t.Errorf("%q: the word is read as %v, %v", c.addrs, got, ok)
+		}
+		if _, ok := readWord(data, loopback); ok {
+			t.Errorf("%q: a word from elsewhere is accepted", c.addrs)
+		}
+	}
+	many := id.PeerAddr{ID: stranger}
+	for i := range 20 {
+		many.Addrs = append(many.Addrs, fmt.Sprintf("/ip4/8.8.8.%d/udp/4001/quic-v1/p2p/%0140d%s", i, i, transport.ThroughRelay))
+	}
+	data, ok := wordOf(many, public)
+	if got, read := readWord(data, public); !ok || !read || len(data) > wordMost || len(got.Addrs) < 4 {
+		t.Errorf("of 20 long addresses %d are left in %d bytes", len(got.Addrs), len(data))
+	}
+}
+
+func FuzzReadWord(f *testing.F) {
+	data, _ := wordOf(id.PeerAddr{ID: stranger, Addrs: []string{"/ip4/8.8.8.8/tcp/1/p2p/x" + transport.ThroughRelay}}, public)
+	f.Add(data)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		a, ok := readWord(data, public)
+		if ok && (len(a.Addrs) == 0 || len(a.Addrs) > wordAddrs) {
+			t.Errorf("%q is read as %v", data, a)
+		}
+	})
+}
+
+// An address is dialed again after a backoff, or after ten minutes while its peer is present. Their number is bounded.
+func TestTried(t *testing.T) {
+	t.Parallel()
+	var all tried
+	now, a := time.Now(), at("8.8.8.8:1")
+	present := true
+	claim := func(a netip.AddrPort, after time.Duration) bool {
+		return all.claim(a, now.Add(after), func(id.PeerID) bool { return present })
+	}
+	if !claim(a, 0) || claim(a, time.Minute) {
+		t.Error("an address is not dialed exactly once at a time")
+	}
+	for i := range 10 {
+		if all.finish(a, id.PeerID{}, now); claim(a, time.Second) || !claim(a, 13*time.Second) {
+			t.Errorf("after failure %d the backoff is not between 1 and 13 s", i+1)
+		}
+	}
+	if all.finish(a, stranger, now); claim(a, time.Minute) {
+		t.Error("the address of a peer that is present is dialed")
+	}
+	if present = false; !claim(a, time.Minute) {
+		t.Error("the address of a peer that has gone is not dialed")
+	}
+	for i := range triedKept {
+		claim(netip.AddrPortFrom(a.Addr(), uint16(i+2)), 0)
+	}
+	if b := at("8.8.4.4:1"); claim(b, 0) || len(all.all) > triedKept {
+		t.Errorf("more than %d addresses are tried", triedKept)
+	} else if !claim(b, triedFor) || len(all.all) > 2 {
+		t.Errorf("%d old attempts are kept", len(all.all))
+	}
+}
+
+// Peers that most nodes know come first, and one of each machine before the others of any. Of many some are left out.
+func TestPick(t *testing.T) {
+	t.Parallel()
+	seen := map[netip.AddrPort]int{at("8.8.8.8:1"): 8, at("8.8.4.4:1"): 7}
+	for i := range 1000 {
+		seen[netip.AddrPortFrom(netip.MustParseAddr("1.1.1.1"), uint16(i+1))] = 8 // announced by one machine
+		seen[netip.AddrPortFrom(netip.AddrFrom4([4]byte{9, 9, byte(i >> 8), byte(i)}), 1)] = 2
+	}
+	got := pick(krpc.ID{}, seen)
+	if len(got) != triedMost || len(slices.Compact(slices.SortedFunc(slices.Values(got), netip.AddrPort.Compare))) != triedMost {
+		t.Errorf("%d peers are tried, want %d different ones", len(got), triedMost)
+	}
+	for _, honest := range []string{"8.8.8.8:1", "8.8.4.4:1"} {
+		if i := slices.Index(got, at(honest)); i < 0 || i > 5 {
+			t.Errorf("%s comes at place %d", honest, i)
+		}
+	}
+	if got := pick(krpc.ID{}, nil); len(got) > 0 {
+		t.Errorf("of no peers %v are tried", got)
+	}
+}
+
+// A search asks ever nearer nodes, goes round slow ones, and ends.
+func TestSearch(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	addr := func(i int) netip.AddrPort {
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{8, 8, byte(i >> 8), byte(i)}), 1)
+	}
+	s := newSearch(krpc.ID{}, public.has, []netip.AddrPort{addr(200)})
+	asked := make(map[netip.AddrPort]bool)
+	for step := 0; ; step++ {
+		a, ok := s.next(now)
+		if !ok {
+			if at := s.pending(now); !at.IsZero() {
+				now = at
+				continue
+			}
+			break
+		}
+		if asked[a] {
+			t.Fatalf("%s is asked twice", a)
+		}
+		asked[a] = true
+		n := int(a.Addr().As4()[3])
+		if n%3 == 0 {
+			continue // never answers
+		}
+		m := krpc.Message{ID: krpc.ID{byte(n)}, Token: []byte("x")}
+		for i := 1; i <= 8; i++ { // halfway to the target
+			if near := n/2 + i - 4; near > 0 && near < n {
+				m.Nodes = append(m.Nodes, krpc.Node{ID: krpc.ID{byte(near)}, Addr: addr(near)})
+			}
+		}
+		s.heard(a, m)
+	}
+	var ids []byte
+	for _, k := range s.keepers() {
+		ids = append(ids, k.ID[0])
+	}
+	if want := []byte{1, 2, 4, 5, 7, 8}; len(ids) != nearest || !slices.Equal(ids[:len(want)], want) {
+		t.Errorf("the nearest are %v, want %v and two more", ids, want)
+	}
+	if len(asked) > 40 {
+		t.Errorf("%d nodes were asked", len(asked))
+	}
+}
+
+// A search does not wait for slow nodes if others have answered. The first answer may take as long as any.
+func TestSlowAnswers(t *testing.T) {
+	t.Parallel()
+	for _, answers := range []bool{false, true} {
+		begin := time.Now()
+		s := newSearch(krpc.ID{}, public.has, []netip.AddrPort{at("8.8.8.8:1"), at("8.8.4.4:1")})
+		s.next(begin)
+		if a, ok := s.next(begin); ok && answers {
+			s.heard(a, krpc.Message{ID: krpc.ID{1}})
+		}
+		end := begin
+		for next := s.pending(end); !next.IsZero(); next = s.pending(end) {
+			end = next
+		}
+		want := answerWithin
+		if answers {
+			want = lateAfter
+		}
+		if took := end.Sub(begin); took != want {
+			t.Errorf("the search takes %v, want %v; an answer: %v", took, want, answers)
+		}
+	}
+}

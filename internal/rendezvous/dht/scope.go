@@ -1,0 +1,108 @@
+package dht
+
+import (
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+// scope is a set of kinds of addresses. A DHT knows nodes and peers of the kinds that its routers have, and no others: that
+// of the internet cannot make a node send packets into its own LAN, and one on loopback stays on the machine.
+type scope uint8
+
+const (
+	public scope = 1 << iota
+	private
+	loopback
+)
+
+// special are addresses that look public and are not.
+var special = []netip.Prefix{
+	netip.MustParsePrefix("0.0.0.0/8"),
+	netip.MustParsePrefix("192.0.0.0/24"),
+	netip.MustParsePrefix("192.0.2.0/24"),
+	netip.MustParsePrefix("192.88.99.0/24"),
+	netip.MustParsePrefix("198.18.0.0/15"),
+	netip.MustParsePrefix("198.51.100.0/24"),
+	netip.MustParsePrefix("203.0.113.0/24"),
+	netip.MustParsePrefix("240.0.0.0/4"),
+	netip.MustParsePrefix("64:ff9b::/96"),
+	netip.MustParsePrefix("64:ff9b:1::/48"),
+	netip.MustParsePrefix("100::/64"),
+	netip.MustParsePrefix("2001::/23"),
+	netip.MustParsePrefix("2001:db8::/32"),
+	netip.MustParsePrefix("2002::/16"),
+	netip.MustParsePrefix("3fff::/20"),
+	netip.MustParsePrefix("fec0::/10"),
+}
+
+// kindOf returns the kind of an address, or 0 if no single machine is there.
+func kindOf(a netip.Addr) scope {
+	a = a.Unmap()
+	switch {
+	case a.IsLoopback():
+		return loopback
+	case transport.Private(a):
+		return private
+	case !a.IsGlobalUnicast(), a.Zone() != "", slices.ContainsFunc(special, func(p netip.Prefix) bool { return p.Contains(a) }):
+		return 0
+	default:
+		return public
+	}
+}
+
+func (s scope) has(a netip.AddrPort) bool { return a.Port() > 0 && s&kindOf(a.Addr()) != 0 }
+
+// family is one of the two DHTs: nodes with IPv4 addresses know each other, and those with IPv6 addresses.
+type family struct {
+	udp string // name of the network for package net
+	ip  string // the same for looking up names
+	six bool
+}
+
+var families = []family{{"udp4", "ip4", false}, {"udp6", "ip6", true}}
+
+func (f family) has(a netip.Addr) bool { return a.Unmap().Is6() == f.six }
+
+// portsOf returns the ports to announce for a node in the DHT of this family and kind, TCP's first. There are two at most: a
+// node that listens on more is found all the same.
+//
+// A node without a public address may still be one that others can dial: clouds give machines public addresses that these do
+// not see, and a router may forward the port. So it is announced, unless it has found out that it needs relays.
+func portsOf(addrs []string, f family, s scope) []uint16 {
+	var ports, inner []uint16
+	relayed := false
+	for _, text := range addrs {
+		parts := strings.Split(text, "/")
+		through := strings.Contains(text, transport.ThroughRelay)
+		relayed = relayed || through
+		if through || len(parts) < 5 {
+			continue
+		}
+		ip, err := netip.ParseAddr(parts[2])
+		port, wrong := strconv.ParseUint(parts[4], 10, 16)
+		switch {
+		case wrong != nil || port == 0:
+		case strings.HasPrefix(parts[1], "dns") && s == public, err == nil && f.has(ip) && s&kindOf(ip) != 0:
+			ports = append(ports, uint16(port))
+		case err == nil && ip.Is4() && !f.six && s == public && kindOf(ip) == private:
+			inner = append(inner, uint16(port))
+		}
+	}
+	if len(ports) == 0 && !relayed {
+		ports = inner
+	}
+	var out []uint16
+	for _, p := range ports {
+		if !slices.Contains(out, p) && len(out) < 2 {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// siteOf returns the addresses under which a node that announced itself may answer.
+func siteOf(a netip.AddrPort) transport.Site { return transport.SiteOf(a.Addr(), a.Port(), a.Port()) }

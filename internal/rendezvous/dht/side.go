@@ -1,0 +1,235 @@
+package dht
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+)
+
+// side is a source's part in the DHT of one family. Its goroutine owns it, but for what the source guards.
+type side struct {
+	s      *Source
+	begins begins
+	kick   chan struct{}  // capacity one: the addresses of the node changed
+	first  sync.WaitGroup // the first round and its dials
+
+	// Guarded by the source.
+	fails int   // visits in a row that failed
+	err   error // of the last visit
+	works bool  // the last visit succeeded
+
+	starting  bool             // the first round is in progress
+	own       netip.Addr       // at which the DHT sees this host; invalid: not known
+	ports     []uint16         // that the node announces
+	listed    []netip.AddrPort // the most credible addresses of the last visit
+	announced map[announcement]receipt
+	words     map[krpc.ID]receipt // by the target of the rendezvous
+}
+
+// Limits of the first round.
+const (
+	maxFirstVisits = 4
+	maxFails       = 3 // visits in a row, after which the DHT counts as unusable
+	firstRetry     = time.Second
+)
+
+// Times of reading words, which takes one lookup for each slot.
+const (
+	wordsAfter       = 3 * time.Second // for the dials to announced nodes, which make the words unnecessary if they succeed
+	minWordsInterval = 10 * time.Second
+	maxWordsInterval = 2 * time.Minute
+)
+
+var (
+	// offline is the backoff after failed visits.
+	offline = backoff.Exponential(2*time.Second, 8*time.Second)
+	// unused replaces it while the DHT of the other family works, as on a host without IPv6.
+	unused = backoff.Exponential(5*time.Second, 5*time.Minute)
+)
+
+// firstRound looks for the network until the result is reliable, or until the DHT has proved unusable. It returns the error
+// of its last visit.
+//
+// There are at least two visits, and the last one follows the node's announcement. Of two nodes that start at the same time,
+// at least one therefore finds the other.
+func (d *side) firstRound(ctx context.Context, node agent.Seeker) error {
+	d.starting = true
+	defer func() { d.starting = false }()
+	if !sleep(ctx, visitTick) || !node.Alone() && !chosen(node.Size()) {
+		return nil
+	}
+	var dialed time.Time // when the first dials had started
+	for visits, fails, again := 0, 0, true; visits < 2 || again && visits < maxFirstVisits; {
+		var err error
+		again, err = d.visit(ctx, node)
+		if ctx.Err() != nil {
+			return nil
+		}
+		d.s.report(node, d, err)
+		if err == nil {
+			if visits++; visits == 1 {
+				dialed = time.Now()
+			}
+		} else if fails++; fails == maxFails || d.s.otherWorks(d) || !sleep(ctx, firstRetry) {
+			return err
+		}
+	}
+	for self := node.Self().ID; d.met(node) == 0 && d.connecting(self) && time.Since(dialed) < wordsAfter; {
+		if !sleep(ctx, dialGap) {
+			return nil
+		}
+	}
+	if d.met(node) > 0 {
+		return nil
+	}
+	return d.readWords(ctx, node)
+}
+
+// run does the first round, and then visits the DHT whenever that is due.
+func (d *side) run(ctx context.Context, node agent.Seeker) {
+	since := time.Now() // the last event after which other nodes are likely to appear in the DHT
+	err := d.firstRound(ctx, node)
+	d.first.Done()
+
+	var failures backoff.State
+	var last time.Time // when the last visit ended
+	var vary float64
+	finish := func(err error) {
+		last, vary = time.Now(), 2./3+rand.Float64()*2/3
+		switch {
+		case err == nil:
+			failures = backoff.State{}
+		case d.s.otherWorks(d):
+			failures.RecordFailure(unused, last)
+		default:
+			failures.RecordFailure(offline, last)
+		}
+	}
+	finish(err)
+	read, checked := last, last // when words were last read, and when the public address was last checked
+	alone, lost := node.Alone(), node.Lost()
+	moved := false // the node's entries in the DHT may be out of date
+	tick := time.NewTicker(visitTick)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.kick:
+			failures.NextAttempt, since = time.Time{}, time.Now()
+			moved = len(d.announced)+len(d.words) > 0
+			continue // the next tick is soon enough
+		case <-tick.C:
+		}
+		now := time.Now()
+		wasAlone, hadLost := alone, lost
+		if alone, lost = node.Alone(), node.Lost(); alone != wasAlone || lost > hadLost {
+			since = now
+		}
+		interval := pause(alone, now.Sub(since))
+		if d.met(node) == 0 {
+			interval = min(interval, searchPause(node.Size()))
+			d.redial(ctx, node)
+		}
+		if len(d.announced) > 0 && failures.Failures == 0 && min(now.Sub(checked), now.Sub(last)) >= addressEvery {
+			checked, moved = now, moved || d.addressChanged(ctx)
+		}
+		due := last.Add(time.Duration(vary * float64(interval)))
+		switch {
+		case failures.Failures > 0:
+			due = failures.NextAttempt
+		case moved:
+			due = last
+		}
+		if now.Before(due) || now.Sub(last) < minPause {
+			continue
+		}
+		if !alone && !moved && failures.Failures == 0 && !chosen(node.Size()) {
+			finish(nil)
+			continue
+		}
+		moved = false
+		_, err := d.visit(ctx, node)
+		d.redial(ctx, node)
+		wordsDue := now.Sub(since) >= wordsAfter && now.Sub(read) >= min(max(now.Sub(since)/2, minWordsInterval), maxWordsInterval)
+		if (err == nil || err == errNotAccepted) && wordsDue && node.Alone() {
+			read = now
+			err = cmp.Or(d.readWords(ctx, node), err)
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		d.s.report(node, d, err)
+		finish(err)
+	}
+}
+
+// errAllSilent reports that no node of the DHT answers.
+var errAllSilent = errors.New("no node of the DHT answers")
+
+// visit looks for other nodes, announces this node where that is due, and dials the new addresses. It fails if it reaches no
+// keeper, or if no keeper has the announcement. again reports that another visit may find more at once.
+func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err error) {
+	ctx, cancel := context.WithTimeout(run, visitWithin)
+	defer cancel()
+	if err := d.begins.resolve(ctx); err != nil {
+		return false, err
+	}
+	c, err := d.begins.open()
+	if err != nil {
+		return false, err
+	}
+	defer c.close()
+	self := node.Self()
+	d.ports = nil
+	if !node.Silent() {
+		d.ports = portsOf(self.Addrs, c.family, c.scope)
+	}
+	for i, r := range d.s.places {
+		c.brief = d.begins.warm() && len(d.s.places) == 1
+		seen, search := c.peers(ctx, r.target, d.begins.nodes())
+		d.begins.learn(search)
+		if len(search.keepers()) == 0 { // routers may have responded, but they store nothing
+			return false, errAllSilent
+		}
+		d.own = search.seenAt()
+		node.SeenAt(d.own)
+		added, refused := d.announce(ctx, c, search)
+		if len(d.ports) == 0 && !node.Silent() {
+			refused = d.leaveWord(ctx, c, &r, self)
+		}
+		if i == 0 {
+			d.listed = nil
+		}
+		more := d.dialNew(run, node, r.target, seen)
+		again, err = again || added || more || search.sparse(), cmp.Or(err, refused)
+	}
+	return again, err
+}
+
+// readWords looks for nodes that can only be reached through others. It follows a visit.
+func (d *side) readWords(ctx context.Context, node agent.Seeker) error {
+	ctx, cancel := context.WithTimeout(ctx, visitWithin)
+	defer cancel()
+	c, err := d.begins.open()
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	for _, r := range d.s.places {
+		for _, w := range c.words(ctx, &r, &d.begins) {
+			if !w.ID.IsZero() && w.ID != node.Self().ID && !node.Knows(w.ID) {
+				node.Found(w.PeerAddr)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,242 @@
+package dht
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+const relayed = "/ip4/127.0.0.1/udp/7/quic-v1/p2p/x" + transport.ThroughRelay
+
+// A node that cannot be dialled is found through the word that it leaves, one that only looks is not.
+func TestWords(t *testing.T) {
+	onInternet(t, func(t *testing.T, n *internet) {
+		behind, looks, silent := n.add("behind a NAT", relayed), n.add("looks"), n.add("silent", site(9))
+		silent.silent = true
+		run(t, n.cfg, behind, looks, silent)
+		await(t, "the word of a node is read", func() bool { return looks.Knows(behind.self.ID) && silent.Knows(behind.self.ID) })
+		if looks.Knows(silent.self.ID) || behind.Knows(silent.self.ID) {
+			t.Error("a silent node was announced")
+		}
+		looks.mu.Lock()
+		defer looks.mu.Unlock()
+		if got := looks.found[0]; !slices.Equal(got.Addrs, behind.self.Addrs) {
+			t.Errorf("found %v, want %v", got, behind.self)
+		}
+	})
+}
+
+// Nodes with the secret, or with one that the other still has, meet; others do not.
+func TestSecrets(t *testing.T) {
+	onInternet(t, func(t *testing.T, n *internet) {
+		old, both, open := n.add("old", site(1)), n.add("both", site(2)), n.add("open", site(3))
+		run(t, n.cfg, open)
+		n.cfg.Secret = "old"
+		run(t, n.cfg, old)
+		n.cfg.Secret, n.cfg.Former = "new", []string{"old"}
+		run(t, n.cfg, both)
+		await(t, "nodes with a common secret meet", func() bool { return old.Knows(both.self.ID) && both.Knows(old.self.ID) })
+		if open.Size() > 0 || old.Knows(open.self.ID) {
+			t.Error("a node without the secret meets those with it")
+		}
+	})
+}
+
+// Nodes are found though the six nodes of the DHT that are nearest to the rendezvous are hostile, and what these can make a
+// node do is bounded.
+//
+// defects: 64
+func TestHostileDHT(t *testing.T) {
+	tier.Need(t, tier.CI, "it needs about a second of CPU time")
+	t.Parallel()
+	silent, crowd := holes(100, true), holes(20, false)
+	for name, answer := range map[string]func(n *dhttest.Node, q krpc.Message, a krpc.Message) [][]byte{
+		"false peers": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+			for range 300 { // they are not dialled: the peers of this test live in a map
+				ip := netip.AddrFrom4([4]byte{127, byte(rand.Int()), byte(rand.Int()), byte(rand.Int())})
+				a.Peers = append(a.Peers, netip.AddrPortFrom(ip, uint16(rand.IntN(65535)+1)))
+			}
+			return [][]byte{a.Append(nil)}
+		},
+		"strangers": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+			for port := range 200 {
+				a.Peers = append(a.Peers, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(20000+port)))
+			}
+			return [][]byte{a.Append(nil)}
+		},
+		"long packets": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+			a.Token = make([]byte, 60_000)
+			return [][]byte{a.Append(nil), make([]byte, 60_000)}
+		},
+		"no fields": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
+			t := fmt.Sprintf("1:t%d:%s", len(q.Transaction), q.Transaction)
+			key := strings.Repeat("k", 32)
+			return [][]byte{
+				[]byte("d1:rd2:id20:" + string(a.ID[:]) + "1:k32:" + key + "5:token1:x1:v1:xe" + t + "1:y1:re"), // an item without seq
+			}
+		},
+		"no sender": func(_ *dhttest.Node, q, _ krpc.Message) [][]byte {
+			return [][]byte{[]byte("d1:rde1:t8:" + q.Transaction + "1:y1:re")}
+		},
+		"other's name": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+			a.Transaction = "x"
+			return [][]byte{a.Append(nil), []byte("d")}
+		},
+		"silence": func(*dhttest.Node, krpc.Message, krpc.Message) [][]byte { return nil },
+		"refusals": func(_ *dhttest.Node, q, _ krpc.Message) [][]byte {
+			a := krpc.Message{Kind: krpc.Refuse, Transaction: q.Transaction, Code: 202, Reason: "no"}
+			return [][]byte{a.Append(nil)}
+		},
+		"wrong signatures": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+			r := rendezvousOf(id.Of("TestHostileDHT/wrong signatures"), "")
+			a.Item = krpc.NewItem(r.key, []byte("another salt"), []byte("x"), 1<<62)
+			return [][]byte{a.Append(nil)}
+		},
+		"loops": func(n *dhttest.Node, q, a krpc.Message) [][]byte {
+			for i, hole := range crowd { // ever nearer, at many ports of one machine
+				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(i)), Addr: hole}, n.Node)
+			}
+			return [][]byte{a.Append(nil)}
+		},
+		"endless ways": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
+			for range 30 {
+				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(rand.Int())), Addr: silent[rand.IntN(len(silent))]})
+			}
+			return [][]byte{a.Append(nil)}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onInternet(t, func(t *testing.T, net *internet) {
+				d, w, network := net.dht, &net.world, id.Of(t.Name())
+				net.cfg.Network = network
+				r := rendezvousOf(network, "")
+				for i := range byte(6) {
+					_, err := d.Add(near(r.target, i+1), func(n *dhttest.Node, q krpc.Message, _ netip.AddrPort) [][]byte {
+						return answer(n, q, n.Reply(q))
+					})
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				for port := range 200 {
+					w.add("x", site(20000+port))
+					w.sites[site(20000+port)] = stranger
+				}
+				a, b, behind := w.add("a", site(1)), w.add("b", site(2)), w.add("behind", relayed)
+				run(t, net.cfg, a, b, behind)
+				begin := time.Now()
+				await(t, "the nodes meet", func() bool { return a.Knows(b.self.ID) && b.Knows(a.self.ID) && behind.Knows(a.self.ID) })
+				visits := int(time.Since(begin)/visitTick) + 1
+				for _, p := range []*peer{a, b, behind} {
+					p.mu.Lock()
+					if most := visits * triedMost; len(p.asked) > most {
+						t.Errorf("%d addresses were tried in %d visits, want %d at most", len(p.asked), visits, most)
+					}
+					for _, s := range p.asked {
+						if !strings.HasPrefix(s, "/ip4/127.") {
+							t.Errorf("%s was tried", s)
+						}
+					}
+					p.mu.Unlock()
+				}
+				if most := 3 * visits * (askedMost + nearest) * 2; d.Queries() > most {
+					t.Errorf("%d queries in %d visits, want %d at most", d.Queries(), visits, most)
+				}
+				t.Log("the nodes met after", time.Since(begin))
+			})
+		})
+	}
+}
+
+// A router whose address no node of a DHT can have is refused with the reason.
+func TestReservedRouter(t *testing.T) {
+	t.Parallel()
+	routers := []string{"198.51.100.10:4001"}
+	for _, f := range families {
+		if err := (&begins{routers: routers, family: f}).resolve(t.Context()); !errors.Is(err, errNoRouter) {
+			t.Fatalf("%s: got %v", f.udp, err) // a search would send to it
+		}
+	}
+	_, err := Look(t.Context(), Config{Routers: routers})
+	if !errors.Is(err, errNoRouter) || !strings.Contains(err.Error(), "198.51.100.10 is in a range that is reserved") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// Look finds what this machine announces, too, in a DHT whose nodes keep no items and refuse to look for them.
+func TestLookWithoutItems(t *testing.T) {
+	t.Parallel()
+	d := new(dhttest.DHT)
+	t.Cleanup(d.Close)
+	for i := range byte(4) {
+		_, err := d.Add(krpc.ID{i + 1}, func(n *dhttest.Node, q krpc.Message, from netip.AddrPort) [][]byte {
+			if q.Method == krpc.Get {
+				q.Method = "" // unknown
+			}
+			return n.Honest(q, from)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	v, err := Look(t.Context(), Config{Network: id.Of(t.Name()), Routers: d.Routers()})
+	if err != nil || !slices.Equal(v.Echo, []netip.Addr{netip.MustParseAddr("127.0.0.1")}) {
+		t.Errorf("got %+v, %v", v, err)
+	}
+}
+
+func TestPause(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		alone       bool
+		since, want time.Duration
+	}{
+		{true, 0, 3 * time.Second}, {true, 20 * time.Second, 5 * time.Second}, {true, time.Hour, 10 * time.Second},
+		{false, 0, 5 * time.Second}, {false, time.Minute, 15 * time.Second}, {false, time.Hour, 10 * time.Minute},
+	} {
+		if got := pause(c.alone, c.since); got != c.want {
+			t.Errorf("alone %v since %v: %v, want %v", c.alone, c.since, got, c.want)
+		}
+	}
+	visits := 0
+	for range 10_000 {
+		if chosen(1000) {
+			visits++
+		}
+	}
+	if visits < 80 || visits > 280 || !chosen(0) || !chosen(announcers) {
+		t.Errorf("of 10,000 chances to visit, a node of 1,000 takes %d, want about 160", visits)
+	}
+}
+
+// A node that has found others and is about to reach them does not also search for words: that takes four searches.
+func TestWordsWait(t *testing.T) {
+	onInternet(t, func(t *testing.T, n *internet) {
+		n.start("undialable", 1)
+		time.Sleep(10 * time.Second)
+		var read atomic.Bool
+		n.set(func(_ *dhttest.Node, q krpc.Message, from netip.AddrPort) ([][]byte, bool) {
+			if q.Method == krpc.Get && from.Addr().As4()[3] == 2 {
+				read.Store(true)
+			}
+			return nil, false
+		})
+		n.start("alone", 2)
+		if time.Sleep(visitTick + wordsAfter); read.Load() {
+			t.Error("words were read while a dial was in flight")
+		}
+		n.within(2*time.Second, "words are read", read.Load)
+	})
+}

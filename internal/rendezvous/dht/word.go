@@ -1,0 +1,70 @@
+package dht
+
+import (
+	"net/netip"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// Limits of what a node leaves at a rendezvous.
+const (
+	wordAddrs = 6
+	wordAddr  = 200                // bytes of an address
+	wordMost  = krpc.MaxValue - 10 // bytes in all, without what BEP 44 adds
+)
+
+// word is what a node that cannot be dialled directly leaves at a rendezvous: who it is, and through which others it can be
+// reached.
+type word struct{ id.PeerAddr }
+
+func (w *word) Fields(c *wirefmt.Cursor) {
+	c.Array(w.ID[:])
+	wirefmt.List(c, &w.Addrs, wordAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, wordAddr) })
+}
+
+// wordOf returns the word of a node, or false if nothing leads to it from outside.
+func wordOf(self id.PeerAddr, s scope) (data []byte, ok bool) {
+	w := word{id.PeerAddr{ID: self.ID}}
+	for _, a := range self.Addrs {
+		if !strings.Contains(a, transport.ThroughRelay) || !leads(a, s) || len(a) > wordAddr || len(w.Addrs) == wordAddrs {
+			continue
+		}
+		w.Addrs = append(w.Addrs, a)
+		if longer := wirefmt.Append(nil, &w); len(longer) <= wordMost {
+			data = longer
+		} else {
+			w.Addrs = w.Addrs[:len(w.Addrs)-1]
+		}
+	}
+	return data, len(data) > 0
+}
+
+// readWord reads what was left in a slot. Addresses that lead elsewhere than to other nodes of this kind of DHT are dropped.
+func readWord(data []byte, s scope) (id.PeerAddr, bool) {
+	var w word
+	if err := wirefmt.Decode(data, &w); err != nil {
+		return id.PeerAddr{}, false
+	}
+	addrs := w.Addrs[:0]
+	for _, a := range w.Addrs {
+		if strings.Contains(a, transport.ThroughRelay) && leads(a, s) {
+			addrs = append(addrs, a)
+		}
+	}
+	w.Addrs = addrs
+	return w.PeerAddr, len(addrs) > 0 && !w.ID.IsZero()
+}
+
+// leads reports whether a multiaddr begins with an IP address of the kind.
+func leads(addr string, s scope) bool {
+	parts := strings.SplitN(addr, "/", 4)
+	if len(parts) < 4 || parts[0] != "" || parts[1] != "ip4" && parts[1] != "ip6" {
+		return false
+	}
+	ip, err := netip.ParseAddr(parts[2])
+	return err == nil && s&kindOf(ip) != 0
+}

@@ -1,0 +1,135 @@
+package mdns
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"testing"
+	"time"
+)
+
+var t0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func all(place) bool  { return true }
+func none(place) bool { return false }
+
+func ipOf(n int) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)})
+}
+
+// placeOf returns a place of the peer n.
+func placeOf(n int, at netip.Addr) place {
+	p := place{ip: at, tcp: 4001}
+	binary.BigEndian.PutUint32(p.peer[:], uint32(n)+1)
+	return p
+}
+
+func TestHintIsCheckedOnce(t *testing.T) {
+	t.Parallel()
+	h, p := make(hints), placeOf(1, ipOf(1))
+	h.hear(t0, ipOf(1), p, time.Second)
+	if due, at := h.next(t0, all); len(due) != 0 || !at.Equal(t0.Add(time.Second)) {
+		t.Fatalf("due %v, next at %v", due, at)
+	}
+	now := t0.Add(time.Second)
+	due, _ := h.next(now, all)
+	if len(due) != 1 || due[0].place != p {
+		t.Fatalf("due %v", due)
+	}
+	h.hear(now, ipOf(1), p, 0)
+	if more, _ := h.next(now, all); len(more) != 0 {
+		t.Errorf("%v is checked twice at a time", more)
+	}
+	// However often a place is named, and whether or not the peer is there, it is checked less and less often.
+	for _, ok := range []bool{false, true} {
+		checks := 0
+		for end := now.Add(time.Hour); now.Before(end); now = now.Add(time.Second) {
+			for _, c := range due {
+				checks++
+				c.ok = ok
+				h.checked(now, c)
+			}
+			h.hear(now, ipOf(1), p, 0)
+			due, _ = h.next(now, all)
+		}
+		if checks < 55 || checks > 70 {
+			t.Errorf("%d checks in an hour, want about one a minute", checks)
+		}
+	}
+	for _, c := range due {
+		h.checked(now, c)
+	}
+	if h.next(now.Add(3*rests.Max), all); len(h) != 0 {
+		t.Errorf("%d neighbours are kept for ever", len(h))
+	}
+}
+
+func TestHintThatIsNotWanted(t *testing.T) {
+	t.Parallel()
+	h := make(hints)
+	h.hear(t0, ipOf(1), placeOf(1, ipOf(1)), 0)
+	if due, _ := h.next(t0, none); len(due) != 0 {
+		t.Errorf("%v is checked though it is known", due)
+	}
+}
+
+// A host on which many nodes run says where each is. They are checked one after the other, without a pause.
+func TestManyNodesOfOneHost(t *testing.T) {
+	t.Parallel()
+	h := make(hints)
+	for n := range hintsMax {
+		h.hear(t0, ipOf(1), placeOf(n, ipOf(1)), 0)
+	}
+	for n := range hintsMax {
+		due, _ := h.next(t0, all)
+		if len(due) != 1 {
+			t.Fatalf("check %d: due %v", n, due)
+		}
+		due[0].ok = true
+		h.checked(t0, due[0])
+	}
+}
+
+// Neighbours that name peers without end take no room, and few attempts, from who comes later.
+func TestFloodOfHints(t *testing.T) {
+	t.Parallel()
+	for _, addresses := range []int{1, 250, 100_000} {
+		h := make(hints)
+		honest := placeOf(1<<22, ipOf(1<<22))
+		said, checks := 0, 0
+		lasting := make(map[check]time.Time) // checks that take as long as they can
+		const late = 5 * time.Minute         // from then on the honest one speaks, too
+		var found time.Duration
+		for since := time.Duration(0); found == 0; since += time.Second {
+			now := t0.Add(since)
+			for range 1000 {
+				said++
+				from := ipOf(said % addresses)
+				h.hear(now, from, placeOf(said, from), 0)
+			}
+			if since >= late {
+				h.hear(now, honest.ip, honest, 0)
+			}
+			for c, end := range lasting {
+				if !now.Before(end) {
+					delete(lasting, c)
+					h.checked(now, c)
+				}
+			}
+			due, _ := h.next(now, all)
+			for _, c := range due {
+				lasting[c] = now.Add(checkFor)
+				checks++
+				if c.place == honest {
+					found = since - late + 1
+				}
+			}
+			if len(h) > neighboursMax || len(lasting) > checksMax || since > time.Hour {
+				t.Fatalf("%d addresses: after %v there are %d neighbours and %d checks", addresses, since, len(h), len(lasting))
+			}
+		}
+		t.Logf("a flood from %d addresses: %d checks in %v, the honest one after %v", addresses, checks, late, found)
+		if addresses < 1000 && found > 5*time.Second {
+			t.Errorf("with a flood from %d addresses an honest neighbour is looked at after %v", addresses, found)
+		}
+	}
+}

@@ -1,0 +1,159 @@
+package mdns
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+func linkWith(nets ...string) link {
+	l := link{index: 2, name: "eth0"}
+	for _, n := range nets {
+		l.nets = append(l.nets, netip.MustParsePrefix(n))
+	}
+	return l
+}
+
+func ips(texts ...string) (out []netip.Addr) {
+	for _, t := range texts {
+		out = append(out, netip.MustParseAddr(t))
+	}
+	return out
+}
+
+// A node names the addresses of the link on which it listens.
+func TestNoticeOnLink(t *testing.T) {
+	t.Parallel()
+	l := linkWith("10.0.0.5/24", "fe80::5/64")
+	any4, any6 := netip.IPv4Unspecified(), netip.IPv6Unspecified()
+	on := func(over string, ip netip.Addr, port uint16) transport.Listener {
+		return transport.Listener{Transport: over, IP: ip, Port: port}
+	}
+	for _, c := range []struct {
+		name      string
+		listeners []transport.Listener
+		tcp, quic uint16
+		want      []netip.Addr
+	}{
+		{"all", []transport.Listener{on("tcp", any4, 4001), on("quic", any4, 4001), on("tcp", any6, 4001), on("quic", any6, 4001)}, 4001, 4001, ips("10.0.0.5", "fe80::5")},
+		{"IPv4", []transport.Listener{on("tcp", any4, 4001)}, 4001, 0, ips("10.0.0.5")},
+		{"IPv6", []transport.Listener{on("quic", any6, 4001)}, 0, 4001, ips("fe80::5")},
+		{"other ports", []transport.Listener{on("tcp", any4, 4001), on("tcp", any6, 4002)}, 4001, 0, ips("10.0.0.5")},
+		{"one address", []transport.Listener{on("tcp", netip.MustParseAddr("10.0.0.5"), 7)}, 7, 0, ips("10.0.0.5")},
+		{"another interface", []transport.Listener{on("tcp", netip.MustParseAddr("10.1.0.5"), 7)}, 0, 0, nil},
+		{"loopback", []transport.Listener{on("tcp", netip.MustParseAddr("127.0.0.1"), 7)}, 0, 0, nil},
+	} {
+		n, ok := l.notice(notice{}, c.listeners)
+		if ok != (c.want != nil) || n.tcp != c.tcp || n.quic != c.quic || !slices.Equal(n.ips, c.want) {
+			t.Errorf("%s: %+v", c.name, n)
+		}
+	}
+}
+
+// Neighbours are dialled at an address that both sides can use.
+func TestWay(t *testing.T) {
+	t.Parallel()
+	l := linkWith("10.0.0.5/24", "fd00::5/64", "fe80::5/64")
+	for _, c := range []struct {
+		from string
+		ips  []netip.Addr
+		want string
+	}{
+		{"10.0.0.6", ips("10.0.0.6", "fe80::6"), "10.0.0.6"},
+		{"fe80::6%eth0", ips("10.0.0.6", "fe80::6"), "10.0.0.6"},
+		{"fe80::6%eth0", ips("192.168.1.6", "fd00::6", "fe80::6"), "fd00::6"},
+		{"fe80::6%eth0", ips("192.168.1.6", "fe80::6"), "fe80::6%eth0"},
+		{"fe80::6%eth0", nil, "fe80::6%eth0"},
+		{"192.168.1.6", ips("192.168.1.6"), "192.168.1.6"}, // another network on the same wire
+		{"10.0.0.6", ips("203.0.113.9", "127.0.0.1"), "10.0.0.6"},
+	} {
+		if got := l.way(netip.MustParseAddr(c.from), c.ips); got != netip.MustParseAddr(c.want) {
+			t.Errorf("from %s with %v: %v, want %s", c.from, c.ips, got, c.want)
+		}
+	}
+}
+
+func TestLinksThatCannotBeUsed(t *testing.T) {
+	t.Parallel()
+	up := net.FlagUp | net.FlagRunning
+	lo := net.Interface{Index: 1, Name: "lo", Flags: up | net.FlagLoopback}
+	for want, all := range map[string][]net.Interface{
+		"no network interface is up":              {lo, {Index: 2, Name: "eth0", Flags: net.FlagMulticast}},
+		"can send multicast (wg0)":                {lo, {Index: 2, Name: "wg0", Flags: up}},
+		"no network interface has an address yet": {lo, {Index: 1 << 30, Name: "eth0", Flags: up | net.FlagMulticast}},
+	} {
+		links, err := interfaces{all: all}.links()
+		if len(links) != 0 || err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v and %v, want %q", links, err, want)
+		}
+	}
+}
+
+// Neighbours cannot make a node read more than a few packets, and one of them cannot use up the share of others.
+func TestGate(t *testing.T) {
+	t.Parallel()
+	var g gate
+	read := 0
+	for range 1000 {
+		if ok, _ := g.admit(t0, ipOf(1), true); ok {
+			read++
+		}
+	}
+	if ok, _ := g.admit(t0, ipOf(2), true); read != gateNeighbour || !ok {
+		t.Errorf("%d packets of one neighbour are read, and of the next: %v", read, ok)
+	}
+	for n := range 1000 {
+		g.admit(t0, ipOf(n), true)
+	}
+	if len(g.from) > gateAddresses {
+		t.Errorf("%d neighbours are counted", len(g.from))
+	}
+	if ok, pause := g.admit(t0, ipOf(3), false); ok || pause != gateWindow {
+		t.Errorf("beyond the limit: %v, pause %v", ok, pause)
+	}
+	if ok, pause := g.admit(t0.Add(gateWindow), ipOf(1), true); !ok || pause != 0 {
+		t.Errorf("later: %v, pause %v", ok, pause)
+	}
+}
+
+// A node without neighbours asks often; many nodes in company say little.
+func TestRhythm(t *testing.T) {
+	t.Parallel()
+	count := func(alone bool, size int) (calls int) {
+		var c caller
+		for now := t0; now.Before(t0.Add(time.Hour)); now = c.at {
+			c.called(now, alone, size)
+			calls++
+		}
+		return calls
+	}
+	if n := count(true, 0); n < 200 || n > 300 {
+		t.Errorf("%d calls within an hour of a node alone", n)
+	}
+	if n := count(false, 3); n < 50 || n > 70 {
+		t.Errorf("%d calls within an hour among 3", n)
+	}
+	if n := count(false, 1000); n > callsMin+5 {
+		t.Errorf("%d calls within an hour among 1000", n)
+	}
+	var r reply
+	r.asked(t0, 1000, subtypePTR)
+	if r.at.Before(t0.Add(answerMin)) || r.at.After(t0.Add(answerMin+answerMax)) {
+		t.Errorf("the answer is due after %v", r.at.Sub(t0))
+	}
+	for range enough {
+		r.heard()
+	}
+	if !r.at.IsZero() {
+		t.Error("a node answers though enough others have")
+	}
+	r.last = t0
+	if r.asked(t0, 0, subtypePTR); r.at.Sub(t0) < answerGap {
+		t.Errorf("a second answer after %v", r.at.Sub(t0))
+	}
+}

@@ -1,0 +1,74 @@
+package mdns
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// listen opens a socket for a group on a link. It is bound to the group's address, which package net cannot do: with the
+// wildcard address it would take unicast packets away from other programs on the port.
+func listen(l link, group netip.Addr) (*net.UDPConn, error) {
+	family := unix.AF_INET
+	if group.Is6() {
+		family = unix.AF_INET6
+	}
+	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return nil, os.NewSyscallError("socket", err)
+	}
+	file := os.NewFile(uintptr(fd), "mdns")
+	defer file.Close() // the connection has a copy
+	if group.Is6() {
+		err = prepare6(fd, l.index, group.As16())
+	} else {
+		err = prepare4(fd, l.index, group.As4())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("UDP port %d on %s: %w", port5353, l.name, err)
+	}
+	conn, err := net.FilePacketConn(file)
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.UDPConn), nil
+}
+
+func prepare4(fd, link int, group [4]byte) error {
+	on := &unix.IPMreqn{Multiaddr: group, Ifindex: int32(link)}
+	return first(
+		func() error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) },
+		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0) }, // of this link alone
+		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, 255) },
+		func() error { return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, on) },
+		func() error { return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, on) },
+		func() error { return unix.Bind(fd, &unix.SockaddrInet4{Port: port5353, Addr: group}) },
+	)
+}
+
+func prepare6(fd, link int, group [16]byte) error {
+	on := &unix.IPv6Mreq{Multiaddr: group, Interface: uint32(link)}
+	return first(
+		func() error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) },
+		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1) },
+		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255) },
+		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_IF, link) },
+		func() error { return unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, on) },
+		func() error {
+			return unix.Bind(fd, &unix.SockaddrInet6{Port: port5353, ZoneId: uint32(link), Addr: group})
+		},
+	)
+}
+
+// first runs the steps until one fails.
+func first(steps ...func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

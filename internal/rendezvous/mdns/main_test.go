@@ -1,0 +1,10 @@
+package mdns
+
+import (
+	"os"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+)
+
+func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }

@@ -1,0 +1,119 @@
+package mdns
+
+import (
+	"strings"
+
+	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// serviceTypes is the name under which browsers enumerate the service types of a link (RFC 6763, section 9).
+const serviceTypes = "_services._dns-sd._udp.local."
+
+// records is a set of the DNS records that a node has for one tag.
+type records uint8
+
+const (
+	subtypePTR records = 1 << iota // the record that nodes ask for
+	servicePTR                     // the record that browsers ask for
+	serviceTypePTR
+	instanceSRV
+	instanceTXT
+	hostAddrs // A and AAAA, which are sent together (RFC 6762, section 6.2)
+
+	// announced are the answers of an announcement and of a goodbye. The service type is not among them, because it is
+	// shared with all other nodes.
+	announced = subtypePTR | servicePTR
+)
+
+// names are the DNS names of a node for one tag.
+type names struct{ subtype, instance, host string }
+
+func namesOf(tag string, peer id.PeerID) names {
+	label := tag + "-" + peer.String()[:instanceID]
+	return names{askedName(tag), label + "." + service, label + ".local."}
+}
+
+// matching returns the node's records with a name and a type.
+func (n names) matching(name string, kind dnsmessage.Type) (set records) {
+	for _, r := range [...]struct {
+		name string
+		kind dnsmessage.Type
+		set  records
+	}{
+		{n.subtype, dnsmessage.TypePTR, subtypePTR},
+		{service, dnsmessage.TypePTR, servicePTR},
+		{serviceTypes, dnsmessage.TypePTR, serviceTypePTR},
+		{n.instance, dnsmessage.TypeSRV, instanceSRV},
+		{n.instance, dnsmessage.TypeTXT, instanceTXT},
+		{n.host, dnsmessage.TypeA, hostAddrs},
+		{n.host, dnsmessage.TypeAAAA, hostAddrs},
+	} {
+		if (kind == r.kind || kind == dnsmessage.TypeALL) && strings.EqualFold(name, r.name) {
+			set |= r.set
+		}
+	}
+	return set
+}
+
+// isQuery reports whether the header of a packet is that of a standard query.
+func isQuery(packet []byte) bool { return len(packet) > 2 && packet[2]&0xf8 == 0 }
+
+// decodeQuery returns the records that a query asks for, for each of the node's tags. It returns nil if there are none.
+func decodeQuery(packet []byte, own []names) (asked []records) {
+	var p dnsmessage.Parser
+	if _, err := p.Start(packet); err != nil {
+		return nil
+	}
+	for range recordsMax {
+		q, err := p.Question()
+		if err != nil {
+			break
+		}
+		name := q.Name.String()
+		for i, n := range own {
+			if set := n.matching(name, q.Type); set != 0 {
+				if asked == nil {
+					asked = make([]records, len(own))
+				}
+				asked[i] |= set
+			}
+		}
+	}
+	if asked != nil {
+		dropKnownAnswers(&p, own, asked)
+	}
+	return asked
+}
+
+// dropKnownAnswers removes the PTR records that the querier lists with at least half of their lifetime left (RFC 6762,
+// section 7.1). A browser that stays open repeats its query, and only new nodes should respond.
+func dropKnownAnswers(p *dnsmessage.Parser, own []names, asked []records) {
+	for range recordsMax {
+		h, err := p.AnswerHeader()
+		if err != nil {
+			return
+		}
+		if h.Type != dnsmessage.TypePTR || h.TTL < recordLife/2 {
+			if p.SkipAnswer() != nil {
+				return
+			}
+			continue
+		}
+		r, err := p.PTRResource()
+		if err != nil {
+			return
+		}
+		name, target := h.Name.String(), r.PTR.String()
+		for i, n := range own {
+			set, want := n.matching(name, h.Type), n.instance
+			if set == serviceTypePTR {
+				want = service
+			}
+			if strings.EqualFold(target, want) {
+				asked[i] &^= set
+			}
+		}
+	}
+}

@@ -1,0 +1,118 @@
+// Package spantest records the spans of tests, and shows a trace as text.
+//
+// All tests that need the OpenTelemetry SDK are in this package. In a package that programs import, they would add the SDK
+// to the go.sum of these programs.
+package spantest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/mosaik-go/mosaik"
+)
+
+// Spans are those that were ended so far, of all nodes that trace with the provider.
+type Spans struct {
+	*sdk.TracerProvider // samples each trace, unless options say otherwise
+	out                 *tracetest.InMemoryExporter
+}
+
+// New returns a recorder.
+func New(opts ...sdk.TracerProviderOption) *Spans {
+	out := tracetest.NewInMemoryExporter()
+	return &Spans{sdk.NewTracerProvider(append(opts, sdk.WithSyncer(out))...), out}
+}
+
+// Len returns the number of spans.
+func (s *Spans) Len() int { return len(s.out.GetSpans()) }
+
+// Begin begins a trace, as a program does for a request. end ends its span.
+func (s *Spans) Begin(ctx context.Context, name string) (traced context.Context, end func()) {
+	ctx, span := s.Tracer("program").Start(ctx, name)
+	return ctx, func() { span.End() }
+}
+
+// Await waits until the trace of ctx has so many spans, and returns it as text: each span on a line, below its parent,
+// with its kind if that is not internal, the number of its node, its events, and its error if it has one. Spans with one
+// parent are in the order in which they began.
+func (s *Spans) Await(t testing.TB, ctx context.Context, n int, nodes ...*mosaik.Network) string {
+	t.Helper()
+	of := trace.SpanContextFromContext(ctx).TraceID()
+	for {
+		var all tracetest.SpanStubs
+		for _, x := range s.out.GetSpans() {
+			if x.SpanContext.TraceID() == of {
+				all = append(all, x)
+			}
+		}
+		if len(all) >= n || ctx.Err() != nil {
+			slices.SortStableFunc(all, func(a, b tracetest.SpanStub) int { return a.StartTime.Compare(b.StartTime) })
+			var b strings.Builder
+			write(&b, all, trace.SpanID{}, "", nodes)
+			return b.String()
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func write(b *strings.Builder, all tracetest.SpanStubs, parent trace.SpanID, indent string, nodes []*mosaik.Network) {
+	for _, x := range all {
+		if x.Parent.SpanID() != parent {
+			continue
+		}
+		fmt.Fprintf(b, "%s%s", indent, x.Name)
+		if x.SpanKind != trace.SpanKindInternal {
+			fmt.Fprintf(b, ", %v", x.SpanKind)
+		}
+		if node, ok := x.InstrumentationScope.Attributes.Value("mosaik.node"); ok {
+			i := slices.IndexFunc(nodes, func(n *mosaik.Network) bool { return strings.Contains(node.AsString(), n.ID().Short()) })
+			fmt.Fprintf(b, " on %d", i)
+		}
+		slices.SortStableFunc(x.Events, func(a, b sdk.Event) int { return cmp.Compare(a.Time.UnixNano(), b.Time.UnixNano()) })
+		for i, e := range x.Events {
+			b.WriteString([]string{": ", "; "}[min(i, 1)] + e.Name)
+		}
+		if x.Status.Description != "" {
+			fmt.Fprintf(b, " (%s)", x.Status.Description)
+		}
+		b.WriteByte('\n')
+		write(b, all, x.SpanContext.SpanID(), indent+"  ", nodes)
+	}
+}
+
+// Attributes returns those of the first span with a name, as text.
+func (s *Spans) Attributes(name string) string {
+	for _, x := range s.out.GetSpans() {
+		if x.Name == name {
+			var out []string
+			for _, a := range x.Attributes {
+				out = append(out, fmt.Sprintf("%s=%s", a.Key, a.Value.String()))
+			}
+			slices.Sort(out)
+			return strings.Join(out, " ")
+		}
+	}
+	return ""
+}
+
+// Links returns the traces that the first span with a name is linked to.
+func (s *Spans) Links(name string) (out []trace.TraceID) {
+	for _, x := range s.out.GetSpans() {
+		if x.Name == name {
+			for _, l := range x.Links {
+				out = append(out, l.SpanContext.TraceID())
+			}
+			return out
+		}
+	}
+	return nil
+}

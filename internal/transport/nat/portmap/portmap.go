@@ -1,0 +1,223 @@
+// Package portmap asks the router of a home or an office to forward ports to this host, by NAT-PMP (RFC 6886) and by
+// UPnP's Internet Gateway Device. It sends to the host's default gateway, and to the multicast group of UPnP on its
+// network.
+//
+// It does not check that a mapped port is reachable from the internet. Peers that dial the port do.
+package portmap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/backoff"
+)
+
+// Port is a TCP or UDP port.
+type Port struct {
+	UDP    bool // false: TCP
+	Number uint16
+}
+
+// String returns the number and the protocol, such as 4001/TCP.
+func (p Port) String() string { return fmt.Sprintf("%d/%s", p.Number, p.protocol()) }
+
+func (p Port) protocol() string {
+	if p.UDP {
+		return "UDP"
+	}
+	return "TCP"
+}
+
+// Mapping describes what the router forwards to this host.
+type Mapping struct {
+	// Addr is the external address that the router reports. It is invalid if the router reports none, and it can be a
+	// private address if there is another NAT beyond the router.
+	Addr netip.Addr
+	// Ports are the external ports. They are empty if nothing is mapped.
+	Ports []Port
+}
+
+// Equal reports whether both mappings have the same address and ports.
+func (m Mapping) Equal(o Mapping) bool { return m.Addr == o.Addr && slices.Equal(m.Ports, o.Ports) }
+
+const (
+	requestedLifetime = time.Hour
+	minRenewal        = time.Second
+	maxRenewal        = 5 * time.Minute  // for routers that lose a mapping without any sign
+	checkInterval     = 15 * time.Second // to notice a restart of the router or a new external address
+	releaseTimeout    = time.Second
+)
+
+var (
+	// searchBackoff applies until a router has mapped a port. Most networks have none that does.
+	searchBackoff = backoff.Exponential(5*time.Second, 5*time.Minute)
+	// restartBackoff applies afterwards, when the router is probably restarting.
+	restartBackoff = backoff.Exponential(time.Second, 20*time.Second)
+)
+
+// ErrNoRouter reports that no router of this network responds to port mapping requests.
+var ErrNoRouter = errors.New("no router responds to NAT-PMP or UPnP")
+
+// lease is a mapping that a router has granted.
+type lease struct {
+	external uint16
+	lifetime time.Duration
+}
+
+// gateway is a client of one router, in one protocol. It is not safe for concurrent use.
+type gateway interface {
+	// add creates or renews a mapping. The router may choose another external port than the preferred one.
+	add(ctx context.Context, p Port, preferred uint16) (lease, error)
+	remove(ctx context.Context, p Port, external uint16) error
+	// check returns the router's external address, and whether the router may have lost mappings since the previous call.
+	// An error means that the caller should search for a router again.
+	check(ctx context.Context) (external netip.Addr, lost bool, err error)
+}
+
+// finder searches for routers, and yields the most promising ones first.
+type finder func(ctx context.Context) iter.Seq[gateway]
+
+// Keep maps the ports until ctx ends, and then removes the mappings. It calls report from the calling goroutine after the
+// first attempt, whenever the mapping changes, and whenever it has restored a mapping that the router had lost. If no
+// port is mapped, err gives the reason.
+func Keep(ctx context.Context, ports []Port, report func(m Mapping, err error)) {
+	keep(ctx, ports, report, findNATPMP(defaultNATPMP), findUPnP(ssdpGroup))
+}
+
+func keep(ctx context.Context, ports []Port, report func(Mapping, error), finders ...finder) {
+	k := newKeeper(ports, finders...)
+	defer k.release(ctx)
+	policy := searchBackoff
+	var failures backoff.State
+	var reported Mapping
+	for first := true; ; first = false {
+		restored, err := k.refresh(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if m := k.mapping(); first || restored || !m.Equal(reported) {
+			reported = m
+			report(m, err)
+		}
+		wait := min(checkInterval, time.Until(k.renewAt))
+		if err == nil {
+			policy, failures = restartBackoff, backoff.State{}
+		} else {
+			failures.RecordFailure(policy, time.Now())
+			wait = time.Until(failures.NextAttempt)
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// keeper is the state of [Keep].
+type keeper struct {
+	ports   []Port
+	finders []finder
+
+	router    gateway // holds the mappings
+	addr      netip.Addr
+	mapped    map[Port]uint16 // external ports
+	preferred map[Port]uint16 // the last external ports; peers may still know them after the mapping was lost
+	renewAt   time.Time
+}
+
+func newKeeper(ports []Port, finders ...finder) *keeper {
+	return &keeper{ports: ports, finders: finders, preferred: make(map[Port]uint16)}
+}
+
+// refresh checks the mappings, and renews or creates them as needed. It reports whether it has created them anew, and it
+// fails if no port is mapped afterwards.
+func (k *keeper) refresh(ctx context.Context) (restored bool, err error) {
+	if len(k.mapped) > 0 {
+		addr, lost, err := k.router.check(ctx)
+		if err == nil {
+			k.addr = addr
+			if !lost && time.Now().Before(k.renewAt) || k.renew(ctx, k.router) == nil {
+				return lost, nil
+			}
+		}
+	}
+	err = ErrNoRouter
+	for g := range k.candidates(ctx) {
+		if err = k.renew(ctx, g); err == nil {
+			k.addr, _, _ = g.check(ctx) // the next check repeats a failed request
+			return true, nil
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	if ctx.Err() == nil { // otherwise release removes them
+		clear(k.mapped)
+	}
+	return false, err
+}
+
+// candidates yields the routers that respond to a search, and then the current one, in case it has missed the search.
+func (k *keeper) candidates(ctx context.Context) iter.Seq[gateway] {
+	return func(yield func(gateway) bool) {
+		for _, find := range k.finders {
+			for g := range find(ctx) {
+				if !yield(g) {
+					return
+				}
+			}
+		}
+		if len(k.mapped) > 0 {
+			yield(k.router)
+		}
+	}
+}
+
+// renew requests all ports from a router. If the router grants at least one, it becomes the current router.
+func (k *keeper) renew(ctx context.Context, g gateway) (err error) {
+	start, interval := time.Now(), maxRenewal
+	mapped := make(map[Port]uint16)
+	for _, p := range k.ports {
+		preferred := k.preferred[p]
+		if preferred == 0 {
+			preferred = p.Number
+		}
+		var l lease
+		if l, err = g.add(ctx, p, preferred); err == nil {
+			mapped[p], k.preferred[p] = l.external, l.external
+			interval = min(interval, l.lifetime/2) // RFC 6886, section 3.3
+		} else if external, ok := k.mapped[p]; ok && g == k.router && ctx.Err() != nil {
+			mapped[p] = external // for release
+		}
+	}
+	if len(mapped) == 0 {
+		return cmp.Or(err, ErrNoRouter)
+	}
+	k.router, k.mapped, k.renewAt = g, mapped, start.Add(max(interval, minRenewal))
+	return nil
+}
+
+func (k *keeper) mapping() (m Mapping) {
+	for _, p := range k.ports {
+		if external, ok := k.mapped[p]; ok {
+			m.Addr, m.Ports = k.addr, append(m.Ports, Port{p.UDP, external})
+		}
+	}
+	return m
+}
+
+// release removes the mappings after ctx has ended. Those that it fails to remove expire.
+func (k *keeper) release(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	for p, external := range k.mapped {
+		k.router.remove(ctx, p, external)
+	}
+}

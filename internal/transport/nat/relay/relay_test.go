@@ -1,0 +1,302 @@
+package relay_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"io"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/testutil/leak"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
+	"github.com/mosaik-go/mosaik/internal/transport/simnet"
+)
+
+func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
+
+// node is a host on which a relay runs, and which others can reach through relays.
+type node struct {
+	transport.Host
+	t      *testing.T
+	server *relay.Server
+	wg     sync.WaitGroup
+	calls  chan *relay.Conn // that others have dialled
+}
+
+func open(t *testing.T, f *simnet.Fabric, network id.ID, seed byte, limits relay.Limits) *node {
+	t.Helper()
+	key := transportKey(seed)
+	h, err := f.NewHost(transport.Config{Network: network, Key: key, Reach: transport.ReachHost})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &node{Host: h, t: t, calls: make(chan *relay.Conn, 8)}
+	n.server = relay.NewServer(n, limits)
+	sessions := relay.NewSessions(n.start)
+	h.Handle(relay.ServerProtocol, func(s transport.Stream) { n.server.Serve(t.Context(), s, s.Peer()) })
+	h.Handle(relay.CarrierProtocol, func(s transport.Stream) {
+		if c, _, err := sessions.Carry(s); err == nil && c != nil {
+			c.Prove([]byte("key"))
+			n.calls <- c
+		}
+	})
+	t.Cleanup(func() { h.Close(); n.wg.Wait() })
+	return n
+}
+
+func (n *node) start(fn func()) bool { n.wg.Go(fn); return true }
+
+func (n *node) Carrier(ctx context.Context, p id.PeerID) (link.Stream, error) {
+	return n.Open(ctx, p, relay.CarrierProtocol)
+}
+
+func (n *node) Outside() ([]string, bool)          { return n.Addr().Addrs, true }
+func (n *node) Count(places, circuits, copied int) {}
+
+func (n *node) join(to *node) {
+	n.t.Helper()
+	if err := n.Connect(n.t.Context(), to.Addr()); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// hold takes a place at a relay, which lasts as long as the stream.
+func (n *node) hold(at *node) transport.Stream {
+	n.t.Helper()
+	n.join(at)
+	s, err := n.Open(n.t.Context(), at.ID(), relay.ServerProtocol)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	if _, err := relay.Hold(n.t.Context(), s); err != nil {
+		n.t.Fatal(err)
+	}
+	return s
+}
+
+// circuit returns a stream that leads to a peer through a relay or, if that is the peer itself, directly.
+func (n *node) circuit(through, to *node) (transport.Stream, error) {
+	if through == to {
+		s, err := n.Open(n.t.Context(), to.ID(), relay.CarrierProtocol)
+		if err == nil {
+			err = relay.Direct(s, n.ID())
+		}
+		return s, err
+	}
+	s, err := n.Open(n.t.Context(), through.ID(), relay.ServerProtocol)
+	if err == nil {
+		err = relay.Call(s, to.ID())
+	}
+	return s, err
+}
+
+func (n *node) dial(through, to *node) (near, far *relay.Conn) {
+	n.t.Helper()
+	s, err := n.circuit(through, to)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	near, err = relay.Begin(n.t.Context(), s, n.start)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	near.Prove([]byte("key"))
+	return near, <-to.calls
+}
+
+// Whatever happens to its carriers, a connection delivers each byte once and in order.
+func TestBytesSurviveMoves(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := simnet.New(simnet.Options{Seed: 1})
+		f.SetLinks(simnet.Link{Delay: 5 * time.Millisecond})
+		network := id.Of("moves")
+		var all []*node
+		for i := range 4 {
+			all = append(all, open(t, f, network, byte(i+1), relay.DefaultLimits))
+		}
+		from, to, relays := all[0], all[1], all[2:]
+		for _, r := range relays {
+			to.hold(r)
+			from.join(r)
+		}
+		from.join(to)
+		near, far := from.dial(relays[0], to)
+
+		rng := rand.New(rand.NewPCG(1, 2))
+		sent := make([]byte, 4<<20)
+		for i := range sent {
+			sent[i] = byte(rng.Uint32())
+		}
+		var wg sync.WaitGroup
+		over := make(chan struct{})
+		for _, ends := range [][2]*relay.Conn{{near, far}, {far, near}} {
+			wg.Go(func() {
+				for rest := sent; len(rest) > 0; {
+					n := min(len(rest), 1+rand.IntN(100_000))
+					if _, err := ends[0].Write(rest[:n]); err != nil {
+						t.Errorf("write: %v", err)
+						return
+					}
+					rest = rest[n:]
+				}
+			})
+			wg.Go(func() {
+				got := make([]byte, len(sent))
+				if _, err := io.ReadFull(ends[1], got); err != nil || !bytes.Equal(got, sent) {
+					t.Errorf("read: %v; the same: %v", err, bytes.Equal(got, sent))
+				}
+			})
+		}
+		go func() { wg.Wait(); close(over) }()
+		moves := 0
+		for done := false; !done; {
+			select {
+			case <-over:
+				done = true
+			case <-near.Lost():
+			case <-time.After(time.Duration(rng.IntN(60)) * time.Millisecond):
+				if rng.IntN(2) == 0 {
+					f.Reset(relays[rng.IntN(2)].ID(), to.ID())
+				}
+			}
+			through := []*node{relays[0], relays[1], to}[rng.IntN(3)]
+			s, err := from.circuit(through, to)
+			if err == nil && near.Move(t.Context(), s) == nil {
+				moves++
+			}
+			for _, r := range relays { // a reset has ended the place, too
+				if places, _ := r.server.Load(); places == 0 {
+					to.hold(r)
+				}
+			}
+		}
+		if moves < 5 { // the number depends on how fast the chosen paths are
+			t.Errorf("only %d moves", moves)
+		}
+		if err := near.Close(); err != nil {
+			t.Error(err)
+		}
+		if _, err := far.Read(make([]byte, 1)); err != io.EOF {
+			t.Errorf("after the other end has closed: %v", err)
+		}
+		far.Close()
+	})
+}
+
+// A relay leads no more circuits, and no faster, than its limits say, and only to peers that hold a place.
+func TestLimits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := simnet.New(simnet.Options{Seed: 1})
+		limits := relay.Limits{Places: 1, Circuits: 2, Each: 2, Rate: 100 << 10, Total: 1 << 20}
+		network := id.Of("limits")
+		middle := open(t, f, network, 1, limits)
+		to, from, late := open(t, f, network, 2, limits), open(t, f, network, 3, limits), open(t, f, network, 4, limits)
+		to.hold(middle)
+		from.join(middle)
+
+		s, err := late.Open(t.Context(), middle.ID(), relay.ServerProtocol)
+		if late.join(middle); err != nil {
+			s, err = late.Open(t.Context(), middle.ID(), relay.ServerProtocol)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := relay.Hold(t.Context(), s); link.CodeOf(err) != link.CodeOverloaded {
+			t.Errorf("a second place: %v", err)
+		}
+		refused := func(what string, to *node, want link.Code) {
+			t.Helper()
+			s, err := from.circuit(middle, to)
+			if err == nil {
+				_, err = relay.Begin(t.Context(), s, from.start)
+			}
+			if link.CodeOf(err) != want {
+				t.Errorf("%s: %v, want %v", what, err, want)
+			}
+		}
+		refused("to a peer without a place", late, link.CodeUnknownPeer)
+		near, far := from.dial(middle, to)
+		second, _ := from.dial(middle, to)
+		refused("a third circuit", to, link.CodeOverloaded)
+
+		began := time.Now()
+		go near.Write(make([]byte, 500<<10))
+		if _, err := io.ReadFull(far, make([]byte, 500<<10)); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took < 4*time.Second || took > 10*time.Second {
+			t.Errorf("500 KiB took %v at 100 KiB a second", took)
+		}
+		near.Close()
+		second.Close()
+		time.Sleep(5 * time.Second)
+		if _, circuits := middle.server.Load(); circuits != 0 {
+			t.Errorf("%d circuits are left", circuits)
+		}
+	})
+}
+
+// A place ends when the relay cannot be reached any more where it said.
+func TestMovedRelay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := simnet.New(simnet.Options{Seed: 1})
+		network := id.Of("moved")
+		middle, to := open(t, f, network, 1, relay.DefaultLimits), open(t, f, network, 2, relay.DefaultLimits)
+		s := to.hold(middle)
+		places := func() int {
+			time.Sleep(time.Second)
+			n, _ := middle.server.Load()
+			return n
+		}
+		if middle.server.Review(append(middle.Addr().Addrs, "another")); places() != 1 {
+			t.Error("the place ended while the addresses are good")
+		}
+		if middle.server.Review([]string{"another"}); places() != 0 {
+			t.Error("the place has an address that is not good any more")
+		}
+		if _, err := s.Read(make([]byte, 1)); err == nil {
+			t.Error("the peer is not told")
+		}
+	})
+}
+
+// Only the two ends of a connection can have another stream carry it.
+func TestForeignCarrier(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := simnet.New(simnet.Options{Seed: 1})
+		network := id.Of("foreign")
+		to, from := open(t, f, network, 1, relay.DefaultLimits), open(t, f, network, 2, relay.DefaultLimits)
+		from.join(to)
+		near, far := from.dial(to, to)
+		near.Prove([]byte("another key"))
+		s, err := from.circuit(to, to)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := near.Move(t.Context(), s); err == nil {
+			t.Error("the other end took a stream without proof")
+		}
+		go near.Write([]byte("x"))
+		if _, err := far.Read(make([]byte, 1)); err != nil {
+			t.Errorf("the old carrier is gone: %v", err)
+		}
+		near.Close()
+		far.Close()
+	})
+}
+
+func transportKey(seed byte) ed25519.PrivateKey {
+	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, ed25519.SeedSize))
+}

@@ -1,0 +1,27 @@
+package relay
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// What can be read is written in the same way.
+func FuzzMessages(f *testing.F) {
+	all := func() []wirefmt.Message {
+		return []wirefmt.Message{new(request), new(place), new(caller), new(opening), new(acceptance), new(frame)}
+	}
+	for _, m := range all() {
+		f.Add(wirefmt.Append(nil, m))
+	}
+	f.Add(wirefmt.Append(nil, &place{addrs: []string{"/ip4/192.0.2.1/tcp/4001"}}))
+	f.Add(wirefmt.Append(nil, &frame{end: true, at: 1 << 40, read: 7, data: []byte("data")}))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		for _, m := range all() {
+			if wirefmt.Decode(b, m) == nil && !bytes.Equal(wirefmt.Append(nil, m), b) {
+				t.Errorf("%T %+v is not written as it was read", m, m)
+			}
+		}
+	})
+}

@@ -1,0 +1,110 @@
+package wirefmt_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// names is a message with a list that is not a slice while it is written.
+type names struct {
+	title string
+	list  []string
+}
+
+func (m *names) Fields(c *wirefmt.Cursor) {
+	c.Text(&m.title, 8)
+	wirefmt.Each(c, len(m.list), slices.Values(m.list), func(v *string, c *wirefmt.Cursor) { c.Text(v, 1<<20) }, func(v *string) {
+		if m.list = append(m.list, *v); *v == "wrong" {
+			c.Fail("a wrong name")
+		}
+	})
+}
+
+// many has more bytes than are in memory at once, and a field that is longer than that itself.
+func many() *names {
+	m := &names{title: "many"}
+	for i := range 30_000 {
+		m.list = append(m.list, strings.Repeat("x", i%300))
+	}
+	m.list[17] = strings.Repeat("long", 50_000)
+	return m
+}
+
+// A message in pieces has the same bytes as one in memory, and is read however the bytes arrive.
+func TestPieces(t *testing.T) {
+	t.Parallel()
+	m, largest := many(), 0
+	whole := wirefmt.Append(nil, m)
+	var out bytes.Buffer
+	n, err := wirefmt.Write(writerFunc(func(p []byte) (int, error) {
+		largest = max(largest, len(p))
+		return out.Write(p)
+	}), m)
+	if err != nil || n != int64(len(whole)) || !bytes.Equal(out.Bytes(), whole) {
+		t.Fatalf("%d bytes, %v; want %d, and the same as in memory", n, err, len(whole))
+	}
+	if largest > 300_000 {
+		t.Errorf("a piece of %d bytes", largest)
+	}
+	for name, from := range map[string]io.Reader{
+		"whole":             bytes.NewReader(whole),
+		"byte by byte":      iotest.OneByteReader(bytes.NewReader(whole)),
+		"end with the data": iotest.DataErrReader(bytes.NewReader(whole)),
+		"a failure behind":  io.MultiReader(bytes.NewReader(whole), iotest.ErrReader(io.ErrClosedPipe)),
+	} {
+		var got names
+		if err := wirefmt.Read(from, &got); err != nil || got.title != m.title || !slices.Equal(got.list, m.list) {
+			t.Errorf("%s: %d of %d names, %v", name, len(got.list), len(m.list), err)
+		}
+	}
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// What ends a message early is reported, and nothing is written or read after it.
+func TestPiecesFail(t *testing.T) {
+	t.Parallel()
+	m, broken, calls := many(), errors.New("broken"), 0
+	n, err := wirefmt.Write(writerFunc(func(p []byte) (int, error) {
+		if calls++; calls == 3 {
+			return 5, broken
+		}
+		return len(p), nil
+	}), m)
+	if err != broken || calls != 3 || n < 5 {
+		t.Errorf("%d bytes in %d writes, %v", n, calls, err)
+	}
+	whole := wirefmt.Append(nil, m)
+	for _, at := range []int{0, 1, 5, 100, 100_000, len(whole) - 1} {
+		if err := wirefmt.Read(bytes.NewReader(whole[:at]), new(names)); !errors.Is(err, wirefmt.ErrMalformed) {
+			t.Errorf("the first %d bytes: %v", at, err)
+		}
+		if err := wirefmt.Read(io.MultiReader(bytes.NewReader(whole[:at]), iotest.ErrReader(broken)), new(names)); err != broken {
+			t.Errorf("a failure after %d bytes: %v", at, err)
+		}
+	}
+	wrong := names{list: []string{"right", "wrong", "right"}}
+	for name, read := range map[string]func([]byte, wirefmt.Message) error{
+		"in memory": wirefmt.Decode,
+		"in pieces": func(b []byte, m wirefmt.Message) error { return wirefmt.Read(bytes.NewReader(b), m) },
+	} {
+		var got names
+		if err := read(wirefmt.Append(nil, &wrong), &got); fmt.Sprint(err) != "malformed message: a wrong name" || len(got.list) != 2 {
+			t.Errorf("%s: %q, %v", name, got.list, err)
+		}
+	}
+	endless := append([]byte{0}, "\xff\xff\xff\xff\x7f"...) // announces a list of 34 billion names
+	if err := wirefmt.Read(bytes.NewReader(endless), new(names)); !errors.Is(err, wirefmt.ErrMalformed) {
+		t.Errorf("a list that is not there: %v", err)
+	}
+}

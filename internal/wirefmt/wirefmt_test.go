@@ -1,0 +1,112 @@
+package wirefmt_test
+
+import (
+	"cmp"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+type all struct {
+	Small  uint8
+	Middle uint32
+	Large  uint64
+	Fixed  uint64
+	Is     bool
+	ID     [3]byte
+	Name   string
+	List   []uint32
+	Rest   []byte
+}
+
+func (m *all) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &m.Small)
+	wirefmt.Uint(c, &m.Middle)
+	wirefmt.Uint(c, &m.Large)
+	c.Fixed64(&m.Fixed)
+	c.Bool(&m.Is)
+	c.Array(m.ID[:])
+	c.Text(&m.Name, 8)
+	wirefmt.List(c, &m.List, 4, 1, func(v *uint32, c *wirefmt.Cursor) { wirefmt.Uint(c, v) })
+	c.Rest(&m.Rest)
+}
+
+// What is written is read as it was. What is cut off is not read.
+func TestFields(t *testing.T) {
+	t.Parallel()
+	m := all{200, 1 << 30, 1 << 60, 7, true, [3]byte{1, 2, 3}, "name", []uint32{1, 300}, []byte("rest")}
+	body := wirefmt.Append([]byte("before"), &m)[len("before"):]
+	var got all
+	if err := wirefmt.Decode(body, &got); err != nil || !reflect.DeepEqual(got, m) {
+		t.Errorf("%+v is read as %+v, %v", m, got, err)
+	}
+	for n := range len(body) - len(m.Rest) {
+		if err := wirefmt.Decode(body[:n], new(all)); !errors.Is(err, wirefmt.ErrMalformed) {
+			t.Errorf("the first %d bytes: %v", n, err)
+		}
+	}
+}
+
+// one is a message with one field.
+type one func(*wirefmt.Cursor)
+
+func (f one) Fields(c *wirefmt.Cursor) { f(c) }
+
+func TestMalformed(t *testing.T) {
+	t.Parallel()
+	var small uint8
+	var is bool
+	var text string
+	var list []uint64
+	var most int64
+	number := func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) }
+	for _, c := range []struct {
+		name, body string
+		read       one
+		want       string
+	}{
+		{"too large", "\x80\x02", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "256 is too large"},
+		{"above its limit", "\x0b", func(c *wirefmt.Cursor) { wirefmt.Int(c, &most, 10) }, "11 is too large"},
+		{"negative", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", func(c *wirefmt.Cursor) { wirefmt.Int(c, &most, 1<<62) }, "is too large"},
+		{"out of order", "\x02\x05\x05", func(c *wirefmt.Cursor) {
+			wirefmt.List(c, &list, 2, 1, number)
+			wirefmt.Ascending(c, list, cmp.Compare[uint64])
+		}, "not strictly ascending"},
+		{"overlong", "\x81\x00", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "longer than it needs to be"},
+		{"endless", strings.Repeat("\xff", 11), func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "cut off"},
+		{"no bool", "\x02", func(c *wirefmt.Cursor) { c.Bool(&is) }, "neither true nor false"},
+		{"long text", "\x03abc", func(c *wirefmt.Cursor) { c.Text(&text, 2) }, "length of 3"},
+		{"announced text", "\x03ab", func(c *wirefmt.Cursor) { c.Text(&text, 99) }, "length of 3"},
+		{"long list", "\x03\x01\x01\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 2, 1, number) }, "length of 3"},
+		{"announced list", "\xff\xff\x03\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 1<<20, 1, number) }, "length of 65535"},
+		{"too much", "\x01\x01", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "1 bytes too many"},
+		{"the first error", "\x02", func(c *wirefmt.Cursor) { c.Bool(&is); c.Text(&text, 2) }, "neither true nor false"},
+	} {
+		err := wirefmt.Decode([]byte(c.body), c.read)
+		if !errors.Is(err, wirefmt.ErrMalformed) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.name, err, c.want)
+		}
+	}
+}
+
+// A message whose type is known is written and read without allocations.
+func TestAllocations(t *testing.T) {
+	m := all{Large: 5}
+	buf := make([]byte, 0, 64)
+	if n := testing.AllocsPerRun(100, func() {
+		c := wirefmt.To(buf)
+		wirefmt.Uint(&c, &m.Large)
+		c.Array(m.ID[:])
+		c = wirefmt.From(c.Written())
+		wirefmt.Uint(&c, &m.Large)
+		c.Array(m.ID[:])
+		if c.End() != nil {
+			t.Fatal("not read")
+		}
+	}); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
