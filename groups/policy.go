@@ -70,7 +70,7 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 		return notApplied(op, err)
 	}
 	w := o.wish()
-	if all := w.On(core.Policy{Expect: 1, MaxVoters: 1}); !all.Valid() {
+	if all := w.ApplyTo(core.Policy{Expect: 1, MaxVoters: 1}); !all.Valid() {
 		return notApplied(op, fmt.Errorf("%s: out of range", host.PolicyText(w.Policy, w.Parts)))
 	}
 	if o.available != 0 && o.available < g.consensus.ElectionTimeout {
@@ -83,8 +83,8 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 }
 
 // wish returns the settings that the members have in common, with the parts that were given.
-func (o *options) wish() core.Wish {
-	return core.Wish{Parts: o.common, Policy: core.Policy{
+func (o *options) wish() core.PolicyUpdate {
+	return core.PolicyUpdate{Parts: o.common, Policy: core.Policy{
 		Expect: o.expect, MaxVoters: o.consensus.MaxVoters, Merge: o.merge, Available: o.available,
 	}}
 }
@@ -103,7 +103,7 @@ func (o *options) ignored(first *options) []string {
 		out = append(out, "the secret of the key")
 	}
 	w, had := o.wish(), first.wish()
-	if parts := w.Unmet(had.Policy); parts != 0 {
+	if parts := w.Diff(had.Policy); parts != 0 {
 		out = append(out, host.PolicyText(w.Policy, parts))
 	}
 	for _, name := range o.own {

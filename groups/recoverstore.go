@@ -141,7 +141,7 @@ func (s *StoredGroup) fill(o *core.Offline, l logstore.Log) {
 		s.Schema = was.String()
 	}
 	s.Self, s.History, s.Lineage = x.Self, host.HistoryName(x.HistoryID), lineage(x.Absorbed, &x.Ancestry)
-	s.Term, s.Last, s.Committed, s.Commands, s.Why = x.Term, x.Last, Index(x.Committed), Index(x.Commands), x.Why
+	s.Term, s.Last, s.Committed, s.Commands, s.Why = x.Term, x.Last, Index(x.Committed), Index(x.Commands), x.Reason
 	for _, m := range x.Members {
 		s.Members = append(s.Members, Member{Peer: m.Peer, Preference: Preference(m.Preference), Voter: m.Voter, Durable: m.Durable})
 	}

@@ -20,7 +20,7 @@ func (g *Group[C, Q, R]) LeadershipTransfer(ctx context.Context, to PeerID) erro
 	if err := g.usable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if _, err := g.host.Ask(ctx, g.done, &core.Question{Kind: core.AskTransfer, Peer: to}); err != nil {
+	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
 		return fmt.Errorf("%s to %s: %w", op, g.host.Names().Describe(to), err)
 	}
 	return nil
@@ -93,7 +93,7 @@ func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 	if err := g.usable(ctx); err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
-	p, err := g.host.Ask(ctx, g.done, &core.Question{Kind: core.AskPlan})
+	p, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestPlan})
 	if err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
@@ -125,7 +125,7 @@ func (g *Group[C, Q, R]) Recover(ctx context.Context, p Plan) error {
 	if p.plan == nil {
 		return fmt.Errorf("%s: the plan is not one of RecoveryPlan", op)
 	}
-	if _, err := g.host.Ask(ctx, g.done, &core.Question{Kind: core.AskRecover, Plan: p.plan}); err != nil {
+	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestRecover, Plan: p.plan}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil

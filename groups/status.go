@@ -202,7 +202,7 @@ func (g *Group[C, Q, R]) Status() Status {
 		st.Fetched, st.FetchTotal = s.Fetch.Done, s.Fetch.Total
 	}
 	st.LogEntries, st.LogBytes = int(s.LogLast+1-s.LogFirst), s.LogBytes
-	st.LogCut = s.LogCut
+	st.LogCut = s.LogCompacted
 	for _, r := range g.host.Refusals() {
 		st.Refused = append(st.Refused, Refusal{Peer: r.Peer, Reason: r.String(), Since: r.Since, Retry: r.NextAttempt})
 	}

@@ -45,7 +45,7 @@ func (b *founding) reset() { *b = founding{part: b.part, tries: b.tries} }
 
 // begin begins a ballot, unless one is under way.
 func (b *founding) begin() {
-	if b.try != nil && b.now-b.try.Began < campaignPatience || b.now < b.nextTry || b.cfg.Seeds && !b.r.seeding.ready() {
+	if b.try != nil && b.now-b.try.Began < campaignPatience || b.now < b.nextTry || b.cfg.HasSeed && !b.r.seeding.ready() {
 		return
 	}
 	b.tries = max(b.tries, b.ballot.Promised.Round) + 1
@@ -53,7 +53,7 @@ func (b *founding) begin() {
 	expect := b.expected()
 	b.try = genesis.NewCampaign(ballot, expect, b.now)
 	b.nextTry = b.now + campaignPatience + time.Duration(b.rng.Int64N(int64(campaignPatience)))
-	m, try := &wire.Prepare{Ballot: ballot, Expect: expect, Seeded: b.cfg.Seeds}, b.try
+	m, try := &wire.Prepare{Ballot: ballot, Expect: expect, Seeded: b.cfg.HasSeed}, b.try
 	mine := b.ballot.Prepare(m, b.voter())
 	// No peer hears of the ballot before it is safe, so that no later life uses its number again.
 	b.pledge(try, func() {
@@ -109,7 +109,7 @@ func (b *founding) mayVote(expect int) bool {
 // pledge does what follows from a change of the ballot, once a durable member will remember it. try is the member's
 // own, nil if another one asked.
 func (b *founding) pledge(try *genesis.Campaign, do func()) {
-	if try != nil && try.Alone() || b.cfg.Flaws.ForgetBallot {
+	if try != nil && try.Alone() || b.cfg.Bugs.ForgetBallot {
 		do() // there is no promise to another member
 		return
 	}
@@ -122,7 +122,7 @@ func (b *founding) pledge(try *genesis.Campaign, do func()) {
 
 // onPrepare promises to take part in the ballot of another member, if there was no higher one.
 func (b *founding) onPrepare(from id.PeerID, m *wire.Prepare) {
-	if b.r.leaving.asked || !b.mayVote(m.Expect) || b.cfg.Seeds && !m.Seeded {
+	if b.r.leaving.asked || !b.mayVote(m.Expect) || b.cfg.HasSeed && !m.Seeded {
 		return
 	}
 	promise := b.ballot.Prepare(m, b.voter())
@@ -143,7 +143,7 @@ func (b *founding) onPromise(from id.PeerID, m *wire.Promise) {
 		return
 	}
 	e := b.try.Promise(from, m, func(voters []wire.Member) wire.Ancestry {
-		if b.cfg.Seeds {
+		if b.cfg.HasSeed {
 			return b.r.seeding.state.Ancestry
 		}
 		return wire.Ancestry{HistoryID: b.newHistoryID(), Founders: voters, Policy: b.foundingPolicy(b.try.Expect)}
@@ -349,7 +349,7 @@ func (b *founding) whyBound() string {
 	var lost []string
 	for _, f := range b.ballot.Value.Founders {
 		if f.Peer != b.cfg.Self && !b.bondedWith(f.Peer) && !b.bound.over[f.ID] {
-			lost = append(lost, b.cfg.Describe(f.Peer))
+			lost = append(lost, b.cfg.PeerName(f.Peer))
 		}
 	}
 	if len(lost) == 0 {

@@ -47,8 +47,8 @@ func TestWhoFounds(t *testing.T) {
 		"expects 3, sees 2":               {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 1) }, false, 2 * delay},
 		"expects 3, sees 3":               {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 2) }, false, delay},
 		"another one expects 5, sees 2":   {func(b *bootstrap) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
-		"a peer is refused":               {func(b *bootstrap) { b.obstacles = []Obstacle{{Refused: true}} }, false, never},
-		"but it is to found all the same": {func(b *bootstrap) { b.obstacles, b.cfg.FoundAlone = []Obstacle{{Refused: true}}, true }, false, delay},
+		"a peer is refused":               {func(b *bootstrap) { b.obstacles = []Obstacle{{Rejected: true}} }, false, never},
+		"but it is to found all the same": {func(b *bootstrap) { b.obstacles, b.cfg.FoundAlone = []Obstacle{{Rejected: true}}, true }, false, delay},
 	} {
 		b := &newParts().bootstrap
 		b.wanted = Policy{Expect: 1}

@@ -27,7 +27,7 @@ func callsOf(e *env) *calls.Env {
 	return &calls.Env{Of: callsEnv{e}, Settings: calls.Settings{
 		Self: c.Self, MaxEntryBytes: c.MaxEntryBytes, MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
 		Patience: c.Patience, Heartbeat: c.Heartbeat, Typed: c.Type != "", Rewrite: c.Rewrite,
-		TakeAgain: c.Flaws.TakeAgain, TakeGaps: c.Flaws.TakeGaps,
+		TakeAgain: c.Bugs.AcceptDuplicates, TakeGaps: c.Bugs.AcceptGaps,
 	}}
 }
 
@@ -102,7 +102,7 @@ func (r *Replica) startReadRound() {
 	if !q.Asked() || !r.isLeader() || r.fledgling() {
 		return
 	}
-	if f := r.cfg.Flaws; f.LonelyReads || f.UngatedReads && !r.leading.ownTermCommitted() {
+	if f := r.cfg.Bugs; f.UnconfirmedReads || f.UngatedReads && !r.leading.ownTermCommitted() {
 		q.AnswerAll(r.commits, r.offset)
 		return
 	}

@@ -24,7 +24,7 @@ func TestClosingWaitsForTheVote(t *testing.T) {
 		if old {
 			n.eng.peers[c.leader().peer].condition = wire.For(0, &wire.Hello{Condition: wire.Told}).(*wire.Hello).Condition
 		}
-		n.eng.Retire(c.now)
+		n.eng.Shutdown(c.now)
 		n.flush()
 		if n.left != old {
 			t.Errorf("leader of the first release: %v; closed at once: %v", old, n.left)

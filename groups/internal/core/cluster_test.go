@@ -53,7 +53,7 @@ type testNode struct {
 	resets  int
 	fatal   error
 	quiet   bool // keeps no log and no outcomes
-	answers map[*Question]*Answer
+	answers map[*Request]*Response
 	onDone  func(c *Call, first Index)
 	onRead  func(r ReadReady)
 	dead    bool
@@ -100,7 +100,7 @@ func (c *cluster) peerID(name string) id.PeerID { return id.PeerID(id.Of("node "
 
 // start adds an engine. Its peer id is made of its name, so a name that comes twice is the same node in a new life.
 func (c *cluster) start(name string, change func(*Config)) *testNode {
-	n := &testNode{name: name, peer: c.peerID(name), cluster: c, answers: make(map[*Question]*Answer)}
+	n := &testNode{name: name, peer: c.peerID(name), cluster: c, answers: make(map[*Request]*Response)}
 	life := uint64(1)
 	for _, o := range c.nodes {
 		if o.name == name {
@@ -244,7 +244,7 @@ func (c *cluster) pass(d time.Duration) {
 func (c *cluster) wait(d time.Duration) {
 	c.now += d
 	for _, n := range c.nodes {
-		if again := n.out.Again; again != 0 && again <= c.now {
+		if again := n.out.FlushAt; again != 0 && again <= c.now {
 			n.flush()
 		}
 	}
@@ -361,8 +361,8 @@ func (n *testNode) flush() {
 		}
 	}
 	if out.Reset {
-		n.orders = append(n.orders, out.Apply[:out.Before]...)
-		out.Apply = out.Apply[out.Before:]
+		n.orders = append(n.orders, out.Apply[:out.ResetAfter]...)
+		out.Apply = out.Apply[out.ResetAfter:]
 		n.carryOut()
 		n.resets++
 		n.log, n.entries, n.index = nil, nil, 0
@@ -388,8 +388,8 @@ func (n *testNode) flush() {
 		}
 		n.waiting = append(n.waiting, r)
 	}
-	for _, a := range out.Answers {
-		n.answers[a.Question] = &a
+	for _, a := range out.Responses {
+		n.answers[a.Request] = &a
 	}
 	if out.Status != nil {
 		n.status = out.Status
@@ -450,7 +450,7 @@ func (n *testNode) apply() {
 func (n *testNode) carryOut() {
 	for _, run := range n.orders {
 		if run.Install != nil {
-			n.log, n.index = n.fetched.log, run.Install.User
+			n.log, n.index = n.fetched.log, run.Install.UserIndex
 		}
 		for _, it := range run.Items {
 			if it.First != n.index+1 {

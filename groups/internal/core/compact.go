@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// compactEvery is how often a member checks whether its log can be compacted. A log above MostBytes is checked at every
+// compactEvery is how often a member checks whether its log can be compacted. A log above MaxLogBytes is checked at every
 // tick.
 const compactEvery = time.Second
 
@@ -29,7 +29,7 @@ type compacting struct {
 type logShape struct {
 	first, last uint64 // entries in the log; last may be first-1
 	bytes       int64
-	excess      uint64 // the entries after this index fit into MostBytes; zero if all do
+	excess      uint64 // the entries after this index fit into MaxLogBytes; zero if all do
 	applied     uint64 // by the state machine and in the library's eyes
 	held        uint64 // entries beyond this one are needed by a member that is there
 	marked      uint64 // oldest marker whose state is being fetched, zero if none
@@ -46,7 +46,7 @@ const votersEnough = 3
 
 // tick cuts the log from time to time.
 func (c *compacting) tick() {
-	if c.rn == nil || c.now-c.at < compactEvery && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MostBytes) {
+	if c.rn == nil || c.now-c.at < compactEvery && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes) {
 		return
 	}
 	c.at = c.now
@@ -66,7 +66,7 @@ func (c *compacting) tick() {
 		return
 	}
 	s := logShape{
-		first: first, last: last, bytes: c.log.Size(), excess: excess(c.log, first, last, c.cfg.MostBytes),
+		first: first, last: last, bytes: c.log.Size(), excess: excess(c.log, first, last, c.cfg.MaxLogBytes),
 		applied: min(c.applied, c.rn.BasicStatus().Applied),
 		lasting: c.r.snapshots.lasting,
 		few:     c.table.Voters() < votersEnough,
@@ -107,11 +107,11 @@ func (c *Config) cut(s logShape) uint64 {
 		upTo = min(s.last-keep, s.held)
 	}
 	// Beyond the limits those who are behind have to fetch the state.
-	if limit := uint64(c.MostEntries); count > limit {
+	if limit := uint64(c.MaxLogEntries); count > limit {
 		upTo = max(upTo, s.last-limit)
 	}
 	upTo = min(max(upTo, s.excess), most)
-	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MostBytes {
+	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes {
 		return 0 // too little to be worth it
 	}
 	return upTo
@@ -119,7 +119,7 @@ func (c *Config) cut(s logShape) uint64 {
 
 // mayPin reports whether a log of this size may still grow for members that fetch a snapshot.
 func (c *Config) mayPin(entries uint64, bytes int64) bool {
-	return entries/pinFactor <= uint64(c.MostEntries) && bytes/pinFactor <= c.MostBytes
+	return entries/pinFactor <= uint64(c.MaxLogEntries) && bytes/pinFactor <= c.MaxLogBytes
 }
 
 // excess returns the index up to which a log that is not empty must be compacted so that the rest fits into limit bytes.

@@ -229,13 +229,13 @@ func (c *changes) plan() {
 	states := c.r.watching.states(0)
 	op, ok := member.Plan(states, c.policy.MaxVoters)
 	c.calm = !ok && member.Calm(states, c.policy.MaxVoters)
-	if c.cfg.Flaws.HastyRemoval {
+	if c.cfg.Bugs.UnsafeRemoval {
 		op, ok = hastyPlan(states, op, ok)
 	}
-	if c.cfg.Flaws.RashExpelling {
+	if c.cfg.Bugs.UnsafeExpel {
 		op, ok = c.rashPlan(op, ok)
 	}
-	ok = ok && (c.confirmed(op) || c.cfg.Flaws.HastyRemoval || c.cfg.Flaws.RashExpelling)
+	ok = ok && (c.confirmed(op) || c.cfg.Bugs.UnsafeRemoval || c.cfg.Bugs.UnsafeExpel)
 	if c.now-l.committedAt >= c.cfg.Tick {
 		l.commit, l.committedAt = c.commits, c.now
 	}

@@ -57,7 +57,7 @@ func (c *conflicts) protected() bool {
 // peerProtected reports whether the history of a peer is protected. h may be nil.
 func (e *env) peerProtected(h *wire.Hello) bool {
 	switch {
-	case h == nil || h.HistoryID.IsZero() || e.isGone(h.HistoryID) || e.cfg.Flaws.MergeAll:
+	case h == nil || h.HistoryID.IsZero() || e.isGone(h.HistoryID) || e.cfg.Bugs.MergeAll:
 		return false
 	case h.Condition&wire.DetectsConflicts == 0:
 		return h.Expect > 1
@@ -112,7 +112,7 @@ func (c *conflicts) mayMergeInto(h *wire.Hello) bool {
 
 // describeTo adds to a hello what its receiver needs to detect a conflict. theirs is the receiver's last hello, or nil.
 func (c *conflicts) describeTo(m, theirs *wire.Hello) {
-	if c.cfg.Flaws.MergeAll {
+	if c.cfg.Bugs.MergeAll {
 		return
 	}
 	m.Condition |= wire.DetectsConflicts
@@ -207,10 +207,10 @@ func (c *conflicts) onOrder(m *wire.MergeOrder) {
 	c.ordered[other] = c.now
 }
 
-// pursue repeats the order of a question of the kind AskMerge until the two histories have merged.
-func (c *conflicts) pursue(q *Question) (a Answer, done bool) {
-	fail := func(outcome Failure, why string) (Answer, bool) {
-		return Answer{Question: q, Outcome: q.outcome(outcome), Failure: why}, true
+// pursue repeats the order of a question of the kind RequestMerge until the two histories have merged.
+func (c *conflicts) pursue(q *Request) (a Response, done bool) {
+	fail := func(outcome Failure, why string) (Response, bool) {
+		return Response{Request: q, Outcome: q.outcome(outcome), Failure: why}, true
 	}
 	_, led := c.reachableLeader()
 	other, otherLed := c.r.merging.leaderOf(q.History)
@@ -220,7 +220,7 @@ func (c *conflicts) pursue(q *Question) (a Answer, done bool) {
 	late := c.now-q.since >= max(c.cfg.Patience, 2*orderTTL)
 	switch {
 	case c.mergedInto(q.own) == c.mergedInto(q.History):
-		return Answer{Question: q}, true
+		return Response{Request: q}, true
 	case q.withdrawn:
 		return fail(FailedCancelled, "the request was canceled")
 	case c.historyID != q.own:
@@ -245,7 +245,7 @@ func (c *conflicts) pursue(q *Question) (a Answer, done bool) {
 func (e *env) conflictsText(all []Conflict, joined bool) string {
 	texts := make([]string, len(all))
 	for i, x := range all {
-		texts[i] = fmt.Sprintf("%x on %s", x.HistoryID[:5], e.cfg.Describe(x.Peers[0]))
+		texts[i] = fmt.Sprintf("%x on %s", x.HistoryID[:5], e.cfg.PeerName(x.Peers[0]))
 		if n := len(x.Peers) - 1; n > 0 {
 			texts[i] += fmt.Sprintf(" and %d more", n)
 		}

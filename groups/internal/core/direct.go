@@ -43,14 +43,14 @@ type direct struct {
 // direct returns what the driver may use until the next Flush.
 func (c *confirming) direct() direct {
 	maxVoters, offset := 3, c.r.offset
-	if c.cfg.Flaws.WideDirect {
+	if c.cfg.Bugs.DirectWithFourVoters {
 		maxVoters++
 	}
-	if c.cfg.Flaws.DirectWithoutOffset {
+	if c.cfg.Bugs.DirectWithoutOffset {
 		offset = 0
 	}
 	if len(c.quick) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() || !c.canAsk(c.quick[0]) ||
-		c.fledgling() || !c.r.leading.ownTermCommitted() && !c.cfg.Flaws.UngatedDirect {
+		c.fledgling() || !c.r.leading.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect {
 		return direct{}
 	}
 	peer, _ := c.peerOf(c.quick[0])
@@ -58,12 +58,12 @@ func (c *confirming) direct() direct {
 }
 
 // Asks returns the peer that direct rounds ask, zero if there can be none.
-func (b *Beats) Asks() id.PeerID { return b.direct.peer }
+func (b *HeartbeatState) DirectPeer() id.PeerID { return b.direct.peer }
 
 // Ask begins the direct round with a number, for reads that have begun. It returns the question, and the raft index up to
 // which the state must be applied when the answer is there. The question is nil if the engine has to see the read, as
 // when the answer may take longer than patience.
-func (b *Beats) Ask(now, patience time.Duration, round uint64) (question *wire.Raft, index uint64) {
+func (b *HeartbeatState) StartRound(now, patience time.Duration, round uint64) (question *wire.Raft, index uint64) {
 	if d := &b.direct; d.voter == 0 || now >= d.until || d.took > patience/2 {
 		return nil, 0
 	}
@@ -74,15 +74,15 @@ func (b *Beats) Ask(now, patience time.Duration, round uint64) (question *wire.R
 }
 
 // Confirms reports whether an answer confirms the round of a question, on the leader that has asked it.
-func (b *Beats) Confirms(question, answer *wire.Raft) bool {
+func (b *HeartbeatState) Confirms(question, answer *wire.Raft) bool {
 	q, a := question.Msg, answer.Msg
 	return b.leader == b.self && b.term == q.GetTerm() && b.historyID == question.HistoryID &&
 		answer.HistoryID == question.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() && a.GetTo() == q.GetFrom() &&
 		bytes.Equal(a.Context, q.Context)
 }
 
-// AnswersDirect reports whether a message is the answer to a direct round, of which the engine need not hear.
-func AnswersDirect(m *wire.Raft) bool {
+// IsDirectResponse reports whether a message is the answer to a direct round, of which the engine need not hear.
+func IsDirectResponse(m *wire.Raft) bool {
 	return m.Msg.GetType() == raftpb.MsgHeartbeatResp && isDirect(m.Msg)
 }
 

@@ -10,7 +10,7 @@ import (
 
 // asks has the driver of a leader ask for a direct round.
 func (n *testNode) asks(round uint64) (question *wire.Raft, index uint64) {
-	return n.out.Beats.Ask(n.cluster.now, time.Second, round)
+	return n.out.Heartbeats.StartRound(n.cluster.now, time.Second, round)
 }
 
 // A leader's driver confirms a read by the answer of one voter, which needs no engine either.
@@ -32,28 +32,28 @@ func TestDirectRound(t *testing.T) {
 		t.Errorf("reads are served at index %d, before the last command at %d; want %d after it", after, before, l.applied)
 	}
 
-	voter := c.at(l.out.Beats.Asks())
+	voter := c.at(l.out.Heartbeats.DirectPeer())
 	arrived, err := wire.Decode(wire.Append(nil, question))
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, later := voter.out.Beats.Take(l.peer, arrived.(*wire.Raft))
+	answer, later := voter.out.Heartbeats.Handle(l.peer, arrived.(*wire.Raft))
 	if answer == nil || !later {
 		t.Fatalf("the voter answers %v", answer)
 	}
-	if !AnswersDirect(answer) || AnswersDirect(question) {
+	if !IsDirectResponse(answer) || IsDirectResponse(question) {
 		t.Error("an answer is not told from other messages")
 	}
-	if !l.out.Beats.Confirms(question, answer) {
+	if !l.out.Heartbeats.Confirms(question, answer) {
 		t.Error("the answer does not confirm the round")
 	}
-	if other, _ := l.asks(2); l.out.Beats.Confirms(other, answer) {
+	if other, _ := l.asks(2); l.out.Heartbeats.Confirms(other, answer) {
 		t.Error("the answer confirms another round")
 	}
-	if voter.out.Beats.Confirms(question, answer) {
+	if voter.out.Heartbeats.Confirms(question, answer) {
 		t.Error("the answer confirms the round on a follower")
 	}
-	next := l.out.Beats
+	next := l.out.Heartbeats
 	next.term++
 	if next.Confirms(question, answer) {
 		t.Error("the answer confirms the round in a later term")
@@ -62,13 +62,13 @@ func TestDirectRound(t *testing.T) {
 	third, _ := l.asks(3)
 	voter.eng.Receive(c.now, l.peer, third)
 	c.watch = func(m wire.Message) {
-		if x, is := m.(*wire.Raft); is && AnswersDirect(x) {
+		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
 			answer = x
 		}
 	}
 	voter.flush()
 	c.settle()
-	if !l.out.Beats.Confirms(third, answer) {
+	if !l.out.Heartbeats.Confirms(third, answer) {
 		t.Error("the library's answer does not confirm the round")
 	}
 }
@@ -98,7 +98,7 @@ func TestNoDirectRound(t *testing.T) {
 		if members != 3 {
 			continue
 		}
-		if question, _ := l.out.Beats.Ask(c.now+confirmCompare, time.Second, 1); question != nil {
+		if question, _ := l.out.Heartbeats.StartRound(c.now+confirmCompare, time.Second, 1); question != nil {
 			t.Error("the engine never sees again who is quick")
 		}
 		l.eng.Read(c.now, &Read{Host: "unanswered", Unanswered: true})
@@ -123,10 +123,10 @@ func TestDirectRoundsTakeNoLongAnswers(t *testing.T) {
 	l.flush()
 	c.now += 10 * time.Millisecond // on the way
 	c.settle()
-	if question, _ := l.out.Beats.Ask(c.now, 10*time.Millisecond, 1); question != nil {
+	if question, _ := l.out.Heartbeats.StartRound(c.now, 10*time.Millisecond, 1); question != nil {
 		t.Error("a voter is asked that needs 10 ms for an answer")
 	}
-	if question, _ := l.out.Beats.Ask(c.now, 100*time.Millisecond, 1); question == nil {
+	if question, _ := l.out.Heartbeats.StartRound(c.now, 100*time.Millisecond, 1); question == nil {
 		t.Error("no voter is asked although there is time for an answer")
 	}
 }
@@ -140,10 +140,10 @@ func TestDirectRoundOfAStartingVoter(t *testing.T) {
 	l := c.leader()
 	l.read("first")
 	c.settle()
-	voter := c.at(l.out.Beats.Asks())
+	voter := c.at(l.out.Heartbeats.DirectPeer())
 	voter.eng.target = 0 // as after a restart
 	c.watch = func(m wire.Message) {
-		if x, is := m.(*wire.Raft); is && AnswersDirect(x) {
+		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
 			t.Error("the voter answers")
 		}
 	}
@@ -163,11 +163,11 @@ func TestDirectRoundOfAStartingVoter(t *testing.T) {
 var directChecks = []struct {
 	name  string
 	check func(*testing.T, *cluster) (violated bool)
-	flaw  Flaws
+	flaw  InjectedBugs
 }{
-	{"four voters", asksOneOfFour, Flaws{WideDirect: true}},
-	{"before the first commit of a term", asksBeforeFirstCommit, Flaws{UngatedDirect: true}},
-	{"after a change of history", readsTooEarlyAfterMerge, Flaws{DirectWithoutOffset: true}},
+	{"four voters", asksOneOfFour, InjectedBugs{DirectWithFourVoters: true}},
+	{"before the first commit of a term", asksBeforeFirstCommit, InjectedBugs{UngatedDirect: true}},
+	{"after a change of history", readsTooEarlyAfterMerge, InjectedBugs{DirectWithoutOffset: true}},
 }
 
 func TestDirectRoundSafety(t *testing.T) {
@@ -178,7 +178,7 @@ func TestDirectRoundSafety(t *testing.T) {
 				t.Error("a direct round can return a stale read")
 			}
 			c := newCluster()
-			c.tune = func(cfg *Config) { cfg.Flaws = x.flaw }
+			c.tune = func(cfg *Config) { cfg.Bugs = x.flaw }
 			if !x.check(t, c) {
 				t.Error("the injected bug was not caught")
 			}
@@ -188,7 +188,7 @@ func TestDirectRoundSafety(t *testing.T) {
 
 // allowsDirect reports whether the driver may start a direct round, however long ago the engine ran its last one.
 func (n *testNode) allowsDirect() bool {
-	question, _ := n.out.Beats.Ask(0, time.Hour, 1)
+	question, _ := n.out.Heartbeats.StartRound(0, time.Hour, 1)
 	return question != nil
 }
 
@@ -211,7 +211,7 @@ func (c *cluster) stepUntil(t *testing.T, what string, cond func() bool) {
 
 // transfer asks for n to become the leader.
 func (n *testNode) transfer() {
-	n.eng.Ask(n.cluster.now, &Question{Kind: AskTransfer, Peer: n.peer})
+	n.eng.HandleRequest(n.cluster.now, &Request{Kind: RequestTransfer, Peer: n.peer})
 	n.flush()
 }
 

@@ -128,7 +128,7 @@ func (d *disk) confirmed(seq uint64, give func([]*raftpb.Message)) {
 func (d *disk) idle() bool { return d.since == 0 && len(d.waiting) == 0 }
 
 // stalled reports whether this member's disk has confirmed no write for so long that the others must do without it.
-func (d *disk) stalled() bool { return d.is(&d.cfg) && !d.cfg.Flaws.TrustDisk }
+func (d *disk) stalled() bool { return d.is(&d.cfg) && !d.cfg.Bugs.IgnoreStalledDisks }
 
 // tick counts the time for which the disk has confirmed nothing.
 func (d *disk) tick() {

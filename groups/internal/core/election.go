@@ -129,7 +129,7 @@ func (e *electing) takeTurns(gone uint64, pause int) {
 	begin := e.now
 	if e.r.leases.promised() {
 		begin = e.r.leases.promise.until
-		if !e.cfg.Flaws.Impatient {
+		if !e.cfg.Bugs.NoLeaseMargin {
 			begin += e.cfg.Tick // the others are bound for about as long
 		}
 	}

@@ -20,7 +20,7 @@ func TestLifeOver(t *testing.T) {
 		stays.submit("before", 1, false)
 		c.settle()
 		gone.dead = true
-		stays.eng.LifeOver(c.now, gone.eng.cfg.BootNonce)
+		stays.eng.ProcessExited(c.now, gone.eng.cfg.BootNonce)
 		stays.flush()
 		stays.submit("after", 1, false)
 		forked := c.until(time.Second, func() bool { return stays.status.Online && stays.index == 2 })
@@ -41,7 +41,7 @@ func TestRestartedLeaderIsFollowed(t *testing.T) {
 	c.form("a", "b", "c")
 	back := c.leader()
 	for _, f := range c.followers() {
-		f.eng.LifeOver(c.now, back.eng.cfg.BootNonce)
+		f.eng.ProcessExited(c.now, back.eng.cfg.BootNonce)
 		f.flush()
 	}
 	c.pass(time.Second)
@@ -72,7 +72,7 @@ func TestLifeOverIsTold(t *testing.T) {
 	sees, hears := c.node("d"), c.node("e")
 	for _, name := range []string{"a", "b", "c"} {
 		c.crash(c.node(name), true)
-		sees.eng.LifeOver(c.now, c.node(name).eng.cfg.BootNonce)
+		sees.eng.ProcessExited(c.now, c.node(name).eng.cfg.BootNonce)
 		sees.flush()
 	}
 	if !c.until(10*time.Second, func() bool {
@@ -97,7 +97,7 @@ func TestVoteIsReleasedByLifeOver(t *testing.T) {
 		if r.founding.ballot.Voted == (wire.Ballot{}) {
 			t.Fatal("released for a founder that is merely silent")
 		}
-		r.LifeOver(c.now, 9)
+		r.ProcessExited(c.now, 9)
 		c.pass(time.Second)
 		if released := r.founding.ballot.Voted == (wire.Ballot{}); released == durable {
 			t.Errorf("durable %v: released %v", durable, released)

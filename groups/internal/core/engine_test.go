@@ -153,7 +153,7 @@ func TestFormerMemberDoesNotFound(t *testing.T) {
 			others = append(others, n.peer)
 		}
 	}
-	f.eng.Listed(c.now, append(others, f.peer))
+	f.eng.SetListedPeers(c.now, append(others, f.peer))
 	l := c.leader()
 	f.eng.Receive(c.now, l.peer, &wire.Removed{HistoryID: l.eng.historyID, Member: f.eng.self})
 	for _, n := range c.nodes {
@@ -165,7 +165,7 @@ func TestFormerMemberDoesNotFound(t *testing.T) {
 	if f.status.Role != RoleUnjoined {
 		t.Fatalf("it founded: %+v", f.status)
 	}
-	f.eng.Listed(c.now, []id.PeerID{f.peer})
+	f.eng.SetListedPeers(c.now, []id.PeerID{f.peer})
 	c.pass(20 * time.Second)
 	if f.status.Role != RoleLeader {
 		t.Fatalf("no other member is there any more, and it does not found: %+v", f.status)

@@ -110,7 +110,7 @@ func TestMayRecover(t *testing.T) {
 		c.pass(time.Second)
 		c.crash(gone, true)
 		r := left.eng
-		r.LifeOver(c.now, gone.eng.cfg.BootNonce)
+		r.ProcessExited(c.now, gone.eng.cfg.BootNonce)
 		r.lead, r.bootstrap.listed = 0, []id.PeerID{gone.peer}
 		r.bootstrap.lives = map[id.PeerID]uint64{gone.peer: gone.eng.cfg.BootNonce}
 		for _, row := range r.table.All() {

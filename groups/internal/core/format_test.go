@@ -92,7 +92,7 @@ func TestStateBytes(t *testing.T) {
 			Phase: genesis.Frozen, Attempt: 5, Into: wire.HistoryID{6}, Key: genesis.Key{Forced: 1, Commands: 8, ID: wire.HistoryID{4}},
 			Absorbed: []genesis.Absorption{{From: wire.HistoryID{5}, Attempt: 2, Booked: true, Commands: 5}},
 		},
-		Policy: policy, Index: 600, Term: 3, Conf: &raftpb.ConfState{Voters: []uint64{300}, Learners: []uint64{301}}, User: 700, Time: 5 * clock.Resolution, Table: table,
+		Policy: policy, Index: 600, Term: 3, Conf: &raftpb.ConfState{Voters: []uint64{300}, Learners: []uint64{301}}, UserIndex: 700, Time: 5 * clock.Resolution, Table: table,
 	}
 	timeless, first := s, s
 	timeless.Time = 0
@@ -128,7 +128,7 @@ func TestStateBytes(t *testing.T) {
 			t.Fatalf("a state %s: %v", c.name, err)
 		}
 		got.complete(c.s.Policy)
-		if !reflect.DeepEqual(got.Ancestry, c.s.Ancestry) || !reflect.DeepEqual(got.MergeState, c.s.MergeState) || got.Policy != c.s.Policy || got.Index != 600 || got.User != 700 || got.Time != c.s.Time {
+		if !reflect.DeepEqual(got.Ancestry, c.s.Ancestry) || !reflect.DeepEqual(got.MergeState, c.s.MergeState) || got.Policy != c.s.Policy || got.Index != 600 || got.UserIndex != 700 || got.Time != c.s.Time {
 			t.Errorf("a state %s is read as %+v", c.name, got)
 		}
 	}

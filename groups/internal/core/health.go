@@ -89,7 +89,7 @@ func (w *watching) states(since time.Duration) []member.State {
 		}
 		out = append(out, s)
 	}
-	if !w.cfg.Flaws.AllVote {
+	if !w.cfg.Bugs.AllVote {
 		member.FavorDisks(out)
 	}
 	return out
@@ -187,7 +187,7 @@ func (w *watching) forget(m uint64) { delete(w.lagging, m) }
 // logStalled reports whether a member has acknowledged no entry for long though it lacks some.
 func (w *watching) logStalled(m uint64) bool {
 	x := w.lagging[m]
-	return x.is(&w.cfg) && !w.cfg.Flaws.TrustDisk
+	return x.is(&w.cfg) && !w.cfg.Bugs.IgnoreStalledDisks
 }
 
 // tickDisks tells the others when this member's disk stalls and when it works again, and notes whether enough disks

@@ -39,18 +39,18 @@ func TestBeatsOfAFollower(t *testing.T) {
 		{"to another member", leader, beat(1, raftpb.MsgHeartbeat, 10, 21, 5, 7), false},
 		{"a response", leader, beat(1, raftpb.MsgHeartbeatResp, 10, 20, 5, 7), false},
 	} {
-		if none, later := new(Beats).Take(c.from, c.m); none != nil || later {
+		if none, later := new(HeartbeatState).Handle(c.from, c.m); none != nil || later {
 			t.Errorf("%s: answered by a member that follows no leader", c.name)
 		}
-		b := Beats{historyID: wire.HistoryID{1}, peer: leader, self: 20, leader: 10, term: 5}
-		answer, later := b.Take(c.from, c.m)
+		b := HeartbeatState{historyID: wire.HistoryID{1}, peer: leader, self: 20, leader: 10, term: 5}
+		answer, later := b.Handle(c.from, c.m)
 		if (answer != nil) != c.want || later != c.want {
 			t.Errorf("%s: answer %v, later %v; want %v", c.name, answer, later, c.want)
 		}
 		if answer == nil {
 			continue
 		}
-		b = Beats{} // the driver may replace it before it has encoded the answer
+		b = HeartbeatState{} // the driver may replace it before it has encoded the answer
 		if r := answer.Msg; r.GetType() != raftpb.MsgHeartbeatResp || r.GetFrom() != 20 || r.GetTo() != 10 || r.GetTerm() != 5 || contextValue(r.Context) != 7 {
 			t.Errorf("%s: the answer is %v", c.name, r)
 		}
@@ -60,9 +60,9 @@ func TestBeatsOfAFollower(t *testing.T) {
 // A leader's engine is not woken by responses that no read waits for.
 func TestBeatsOfALeader(t *testing.T) {
 	t.Parallel()
-	b := Beats{historyID: wire.HistoryID{1}, self: 10, leader: 10, term: 5, confirmed: 7}
+	b := HeartbeatState{historyID: wire.HistoryID{1}, self: 10, leader: 10, term: 5, confirmed: 7}
 	for round, want := range map[uint64]bool{0: false, 6: true, 7: true, 8: false} {
-		if answer, later := b.Take(id.PeerID{2}, beat(1, raftpb.MsgHeartbeatResp, 20, 10, 5, round)); answer != nil || later != want {
+		if answer, later := b.Handle(id.PeerID{2}, beat(1, raftpb.MsgHeartbeatResp, 20, 10, 5, round)); answer != nil || later != want {
 			t.Errorf("response to round %d: answer %v, later %v; want %v", round, answer, later, want)
 		}
 	}
@@ -76,7 +76,7 @@ func TestBeatsOfTheFirstLeader(t *testing.T) {
 	l := c.leader()
 	l.read("r")
 	c.settle()
-	if got, want := l.out.Beats.confirmed, l.eng.reads.Rounds; got != want || want == 0 {
+	if got, want := l.out.Heartbeats.confirmed, l.eng.reads.Rounds; got != want || want == 0 {
 		t.Errorf("responses up to round %d can wait, want %d", got, want)
 	}
 }

@@ -83,7 +83,7 @@ func (r *Replica) PeerDown(now time.Duration, who id.PeerID, closed bool) {
 }
 
 // Listed implements Engine.
-func (r *Replica) Listed(now time.Duration, peers []id.PeerID) {
+func (r *Replica) SetListedPeers(now time.Duration, peers []id.PeerID) {
 	r.advance(now)
 	r.bootstrap.listed = append(r.bootstrap.listed[:0], peers...)
 	maps.DeleteFunc(r.bootstrap.lives, func(who id.PeerID, _ uint64) bool { return !slices.Contains(r.bootstrap.listed, who) })

@@ -98,7 +98,7 @@ func (r *Replica) beginAnew() {
 // startAnew sets the driver's state machine back to its beginning. What was decided before is applied before; reads
 // that wait for it are asked again.
 func (r *Replica) startAnew() {
-	r.out.Reset, r.out.Before = true, len(r.out.Apply)
+	r.out.Reset, r.out.ResetAfter = true, len(r.out.Apply)
 	r.reads.TakeBack()
 }
 
@@ -144,7 +144,7 @@ func (r *Replica) forgetHistory() {
 
 // continueIn goes over to a history that was forked off from the present one, as the given member. The log stays, and
 // so does the state machine; state is what the library begins with. Nothing is sent before all of that is safe.
-func (r *Replica) continueIn(to *wire.Ancestry, self, round uint64, entries []*raftpb.Entry, state *raftpb.HardState, news *News) {
+func (r *Replica) continueIn(to *wire.Ancestry, self, round uint64, entries []*raftpb.Entry, state *raftpb.HardState, news *Event) {
 	first, err := r.log.FirstIndex()
 	if err != nil {
 		r.abort(fmt.Errorf("core: fork: %w", err))
@@ -190,11 +190,11 @@ func (r *Replica) continueIn(to *wire.Ancestry, self, round uint64, entries []*r
 // moveTo leaves a history that has ended for another one. final says that this member has followed the old one to its
 // last entry, so that it knows which of its calls that took in.
 func (r *Replica) moveTo(x wire.Gone, final bool) {
-	news := News{Kind: NewsMerged, From: x.From, Into: x.Into, Commands: r.index, Lossy: x.Lost}
+	news := Event{Kind: EventMerged, From: x.From, Into: x.Into, Commands: r.index, Lossy: x.Lost}
 	if x.Round != 0 {
-		news.Kind = NewsFollowed
+		news.Kind = EventFollowed
 	}
-	r.out.News = append(r.out.News, news)
+	r.out.Events = append(r.out.Events, news)
 	kept := x.Round != 0 || !x.Surfaced && !x.Lost
 	if !kept {
 		r.merging.surface(x.Into)
@@ -277,31 +277,31 @@ func (e *env) mergedInto(g wire.HistoryID) wire.HistoryID {
 	return g
 }
 
-// NewsKind tells news apart.
-type NewsKind uint8
+// EventKind tells news apart.
+type EventKind uint8
 
 const (
-	// NewsAbsorbed: this member's history has taken in From, with Commands commands.
-	NewsAbsorbed NewsKind = iota + 1
-	// NewsMerged: this member's history From, with Commands commands, has ended; the member joins Into, with a fresh
+	// EventAbsorbed: this member's history has taken in From, with Commands commands.
+	EventAbsorbed EventKind = iota + 1
+	// EventMerged: this member's history From, with Commands commands, has ended; the member joins Into, with a fresh
 	// state machine.
-	NewsMerged
-	// NewsDivergence: Items, which were committed in From, are not taken over into Into as they are. With State they
+	EventMerged
+	// EventDivergence: Items, which were committed in From, are not taken over into Into as they are. With State they
 	// are only the last ones; the driver must keep the state of the machine, as it is when all of From is applied and
 	// before the reset that comes with these news.
-	NewsDivergence
-	// NewsForked: this member has forked Into off from From, because Lost will not come back, as Reason says.
-	NewsForked
-	// NewsFollowed: this member leaves From for Into, which another survivor has forked off.
-	NewsFollowed
-	// NewsQuorumLost: the voters Lost are missing, so there is no majority. NewsQuorumBack: there is one again.
-	NewsQuorumLost
-	NewsQuorumBack
+	EventDivergence
+	// EventForked: this member has forked Into off from From, because Lost will not come back, as Reason says.
+	EventForked
+	// EventFollowed: this member leaves From for Into, which another survivor has forked off.
+	EventFollowed
+	// EventQuorumLost: the voters Lost are missing, so there is no majority. EventQuorumRestored: there is one again.
+	EventQuorumLost
+	EventQuorumRestored
 )
 
 // News is something about the group's history that its users may want to know.
-type News struct {
-	Kind       NewsKind
+type Event struct {
+	Kind       EventKind
 	From, Into HistoryID
 	Commands   Index
 	Items      []Item

@@ -250,7 +250,7 @@ type Obstacle struct {
 
 	// Refused: one side turns the other away, and the configuration has to change. Otherwise the peer is silent and may
 	// be down: then the votes of more than half of the members that are expected are enough without it.
-	Refused bool
+	Rejected bool
 
 	// Listed: the peer says to be in the group. Of any other it is not known what it can tell, so that this member
 	// looks around for a while once it can be reached.
@@ -268,7 +268,7 @@ type Obstacle struct {
 const formerText = "removed from the group; waiting for a member to join it again, since founding a second history would put the first at risk"
 
 // Obstacles implements Engine.
-func (r *Replica) Obstacles(now time.Duration, list []Obstacle) {
+func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 	r.advance(now)
 	if !slices.Equal(list, r.bootstrap.obstacles) {
 		r.bootstrap.obstacles = list
@@ -278,7 +278,7 @@ func (r *Replica) Obstacles(now time.Duration, list []Obstacle) {
 
 // hinders reports whether an obstacle keeps this member from founding a group, and from voting for one.
 func (b *bootstrap) hinders(o Obstacle) bool {
-	return !b.cfg.FoundAlone && (o.Refused || o.Discovery || genesis.Quorum(b.r.founding.expected()) == 1)
+	return !b.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(b.r.founding.expected()) == 1)
 }
 
 // heldBack reports whether anything does.
@@ -302,7 +302,7 @@ func (b *bootstrap) tickObstacles() {
 	}
 	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
 	connecting := b.delayedTo > b.unjoinedSince && b.now < b.delayedTo+2*b.cfg.BootstrapDelay
-	lasting := func(o Obstacle) bool { return b.hinders(o) && !o.Discovery && !(connecting && o.Listed && !o.Refused) }
+	lasting := func(o Obstacle) bool { return b.hinders(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
 	b.setHeld(late, late && (b.hasLeft() || slices.ContainsFunc(b.obstacles, lasting)))
 }
 
@@ -327,7 +327,7 @@ func (b *bootstrap) setHeld(late, held bool) {
 func (b *bootstrap) whyHeld() string {
 	var out strings.Builder
 	for _, o := range b.obstacles {
-		if b.held || b.late && !o.Refused { // else the driver names those that are refused
+		if b.held || b.late && !o.Rejected { // else the driver names those that are refused
 			out.WriteString("; " + o.Text)
 		}
 	}

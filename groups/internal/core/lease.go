@@ -38,9 +38,9 @@ const (
 	leaseEvery = 100 * time.Millisecond // the leader asks for the next one
 )
 
-// LeaseErrorLeast is the least Config.LeaseError that holds while a time service corrects the clocks. chronyd lets them
+// MinLeaseError is the least Config.LeaseError that holds while a time service corrects the clocks. chronyd lets them
 // run up to a twelfth too fast or too slow, and Linux a tenth.
-const LeaseErrorLeast = leaseTime / 5
+const MinLeaseError = leaseTime / 5
 
 // Lease lets the driver of a leader answer strong reads without the engine: a read that begins before Until, by
 // Config.LeaseClock, is served once Index is applied. The driver reads the clock after the read has begun. The zero
@@ -90,7 +90,7 @@ func (p *promise) resume(now time.Duration) {
 }
 
 // promised reports whether this member may neither vote nor stand for election.
-func (s *leases) promised() bool { return s.now < s.promise.until && !s.cfg.Flaws.BreakPromises }
+func (s *leases) promised() bool { return s.now < s.promise.until && !s.cfg.Bugs.BreakPromises }
 
 // onLease promises what the leader asks for, unless this member has just voted for another one.
 func (s *leases) onLease(from id.PeerID, m *wire.Lease) {

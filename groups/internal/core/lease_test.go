@@ -160,7 +160,7 @@ func TestLeaseOfSlowClock(t *testing.T) {
 	c := newCluster()
 	slow := func(now time.Duration) time.Duration { return now * 9 / 11 }
 	c.tune = func(cfg *Config) {
-		cfg.LeaseClock, cfg.LeaseError = func() time.Duration { return slow(c.now) }, LeaseErrorLeast
+		cfg.LeaseClock, cfg.LeaseError = func() time.Duration { return slow(c.now) }, MinLeaseError
 	}
 	c.form("a", "b", "c")
 	c.pass(time.Second)

@@ -87,19 +87,19 @@ func (r *Replica) Leave(now time.Duration) {
 }
 
 // Retire implements Engine.
-func (r *Replica) Retire(now time.Duration) {
+func (r *Replica) Shutdown(now time.Duration) {
 	r.advance(now)
 	r.leaving.start(true, false)
 }
 
 // Resign implements Engine.
-func (r *Replica) Resign(now time.Duration) {
+func (r *Replica) RequestLeave(now time.Duration) {
 	r.advance(now)
 	r.leaving.start(false, true)
 }
 
 // Stay implements Engine.
-func (r *Replica) Stay(now time.Duration) {
+func (r *Replica) CancelLeave(now time.Duration) {
 	r.advance(now)
 	if r.ended || r.fatal != nil || !r.leaving.stay() {
 		return
@@ -136,7 +136,7 @@ func (v *leaving) stay() bool {
 		return false
 	}
 	*v = leaving{part: v.part, absent: v.absent}
-	v.out.Stays = true
+	v.out.LeaveCanceled = true
 	v.statusChanged()
 	return true
 }
@@ -187,7 +187,7 @@ func (v *leaving) givesUp(s *situation) bool {
 		if s.progress > v.progress || s.reads {
 			v.progress, v.moved = max(v.progress, s.progress), v.now
 		}
-		v.out.HandsOver = true
+		v.out.HandingOver = true
 	}
 	return v.now-v.moved >= limit || v.now-v.since >= leaveMost || s.deserted
 }

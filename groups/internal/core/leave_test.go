@@ -70,7 +70,7 @@ func TestStay(t *testing.T) {
 	}
 	v = &newParts().leaving
 	v.begin(false, true)
-	if !v.stay() || !v.idle() || !v.out.Stays {
+	if !v.stay() || !v.idle() || !v.out.LeaveCanceled {
 		t.Error("cannot stay")
 	}
 	v.begin(false, true)

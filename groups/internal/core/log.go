@@ -97,7 +97,7 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 				return
 			}
 			if have := r.table.Sessions.Calls(session); !r.table.Sessions.Take(session, number) {
-				if !r.cfg.Flaws.ApplyAgain && (number <= have || !r.cfg.Flaws.TakeGaps) {
+				if !r.cfg.Bugs.ApplyDuplicates && (number <= have || !r.cfg.Bugs.AcceptGaps) {
 					return // there already
 				}
 				calls.TakeAnyway(r.table.Sessions, session, number)

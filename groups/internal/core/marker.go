@@ -110,9 +110,9 @@ func (s *markers) due() bool {
 }
 
 // exceeds reports whether the entries after a marker call for the next one. entries is their number, and logged is
-// snapshots.logged at that marker. The limit is half of MostBytes, so that the snapshot is written before the log is full.
+// snapshots.logged at that marker. The limit is half of MaxLogBytes, so that the snapshot is written before the log is full.
 func (s *markers) exceeds(entries uint64, logged int64) bool {
-	return entries > uint64(s.cfg.MostEntries) || s.r.snapshots.logged-logged > s.cfg.MostBytes/2
+	return entries > uint64(s.cfg.MaxLogEntries) || s.r.snapshots.logged-logged > s.cfg.MaxLogBytes/2
 }
 
 // interval returns the minimum time between two markers. It is short while large commands fill the log quickly.

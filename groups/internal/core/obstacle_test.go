@@ -13,7 +13,7 @@ func foundedDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwhile
 	c := newCluster()
 	n := c.start("a", set)
 	for range 20 {
-		n.eng.Obstacles(c.now, list)
+		n.eng.SetObstacles(c.now, list)
 		n.flush()
 		c.pass(6 * time.Second)
 	}
@@ -21,14 +21,14 @@ func foundedDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwhile
 		return true, 0
 	}
 	end := c.now
-	n.eng.Obstacles(c.now, nil)
+	n.eng.SetObstacles(c.now, nil)
 	c.until(time.Minute, func() bool { return n.status.Role != RoleUnjoined })
 	return false, c.now - end
 }
 
 func TestObstacles(t *testing.T) {
 	t.Parallel()
-	refused, silent, listed := Obstacle{Text: "refused", Refused: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
+	refused, silent, listed := Obstacle{Text: "refused", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
 	alone := func(c *Config) { c.FoundAlone = true }
 	for _, x := range []struct {
 		name  string
@@ -54,17 +54,17 @@ func TestObstacles(t *testing.T) {
 // group.
 func TestObstaclesToVotes(t *testing.T) {
 	t.Parallel()
-	for _, o := range []Obstacle{{Text: "the peer"}, {Text: "the peer", Refused: true}} {
+	for _, o := range []Obstacle{{Text: "the peer"}, {Text: "the peer", Rejected: true}} {
 		c := newCluster()
 		three := func(cfg *Config) { cfg.Expect = 3 }
 		a, b := c.start("a", three), c.start("b", three)
 		c.bond(a, b)
-		a.eng.Obstacles(c.now, []Obstacle{o})
+		a.eng.SetObstacles(c.now, []Obstacle{o})
 		c.pass(time.Minute)
-		if online := a.status.Online && b.status.Online; online == o.Refused {
+		if online := a.status.Online && b.status.Online; online == o.Rejected {
 			t.Errorf("%+v: online: %v", o, online)
 		}
-		if o.Refused && (!a.status.Held || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the others")) {
+		if o.Rejected && (!a.status.BootstrapBlocked || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the others")) {
 			t.Errorf("%+v: %q here, %q there", o, a.status.Reason, b.status.Reason)
 		}
 	}

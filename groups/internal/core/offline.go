@@ -18,11 +18,11 @@ import (
 type Offline struct {
 	r      *Replica
 	log    *offlineLog
-	status Stored
+	status OfflineStatus
 }
 
 // Stored is what the log of a stopped member holds.
-type Stored struct {
+type OfflineStatus struct {
 	HistoryID HistoryID // zero: the member is part of no history
 	Ancestry  wire.Ancestry
 	Absorbed  []genesis.Absorption
@@ -33,7 +33,7 @@ type Stored struct {
 	Committed Index    // commands that are known to be committed
 	Commands  Index    // commands in all of the log
 	Plan      *Plan    // what a recovery would do; nil where there can be none
-	Why       string   // why there can be none
+	Reason    string   // why there can be none
 }
 
 // offlineLog is a log that takes what belongs to the begin of a life, and a fork, and nothing else.
@@ -55,13 +55,13 @@ func (l *offlineLog) Compact(uint64) error { return nil }
 
 // OpenOffline reads the log of a stopped member. seed is of the randomness of a fork. take, if it is not nil, is given
 // what a state machine would be, first what is known to be committed, then the rest of the log.
-func OpenOffline(log logstore.Log, saved []Saved, seed uint64, take func(*Apply) error) (*Offline, error) {
+func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, take func(*Apply) error) (*Offline, error) {
 	l := &offlineLog{Log: log, open: true}
 	const tick = 100 * time.Millisecond
 	r, err := New(Config{
 		BootNonce: seed, Seed: seed, Durable: true, Saved: saved, Snapshots: len(saved) > 0,
 		Tick: tick, Heartbeat: 5 * tick, ElectionTimeout: 20 * tick, MaxVoters: 1, MaxInflight: 1, MaxEntryBytes: 1, MaxPendingCalls: 1,
-		ChunkBytes: 1, KeepEntries: 1, MostEntries: 1, MostBytes: 1,
+		ChunkBytes: 1, KeepEntries: 1, MaxLogEntries: 1, MaxLogBytes: 1,
 	}, l)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func OpenOffline(log logstore.Log, saved []Saved, seed uint64, take func(*Apply)
 	o := &Offline{r: r, log: l}
 	l.open = false
 	if r.rn == nil {
-		o.status.Why = "the member is part of no history"
+		o.status.Reason = "the member is part of no history"
 		return o, nil
 	}
 	history := r.historyID
@@ -77,7 +77,7 @@ func OpenOffline(log logstore.Log, saved []Saved, seed uint64, take func(*Apply)
 		return nil, err
 	}
 	if r.rn == nil {
-		o.status.HistoryID, o.status.Why = history, "the member has left this history: it was removed, or the history was merged into another one"
+		o.status.HistoryID, o.status.Reason = history, "the member has left this history: it was removed, or the history was merged into another one"
 		return o, nil
 	}
 	if err := o.describe(); err != nil || take == nil {
@@ -161,13 +161,13 @@ func (o *Offline) describe() error {
 		})
 	}
 	if me == nil {
-		s.Why = "the member was only about to join, and holds nothing that others lack"
+		s.Reason = "the member was only about to join, and holds nothing that others lack"
 		return nil
 	}
 	s.Self = me.Peer
 	r.cfg.Self, r.cfg.Preference = me.Peer, Preference(me.Preference)
 	if r.fenced() {
-		s.Why = "another group has taken over the state, for a machine with another signature"
+		s.Reason = "another group has taken over the state, for a machine with another signature"
 		return nil
 	}
 	// All other members are taken for lost.
@@ -178,19 +178,19 @@ func (o *Offline) describe() error {
 		}
 	}
 	if !s.Plan.Needed {
-		s.Why = "the member is a majority by itself: start its node, and the group continues"
+		s.Reason = "the member is a majority by itself: start its node, and the group continues"
 	}
 	return nil
 }
 
 // Status returns what the log holds.
-func (o *Offline) Status() Stored { return o.status }
+func (o *Offline) Status() OfflineStatus { return o.status }
 
 // Fork has the member continue by itself when its node starts: in a history of its own that begins with all that its
 // log holds. It is one change of the log, which is safe once the log is closed without an error.
 func (o *Offline) Fork() error {
 	if o.status.Plan == nil || !o.status.Plan.Needed {
-		return errors.New("core: recover: " + o.status.Why)
+		return errors.New("core: recover: " + o.status.Reason)
 	}
 	o.log.open = true
 	lossy := !o.status.Plan.Lossless

@@ -43,13 +43,13 @@ const (
 )
 
 // Wish is a policy of which only some parts are wished for.
-type Wish struct {
+type PolicyUpdate struct {
 	Parts  Parts
 	Policy Policy
 }
 
 // On returns a policy with the wish fulfilled.
-func (w *Wish) On(p Policy) Policy {
+func (w *PolicyUpdate) ApplyTo(p Policy) Policy {
 	if w.Parts&PartExpect != 0 {
 		p.Expect = w.Policy.Expect
 	}
@@ -66,9 +66,9 @@ func (w *Wish) On(p Policy) Policy {
 }
 
 // Unmet returns the parts of the wish that a policy does not fulfil.
-func (w *Wish) Unmet(p Policy) (parts Parts) {
+func (w *PolicyUpdate) Diff(p Policy) (parts Parts) {
 	for part := PartExpect; part <= PartAvailable; part <<= 1 {
-		if one := (Wish{w.Parts & part, w.Policy}); one.On(p) != p {
+		if one := (PolicyUpdate{w.Parts & part, w.Policy}); one.ApplyTo(p) != p {
 			parts |= part
 		}
 	}
@@ -97,8 +97,8 @@ type settings struct{ part }
 const configureEvery = 300 * time.Millisecond
 
 // pursue takes the next step of a change of the policy.
-func (s *settings) pursue(q *Question) (a Answer, done bool) {
-	a = Answer{Question: q}
+func (s *settings) pursue(q *Request) (a Response, done bool) {
+	a = Response{Request: q}
 	if s.rn != nil && s.policy.Change == q.change {
 		return a, true
 	}
@@ -122,7 +122,7 @@ func (s *settings) pursue(q *Question) (a Answer, done bool) {
 		return a, false
 	}
 	q.last = s.now
-	next := q.Wish.On(s.policy)
+	next := q.Update.ApplyTo(s.policy)
 	next.Revision, next.Change = s.policy.Revision+1, q.change
 	m := &wire.SetPolicy{HistoryID: s.historyID, Policy: next}
 	q.sent, q.revision = true, next.Revision
@@ -135,7 +135,7 @@ func (s *settings) pursue(q *Question) (a Answer, done bool) {
 }
 
 // outcome says how the question ended, which is not known if the change may still come to be committed.
-func (q *Question) outcome(f Failure) Failure {
+func (q *Request) outcome(f Failure) Failure {
 	if q.sent {
 		return FailedUnknown
 	}

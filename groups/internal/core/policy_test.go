@@ -8,13 +8,13 @@ import (
 )
 
 // ask puts a question and returns where its answer will be.
-func (n *testNode) ask(q *Question) *Question {
-	n.eng.Ask(n.cluster.now, q)
+func (n *testNode) ask(q *Request) *Request {
+	n.eng.HandleRequest(n.cluster.now, q)
 	n.flush()
 	return q
 }
 
-func wishFor(parts Parts, p Policy) Wish { return Wish{Parts: parts, Policy: p} }
+func wishFor(parts Parts, p Policy) PolicyUpdate { return PolicyUpdate{Parts: parts, Policy: p} }
 
 // voters returns how many vote, as a member sees it.
 func (n *testNode) voters() int { return n.status.Voters }
@@ -57,21 +57,21 @@ func TestPolicyIsTheGroups(t *testing.T) {
 		t.Fatalf("%+v on the founder, %+v on another member, want %+v", founder.status.Policy, c.followers()[0].status.Policy, want)
 	}
 	f := c.followers()
-	one := f[0].ask(&Question{Kind: AskPolicy, Wish: wishFor(PartMaxVoters, Policy{MaxVoters: 1})})
-	two := f[1].ask(&Question{Kind: AskPolicy, Wish: wishFor(PartExpect|PartAvailable, Policy{Expect: 5, Available: time.Minute})})
+	one := f[0].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartMaxVoters, Policy{MaxVoters: 1})})
+	two := f[1].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartExpect|PartAvailable, Policy{Expect: 5, Available: time.Minute})})
 	want.MaxVoters, want.Expect, want.Available = 1, 5, time.Minute
 	if !c.until(20*time.Second, func() bool { return founder.voters() == 1 && same() }) {
 		t.Fatalf("%d voters, policy %+v, want 1, %+v", founder.voters(), founder.status.Policy, want)
 	}
 	for _, x := range []struct {
 		n *testNode
-		q *Question
+		q *Request
 	}{{f[0], one}, {f[1], two}} {
 		if a := x.n.answers[x.q]; a == nil || a.Failure != "" {
 			t.Errorf("answer %+v", a)
 		}
 	}
-	f[2].ask(&Question{Kind: AskPolicy, Wish: wishFor(PartMaxVoters, Policy{MaxVoters: 3})})
+	f[2].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartMaxVoters, Policy{MaxVoters: 3})})
 	if !c.until(20*time.Second, func() bool { return founder.voters() == 3 }) {
 		t.Errorf("%d voters, want 3 again", founder.voters())
 	}
@@ -86,8 +86,8 @@ func TestPolicyOutcomes(t *testing.T) {
 	wish := wishFor(PartMaxVoters, Policy{MaxVoters: 1})
 
 	// The message is under way when the caller gives up.
-	q := f[0].ask(&Question{Kind: AskPolicy, Wish: wish})
-	f[0].ask(&Question{Kind: AskWithdraw, Of: q})
+	q := f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
+	f[0].ask(&Request{Kind: RequestCancel, Target: q})
 	if a := f[0].answers[q]; a == nil || a.Outcome != FailedUnknown {
 		t.Errorf("withdrawn after it was sent: %+v", a)
 	}
@@ -100,7 +100,7 @@ func TestPolicyOutcomes(t *testing.T) {
 	c.crash(l, false)
 	c.crash(f[1], false)
 	c.pass(5 * time.Second)
-	q = f[0].ask(&Question{Kind: AskPolicy, Wish: wish})
+	q = f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
 	if c.pass(9 * time.Second); f[0].answers[q] != nil {
 		t.Fatalf("answered before its patience was over: %+v", f[0].answers[q])
 	}
@@ -108,8 +108,8 @@ func TestPolicyOutcomes(t *testing.T) {
 	if a := f[0].answers[q]; a == nil || a.Outcome != FailedOffline || a.Failure == "" {
 		t.Errorf("without a leader: %+v", a)
 	}
-	q = f[0].ask(&Question{Kind: AskPolicy, Wish: wish})
-	f[0].ask(&Question{Kind: AskWithdraw, Of: q})
+	q = f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
+	f[0].ask(&Request{Kind: RequestCancel, Target: q})
 	if a := f[0].answers[q]; a == nil || a.Outcome != FailedCancelled {
 		t.Errorf("withdrawn before it was sent: %+v", a)
 	}
@@ -194,14 +194,14 @@ func TestImpatientMember(t *testing.T) {
 			t.Fatalf("term %d after %d, online: %v and %v", b.eng.term, term, b.status.Online, d.status.Online)
 		}
 	}
-	if want := 40 * testTick; b.status.Patient != want {
-		t.Errorf("waits %v for its leader, want %v", b.status.Patient, want)
+	if want := 40 * testTick; b.status.ExtendedTimeout != want {
+		t.Errorf("waits %v for its leader, want %v", b.status.ExtendedTimeout, want)
 	}
 	c.crash(a, false)
 	if !c.until(10*time.Second, func() bool { return b.status.Online && b.status.Leader != a.peer }) {
 		t.Error("no new leader after the old one fell silent")
 	}
-	if b.status.Patient != 0 {
-		t.Errorf("still waits %v", b.status.Patient)
+	if b.status.ExtendedTimeout != 0 {
+		t.Errorf("still waits %v", b.status.ExtendedTimeout)
 	}
 }

@@ -40,7 +40,7 @@ type idler interface{ idle() bool }
 
 // allow decides, at the end of a Flush, whether the driver may let the engine allow. busy says that there is something
 // else to be done.
-func (s *resting) allow(busy bool) *Rest {
+func (s *resting) allow(busy bool) *Quiescence {
 	if busy || s.r.ended || s.fatal != nil || !s.settled() {
 		s.busyAt = s.now
 		return nil
@@ -49,9 +49,9 @@ func (s *resting) allow(busy bool) *Rest {
 		return nil
 	}
 	every, election := int(s.leaderBeat()/s.cfg.Tick), int(s.leaderTimeout()/s.cfg.Tick)
-	x := &Rest{Leads: s.isLeader(), Term: s.term, Member: s.lead, Every: every, limit: min(2*every, election), hearing: s.r.electing.hearing}
+	x := &Quiescence{IsLeader: s.isLeader(), Term: s.term, Leader: s.lead, HeartbeatTicks: every, limit: min(2*every, election), hearing: s.r.electing.hearing}
 	for _, row := range s.table.All() {
-		if row.ID != s.self && (x.Leads || row.ID == s.lead) {
+		if row.ID != s.self && (x.IsLeader || row.ID == s.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
 		}
 	}
@@ -72,8 +72,8 @@ func (o *Output) busy() bool {
 			return true
 		}
 	}
-	return len(o.Apply) > 0 || len(o.Failed) > 0 || len(o.Acked) > 0 || len(o.Reads) > 0 || len(o.News) > 0 ||
-		len(o.Answers) > 0 || len(o.Drop) > 0 || len(o.Diverged) > 0 || o.Fetch != nil || o.Left || o.Reset || o.Stays
+	return len(o.Apply) > 0 || len(o.Failed) > 0 || len(o.Acked) > 0 || len(o.Reads) > 0 || len(o.Events) > 0 ||
+		len(o.Responses) > 0 || len(o.Drop) > 0 || len(o.Diverged) > 0 || o.Fetch != nil || o.Left || o.Reset || o.LeaveCanceled
 }
 
 // settled reports whether all parts are idle, and this member and its peers know all that they should.
@@ -101,12 +101,12 @@ func (s *resting) settled() bool {
 }
 
 // Rest is what the driver does in the place of an engine that is at rest. It is not safe for concurrent use.
-type Rest struct {
-	Leads  bool // this member sends pulses and gets answers; otherwise it is the other way round
-	Term   uint64
-	Member uint64      // the leader
-	Every  int         // ticks from one pulse to the next
-	Peers  []id.PeerID // the other members if this one leads, else the leader
+type Quiescence struct {
+	IsLeader       bool // this member sends pulses and gets answers; otherwise it is the other way round
+	Term           uint64
+	Leader         uint64      // the leader
+	HeartbeatTicks int         // ticks from one pulse to the next
+	Peers          []id.PeerID // the other members if this one leads, else the leader
 
 	limit   int // ticks of silence after which the engine is woken
 	hearing hearing
@@ -117,9 +117,9 @@ type Rest struct {
 
 // Tick counts a tick. It returns true if the engine must be woken since a peer is silent; then the tick is the
 // engine's.
-func (x *Rest) Tick() bool {
+func (x *Quiescence) Tick() bool {
 	silent := x.hearing.ticks // of the leader, which may be since before the rest
-	if x.Leads {
+	if x.IsLeader {
 		silent = x.ticks - x.oldest()
 	}
 	if silent+1 > x.limit {
@@ -130,7 +130,7 @@ func (x *Rest) Tick() bool {
 	return false
 }
 
-func (x *Rest) oldest() int {
+func (x *Quiescence) oldest() int {
 	oldest := x.ticks
 	for _, at := range x.heard {
 		oldest = min(oldest, at)
@@ -139,26 +139,26 @@ func (x *Rest) oldest() int {
 }
 
 // Pulse takes a pulse. It returns true if it is to be answered by Pulsed, and false if it is something for the engine.
-func (x *Rest) Pulse(from id.PeerID, m *wire.Pulse) bool {
-	if x.Leads || m.Term != x.Term || m.Member != x.Member || from != x.Peers[0] {
+func (x *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
+	if x.IsLeader || m.Term != x.Term || m.Member != x.Leader || from != x.Peers[0] {
 		return false
 	}
-	return x.Hear(from)
+	return x.MarkAlive(from)
 }
 
 // Pulsed takes an answer. It returns false if it is something for the engine.
-func (x *Rest) Pulsed(from id.PeerID, m *wire.Pulsed) bool {
-	return x.Leads && m.Term == x.Term && x.Hear(from)
+func (x *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
+	return x.IsLeader && m.Term == x.Term && x.MarkAlive(from)
 }
 
 // Hear notes a sign of life from a peer with which pulses are exchanged, under the same term. It returns false if from
 // is none.
-func (x *Rest) Hear(from id.PeerID) bool {
+func (x *Quiescence) MarkAlive(from id.PeerID) bool {
 	for i, who := range x.Peers {
 		if who == from {
 			x.heard[i] = x.ticks
-			if !x.Leads {
-				x.hearing.heard(x.Member, x.Term, x.Every)
+			if !x.IsLeader {
+				x.hearing.heard(x.Leader, x.Term, x.HeartbeatTicks)
 			}
 			return true
 		}
@@ -167,32 +167,32 @@ func (x *Rest) Hear(from id.PeerID) bool {
 }
 
 // Wake ends a rest: it tells the engine what it has missed. It comes before anything else is told.
-func (r *Replica) Wake(now time.Duration, x *Rest) {
+func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.advance(now)
-	if r.ended || r.fatal != nil || r.rn == nil || r.term != x.Term || x.Leads != r.isLeader() {
+	if r.ended || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
 		return
 	}
 	r.guard(func() { r.resting.wake(x) })
 }
 
 // wake tells the library what a rest has kept from it: who was heard, and how many ticks have passed.
-func (s *resting) wake(x *Rest) {
+func (s *resting) wake(x *Quiescence) {
 	s.r.electing.hearing = x.hearing
 	oldest := x.oldest()
 	for i, who := range x.Peers {
 		if p := s.peers[who]; p != nil && p.up && x.heard[i] > 0 {
 			p.seen = max(p.seen, s.now-time.Duration(x.ticks-x.heard[i])*s.cfg.Tick)
-			if !x.Leads {
+			if !x.IsLeader {
 				s.heardLead = max(s.heardLead, p.seen)
 			}
-			s.stepBeat(x.Leads, x.members[i])
+			s.stepBeat(x.IsLeader, x.members[i])
 		}
 	}
 	for range x.ticks - oldest {
 		s.r.electing.tickLibrary()
 	}
 	for i, at := range x.heard {
-		if x.Leads && at > oldest {
+		if x.IsLeader && at > oldest {
 			s.stepBeat(true, x.members[i])
 		}
 	}
@@ -237,7 +237,7 @@ func (s *resting) onPulsed(from id.PeerID, m *wire.Pulsed) {
 //
 // The engine still gets the heartbeats and the responses, but later: with whatever wakes it next, at the latest the
 // next tick. It needs them to know that the other member is there. The zero value answers nothing.
-type Beats struct {
+type HeartbeatState struct {
 	historyID          wire.HistoryID
 	peer               id.PeerID // of the leader that this member follows
 	self, leader, term uint64
@@ -253,11 +253,11 @@ func isAnswered(m *raftpb.Message) bool {
 }
 
 // beats returns what the driver may do until the next Flush.
-func (s *resting) beats() (b Beats) {
+func (s *resting) beats() (b HeartbeatState) {
 	if s.rn == nil || s.lead == 0 || !s.isLeader() && s.target == 0 || s.fatal != nil || s.r.ended || s.mute || s.r.rounds.paused() {
 		return b
 	}
-	b = Beats{historyID: s.historyID, self: s.self, leader: s.lead, term: s.term}
+	b = HeartbeatState{historyID: s.historyID, self: s.self, leader: s.lead, term: s.term}
 	if !s.isLeader() {
 		b.peer = s.leaderPeer()
 	} else if b.confirmed = s.r.reads.Rounds; s.r.reads.Running() && b.confirmed > 0 {
@@ -271,7 +271,7 @@ func (s *resting) beats() (b Beats) {
 
 // Take looks at a message from a peer, which it may change. It returns the answer if there is one, and whether the
 // engine can have the message later.
-func (b *Beats) Take(from id.PeerID, m *wire.Raft) (answer *wire.Raft, later bool) {
+func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (answer *wire.Raft, later bool) {
 	if b.term == 0 || m.HistoryID != b.historyID || m.Msg.GetTerm() != b.term || m.Msg.GetTo() != b.self || len(m.Msg.Context) != 8 {
 		return nil, false
 	}

@@ -188,7 +188,7 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 		return
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow {
-		r.leases.held.consent = !r.cfg.Flaws.KeepLease
+		r.leases.held.consent = !r.cfg.Bugs.KeepLease
 	}
 	if !r.supersede(to, m) {
 		r.send(to, r.withTime(m))

@@ -49,7 +49,7 @@ type recoveryRound struct {
 	began    time.Duration
 	asked    []id.PeerID
 	got      map[id.PeerID]*wire.LogReport // of those that were asked
-	question *Question                     // of an operator, nil if it came about by itself
+	question *Request                      // of an operator, nil if it came about by itself
 }
 
 // pause is the promise to take part in no writes or elections because of a recovery round, and to follow the fork that
@@ -72,11 +72,11 @@ func (v *rounds) takesPart(round uint64) bool {
 func (v *rounds) idle() bool { return v.own == nil && !v.paused() }
 
 // begin asks the reachable members to pause writes and report their last entry.
-func (v *rounds) begin(reason wire.Reason, there []id.PeerID, q *Question) {
+func (v *rounds) begin(reason wire.Reason, there []id.PeerID, q *Request) {
 	m := &recoveryRound{
 		round: v.newRound(), reason: reason, began: v.now, asked: there, got: make(map[id.PeerID]*wire.LogReport), question: q,
 	}
-	m.peek = q != nil && q.Kind == AskPlan
+	m.peek = q != nil && q.Kind == RequestPlan
 	v.own = m
 	v.next = v.now + roundEvery
 	for _, who := range there {
@@ -186,7 +186,7 @@ func (v *rounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	x.got[from] = m
 	if m.Refused && !x.peek {
 		// At once: while this member is paused it hears no leader, and the other one may know of a leader.
-		v.abort("member " + v.cfg.Describe(from) + " does not see the majority as lost, or recovers the group itself")
+		v.abort("member " + v.cfg.PeerName(from) + " does not see the majority as lost, or recovers the group itself")
 		return
 	}
 	v.finish()
@@ -217,7 +217,7 @@ func (v *rounds) abort(failure string) {
 		}
 	}
 	if m.question != nil {
-		a := Answer{Question: m.question, Failure: failure}
+		a := Response{Request: m.question, Failure: failure}
 		if m.peek {
 			a.Plan = v.planOf(m)
 		}
@@ -238,7 +238,7 @@ func (v *rounds) finish() {
 	plan := v.planOf(m)
 	v.own = nil
 	if m.question != nil {
-		v.answer(Answer{Question: m.question})
+		v.answer(Response{Request: m.question})
 	}
 	if plan.Founder == v.cfg.Self {
 		v.r.forking.fork(m.reason, m.round, !plan.Lossless)
@@ -250,7 +250,7 @@ func (v *rounds) finish() {
 // endQuestion ends the round that a user has asked for, since the engine ends.
 func (v *rounds) endQuestion(why string) {
 	if m := v.own; m != nil && m.question != nil {
-		v.answer(Answer{Question: m.question, Failure: why})
+		v.answer(Response{Request: m.question, Failure: why})
 		v.own = nil
 	}
 }

@@ -9,27 +9,27 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// QuestionKind tells questions apart.
-type QuestionKind uint8
+// RequestKind tells questions apart.
+type RequestKind uint8
 
 const (
-	AskTransfer QuestionKind = iota + 1 // make Peer the leader
-	AskPlan                             // say what a recovery would do
-	AskRecover                          // recover, with exactly the survivors of Plan
-	AskPolicy                           // change the policy of the group as Wish says
-	AskWithdraw                         // end Of, a question of the kind AskPolicy or AskMerge; this one has no answer
-	AskRemove                           // take Peer for dead for a moment if it is not connected; answered once the leader is told
-	AskPrefer                           // have this member want to lead as much as Preference says; answered at once
-	AskMerge                            // merge with History despite a conflict; answered when the histories have merged
+	RequestTransfer   RequestKind = iota + 1 // make Peer the leader
+	RequestPlan                              // say what a recovery would do
+	RequestRecover                           // recover, with exactly the survivors of Plan
+	RequestPolicy                            // change the policy of the group as Wish says
+	RequestCancel                            // end Of, a question of the kind RequestPolicy or RequestMerge; this one has no answer
+	RequestRemove                            // take Peer for dead for a moment if it is not connected; answered once the leader is told
+	RequestPreference                        // have this member want to lead as much as Preference says; answered at once
+	RequestMerge                             // merge with History despite a conflict; answered when the histories have merged
 )
 
 // Question is something that a user asks about leadership or recovery. The driver must not change it before its answer.
-type Question struct {
-	Kind QuestionKind
-	Peer id.PeerID
-	Plan *Plan
-	Wish Wish
-	Of   *Question
+type Request struct {
+	Kind   RequestKind
+	Peer   id.PeerID
+	Plan   *Plan
+	Update PolicyUpdate
+	Target *Request
 
 	Preference Preference
 	History    HistoryID
@@ -51,11 +51,11 @@ type Question struct {
 }
 
 // Answer ends a Question. Failure is why it failed, as text; empty if it did not.
-type Answer struct {
-	Question *Question
-	Failure  string
-	Outcome  Failure // with a Failure of AskPolicy or AskMerge: whether there was an effect
-	Plan     *Plan
+type Response struct {
+	Request *Request
+	Failure string
+	Outcome Failure // with a Failure of RequestPolicy or RequestMerge: whether there was an effect
+	Plan    *Plan
 }
 
 // Types of package recovery that the driver sees.
@@ -73,34 +73,34 @@ const (
 // asking is the questions of this member's users.
 type asking struct {
 	part
-	waiting []*Question // for an answer, oldest first
-	decided bool        // one of them can be answered now
+	waiting []*Request // for an answer, oldest first
+	decided bool       // one of them can be answered now
 }
 
 func (a *asking) idle() bool { return len(a.waiting) == 0 }
 
 // Ask implements Engine.
-func (r *Replica) Ask(now time.Duration, q *Question) {
+func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	r.advance(now)
 	fail := func(why string) {
-		r.out.Answers = append(r.out.Answers, Answer{Question: q, Failure: why, Outcome: FailedClosed})
+		r.out.Responses = append(r.out.Responses, Response{Request: q, Failure: why, Outcome: FailedClosed})
 	}
 	switch {
-	case q.Kind == AskWithdraw:
-		q.Of.withdrawn, r.asking.decided = true, true
+	case q.Kind == RequestCancel:
+		q.Target.withdrawn, r.asking.decided = true, true
 		return
 	case r.ended || r.fatal != nil:
 		fail("the group is over on this node")
 		return
-	case r.rn == nil && q.Kind != AskPolicy && q.Kind != AskPrefer:
+	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference:
 		fail("this member has no history yet: " + r.describing.why())
 		return
 	}
 	q.since, q.last, q.own = r.now, r.now-transferEvery, r.historyID
 	r.guard(func() {
 		switch q.Kind {
-		case AskTransfer, AskPolicy, AskMerge:
-			if q.Kind == AskPolicy {
+		case RequestTransfer, RequestPolicy, RequestMerge:
+			if q.Kind == RequestPolicy {
 				q.change = r.newID()
 			}
 			if q.Resolve != nil {
@@ -108,14 +108,14 @@ func (r *Replica) Ask(now time.Duration, q *Question) {
 			}
 			r.asking.waiting = append(r.asking.waiting, q)
 			r.asking.tick()
-		case AskPlan, AskRecover:
+		case RequestPlan, RequestRecover:
 			r.asking.askRecovery(q, fail)
-		case AskPrefer:
+		case RequestPreference:
 			r.cfg.Preference = q.Preference
 			r.hellos.announce()
 			r.membersChanged()
-			r.answer(Answer{Question: q})
-		case AskRemove:
+			r.answer(Response{Request: q})
+		case RequestRemove:
 			m := &wire.Expel{HistoryID: r.historyID, Peer: q.Peer}
 			to, ok := r.reachableLeader()
 			switch {
@@ -127,13 +127,13 @@ func (r *Replica) Ask(now time.Duration, q *Question) {
 			default:
 				r.send(to, m)
 			}
-			r.answer(Answer{Question: q})
+			r.answer(Response{Request: q})
 		}
 	})
 }
 
 // askRecovery begins the round that a question about recovery takes, or fails the question.
-func (a *asking) askRecovery(q *Question, fail func(string)) {
+func (a *asking) askRecovery(q *Request, fail func(string)) {
 	if a.r.rounds.own != nil {
 		fail("a recovery is under way")
 		return
@@ -143,7 +143,7 @@ func (a *asking) askRecovery(q *Question, fail func(string)) {
 		return
 	}
 	there := a.r.recovering.survivors()
-	if q.Kind == AskRecover {
+	if q.Kind == RequestRecover {
 		switch ok, _ := a.view().Majority(); {
 		case q.Plan == nil || q.Plan.HistoryID != a.historyID:
 			fail("the plan is for another history")
@@ -177,7 +177,7 @@ func samePeers(plan []Survivor, there []id.PeerID, self id.PeerID) bool {
 	return len(want) == 0
 }
 
-func (e *env) answer(a Answer) { e.out.Answers = append(e.out.Answers, a) }
+func (e *env) answer(a Response) { e.out.Responses = append(e.out.Responses, a) }
 
 // tick pursues transfers of leadership, merges and changes of the policy.
 func (a *asking) tick() {
@@ -196,26 +196,26 @@ func (a *asking) tick() {
 // policyChanged notes that a change of the policy is committed.
 func (a *asking) policyChanged(change uint64) {
 	for _, q := range a.waiting {
-		if q.Kind == AskPolicy && q.change == change {
+		if q.Kind == RequestPolicy && q.change == change {
 			q.done, a.decided = true, true
 		}
 	}
 }
 
 // pursue takes the next step of a question that takes time.
-func (a *asking) pursue(q *Question) (answer Answer, done bool) {
+func (a *asking) pursue(q *Request) (answer Response, done bool) {
 	switch q.Kind {
-	case AskPolicy:
+	case RequestPolicy:
 		return a.r.settings.pursue(q)
-	case AskMerge:
+	case RequestMerge:
 		return a.r.conflicts.pursue(q)
 	}
 	done, failure := a.pursueTransfer(q)
-	return Answer{Question: q, Failure: failure}, done
+	return Response{Request: q, Failure: failure}, done
 }
 
 // pursueTransfer takes the next step of a transfer.
-func (a *asking) pursueTransfer(q *Question) (done bool, failure string) {
+func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 	if a.rn == nil {
 		return true, "the history is over"
 	}
@@ -253,7 +253,7 @@ func (a *asking) pursueTransfer(q *Question) (done bool, failure string) {
 func (a *asking) end() {
 	const over = "the group is over on this node"
 	for _, q := range a.waiting {
-		a.answer(Answer{Question: q, Failure: over, Outcome: q.outcome(FailedClosed)})
+		a.answer(Response{Request: q, Failure: over, Outcome: q.outcome(FailedClosed)})
 	}
 	a.waiting = nil
 	a.r.rounds.endQuestion(over)

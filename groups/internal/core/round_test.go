@@ -18,9 +18,9 @@ func TestRefusalEndsRound(t *testing.T) {
 		c.form("a", "b", "c")
 		one := c.node("a")
 		r := one.eng
-		var q *Question
+		var q *Request
 		if peek {
-			q = &Question{Kind: AskPlan}
+			q = &Request{Kind: RequestPlan}
 		}
 		c.unbond(c.node("b"), c.node("c"), true)
 		r.rounds.begin(wire.Ordered, []id.PeerID{c.node("b").peer, c.node("c").peer}, q)
@@ -224,22 +224,22 @@ func TestPlanOfALeaderThatLostItsMajority(t *testing.T) {
 	c := newCluster()
 	c.form("a", "b", "c")
 	l := c.leader()
-	ask := func(q *Question) Answer {
-		l.eng.Ask(c.now, q)
-		for _, a := range l.eng.out.Answers {
-			if a.Question == q {
+	ask := func(q *Request) Response {
+		l.eng.HandleRequest(c.now, q)
+		for _, a := range l.eng.out.Responses {
+			if a.Request == q {
 				return a
 			}
 		}
 		t.Fatal("no answer")
-		return Answer{}
+		return Response{}
 	}
 	for _, n := range c.followers() {
 		c.crash(n, true)
 	}
 	recovers := func() (needed, done bool) {
-		plan := ask(&Question{Kind: AskPlan}).Plan
-		return plan.Needed, ask(&Question{Kind: AskRecover, Plan: plan}).Failure == ""
+		plan := ask(&Request{Kind: RequestPlan}).Plan
+		return plan.Needed, ask(&Request{Kind: RequestRecover, Plan: plan}).Failure == ""
 	}
 	if needed, done := recovers(); needed || done {
 		t.Errorf("at once: needed: %v, carried out: %v", needed, done)
@@ -265,23 +265,23 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 		if !c.until(30*time.Second, func() bool { return a.eng.lead == 0 }) {
 			t.Fatal("a leader without a majority")
 		}
-		ask := func(q *Question) (got Answer) {
-			a.eng.Ask(c.now, q)
+		ask := func(q *Request) (got Response) {
+			a.eng.HandleRequest(c.now, q)
 			var out Output
 			a.eng.Flush(c.now, &out)
-			for _, x := range out.Answers {
+			for _, x := range out.Responses {
 				got = x
 			}
 			return got
 		}
-		plan := ask(&Question{Kind: AskPlan}).Plan
+		plan := ask(&Request{Kind: RequestPlan}).Plan
 		if plan == nil || !plan.Needed {
 			t.Fatalf("of %d members one is left, and the plan is %+v", len(names), plan)
 		}
 		if want := len(names) == 2; plan.Lossless != want {
 			t.Errorf("%d of %d voters are away, and the plan says lossless: %v", len(names)-1, len(names), plan.Lossless)
 		}
-		if why := ask(&Question{Kind: AskRecover, Plan: plan}).Failure; why != "" {
+		if why := ask(&Request{Kind: RequestRecover, Plan: plan}).Failure; why != "" {
 			t.Fatal(why)
 		}
 		parents := a.eng.ancestry.Parents

@@ -174,7 +174,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 					c.LeaseClock, c.LeaseError = func() time.Duration { return s.now + time.Hour }, 10*time.Millisecond
 				}
 				if slices.Contains(arg, "snapshots") {
-					c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = true, 1<<10, 2, 4, 1<<20
+					c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 2, 4, 1<<20
 				}
 				var p string
 				d.MaybeScanArgs(t, "preference", &p)

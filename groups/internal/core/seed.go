@@ -84,7 +84,7 @@ func SeedState(state []byte, of id.ID, user Index, at clock.Time) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	s.User, s.Time = user, at
+	s.UserIndex, s.Time = user, at
 	s.Ancestry.Parents = []wire.Parent{{
 		HistoryID: wire.HistoryID(of[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm, Commands: user, Reason: wire.Restored,
 	}}
@@ -92,7 +92,7 @@ func SeedState(state []byte, of id.ID, user Index, at clock.Time) ([]byte, error
 }
 
 // Seeded implements Engine.
-func (r *Replica) Seeded(now time.Duration, marker uint64, state []byte, root Root) {
+func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, root Root) {
 	r.advance(now)
 	s := &r.seeding
 	if s.marker != marker || s.state != nil || r.ended || r.fatal != nil {
@@ -123,7 +123,7 @@ func (s *seeding) drop() {
 
 // keep takes over the seed of the life before, if this member has voted for the history that begins with it. It
 // returns the other snapshots.
-func (s *seeding) keep(saved []Saved) (others []Saved) {
+func (s *seeding) keep(saved []SavedSnapshot) (others []SavedSnapshot) {
 	for _, sn := range saved {
 		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.founding.ballot.Value.HistoryID && o.Founders[0].ID == s.self && s.cfg.Snapshots {
 			s.seed = seed{marker: sn.Marker, state: sn.State, root: sn.Root}
@@ -154,9 +154,9 @@ func (s *seeding) start(o wire.Ancestry) {
 	s.applied, s.commits, s.term = firstIndex, index, term // the driver has yet to read the snapshot
 	s.r.markers.begin(index)
 	s.r.snapshots.restore(snapshot{
-		id: x.marker, index: index, term: term, user: x.state.User, conf: x.state.Conf, root: x.root, written: true, used: s.now,
+		id: x.marker, index: index, term: term, user: x.state.UserIndex, conf: x.state.Conf, root: x.root, written: true, used: s.now,
 	})
-	s.r.handOut(Apply{Install: &Install{Saved: x.marker, User: x.state.User, Time: x.state.Time}, RaftIndex: s.r.offset + index, Term: term})
+	s.r.handOut(Apply{Install: &Install{Saved: x.marker, UserIndex: x.state.UserIndex, Time: x.state.Time}, RaftIndex: s.r.offset + index, Term: term})
 	s.r.run(x.state.Conf)
 }
 

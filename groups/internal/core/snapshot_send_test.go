@@ -12,7 +12,7 @@ func TestLongFetchIsNotBegunAgain(t *testing.T) {
 	c := newCluster()
 	c.tune = func(cfg *Config) {
 		cfg.Durable, cfg.DurableRemoval = true, 10*time.Minute
-		cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MostEntries, cfg.MostBytes = true, 1<<10, 5, 40, 1<<20
+		cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 5, 40, 1<<20
 	}
 	c.form("a", "b", "c")
 	for _, n := range c.nodes {
@@ -24,7 +24,7 @@ func TestLongFetchIsNotBegunAgain(t *testing.T) {
 		}
 	}
 	work(time.Minute)
-	if !c.leader().status.LogCut {
+	if !c.leader().status.LogCompacted {
 		t.Fatal("the log was not cut")
 	}
 

@@ -23,7 +23,7 @@ type State struct {
 	Index      uint64 // raft index
 	Term       uint64 // of that entry
 	Conf       *raftpb.ConfState
-	User       Index         // commands up to here
+	UserIndex  Index         // commands up to here
 	Time       clock.Time    // of the latest command, zero if none has one
 	Table      *member.Table // with the position of each member's session
 }
@@ -83,7 +83,7 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &s.Index)
 	wirefmt.Uint(c, &s.Term)
 	wire.Conf(c, &s.Conf)
-	wirefmt.Uint(c, &s.User)
+	wirefmt.Uint(c, &s.UserIndex)
 	if version == stateVersion {
 		if wirefmt.Int(c, &s.Time, clock.Most); s.Time == 0 {
 			c.Fail("no time")
@@ -96,14 +96,14 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 // nothing.
 func (r *membership) stateAt(index, term uint64) *State {
 	return &State{
-		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf, User: r.index, Time: r.time, Table: r.table,
+		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf, UserIndex: r.index, Time: r.time, Table: r.table,
 	}
 }
 
 // inherited returns the state that a history has which was forked off behind this one.
 func (s *State) inherited(by wire.Ancestry) *State {
 	return &State{
-		Ancestry: by, MergeState: s.MergeState, Policy: s.Policy, Index: s.Index, Term: s.Term, Conf: firstConf(by.Founders), User: s.User, Time: s.Time,
+		Ancestry: by, MergeState: s.MergeState, Policy: s.Policy, Index: s.Index, Term: s.Term, Conf: firstConf(by.Founders), UserIndex: s.UserIndex, Time: s.Time,
 		Table: member.NewTable(by.Founders, s.Table.Sessions),
 	}
 }
@@ -111,7 +111,7 @@ func (s *State) inherited(by wire.Ancestry) *State {
 // adopt takes over the state of a snapshot in place of what was derived from the log so far.
 func (r *membership) adopt(s *State) {
 	r.ancestry, r.mergeState, r.policy = s.Ancestry, s.MergeState, s.Policy
-	r.table, r.conf, r.index, r.time, r.handed = s.Table, s.Conf, s.User, s.Time, s.Index
+	r.table, r.conf, r.index, r.time, r.handed = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
 	r.clock.Logged(s.Time)
 	if err := r.canApply(r.policy.Types.Last()); err != nil {
 		r.abort(err)

@@ -51,7 +51,7 @@ func TestStateEncoding(t *testing.T) {
 		}
 		s := &State{
 			Ancestry: wire.Ancestry{HistoryID: wire.HistoryID{1, 2}, Founders: []wire.Member{founder}, Policy: drawPolicy(t)}, Policy: drawPolicy(t), MergeState: drawMergeState(t), Index: rapid.Uint64Range(1, 1<<62).Draw(t, "index"),
-			Term: rapid.Uint64Range(1, 1<<62).Draw(t, "term"), Conf: conf, User: rapid.Uint64().Draw(t, "user"), Time: clock.Time(rapid.Int64Range(0, int64(clock.Most)).Draw(t, "time")), Table: tables[0],
+			Term: rapid.Uint64Range(1, 1<<62).Draw(t, "term"), Conf: conf, UserIndex: rapid.Uint64().Draw(t, "user"), Time: clock.Time(rapid.Int64Range(0, int64(clock.Most)).Draw(t, "time")), Table: tables[0],
 		}
 		twin := *s
 		twin.Table = tables[1]
@@ -63,7 +63,7 @@ func TestStateEncoding(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.Equal(got.Encode(), raw) || got.User != s.User || got.Time != s.Time || !reflect.DeepEqual(got.Ancestry, s.Ancestry) || !reflect.DeepEqual(got.MergeState, s.MergeState) || got.Policy != s.Policy || got.Table.Len() != s.Table.Len() || !sameConf(got.Conf, conf) {
+		if !bytes.Equal(got.Encode(), raw) || got.UserIndex != s.UserIndex || got.Time != s.Time || !reflect.DeepEqual(got.Ancestry, s.Ancestry) || !reflect.DeepEqual(got.MergeState, s.MergeState) || got.Policy != s.Policy || got.Table.Len() != s.Table.Len() || !sameConf(got.Conf, conf) {
 			t.Fatalf("got %+v, want %+v", got, s)
 		}
 		for _, row := range s.Table.All() {
@@ -100,7 +100,7 @@ func apply(t *member.Table, op member.Op) { t.Apply(op) }
 
 func FuzzDecodeState(f *testing.F) {
 	founder := wire.Member{ID: 7, Peer: id.PeerID{1}}
-	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: &raftpb.ConfState{Voters: []uint64{7}}, User: 3, Table: tableOf(founder)}
+	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: &raftpb.ConfState{Voters: []uint64{7}}, UserIndex: 3, Table: tableOf(founder)}
 	f.Add(s.Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeState(b)

@@ -80,7 +80,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 		for _, n := range c.nodes {
 			for _, s := range left {
 				if n.dead = !slices.Contains(left, n); n.dead {
-					s.eng.LifeOver(c.now, n.eng.cfg.BootNonce)
+					s.eng.ProcessExited(c.now, n.eng.cfg.BootNonce)
 				}
 			}
 		}

@@ -16,10 +16,10 @@ import (
 // it is, see [clock.Clock.Learn].
 
 // Clocks tells the engine what the clocks of the node show, before the events of that moment.
-func (r *Replica) Clocks(at clock.Reading) { r.clocks = at }
+func (r *Replica) SetClocks(at clock.Reading) { r.clocks = at }
 
 // Learn implements Engine.
-func (r *Replica) Learn(t clock.Time) { r.clock.Learn(r.clocks.Steady, t, 0) }
+func (r *Replica) LearnTime(t clock.Time) { r.clock.Learn(r.clocks.Steady, t, 0) }
 
 // keepTime has a leader's clock follow its wall clock.
 func (l *leading) keepTime() {

@@ -16,13 +16,13 @@ import (
 // read.
 func TestLogsWithoutTime(t *testing.T) {
 	t.Parallel()
-	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: firstConf([]wire.Member{{ID: 7}}), User: 3, Table: tableOf(wire.Member{ID: 7})}
+	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: firstConf([]wire.Member{{ID: 7}}), UserIndex: 3, Table: tableOf(wire.Member{ID: 7})}
 	s.Policy = s.Ancestry.Policy
 	raw := s.Encode()
 	if raw[0] != stateTimeless {
 		t.Errorf("a state without a time has version %d", raw[0])
 	}
-	if got, err := DecodeState(raw); err != nil || got.Time != 0 || got.User != 3 {
+	if got, err := DecodeState(raw); err != nil || got.Time != 0 || got.UserIndex != 3 {
 		t.Errorf("%+v, %v", got, err)
 	}
 	old := calls.AppendRun(nil, &calls.Run{Session: 7, First: 1, Items: []wire.Item{{Count: 1}}})
@@ -49,12 +49,12 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 		c := newCluster()
 		c.form("a", "b", "c")
 		for _, n := range c.nodes {
-			n.eng.Clocks(clock.Reading{Steady: time.Hour, Wall: 20000 * day})
+			n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * day})
 		}
 		c.pass(time.Second) // all have heard the time
 		fs := c.followers()
 		current := fs[1-stopped]
-		current.eng.Clocks(clock.Reading{Steady: time.Hour + 5*time.Second})
+		current.eng.SetClocks(clock.Reading{Steady: time.Hour + 5*time.Second})
 		want := current.eng.timeNow()
 		c.crash(c.leader(), true)
 		if !c.until(10*time.Second, func() bool { return c.leader() != nil && c.leader().status.Online }) {
@@ -78,7 +78,7 @@ func TestTimeOfAnEarlierLeader(t *testing.T) {
 	c := newCluster()
 	c.form("a", "b", "c")
 	for _, n := range c.nodes {
-		n.eng.Clocks(clock.Reading{Steady: time.Hour, Wall: 20000 * clock.Time(24*time.Hour)})
+		n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * clock.Time(24*time.Hour)})
 	}
 	c.pass(time.Second)
 	was, f := c.leader(), c.followers()[0]

@@ -23,11 +23,11 @@ import (
 // The types in force in one history only grow. A history merges into another one once the type in force there has a
 // place for all commands of its own.
 
-// OlderProgram is why the engine of a member ends whose program is too old for the commands of the group.
-type OlderProgram struct{ error }
+// OutdatedProgramError is why the engine of a member ends whose program is too old for the commands of the group.
+type OutdatedProgramError struct{ error }
 
 // Unwrap returns what the program does not know.
-func (e *OlderProgram) Unwrap() error { return e.error }
+func (e *OutdatedProgramError) Unwrap() error { return e.error }
 
 // errUntyped reports a log whose first commands were written before logs had types.
 var errUntyped = errors.New("core: the first commands in the log name no type, and were not written by this version of the program: start the earlier one")
@@ -38,7 +38,7 @@ func (e *env) canApply(inForce string) error {
 		return nil
 	}
 	if err := e.cfg.Covers(e.cfg.Type, inForce); err != nil {
-		return &OlderProgram{err}
+		return &OutdatedProgramError{err}
 	}
 	return nil
 }

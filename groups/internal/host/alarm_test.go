@@ -54,9 +54,9 @@ func TestEngineIsFlushedAgain(t *testing.T) {
 		switch now := g.svc.now(); {
 		case asked == 0:
 			asked = now + 5*time.Millisecond
-			out.Again = asked
+			out.FlushAt = asked
 		case now < asked:
-			out.Again = asked
+			out.FlushAt = asked
 		default:
 			select {
 			case again <- now:

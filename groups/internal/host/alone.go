@@ -14,7 +14,7 @@ const aloneFor = 30 * time.Second
 // founded does so with all.
 func (l *loop) watchAlone(now time.Duration) {
 	s := l.State()
-	if s.Role != core.RoleUnjoined || s.Held || l.svc.peers() > 0 {
+	if s.Role != core.RoleUnjoined || s.BootstrapBlocked || l.svc.peers() > 0 {
 		l.aloneSince = 0
 		return
 	}

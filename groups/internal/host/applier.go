@@ -277,18 +277,18 @@ func (a *applier) blame(failure error, items []core.Item) (before []core.Item, c
 func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	var err error
 	if in.Saved != 0 {
-		a.reading.Set(Remembering, in.User)
-		err = a.snapshots.Restore(in.User)
+		a.reading.Set(Remembering, in.UserIndex)
+		err = a.snapshots.Restore(in.UserIndex)
 		a.reading.Done()
-	} else if err = a.snapshots.Install(fetched, in.User); err == nil {
+	} else if err = a.snapshots.Install(fetched, in.UserIndex); err == nil {
 		a.meter.installed.Inc()
 	}
 	if err != nil {
 		a.fail(err)
 		return false
 	}
-	a.progress.advance(in.User)
-	a.meter.committed.Set(int64(in.User))
+	a.progress.advance(in.UserIndex)
+	a.meter.committed.Set(int64(in.UserIndex))
 	return true
 }
 

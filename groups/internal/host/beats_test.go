@@ -13,7 +13,7 @@ import (
 )
 
 // leaderBeats returns the Beats of a real engine that leads.
-func leaderBeats(t *testing.T) core.Beats {
+func leaderBeats(t *testing.T) core.HeartbeatState {
 	t.Helper()
 	log, err := logstore.Memory().Open(id.ID{}, nil)
 	if err != nil {
@@ -27,14 +27,14 @@ func leaderBeats(t *testing.T) core.Beats {
 		t.Fatal(err)
 	}
 	var out core.Output
-	for now := Tick; out.Beats == (core.Beats{}); now += Tick {
+	for now := Tick; out.Heartbeats == (core.HeartbeatState{}); now += Tick {
 		if now > time.Minute {
 			t.Fatal("the engine does not lead")
 		}
 		e.Tick(now)
 		e.Flush(now, &out)
 	}
-	return out.Beats
+	return out.Heartbeats
 }
 
 // stepWaitsForMutex reports whether a loop is blocked on a mutex while it handles a batch.
@@ -59,7 +59,7 @@ func TestBeatsAreReplacedBeforeSending(t *testing.T) {
 		if len(e.reads) == 0 {
 			return
 		}
-		out.Beats, out.Send = beats, []core.Envelope{{To: id.PeerID{2}, Message: &wire.Raft{}}}
+		out.Heartbeats, out.Send = beats, []core.Envelope{{To: id.PeerID{2}, Message: &wire.Raft{}}}
 		g.mu.Lock()
 		close(locked)
 	}

@@ -31,7 +31,7 @@ func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string)
 	case i < 0:
 		return Rejected, fmt.Errorf("this member sees no conflict with history %q, only with %s", history, strings.Join(names, ", "))
 	}
-	return g.request(ctx, done, &core.Question{Kind: core.AskMerge, History: s.Conflicts[i].HistoryID})
+	return g.request(ctx, done, &core.Request{Kind: core.RequestMerge, History: s.Conflicts[i].HistoryID})
 }
 
 // Merge implements node.Merger.

@@ -436,7 +436,7 @@ func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID
 		default:
 			return false, errors.New("the peer is no member")
 		}
-		_, err := g.Ask(ctx, done, &core.Question{Kind: core.AskRemove, Peer: peer})
+		_, err := g.Ask(ctx, done, &core.Request{Kind: core.RequestRemove, Peer: peer})
 		if _, unanswered := errors.AsType[*Unanswered](err); unanswered {
 			return true, err
 		}

@@ -54,7 +54,7 @@ func (g *Group) askLocked() {
 	now := g.svc.now()
 	var question *wire.Raft
 	if g.asks != nil && g.rest == nil {
-		question, d.index = g.beats.Ask(now, directPatience, d.rounds+1)
+		question, d.index = g.beats.StartRound(now, directPatience, d.rounds+1)
 	}
 	if question == nil {
 		g.leaveToEngineLocked()
@@ -72,7 +72,7 @@ func (g *Group) askLocked() {
 // answeredLocked serves the reads of the round if a message answers its question. It returns false if the message is for
 // the engine.
 func (g *Group) answeredLocked(from *bond.Bond, m *wire.Raft) bool {
-	if !core.AnswersDirect(m) {
+	if !core.IsDirectResponse(m) {
 		return false
 	}
 	d := &g.direct

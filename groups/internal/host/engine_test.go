@@ -45,7 +45,7 @@ type lineEngine struct {
 	failed  []core.Failed
 	imaged  []id.ID
 	fetched []error
-	answers []core.Answer
+	answers []core.Response
 	over    []uint64
 }
 
@@ -58,17 +58,17 @@ func (e *lineEngine) enter() func() {
 }
 
 func (e *lineEngine) Tick(time.Duration)                      { defer e.enter()() }
-func (e *lineEngine) Clocks(clock.Reading)                    { defer e.enter()() }
-func (e *lineEngine) Learn(clock.Time)                        { defer e.enter()() }
-func (e *lineEngine) Wake(time.Duration, *core.Rest)          { defer e.enter()() }
+func (e *lineEngine) SetClocks(clock.Reading)                 { defer e.enter()() }
+func (e *lineEngine) LearnTime(clock.Time)                    { defer e.enter()() }
+func (e *lineEngine) Wake(time.Duration, *core.Quiescence)    { defer e.enter()() }
 func (e *lineEngine) PeerUp(time.Duration, id.PeerID, string) { defer e.enter()() }
 func (e *lineEngine) PeerDown(time.Duration, id.PeerID, bool) { defer e.enter()() }
-func (e *lineEngine) LifeOver(_ time.Duration, nonce uint64) {
+func (e *lineEngine) ProcessExited(_ time.Duration, nonce uint64) {
 	defer e.enter()()
 	e.over = append(e.over, nonce)
 }
-func (e *lineEngine) Listed(time.Duration, []id.PeerID)        { defer e.enter()() }
-func (e *lineEngine) Obstacles(time.Duration, []core.Obstacle) { defer e.enter()() }
+func (e *lineEngine) SetListedPeers(time.Duration, []id.PeerID)   { defer e.enter()() }
+func (e *lineEngine) SetObstacles(time.Duration, []core.Obstacle) { defer e.enter()() }
 func (e *lineEngine) Receive(_ time.Duration, _ id.PeerID, m wire.Message) {
 	defer e.enter()()
 	e.got = append(e.got, m)
@@ -83,10 +83,10 @@ func (e *lineEngine) Read(_ time.Duration, r *core.Read) {
 }
 func (e *lineEngine) Applied(_ time.Duration, raft uint64)   { defer e.enter()(); e.applied = raft }
 func (e *lineEngine) Persisted(time.Duration, uint64, error) { defer e.enter()() }
-func (e *lineEngine) Retire(time.Duration)                   { defer e.enter()(); e.left = true }
+func (e *lineEngine) Shutdown(time.Duration)                 { defer e.enter()(); e.left = true }
 func (e *lineEngine) Fence(time.Duration)                    {}
 
-func (e *lineEngine) Seeded(time.Duration, uint64, []byte, core.Root) {}
+func (e *lineEngine) SeedWritten(time.Duration, uint64, []byte, core.Root) {}
 
 func (e *lineEngine) SnapshotWritten(_ time.Duration, mark uint64, root id.ID) {
 	defer e.enter()()
@@ -98,12 +98,12 @@ func (e *lineEngine) Fetched(_ time.Duration, fetch uint64, state []byte, err er
 	defer e.enter()()
 	e.fetched = append(e.fetched, err)
 }
-func (e *lineEngine) Leave(time.Duration)  { defer e.enter()(); e.left = true }
-func (e *lineEngine) Resign(time.Duration) { defer e.enter()(); e.left = true }
-func (e *lineEngine) Stay(time.Duration)   { e.enter()() }
-func (e *lineEngine) Ask(_ time.Duration, q *core.Question) {
+func (e *lineEngine) Leave(time.Duration)        { defer e.enter()(); e.left = true }
+func (e *lineEngine) RequestLeave(time.Duration) { defer e.enter()(); e.left = true }
+func (e *lineEngine) CancelLeave(time.Duration)  { e.enter()() }
+func (e *lineEngine) HandleRequest(_ time.Duration, q *core.Request) {
 	defer e.enter()()
-	e.answers = append(e.answers, core.Answer{Question: q, Failure: "no"})
+	e.answers = append(e.answers, core.Response{Request: q, Failure: "no"})
 }
 
 // Cancel knows only what has not been committed; a call counts as sent if its payload is "sent".
@@ -129,7 +129,7 @@ func (e *lineEngine) Stop(time.Duration) {
 
 func (e *lineEngine) Flush(_ time.Duration, out *core.Output) {
 	defer e.enter()()
-	*out = core.Output{Left: e.left, Answers: e.answers}
+	*out = core.Output{Left: e.left, Responses: e.answers}
 	out.Failed = e.failed
 	e.failed, e.answers = nil, nil
 	if e.before != nil {

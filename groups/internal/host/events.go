@@ -209,8 +209,8 @@ func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event
 
 // report tells what changed between two states.
 func (l *loop) report(before, after *State) {
-	if before.Held != after.Held {
-		if after.Held {
+	if before.BootstrapBlocked != after.BootstrapBlocked {
+		if after.BootstrapBlocked {
 			l.log.Warn("no group founded", "reason", after.Reason)
 		} else {
 			l.log.Info("no obstacle to founding the group is left, or the group was found")
@@ -285,7 +285,7 @@ func memberLevel(m *core.Member) slog.Level {
 
 // Untaken is commands that a merge did not take over as they are.
 type Untaken struct {
-	core.News
+	core.Event
 	State *transfer.FinalState // nil if the items are all there is
 }
 
@@ -350,9 +350,9 @@ func (d *divergences) list() []*Untaken {
 }
 
 // stateToKeep returns what the reset of a flush has to leave behind, nil if nothing.
-func (l *loop) stateToKeep(news []core.News) *transfer.FinalState {
+func (l *loop) stateToKeep(news []core.Event) *transfer.FinalState {
 	for i := range news {
-		if news[i].Kind == core.NewsDivergence && news[i].State {
+		if news[i].Kind == core.EventDivergence && news[i].State {
 			return l.snapshots.Final()
 		}
 	}

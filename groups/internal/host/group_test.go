@@ -484,9 +484,9 @@ func TestStateIsThereFirst(t *testing.T) {
 			out.Failed = append(out.Failed, core.Failed{Call: c, Reason: core.FailedOffline})
 		}
 		e.calls = nil
-		if len(out.Failed)+len(out.Answers) > 0 {
+		if len(out.Failed)+len(out.Responses) > 0 {
 			e.status = &core.Status{Term: term.Load()}
-			out.News = []core.News{{Kind: core.NewsQuorumLost}}
+			out.Events = []core.Event{{Kind: core.EventQuorumLost}}
 		}
 	}
 	g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
@@ -506,7 +506,7 @@ func TestStateIsThereFirst(t *testing.T) {
 		if n%2 == 0 {
 			g.Do(t.Context(), newTestCall("x"))
 		} else {
-			g.Ask(t.Context(), nil, &core.Question{Kind: core.AskTransfer})
+			g.Ask(t.Context(), nil, &core.Request{Kind: core.RequestTransfer})
 		}
 		if got := g.State().Term; got != n {
 			t.Fatalf("after the outcome of term %d the state shows term %d", n, got)

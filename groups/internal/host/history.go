@@ -40,33 +40,33 @@ func (l *loop) watchOutage(now time.Duration) {
 }
 
 // tell passes on news about the group's history. state is that of a history that has just given way.
-func (l *loop) tell(n *core.News, state *transfer.FinalState) {
+func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 	ev := Event{
 		From: HistoryName(n.From), Into: HistoryName(n.Into), Commands: int(n.Commands), Reason: n.Reason, Lost: n.Lost, Lossy: n.Lossy,
 	}
 	log := l.log.With("from", ev.From, "into", ev.Into)
 	switch n.Kind {
-	case core.NewsAbsorbed:
+	case core.EventAbsorbed:
 		ev.Kind = Merged
 		l.meter.merges.Inc()
 		log.Log(context.Background(), mergeLevel(n), "another history of the group was merged into this one: its commands were applied after those that were here", "commands", n.Commands)
-	case core.NewsMerged:
+	case core.EventMerged:
 		ev.Kind = Merged
 		l.meter.merges.Inc()
 		log.Log(context.Background(), mergeLevel(n), "this history of the group was merged into another one: its commands were applied after those that were there", "commands", n.Commands)
-	case core.NewsDivergence:
+	case core.EventDivergence:
 		ev.Kind, ev.Commands = Divergence, 0
 		for _, it := range n.Items {
 			ev.Commands += it.Count
 		}
-		u := &Untaken{News: *n}
+		u := &Untaken{Event: *n}
 		if n.State {
 			u.State, ev.Commands = state, int(n.Commands)
 		}
 		l.meter.untaken.Add(ev.Commands)
 		l.divergences.add(u)
 		log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
-	case core.NewsForked, core.NewsFollowed:
+	case core.EventForked, core.EventFollowed:
 		ev.Kind = Forked
 		l.meter.forks.Inc()
 		if n.Lossy {
@@ -75,14 +75,14 @@ func (l *loop) tell(n *core.News, state *transfer.FinalState) {
 			log.Info("the group continues without the members that have ended; no command is lost", "reason", n.Reason, "commands", n.Commands)
 		}
 		l.endOutage()
-	case core.NewsQuorumLost:
+	case core.EventQuorumLost:
 		ev.Kind = QuorumLost
 		l.state.change(func(s *State) { l.meter.quorumLost.Set(oneIf(!s.Fenced)) })
 		if s := l.State(); !s.Online {
 			ev.Reason = l.reason(s, nil)
 		}
 		l.outage = outage{since: l.svc.now(), reason: ev.Reason}
-	case core.NewsQuorumBack:
+	case core.EventQuorumRestored:
 		ev.Kind = QuorumRegained
 		if l.outage.told {
 			l.log.Info("the group has a majority again")
@@ -94,7 +94,7 @@ func (l *loop) tell(n *core.News, state *transfer.FinalState) {
 
 // mergeLevel is that of a warning if the history that gave way had commands: they took effect in another order than
 // they were acknowledged.
-func mergeLevel(n *core.News) slog.Level {
+func mergeLevel(n *core.Event) slog.Level {
 	if n.Commands > 0 {
 		return slog.LevelWarn
 	}
@@ -111,8 +111,8 @@ func (g *Group) Diverged() []*Untaken { return g.divergences.list() }
 
 // Ask puts a question to the engine and waits for the answer. It fails like WaitState; the engine may still act on the
 // question then.
-func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Question) (*core.Plan, error) {
-	answer := make(chan core.Answer, 1)
+func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) (*core.Plan, error) {
+	answer := make(chan core.Response, 1)
 	q.Host = answer
 	if err := g.put(q); err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Question)
 }
 
 // put hands a question to the loop. It fails if there will be no answer.
-func (g *Group) put(q *core.Question) error {
+func (g *Group) put(q *core.Request) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.leaving || g.mail.closed {

@@ -123,7 +123,7 @@ type batch struct {
 	cancels []*Call
 	reads   []*Read
 	bulk    []transfer.Event
-	asks    []*core.Question
+	asks    []*core.Request
 	listed  []id.PeerID
 	relist  bool   // listed is to be taken over
 	stored  uint64 // batches of the log up to here are safe, if it is not zero

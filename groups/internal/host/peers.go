@@ -95,7 +95,7 @@ func (l *loop) heard(of lifeOf, nonce uint64) {
 	}
 	x.nonces = append(x.nonces, nonce)
 	if x.over {
-		l.engine.LifeOver(l.svc.now(), nonce)
+		l.engine.ProcessExited(l.svc.now(), nonce)
 	}
 }
 
@@ -107,7 +107,7 @@ func (l *loop) processEnded(of lifeOf) {
 	}
 	x.over = true
 	for _, nonce := range x.nonces {
-		l.engine.LifeOver(l.svc.now(), nonce)
+		l.engine.ProcessExited(l.svc.now(), nonce)
 	}
 }
 

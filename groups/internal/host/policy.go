@@ -15,8 +15,8 @@ import (
 
 // Configure has the group take over the parts of a policy that are wished for, and waits until this member has applied
 // the change. resolve is for a wish for core.MergeResolve. If it fails, outcome says whether there may be an effect.
-func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.Wish, resolve func([]core.Item) []core.Resolved) (outcome core.Failure, err error) {
-	outcome, err = g.request(ctx, done, &core.Question{Kind: core.AskPolicy, Wish: w, Resolve: resolve})
+func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.PolicyUpdate, resolve func([]core.Item) []core.Resolved) (outcome core.Failure, err error) {
+	outcome, err = g.request(ctx, done, &core.Request{Kind: core.RequestPolicy, Update: w, Resolve: resolve})
 	if err == nil {
 		g.granted(w)
 	}
@@ -25,8 +25,8 @@ func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.Wish
 
 // request gives the engine a question that can be withdrawn, waits for the answer, and withdraws the question when ctx
 // ends. If it fails, outcome says whether there may be an effect.
-func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Question) (outcome core.Failure, err error) {
-	answer := make(chan core.Answer, 1)
+func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Request) (outcome core.Failure, err error) {
+	answer := make(chan core.Response, 1)
 	q.Host = answer
 	if err := g.put(q); err != nil {
 		return core.FailedClosed, err
@@ -48,7 +48,7 @@ func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Quest
 			return core.FailedUnknown, g.End()
 		case <-given:
 			given = nil
-			if err := g.put(&core.Question{Kind: core.AskWithdraw, Of: q}); err != nil {
+			if err := g.put(&core.Request{Kind: core.RequestCancel, Target: q}); err != nil {
 				return core.FailedUnknown, context.Cause(ctx)
 			}
 		}
@@ -56,10 +56,10 @@ func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Quest
 }
 
 // granted notes that the group has what this member wished for, so that what it was started with does not count any more.
-func (g *Group) granted(w core.Wish) {
+func (g *Group) granted(w core.PolicyUpdate) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.wish = core.Wish{Parts: g.wish.Parts | w.Parts, Policy: w.On(g.wish.Policy)}
+	g.wish = core.PolicyUpdate{Parts: g.wish.Parts | w.Parts, Policy: w.ApplyTo(g.wish.Policy)}
 }
 
 // unmet returns which parts of the group's policy are others than this member was started with, also as text.
@@ -70,7 +70,7 @@ func (g *Group) unmet(s *State) (core.Parts, string) {
 	g.mu.Lock()
 	w := g.wish
 	g.mu.Unlock()
-	parts := w.Unmet(s.Policy)
+	parts := w.Diff(s.Policy)
 	if parts == 0 {
 		return 0, ""
 	}
@@ -116,9 +116,9 @@ func (g *Group) impatient(wait time.Duration) string {
 
 // reportPolicy logs changes of the policy, and once what the group does not have as this member was started.
 func (l *loop) reportPolicy(before, after *State) {
-	if after.Patient != 0 && after.Patient != l.patient {
-		l.patient = after.Patient
-		l.log.Warn(l.impatient(after.Patient))
+	if after.ExtendedTimeout != 0 && after.ExtendedTimeout != l.patient {
+		l.patient = after.ExtendedTimeout
+		l.log.Warn(l.impatient(after.ExtendedTimeout))
 	}
 	l.followTypes(before, after)
 	if !after.Online {

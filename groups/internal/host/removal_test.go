@@ -25,8 +25,8 @@ func TestRemovalThroughAMove(t *testing.T) {
 		asked := 0
 		e := &lineEngine{status: &core.Status{Role: core.RoleFollower, HistoryID: core.HistoryID{1}, Online: true, Members: with}}
 		e.before = func(out *core.Output) {
-			for i := range out.Answers {
-				out.Answers[i].Failure = ""
+			for i := range out.Responses {
+				out.Responses[i].Failure = ""
 				if asked < len(then) {
 					e.status = &then[asked]
 				}

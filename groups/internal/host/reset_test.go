@@ -118,8 +118,8 @@ func TestResetAfterSavedImage(t *testing.T) {
 	e := &lineEngine{t: t, before: func(out *core.Output) {
 		if first {
 			first = false
-			out.Apply = append(out.Apply, core.Apply{RaftIndex: 7, Install: &core.Install{Saved: 1, User: 4}})
-			out.Reset, out.Before = true, 1
+			out.Apply = append(out.Apply, core.Apply{RaftIndex: 7, Install: &core.Install{Saved: 1, UserIndex: 4}})
+			out.Reset, out.ResetAfter = true, 1
 			out.Drop = append(out.Drop, 1)
 		}
 	}}

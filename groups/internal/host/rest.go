@@ -14,7 +14,7 @@ import (
 
 // byItself is what the driver may answer without the engine, until the next Flush.
 type byItself struct {
-	beats core.Beats
+	beats core.HeartbeatState
 	lease core.Lease
 	asks  *bond.Bond // to the peer that beats.Ask is for, nil if there is none
 }
@@ -45,7 +45,7 @@ func (l *loop) restLocked() {
 }
 
 // wakeLocked ends the rest and returns it, nil if there was none.
-func (g *Group) wakeLocked() *core.Rest {
+func (g *Group) wakeLocked() *core.Quiescence {
 	x := g.rest
 	if x != nil {
 		g.rest = nil
@@ -63,9 +63,9 @@ func (g *Group) tick(turn int, round *bond.Round) {
 		return
 	}
 	if x := g.rest; x != nil && !g.mail.looping && !g.mail.window.shut && !x.Tick() {
-		if x.Leads && turn%x.Every == 0 {
+		if x.IsLeader && turn%x.HeartbeatTicks == 0 {
 			for _, b := range g.pulse {
-				round.Pulse(b, wire.Pulse{Member: x.Member, Term: x.Term})
+				round.Pulse(b, wire.Pulse{Member: x.Leader, Term: x.Term})
 			}
 		}
 		g.mu.Unlock()
@@ -97,8 +97,8 @@ func (g *Group) beat(b *bond.Bond, m wire.Message) bool {
 		g.mu.Unlock()
 		return true
 	}
-	answer, later := g.beats.Take(b.Peer(), x)
-	if later && (g.rest == nil || !g.rest.Hear(b.Peer())) { // for an engine at rest it is a pulse
+	answer, later := g.beats.Handle(b.Peer(), x)
+	if later && (g.rest == nil || !g.rest.MarkAlive(b.Peer())) { // for an engine at rest it is a pulse
 		g.mail.in.keepBeat(peerEvent{kind: peerMessage, bond: b, msg: m})
 	}
 	g.mu.Unlock()
@@ -111,7 +111,7 @@ func (g *Group) beat(b *bond.Bond, m wire.Message) bool {
 // Pulse implements bond.Sink.
 func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (answer bool) {
 	g.mu.Lock()
-	if x := g.rest; x != nil && !x.Leads && g.pulse[0] == b && x.Pulse(b.Peer(), &m) {
+	if x := g.rest; x != nil && !x.IsLeader && g.pulse[0] == b && x.HandlePulse(b.Peer(), &m) {
 		g.mu.Unlock()
 		return true
 	}
@@ -123,7 +123,7 @@ func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (answer bool) {
 // Pulsed implements bond.Sink.
 func (g *Group) Pulsed(b *bond.Bond, m wire.Pulsed) {
 	g.mu.Lock()
-	if x := g.rest; x != nil && x.Leads && x.Pulsed(b.Peer(), &m) {
+	if x := g.rest; x != nil && x.IsLeader && x.HandlePulsed(b.Peer(), &m) {
 		g.mu.Unlock()
 		return
 	}

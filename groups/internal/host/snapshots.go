@@ -98,9 +98,9 @@ func (l *loop) snapshotEvent(ev *transfer.Event) {
 		e.FetchProgress(now, ev.ID, ev.Done, ev.Total)
 	case transfer.Seeded:
 		if ev.Now != nil {
-			e.Learn(clock.Of(ev.Now()))
+			e.LearnTime(clock.Of(ev.Now()))
 		}
-		e.Seeded(now, ev.ID, ev.State, ev.Root)
+		e.SeedWritten(now, ev.ID, ev.State, ev.Root)
 		l.seedEnded(ev.Err)
 	case transfer.Fetched:
 		e.Fetched(now, ev.ID, ev.State, ev.Err)
@@ -258,7 +258,7 @@ func prepareSeed(cfg *GroupConfig, log logstore.Log) (pending bool, err error) {
 			return false, fmt.Errorf("groups: %s is to begin with a backup: %w", cfg.label(), transfer.ErrNotSnapshotter)
 		}
 	}
-	cfg.Engine.Seeds = cfg.StartFrom || backup != nil
+	cfg.Engine.HasSeed = cfg.StartFrom || backup != nil
 	return backup != nil, nil
 }
 

@@ -81,7 +81,7 @@ func (b *stateBoard) end(now time.Duration, cause error, done func()) (before *S
 		if s.Online {
 			s.Since = now
 		}
-		s.Online, s.Held = false, false
+		s.Online, s.BootstrapBlocked = false, false
 		s.Role = core.RoleUnjoined
 		s.Leader = id.PeerID{}
 		s.Reason = cause.Error()

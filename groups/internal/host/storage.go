@@ -463,7 +463,7 @@ func ReadOffline(log logstore.Log, begin func(state io.Reader, index core.Index,
 				return errors.New("the snapshot that the log continues from is missing")
 			}
 			begun = true
-			return begin(state, in.User, in.Time)
+			return begin(state, in.UserIndex, in.Time)
 		}
 		if !begun {
 			begun = true

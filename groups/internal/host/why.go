@@ -24,7 +24,7 @@ const whyMost = 3
 // cannot know, since it sees only bonds that are up: which peers are refused, and that there are others that may be in
 // another group by mistake.
 func (g *Group) Why(s *State) string {
-	if s.Online || s.Ended != nil || s.Fenced || s.Held {
+	if s.Online || s.Ended != nil || s.Fenced || s.BootstrapBlocked {
 		return s.Reason // nothing else matters, or it names all that is refused
 	}
 	refused := g.Refusals()
@@ -170,12 +170,12 @@ func (g *Group) Note(s *State) string {
 	if parts == core.PartExpect { // counts only while a group begins
 		unmet = ""
 	}
-	for _, text := range []string{g.namesakeWarning(), g.upgrading(s), unmet, g.impatient(s.Patient)} {
+	for _, text := range []string{g.namesakeWarning(), g.upgrading(s), unmet, g.impatient(s.ExtendedTimeout)} {
 		if text != "" {
 			notes = append(notes, text)
 		}
 	}
-	if text := g.svc.strangers(); text != "" && !s.Held {
+	if text := g.svc.strangers(); text != "" && !s.BootstrapBlocked {
 		notes = append(notes, text)
 	}
 	return strings.Join(notes, "; ")
@@ -262,7 +262,7 @@ func (l *loop) obstacles() []core.Obstacle {
 func (l *loop) knownObstacles() []core.Obstacle {
 	var refused, silent []core.Obstacle
 	add := func(isRefused, isListed bool, format string, args ...any) {
-		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Refused: isRefused, Listed: isListed}
+		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Rejected: isRefused, Listed: isListed}
 		if isRefused {
 			refused = append(refused, o)
 		} else {
@@ -271,7 +271,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 	}
 	if own := l.State().Refused; own != "" {
 		text := fmt.Sprintf("the group's validators refuse this node's own ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
-		refused = append(refused, core.Obstacle{Text: text, Refused: true, Listed: true, Ticket: true})
+		refused = append(refused, core.Obstacle{Text: text, Rejected: true, Listed: true, Ticket: true})
 	} else if l.svc.mesh.Judging(l.cfg.ID) {
 		add(true, true, "the group's validators are checking this node's own ticket")
 	}
@@ -336,7 +336,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 	}
 	shown, more := all[:whyMost:whyMost], all[whyMost:]
 	return append(shown, core.Obstacle{
-		Text: fmt.Sprintf("and %d more peers", len(more)), Refused: more[0].Refused,
+		Text: fmt.Sprintf("and %d more peers", len(more)), Rejected: more[0].Rejected,
 		Listed: !slices.ContainsFunc(more, func(o core.Obstacle) bool { return !o.Listed }),
 	})
 }

@@ -17,32 +17,32 @@ func (n *Node) beat(from *Node, m wire.Message) bool {
 	case *wire.Raft:
 		return n.confirm(from, m)
 	case *wire.Pulse:
-		if n.rest == nil || len(n.mailbox) > 0 || !n.rest.Pulse(from.Peer, m) {
+		if n.rest == nil || len(n.mailbox) > 0 || !n.rest.HandlePulse(from.Peer, m) {
 			return false
 		}
 		n.post(core.Envelope{To: from.Peer, Message: &wire.Pulsed{Term: m.Term}})
 		return true
 	case *wire.Pulsed:
-		return n.rest != nil && len(n.mailbox) == 0 && n.rest.Pulsed(from.Peer, m)
+		return n.rest != nil && len(n.mailbox) == 0 && n.rest.HandlePulsed(from.Peer, m)
 	}
 	return false
 }
 
 // confirm does with a heartbeat of a read round what [core.Beats] allows.
 func (n *Node) confirm(from *Node, m *wire.Raft) bool {
-	if core.AnswersDirect(m) {
+	if core.IsDirectResponse(m) {
 		n.answered(from, m)
 		return true
 	}
-	answer, later := n.beats.Take(from.Peer, m)
+	answer, later := n.beats.Handle(from.Peer, m)
 	for i := 0; n.w.Bugs.StaleBeats && answer == nil && i < len(n.past); i++ {
-		answer, later = n.past[i].Take(from.Peer, m)
+		answer, later = n.past[i].Handle(from.Peer, m)
 	}
 	if answer != nil {
 		n.w.answered++
 		n.post(core.Envelope{To: from.Peer, Message: answer})
 	}
-	if later && (n.rest == nil || !n.rest.Hear(from.Peer)) {
+	if later && (n.rest == nil || !n.rest.MarkAlive(from.Peer)) {
 		n.kept[n.bonds[from.Index]] = func() { n.eng.Receive(n.clock(), from.Peer, m) }
 	}
 	return later

@@ -11,7 +11,7 @@ import (
 
 // Bugs are put in on purpose, to see that the checks find them: some in the engine, the others around it.
 type Bugs struct {
-	Core core.Flaws
+	Core core.InjectedBugs
 
 	DoubleApply bool // an item is applied twice now and then
 	LoseApply   bool // an item is skipped now and then

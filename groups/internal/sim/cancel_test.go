@@ -65,7 +65,7 @@ func TestCallOfTwoHistoriesAgo(t *testing.T) {
 	if !w.Until(30*time.Second, func() bool {
 		for i, n := range few {
 			for _, x := range n.News {
-				if x.Kind == core.NewsFollowed {
+				if x.Kind == core.EventFollowed {
 					follower = i
 				}
 			}
@@ -76,7 +76,7 @@ func TestCallOfTwoHistoriesAgo(t *testing.T) {
 	}
 	w.Heal()
 	x := few[follower]
-	if !w.Until(30*time.Second, func() bool { return x.News[len(x.News)-1].Kind == core.NewsMerged }) {
+	if !w.Until(30*time.Second, func() bool { return x.News[len(x.News)-1].Kind == core.EventMerged }) {
 		t.Fatalf("the fork does not give way: %v", r.describe())
 	}
 	w.Cancel(first[follower])

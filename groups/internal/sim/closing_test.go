@@ -14,9 +14,9 @@ func TestVotesOfClosingMachines(t *testing.T) {
 	for seed := uint64(1); seed <= sample(40); seed++ {
 		voters := 3 + 2*int(seed%2)
 		s := durableStage(t, seed, 3)
-		wish := core.Wish{Parts: core.PartMaxVoters, Policy: core.Policy{MaxVoters: voters}}
+		wish := core.PolicyUpdate{Parts: core.PartMaxVoters, Policy: core.Policy{MaxVoters: voters}}
 		s.leader().do(func() {
-			s.leader().eng.Ask(s.leader().clock(), &core.Question{Kind: core.AskPolicy, Wish: wish, Host: func(core.Answer) {}})
+			s.leader().eng.HandleRequest(s.leader().clock(), &core.Request{Kind: core.RequestPolicy, Update: wish, Host: func(core.Response) {}})
 		})
 		for i := range 3 {
 			s.Disks[3+i] = s.newDisk()
@@ -29,7 +29,7 @@ func TestVotesOfClosingMachines(t *testing.T) {
 		s.Run(2 * time.Second)
 		began := s.Now()
 		for _, n := range s.nodes[:3] {
-			n.do(func() { n.eng.Retire(n.clock()) })
+			n.do(func() { n.eng.Shutdown(n.clock()) })
 			s.Run(time.Duration(s.Rng.IntN(300)) * time.Millisecond)
 		}
 		for _, n := range s.nodes[:3] {
@@ -64,7 +64,7 @@ func TestVoteOfRestartedMachine(t *testing.T) {
 				limit += 100 * time.Millisecond // until another one leads
 			}
 			began := s.Now()
-			n.do(func() { n.eng.Retire(n.clock()) })
+			n.do(func() { n.eng.Shutdown(n.clock()) })
 			s.within(3*time.Second, "end of a machine", func() bool { return n.Left })
 			if took := s.Now() - began; took > limit {
 				t.Errorf("seed %d: closing one of %d took %v", seed, nodes, took)
@@ -96,7 +96,7 @@ func TestAllMachinesClose(t *testing.T) {
 		s.add(s.leader(), time.Second)
 		began := s.Now()
 		for _, n := range s.nodes {
-			n.do(func() { n.eng.Retire(n.clock()) })
+			n.do(func() { n.eng.Shutdown(n.clock()) })
 			s.Run(time.Duration(s.Rng.IntN(20)) * time.Millisecond)
 		}
 		for _, n := range s.nodes {

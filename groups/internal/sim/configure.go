@@ -31,12 +31,12 @@ func (s *Scenario) configure(n *Node) {
 	}
 	s.changes++
 	mark := time.Hour + time.Duration(s.changes)
-	wish := core.Wish{Parts: core.PartAvailable, Policy: core.Policy{Available: mark}}
+	wish := core.PolicyUpdate{Parts: core.PartAvailable, Policy: core.Policy{Available: mark}}
 	if w.Rng.IntN(2) == 0 {
 		wish.Parts |= core.PartMaxVoters
 		wish.Policy.MaxVoters = 1 + w.Rng.IntN(6)
 	}
-	q := &core.Question{Kind: core.AskPolicy, Wish: wish, Host: func(a core.Answer) {
+	q := &core.Request{Kind: core.RequestPolicy, Update: wish, Host: func(a core.Response) {
 		switch {
 		case a.Failure == "":
 			s.Stats.Configured++
@@ -48,10 +48,10 @@ func (s *Scenario) configure(n *Node) {
 		}
 	}}
 	w.tracef("%v configures %+v", n, wish)
-	n.do(func() { n.eng.Ask(n.clock(), q) })
+	n.do(func() { n.eng.HandleRequest(n.clock(), q) })
 	if w.Rng.IntN(3) == 0 {
 		w.After(time.Duration(w.Rng.IntN(1000))*time.Millisecond, func() {
-			n.do(func() { n.eng.Ask(n.clock(), &core.Question{Kind: core.AskWithdraw, Of: q}) })
+			n.do(func() { n.eng.HandleRequest(n.clock(), &core.Request{Kind: core.RequestCancel, Target: q}) })
 		})
 	}
 }

@@ -25,7 +25,7 @@ func newInstallations(t *testing.T, expect int, onDisk, released [2]bool) *insta
 	s.Program = "1"
 	s.Tune = func(c *core.Config) {
 		if i := int(c.Self[0]) - 1; i < 4 {
-			c.Flaws.MergeAll = released[i/2]
+			c.Bugs.MergeAll = released[i/2]
 		}
 	}
 	s.isolate(func(i int) int { return i / 2 }, 4)
@@ -80,11 +80,11 @@ func (x *installations) reportsConflict(n *Node, with core.HistoryID) {
 }
 
 // order asks a member to merge with another history and waits for the answer.
-func (x *installations) order(n *Node, other core.HistoryID) (answer core.Answer) {
+func (x *installations) order(n *Node, other core.HistoryID) (answer core.Response) {
 	x.t.Helper()
-	q := &core.Question{Kind: core.AskMerge, History: other, Host: func(a core.Answer) { answer = a }}
-	n.do(func() { n.eng.Ask(n.clock(), q) })
-	x.within(30*time.Second, "answer", func() bool { return answer.Question != nil })
+	q := &core.Request{Kind: core.RequestMerge, History: other, Host: func(a core.Response) { answer = a }}
+	n.do(func() { n.eng.HandleRequest(n.clock(), q) })
+	x.within(30*time.Second, "answer", func() bool { return answer.Request != nil })
 	return answer
 }
 

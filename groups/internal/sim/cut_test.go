@@ -12,7 +12,7 @@ import (
 
 // cutting makes engines cut their logs at once.
 func cutting(c *core.Config) {
-	c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = true, 1<<10, 2, 4, 1<<20
+	c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 2, 4, 1<<20
 }
 
 // TestRivalsWithCutLogs plays rival histories, and histories that went on through partitions, whose logs are cut all the
@@ -33,12 +33,12 @@ func TestRivalsWithCutLogs(t *testing.T) {
 					states += len(x.Kept)
 					for _, news := range x.News {
 						switch news.Kind {
-						case core.NewsMerged:
+						case core.EventMerged:
 							merges++
 							if !news.Lossy {
 								kept++
 							}
-						case core.NewsForked:
+						case core.EventForked:
 							forks++
 						}
 					}
@@ -78,7 +78,7 @@ func TestForkIsOneStep(t *testing.T) {
 		}
 		s.within(20*time.Second, "three voters", func() bool { return s.Whole() && s.leader().Status.Voters == 3 })
 		n, sum := s.nodes[0], 0
-		for try := 0; !n.Status.LogCut; try++ { // snapshots fail now and then
+		for try := 0; !n.Status.LogCompacted; try++ { // snapshots fail now and then
 			if try == 10 {
 				t.Fatalf("seed %d: the log is not cut: %d to %d", seed, n.Status.LogFirst, n.Status.LogLast)
 			}

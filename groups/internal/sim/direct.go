@@ -26,8 +26,8 @@ func (n *Node) ask(r *core.Read) bool {
 	if d.read != nil || n.paused || n.rest != nil || n.w.Rng.IntN(8) == 0 {
 		return false
 	}
-	question, index := n.beats.Ask(0, time.Hour, d.rounds+1) // whether it pays does not count here
-	to := n.beats.Asks()
+	question, index := n.beats.StartRound(0, time.Hour, d.rounds+1) // whether it pays does not count here
+	to := n.beats.DirectPeer()
 	if question == nil || n.bonds[int(to[0])-1] == nil {
 		return false
 	}

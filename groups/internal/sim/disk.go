@@ -76,7 +76,7 @@ type lasting struct{ logstore.Images }
 func (lasting) Lasting() bool { return true }
 
 // saved returns the snapshots of earlier lives, and makes them ones of this life.
-func (n *Node) saved() (out []core.Saved) {
+func (n *Node) saved() (out []core.SavedSnapshot) {
 	for _, index := range slices.Sorted(maps.Keys(n.disk.snapshots)) {
 		s := n.disk.snapshots[index]
 		state, err := core.DecodeState(s.engine)
@@ -86,7 +86,7 @@ func (n *Node) saved() (out []core.Saved) {
 		marker := uint64(len(out) + 1)
 		n.snapshots[marker] = s
 		n.at[marker] = index
-		out = append(out, core.Saved{Marker: marker, State: state, Root: s.root})
+		out = append(out, core.SavedSnapshot{Marker: marker, State: state, Root: s.root})
 	}
 	return out
 }
@@ -223,7 +223,7 @@ func (s *Scenario) close(n *Node) {
 	w := s.World
 	s.Stats.Closes++
 	w.tracef("%v closes", n)
-	n.do(func() { n.eng.Retire(n.clock()) })
+	n.do(func() { n.eng.Shutdown(n.clock()) })
 	var wait func()
 	wait = func() {
 		switch {

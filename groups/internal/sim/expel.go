@@ -80,7 +80,7 @@ func (s *Scenario) expel(asker *Node, peer id.PeerID, end time.Duration) {
 	was := is()
 	if was {
 		asker.do(func() {
-			asker.eng.Ask(asker.clock(), &core.Question{Kind: core.AskRemove, Peer: peer, Host: func(core.Answer) {}})
+			asker.eng.HandleRequest(asker.clock(), &core.Request{Kind: core.RequestRemove, Peer: peer, Host: func(core.Response) {}})
 		})
 	}
 	w.After(expelAgain, func() {

@@ -61,7 +61,7 @@ func TestRashExpelling(t *testing.T) {
 	caught := 0
 	const n = 20
 	for seed := range uint64(n) {
-		_, err := playExpels(t, seed, AllDisks, Bugs{Core: core.Flaws{RashExpelling: true}}, time.Second)
+		_, err := playExpels(t, seed, AllDisks, Bugs{Core: core.InjectedBugs{UnsafeExpel: true}}, time.Second)
 		if err != nil && !errors.Is(err, errUnchecked) {
 			if caught++; caught == 1 {
 				t.Logf("seed %d: %.200v", seed, err)

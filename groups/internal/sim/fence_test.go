@@ -58,11 +58,11 @@ func TestConfigureAfterFence(t *testing.T) {
 	s := newStage(t, 1, 3)
 	s.fence(s.nodes...)
 	for _, n := range s.nodes {
-		var got *core.Answer
-		q := &core.Question{
-			Kind: core.AskPolicy, Wish: core.Wish{Parts: core.PartExpect, Policy: core.Policy{Expect: 3}}, Host: func(a core.Answer) { got = &a },
+		var got *core.Response
+		q := &core.Request{
+			Kind: core.RequestPolicy, Update: core.PolicyUpdate{Parts: core.PartExpect, Policy: core.Policy{Expect: 3}}, Host: func(a core.Response) { got = &a },
 		}
-		n.do(func() { n.eng.Ask(n.clock(), q) })
+		n.do(func() { n.eng.HandleRequest(n.clock(), q) })
 		s.within(2*time.Second, "answer", func() bool { return got != nil })
 		if got.Failure == "" || got.Outcome != core.FailedFenced {
 			t.Errorf("answer %+v", got)

@@ -13,7 +13,7 @@ import (
 
 // playFounding has members with disks found a group of which all are expected, and crashes and cuts them off while they
 // do: most of all those that have just promised or voted. There must never be a second history.
-func playFounding(t *testing.T, seed uint64, flaws core.Flaws) (crashes int, err error) {
+func playFounding(t *testing.T, seed uint64, flaws core.InjectedBugs) (crashes int, err error) {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 20 * time.Millisecond})
 	w.Bugs.Core = flaws
@@ -99,7 +99,7 @@ func playFounding(t *testing.T, seed uint64, flaws core.Flaws) (crashes int, err
 func TestFounding(t *testing.T) {
 	crashes := 0
 	for seed := *first; seed < *first+uint64(*seeds); seed++ {
-		n, err := playFounding(t, seed, core.Flaws{})
+		n, err := playFounding(t, seed, core.InjectedBugs{})
 		crashes += n
 		if err != nil {
 			t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestFounding -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, seed)
@@ -119,7 +119,7 @@ func TestForgottenBallot(t *testing.T) {
 		n = uint64(*rates)
 	}
 	for seed := uint64(1); seed <= n && (caught == 0 || *rates > 0); seed++ {
-		if _, err := playFounding(t, seed, core.Flaws{ForgetBallot: true}); err != nil && strings.Contains(err.Error(), "others in") {
+		if _, err := playFounding(t, seed, core.InjectedBugs{ForgetBallot: true}); err != nil && strings.Contains(err.Error(), "others in") {
 			if caught++; caught == 1 {
 				t.Logf("seed %d: %v", seed, err)
 			}

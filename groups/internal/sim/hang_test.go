@@ -13,7 +13,7 @@ import (
 // playHang has the disk of one of three voters, mostly the leader's, take writes and confirm none. The others must take
 // more commands than a leader holds without applying them, take in a member and give it the vote, and let one go. Once
 // the disk works again its member must be online.
-func playHang(t *testing.T, seed uint64, flaws core.Flaws) error {
+func playHang(t *testing.T, seed uint64, flaws core.InjectedBugs) error {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
 	w.Bugs.Core = flaws
@@ -87,7 +87,7 @@ func playHang(t *testing.T, seed uint64, flaws core.Flaws) error {
 // A member whose disk confirms no writes does not hold up the others.
 func TestHungDisk(t *testing.T) {
 	for seed := *first; seed < *first+sample(40); seed++ {
-		if err := playHang(t, seed, core.Flaws{}); err != nil {
+		if err := playHang(t, seed, core.InjectedBugs{}); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
@@ -97,7 +97,7 @@ func TestHungDisk(t *testing.T) {
 func TestTrustedDisk(t *testing.T) {
 	injectsBugs(t)
 	for seed := range uint64(10) {
-		if err := playHang(t, seed, core.Flaws{TrustDisk: true}); err == nil {
+		if err := playHang(t, seed, core.InjectedBugs{IgnoreStalledDisks: true}); err == nil {
 			t.Errorf("seed %d found nothing", seed)
 		} else if seed == 1 {
 			t.Logf("%.300v", err)

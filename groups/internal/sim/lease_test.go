@@ -12,9 +12,9 @@ import (
 // playLeases runs one seed with leaders that hold leases.
 func playLeases(t *testing.T, seed uint64, disks Disks, bugs Bugs) (*Scenario, error) {
 	cryptotest.SetGlobalRandom(t, seed)
-	bugs.Core.Impatient = seed%2 == 0
+	bugs.Core.NoLeaseMargin = seed%2 == 0
 	s := &Scenario{Seed: seed, Bugs: bugs, Length: 60 * time.Second, Check: 10 * time.Second, World: New(seed, Network{}), Disks: disks}
-	s.World.LeaseError = core.LeaseErrorLeast
+	s.World.LeaseError = core.MinLeaseError
 	if *trace {
 		s.World.Keep()
 	}
@@ -59,8 +59,8 @@ func TestBrokenLeases(t *testing.T) {
 		first uint64 // seed to begin with, near one that finds it
 		bugs  Bugs
 	}{
-		{"members do not keep their promises", 1, Bugs{Core: core.Flaws{BreakPromises: true}}},
-		{"a leader that hands over keeps its lease", 1, Bugs{Core: core.Flaws{KeepLease: true}}},
+		{"members do not keep their promises", 1, Bugs{Core: core.InjectedBugs{BreakPromises: true}}},
+		{"a leader that hands over keeps its lease", 1, Bugs{Core: core.InjectedBugs{KeepLease: true}}},
 		{"the clock of leases stands still while the machine is suspended", 58, Bugs{StoppedClock: true}},
 		{"clocks differ by more than members were told", 70, Bugs{WrongClocks: true}},
 		{"leaders trust clocks that are corrected", 1, Bugs{TrustClocks: true}},

@@ -23,7 +23,7 @@ func TestLeaveWhileOtherStarts(t *testing.T) {
 		}
 		w.Crash(w.nodes[0], false)
 		goes := w.nodes[1]
-		goes.do(func() { goes.eng.Resign(goes.clock()) })
+		goes.do(func() { goes.eng.RequestLeave(goes.clock()) })
 		w.Run(time.Duration(w.Rng.IntN(5000)) * time.Millisecond)
 		w.Start(0, core.Normal, 2)
 		if !w.Until(60*time.Second, func() bool { return goes.Left }) {

@@ -40,11 +40,11 @@ type Node struct {
 	woken        bool          // will look into the mailbox
 	slept        time.Duration // the machine was suspended, by its own clock, which stood still meanwhile
 	wake         func()        // ends that
-	rest         *core.Rest
+	rest         *core.Quiescence
 	again        time.Duration // clock at which the engine is flushed again, zero: it need not be
 	lease        core.Lease
-	beats        core.Beats
-	past         []core.Beats // that were replaced, for Bugs.StaleBeats
+	beats        core.HeartbeatState
+	past         []core.HeartbeatState // that were replaced, for Bugs.StaleBeats
 	direct       direct
 	kept         map[*bond]func() // heartbeats that the engine gets with whatever comes next
 	turn         int              // ticks since it was started
@@ -69,7 +69,7 @@ type Node struct {
 	first     *snapshot // with which the engine begins
 	ready     *snapshot // fetched, and not installed
 	seeding   uint64    // marker of the snapshot that a history is to begin with, while it is written
-	News      []core.News
+	News      []core.Event
 	Kept      [][]Entry // what was applied in histories that gave way and whose commands were not all in the log
 }
 
@@ -95,7 +95,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 		Tick: tick, Heartbeat: 5 * tick, ElectionTimeout: 20 * tick,
 		BootstrapDelay: 3 * time.Second, VolatileRemoval: 10 * time.Second, DurableRemoval: 5 * time.Minute, Patience: 10 * time.Second,
 		MaxVoters: 5, MaxInflight: 4, MaxEntryBytes: 1 << 20, MaxPendingCalls: 1024, MaxPendingBytes: 8 << 20,
-		MaxUncommitted: 64 << 20, Durable: n.disk != nil, Seeds: n.w.Begin != nil, Flaws: n.w.Bugs.Core,
+		MaxUncommitted: 64 << 20, Durable: n.disk != nil, HasSeed: n.w.Begin != nil, Bugs: n.w.Bugs.Core,
 	}
 	if n.w.Bugs.SameID {
 		cfg.BootNonce, cfg.Seed = uint64(n.Index)+1, uint64(n.Index)+1
@@ -222,7 +222,7 @@ func (n *Node) drain() {
 	}
 	box := n.mailbox
 	n.mailbox = nil
-	n.eng.Clocks(n.clocks())
+	n.eng.SetClocks(n.clocks())
 	if x := n.rest; x != nil {
 		n.rest = nil
 		n.eng.Wake(n.clock(), x)
@@ -281,9 +281,9 @@ func (n *Node) tick() {
 		})
 	default:
 		n.w.rested++
-		if x.Leads && n.turn%x.Every == 0 {
+		if x.IsLeader && n.turn%x.HeartbeatTicks == 0 {
 			for _, who := range x.Peers {
-				n.post(core.Envelope{To: who, Message: &wire.Pulse{Member: x.Member, Term: x.Term}})
+				n.post(core.Envelope{To: who, Message: &wire.Pulse{Member: x.Leader, Term: x.Term}})
 			}
 		}
 	}
@@ -294,9 +294,9 @@ func (n *Node) tick() {
 func (n *Node) flush() {
 	n.eng.Flush(n.clock(), &n.out)
 	out := &n.out
-	n.rest = out.Rest
+	n.rest = out.Quiescence
 	n.lease = out.Lease
-	if n.again = out.Again; n.again != 0 {
+	if n.again = out.FlushAt; n.again != 0 {
 		at := n.again
 		n.w.After(time.Duration(float64(at-n.clock())/n.rate)+1, func() {
 			if n.again == at {
@@ -304,11 +304,11 @@ func (n *Node) flush() {
 			}
 		})
 	}
-	if out.Beats != n.beats {
+	if out.Heartbeats != n.beats {
 		if n.w.Bugs.StaleBeats {
 			n.past = append(n.past, n.beats)
 		}
-		n.beats = out.Beats
+		n.beats = out.Heartbeats
 	}
 	for _, e := range out.Send {
 		n.post(e)
@@ -322,12 +322,12 @@ func (n *Node) flush() {
 	}
 	if out.Reset {
 		n.w.tracef("%v begins anew", n)
-		for _, run := range append(n.applyQ, runs[:out.Before]...) {
+		for _, run := range append(n.applyQ, runs[:out.ResetAfter]...) {
 			n.applyRun(&run)
 		}
-		runs = runs[out.Before:]
-		for _, x := range out.News {
-			if x.Kind == core.NewsDivergence && x.State {
+		runs = runs[out.ResetAfter:]
+		for _, x := range out.Events {
+			if x.Kind == core.EventDivergence && x.State {
 				n.Kept = append(n.Kept, n.Log)
 			}
 		}
@@ -341,12 +341,12 @@ func (n *Node) flush() {
 	}
 	n.applyQ = append(n.applyQ, runs...)
 	n.followSnapshots()
-	for _, x := range out.News {
+	for _, x := range out.Events {
 		n.w.tracef("%v news %d: %x -> %x, %d commands %s", n, x.Kind, x.From[:4], x.Into[:4], x.Commands, x.Reason)
 		n.News = append(n.News, x)
 	}
-	for _, a := range out.Answers {
-		a.Question.Host.(func(core.Answer))(a)
+	for _, a := range out.Responses {
+		a.Request.Host.(func(core.Response))(a)
 	}
 	term := uint64(0) // of the leader whose acknowledgements came, unless another one was heard with them
 	if n.Status != nil {
@@ -503,7 +503,7 @@ func (w *World) Crash(n *Node, silent bool) {
 	for _, o := range w.nodes {
 		if w.OneHost {
 			w.After(time.Duration(w.Rng.IntN(3000))*time.Microsecond, func() {
-				o.do(func() { o.eng.LifeOver(o.clock(), n.nonce) })
+				o.do(func() { o.eng.ProcessExited(o.clock(), n.nonce) })
 			})
 		}
 		if o.bonds[n.Index] == nil || n.bonds[o.Index] == nil {

@@ -149,7 +149,7 @@ func TestOrders(t *testing.T) {
 				}
 				for _, n := range append(r.past, r.w.nodes...) {
 					for _, news := range n.News {
-						if news.Kind == core.NewsFollowed {
+						if news.Kind == core.EventFollowed {
 							followed++
 						}
 					}

@@ -12,7 +12,7 @@ import (
 
 // playSilence has one of three voters be silent for some seconds, too short to be removed, and kills another one once
 // it is back: two of three are there, so commands must go on. If the silent one was taken out they cannot.
-func playSilence(t *testing.T, seed uint64, flaws core.Flaws) error {
+func playSilence(t *testing.T, seed uint64, flaws core.InjectedBugs) error {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
 	w.Bugs.Core = flaws
@@ -55,7 +55,7 @@ func playSilence(t *testing.T, seed uint64, flaws core.Flaws) error {
 // A voter that is silent for a while keeps its vote, and is counted on again when it is back.
 func TestShortSilence(t *testing.T) {
 	for seed := *first; seed < *first+max(uint64(*seeds), sample(100)); seed++ {
-		if err := playSilence(t, seed, core.Flaws{}); err != nil {
+		if err := playSilence(t, seed, core.InjectedBugs{}); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
@@ -67,7 +67,7 @@ func TestHastyRemoval(t *testing.T) {
 	caught := 0
 	const n = 50
 	for seed := range uint64(n) {
-		if playSilence(t, seed, core.Flaws{HastyRemoval: true}) != nil {
+		if playSilence(t, seed, core.InjectedBugs{UnsafeRemoval: true}) != nil {
 			caught++
 		}
 	}

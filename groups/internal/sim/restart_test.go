@@ -47,7 +47,7 @@ func playManyRestarts(t *testing.T, seed uint64) error {
 	w.OneHost = seed%2 == 0
 	if seed/2%2 == 1 {
 		w.Tune = func(c *core.Config) {
-			c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = true, 1<<10, 5, 10, 1<<20
+			c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 5, 10, 1<<20
 		}
 	}
 	for i := range r.n {
@@ -63,7 +63,7 @@ func playManyRestarts(t *testing.T, seed uint64) error {
 	note := func() {
 		for _, n := range w.nodes {
 			for _, x := range n.News {
-				lossy = lossy || x.Kind == core.NewsForked && x.Lossy
+				lossy = lossy || x.Kind == core.EventForked && x.Lossy
 			}
 		}
 	}
@@ -180,7 +180,7 @@ func playRestarts(t *testing.T, seed uint64) error {
 	}
 	for _, n := range w.nodes {
 		for _, x := range n.News {
-			if x.Kind == core.NewsForked && x.Lossy {
+			if x.Kind == core.EventForked && x.Lossy {
 				return fmt.Errorf("%v calls a fork lossy that is not", n)
 			}
 		}

@@ -290,7 +290,7 @@ func TestAvailability(t *testing.T) {
 		r, err := playRivals(t, seed, func(c *core.Config) { c.AvailabilityFirst = 3 * time.Second })
 		for _, x := range r.w.nodes {
 			for _, news := range x.News {
-				if news.Kind == core.NewsForked {
+				if news.Kind == core.EventForked {
 					forks++
 				}
 			}
@@ -322,7 +322,7 @@ func TestRivals(t *testing.T) {
 		r, err := playRivals(t, seed, nil)
 		for _, x := range r.w.nodes {
 			for _, news := range x.News {
-				if news.Kind == core.NewsMerged {
+				if news.Kind == core.EventMerged {
 					merges++
 				}
 			}

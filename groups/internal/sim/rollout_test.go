@@ -24,7 +24,7 @@ func playRollout(t *testing.T, seed uint64) (*rivalRun, error) {
 		}
 	})
 	w := r.w
-	w.LeaseError, w.Adaptive = core.LeaseErrorLeast, seed%2 == 1
+	w.LeaseError, w.Adaptive = core.MinLeaseError, seed%2 == 1
 	version := func() string { return fmt.Sprint(1 + w.Rng.IntN(newest)) }
 	r.part()
 	for i := range r.n {
@@ -102,8 +102,8 @@ func (r *rivalRun) harm() {
 			w.breakBond(n, other, w.Rng.IntN(2) == 0)
 		}
 	default:
-		q := &core.Question{Kind: core.AskTransfer, Peer: other.Peer, Host: func(core.Answer) {}}
-		n.do(func() { n.eng.Ask(n.clock(), q) })
+		q := &core.Request{Kind: core.RequestTransfer, Peer: other.Peer, Host: func(core.Response) {}}
+		n.do(func() { n.eng.HandleRequest(n.clock(), q) })
 	}
 	w.After(time.Duration(w.Rng.IntN(4000))*time.Millisecond, r.harm)
 }
@@ -134,7 +134,7 @@ type untypedRun struct{ *rivalRun }
 
 func newUntypedRun(t *testing.T, seed uint64) untypedRun {
 	r := untypedRun{newRivalRun(t, seed, func(c *core.Config) {
-		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = true, 1<<10, 5, 1000, 1<<10
+		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 5, 1000, 1<<10
 	})}
 	r.n = 2
 	r.w.isolate(func(i int) int { return i }, r.n)

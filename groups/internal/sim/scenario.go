@@ -224,7 +224,7 @@ func (s *Scenario) tune() {
 	snapshots := rng.IntN(3) > 0
 	s.World.Tune = func(c *core.Config) {
 		c.MaxInflight, c.MaxVoters, c.MaxEntryBytes, c.VoteInMemory = inflight, voters, entry, s.Seed%4 == 0
-		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = snapshots, 1<<10, keep, most, 1<<20
+		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = snapshots, 1<<10, keep, most, 1<<20
 	}
 }
 

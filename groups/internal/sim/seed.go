@@ -35,7 +35,7 @@ func (n *Node) seed(m *core.Marker) {
 				}
 				n.seeding = 0
 				if b == nil || w.Rng.IntN(20) == 0 {
-					n.eng.Seeded(n.clock(), m.ID, nil, core.Root{})
+					n.eng.SeedWritten(n.clock(), m.ID, nil, core.Root{})
 					return
 				}
 				last := core.Index(0)
@@ -52,7 +52,7 @@ func (n *Node) seed(m *core.Marker) {
 				n.snapshots[m.ID] = s
 				n.keep(m.ID, s)
 				w.tracef("%v has the state to begin with: %d commands", n, last)
-				n.eng.Seeded(n.clock(), m.ID, state, s.root)
+				n.eng.SeedWritten(n.clock(), m.ID, state, s.root)
 			})
 		})
 	})

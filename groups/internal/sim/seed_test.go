@@ -31,7 +31,7 @@ func TestFledglingCountsWhoHasBegun(t *testing.T) {
 			s := seededStage(t, 1)
 			s.Tune = func(cfg *core.Config) {
 				cfg.MaxVoters = c.voters
-				cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MostEntries, cfg.MostBytes = true, 1<<10, 10, 20, 1<<20
+				cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 			}
 			need := c.members/2 + 1
 			begun := make(map[*Node]bool) // beside the founder
@@ -79,7 +79,7 @@ func TestFounderLosesItsState(t *testing.T) {
 	for seed := uint64(1); seed <= sample(20); seed++ {
 		s := seededStage(t, seed)
 		s.Tune = func(cfg *core.Config) {
-			cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MostEntries, cfg.MostBytes = true, 1<<10, 10, 20, 1<<20
+			cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 		}
 		var founder *Node
 		s.Filter = func(from, _ *Node, m wire.Message) bool {
@@ -105,7 +105,7 @@ func TestFledglingsMerge(t *testing.T) {
 	t.Parallel()
 	s := seededStage(t, 1)
 	s.Tune = func(cfg *core.Config) {
-		cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MostEntries, cfg.MostBytes = true, 1<<10, 10, 20, 1<<20
+		cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 	}
 	s.Filter = func(_, _ *Node, m wire.Message) bool {
 		_, admitted := m.(*wire.Admitted)

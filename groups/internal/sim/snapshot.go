@@ -141,7 +141,7 @@ func (n *Node) snapshotOf(root core.Root) (uint64, *snapshot) {
 
 // install replaces the machine by the one that was fetched.
 func (n *Node) install(i *core.Install) {
-	n.w.tracef("%v installs a snapshot of %d commands", n, i.User)
+	n.w.tracef("%v installs a snapshot of %d commands", n, i.UserIndex)
 	n.w.Installed++
 	if i.Saved != 0 {
 		n.ready = n.first.clone()
@@ -150,7 +150,7 @@ func (n *Node) install(i *core.Install) {
 		n.at[i.Marker] = n.readyAt
 	}
 	n.State, n.Log, n.ready = n.ready.state, n.ready.log, nil
-	n.w.mix(nil, n.Index, int(i.User))
+	n.w.mix(nil, n.Index, int(i.UserIndex))
 	if n.w.Loaded != nil {
 		n.w.Loaded(n)
 	}
@@ -165,8 +165,8 @@ func (b *Bugs) engineState(raw []byte) []byte {
 	if err != nil {
 		panic(err)
 	}
-	if b.SnapshotIndex && s.User > 0 {
-		s.User--
+	if b.SnapshotIndex && s.UserIndex > 0 {
+		s.UserIndex--
 	}
 	if b.SnapshotSessions {
 		s.Table.Sessions = member.NewSessions(0)

@@ -14,7 +14,7 @@ import (
 
 // small makes engines cut their logs at once, and take snapshots.
 func small(c *core.Config) {
-	c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = true, 1<<10, 3, 6, 1<<20
+	c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 3, 6, 1<<20
 	c.VolatileRemoval = time.Minute
 }
 
@@ -33,7 +33,7 @@ func cutWorld(t *testing.T, n int) *World {
 	calls(t, w, 0, 40)
 	w.Run(3 * time.Second)
 	for _, x := range w.Nodes() {
-		if !x.Status.LogCut {
+		if !x.Status.LogCompacted {
 			t.Fatalf("%v has not cut its log: %d to %d", x, x.Status.LogFirst, x.Status.LogLast)
 		}
 	}

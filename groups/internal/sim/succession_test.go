@@ -46,7 +46,7 @@ func newSuccession(seed uint64) *succession {
 	for _, w := range s.worlds() {
 		w.Tune = func(c *core.Config) {
 			c.MaxVoters = voters
-			c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MostEntries, c.MostBytes = true, 1<<10, 10, 20, 1<<20
+			c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 		}
 		w.Notice = s.notice
 		for i := range s.n {

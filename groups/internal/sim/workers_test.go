@@ -72,7 +72,7 @@ func TestWorkersLoseTheirVotes(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= sample(14); seed++ {
 		old := true
-		s := serversAndWorkers(t, seed, func(c *core.Config) { c.Flaws.AllVote = old && c.Self[0] == 1 })
+		s := serversAndWorkers(t, seed, func(c *core.Config) { c.Bugs.AllVote = old && c.Self[0] == 1 })
 		s.within(40*time.Second, "group", s.Whole)
 		fiveVote := func() bool { return s.leader() == s.nodes[0] && s.leader().Status.Voters == 5 }
 		if s.votes(s.nodes[0]) {
@@ -101,7 +101,7 @@ func (s *stage) lead(n *Node) {
 			return true
 		}
 		n.do(func() {
-			n.eng.Ask(n.clock(), &core.Question{Kind: core.AskTransfer, Peer: n.Peer, Host: func(core.Answer) {}})
+			n.eng.HandleRequest(n.clock(), &core.Request{Kind: core.RequestTransfer, Peer: n.Peer, Host: func(core.Response) {}})
 		})
 		s.Run(time.Second)
 		return s.leader() == n

@@ -189,7 +189,7 @@ func (w *World) list(who id.PeerID, on bool) {
 		w.catalog = append(w.catalog, who)
 	}
 	for _, n := range w.nodes {
-		n.do(func() { n.eng.Listed(n.clock(), w.catalog) })
+		n.do(func() { n.eng.SetListedPeers(n.clock(), w.catalog) })
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // Saved holds the snapshots that the store of a member had when the member started.
 type Saved struct {
 	all    []*snapshot
-	engine []core.Saved
+	engine []core.SavedSnapshot
 }
 
 // OpenSaved opens the snapshots in a store. It deletes those that cannot be read: the member then uses an
@@ -42,7 +42,7 @@ func OpenSaved(store logstore.Images, log *slog.Logger) (*Saved, error) {
 		}
 		x.marker = uint64(len(saved.all) + 1)
 		saved.all = append(saved.all, x)
-		saved.engine = append(saved.engine, core.Saved{Marker: x.marker, State: state, Root: x.root})
+		saved.engine = append(saved.engine, core.SavedSnapshot{Marker: x.marker, State: state, Root: x.root})
 	}
 	return saved, nil
 }
@@ -65,7 +65,7 @@ func load(store logstore.Images, index uint64) (*snapshot, *core.State, error) {
 }
 
 // Engine returns the engine's part of the snapshots.
-func (s *Saved) Engine() []core.Saved { return s.engine }
+func (s *Saved) Engine() []core.SavedSnapshot { return s.engine }
 
 // Open returns the machine's state at a marker, or nil if there is none. It is valid until Close.
 func (s *Saved) Open(marker uint64) io.Reader {

@@ -51,17 +51,17 @@ func TestFetch(t *testing.T) {
 					if m.snapshots.Prepared(&core.Install{Fetch: 99}) != nil {
 						t.Error("another fetch is prepared")
 					}
-					in := &core.Install{Fetch: order.ID, User: 3, Marker: 1}
+					in := &core.Install{Fetch: order.ID, UserIndex: 3, Marker: 1}
 					if m == d {
 						in.Marker = 0 // as the engine does for a store that does not last
 					}
-					if err := m.snapshots.Install(m.snapshots.Prepared(in), in.User); err != nil {
+					if err := m.snapshots.Install(m.snapshots.Prepared(in), in.UserIndex); err != nil {
 						t.Fatal(err)
 					}
 					if string(m.state) != state {
 						t.Errorf("%d bytes arrived, not those of the state", len(m.state))
 					}
-					if m.snapshots.Install(m.snapshots.Prepared(in), in.User) == nil {
+					if m.snapshots.Install(m.snapshots.Prepared(in), in.UserIndex) == nil {
 						t.Error("installed twice")
 					}
 				}
@@ -218,10 +218,10 @@ func TestFetchedInVain(t *testing.T) {
 	for name, giveUp := range map[string]func(*Snapshots){
 		"before it is installed": func(s *Snapshots) { s.Fetch(core.Fetch{}) },
 		"while the machine lags": func(s *Snapshots) {
-			in := &core.Install{Fetch: 5, User: 3, Marker: 1}
+			in := &core.Install{Fetch: 5, UserIndex: 3, Marker: 1}
 			p := s.Prepared(in)
 			s.Drop(in.Marker)
-			s.Install(p, in.User)
+			s.Install(p, in.UserIndex)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
