@@ -59,7 +59,7 @@ func (h handle) Export(ctx context.Context, w io.Writer) error { return h.core.e
 
 // Backup writes the whole collection to w while writes continue, and returns the version that it has, see Backup of
 // [groups.Group]. A collection that does not exist yet begins with a backup if it is opened with
-// WithGroup(groups.StartFrom(...)), or after the command "mosaik group restore". For single elements see Export.
+// WithGroup(groups.StartFrom(...)), or after the command "mosaik store restore". For single elements see Export.
 func (h handle) Backup(ctx context.Context, w io.Writer) (Version, error) {
 	return h.core.backup(ctx, w)
 }

@@ -26,7 +26,7 @@ type Source struct {
 	follow func(*mosaik.Network, Key, id.ID, options) (earlier, error)
 }
 
-// BackupFile is a file that [Group.Backup] or the command mosaik group backup has written. It need not exist on every
+// BackupFile is a file that [Group.Backup] or the command mosaik store backup has written. It need not exist on every
 // node.
 func BackupFile(path string) Source {
 	return Source{open: func(context.Context) (io.ReadCloser, error) { return os.Open(path) }}

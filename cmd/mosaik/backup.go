@@ -25,7 +25,7 @@ func groupBackupCommand() *cobra.Command {
 ` + naming + `
 
 Of several nodes use the one whose log has the highest term and, among those, reaches farthest:
-"mosaik group list" on each directory shows that. While a node runs its program makes backups, with
+"mosaik store list" on each directory shows that. While a node runs its program makes backups, with
 Group.Backup.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], false, func(store logstore.Store, all []groups.StoredGroup) error {
@@ -138,7 +138,7 @@ used.`,
 			}
 			info, err := groups.RestoreStore(cmd.Context(), store, group, in)
 			if errors.Is(err, groups.ErrStored) {
-				err = fmt.Errorf("%w; \"mosaik group delete\" removes it", err)
+				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
 			}
 			if err = errors.Join(err, store.Close()); err != nil {
 				return err

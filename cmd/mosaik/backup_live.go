@@ -33,8 +33,8 @@ func backupCommand() *cobra.Command {
 file of its own in DIR, which is made if it is not there. The nodes keep running. Run it as the
 user of the service, and, if that has one, with its $` + local.Env + `.
 
-Each file has what was acknowledged anywhere before the command read it. "mosaik group check" reads
-a file, and "mosaik group restore" puts it into the store of a stopped node, one after the other.`,
+Each file has what was acknowledged anywhere before the command read it. "mosaik store check" reads
+a file, and "mosaik store restore" puts it into the store of a stopped node, one after the other.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			net, err := openUnlisted(cmd.Context(), &network, args[0])
 			if err != nil {

@@ -61,12 +61,13 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 	verb(joined("get", name, k.GetArgs), "Print "+one, func(cmd *cobra.Command, c collection.Config, args []string) error {
 		return k.Get(cmd.Context(), c, args)
 	})
-	var expire time.Duration
+	var ttl time.Duration
 	put := verb(joined("put", name, k.PutArgs), k.PutDoes, func(cmd *cobra.Command, c collection.Config, args []string) error {
-		return k.Put(cmd.Context(), c, args, expire)
+		return k.Put(cmd.Context(), c, args, ttl)
 	})
 	if k.CanExpire {
-		put.Flags().DurationVar(&expire, "expire", 0, "how long the element stays; 0, the default, means for ever")
+		put.Flags().DurationVar(&ttl, "ttl", 0, "time to live of the element; by default it does not expire")
+		put.Flags().DurationVar(&ttl, "expire", 0, "deprecated: use --ttl")
 	}
 	if k.Delete != "" {
 		verb(joined("delete", name, k.Delete), "Remove an element, and print it", func(cmd *cobra.Command, c collection.Config, args []string) error {

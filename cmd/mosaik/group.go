@@ -19,16 +19,29 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-func groupCommand() *cobra.Command {
+func storeCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "group",
-		Short: "Look into the store of a stopped node; back up, restore, recover or delete groups",
-		Long: `Works on the groups in the durable store of a node that is stopped. "mosaik groups" shows those of a
-running network. DIR is the directory of the store: of "mosaik node --data DATA" it is DATA/store.
+		Use:   "store",
+		Short: "Inspect, back up, restore and recover the store of a stopped node",
+		Long: `Operates on the groups in the durable store of a stopped node. To see the groups of a running
+network, use "mosaik groups".
 
-delete and recover say what they would do, and do it with --yes. See docs/howto/operate.md.`,
+DIR is the store's directory. For "mosaik node --data DATA", it is DATA/store. The commands delete
+and recover only print a plan unless --yes is given. See docs/howto/operate.md.`,
 	}
 	cmd.AddCommand(groupListCommand(), groupBackupCommand(), groupCheckCommand(), groupRestoreCommand(), groupDeleteCommand(), groupRecoverCommand())
+	return cmd
+}
+
+// deprecatedGroupCommand returns "mosaik group", the deprecated name of "mosaik store". Only the help differs. The
+// command does not set cobra's Deprecated field, because that would print a notice on every run.
+func deprecatedGroupCommand() *cobra.Command {
+	cmd := storeCommand()
+	cmd.Use, cmd.Short = "group", `Deprecated: use "mosaik store"`
+	cmd.Long = cmd.Short + ", which has the same commands."
+	for _, sub := range cmd.Commands() {
+		sub.Long = fmt.Sprintf("Deprecated: use \"mosaik store %s\".\n\n%s", sub.Name(), cmp.Or(sub.Long, sub.Short))
+	}
 	return cmd
 }
 
@@ -167,7 +180,7 @@ that can be recovered are meant.
 ` + naming + `
 
 Do it on one node only, the one whose log has the highest term and, among those, reaches farthest:
-"mosaik group list" on each directory that is left shows that.`,
+"mosaik store list" on each directory that is left shows that.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
 				return recoverGroups(cmd, store, all, args[1:], yes)
@@ -248,7 +261,7 @@ func choose(all []groups.StoredGroup, called []string) (out []groups.StoredGroup
 		}
 		switch len(found) {
 		case 0:
-			return nil, fmt.Errorf("the store has no group %q; \"mosaik group list\" shows what it has", name)
+			return nil, fmt.Errorf("the store has no group %q; \"mosaik store list\" shows what it has", name)
 		case 1:
 			out = append(out, found[0])
 		default:

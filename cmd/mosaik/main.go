@@ -7,8 +7,8 @@
 //	mosaik dht            what nodes across the internet find of a network
 //	mosaik stream pub     publish lines of standard input to a stream
 //	mosaik stream sub     print what a stream brings
-//	mosaik group list     what the store of a stopped node holds
-//	mosaik group recover  have that node continue without voters that are lost for good
+//	mosaik store list     what the store of a stopped node holds
+//	mosaik store recover  have that node continue without voters that are lost for good
 //	mosaik lock           run a command while holding a lock
 //	mosaik ticket         make keys, and issue, explain and revoke tickets
 //	mosaik tdx            explain and check proofs of Intel TDX
@@ -89,7 +89,7 @@ func rootCommand() *cobra.Command {
 	root.SetVersionTemplate("mosaik {{.Version}}\n")
 	root.AddCommand(lookCommands()...)
 	root.AddCommand(collectionCommands()...)
-	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(), streamCommand(), lockCommand(), groupCommand(), backupCommand(), mergeCommand(), ticketCommand(), tdxCommand(), versionCommand(), webCommand())
+	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(), streamCommand(), lockCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(), ticketCommand(), tdxCommand(), versionCommand(), webCommand())
 	root.AddCommand(dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()

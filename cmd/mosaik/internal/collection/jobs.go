@@ -3,9 +3,10 @@ package collection
 import (
 	"context"
 	"fmt"
-	"text/tabwriter"
+	"strconv"
 	"time"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
@@ -15,16 +16,17 @@ func Jobs(ctx context.Context, c Config) error {
 		if err := h.Strong(ctx); err != nil {
 			return err
 		}
-		w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "PRIORITY\tKEY\tSTATE\tATTEMPTS\tWORKER\tUNTIL")
+		t := table.Table{AlignLeft: true}
+		t.Row("PRIORITY", "KEY", "STATE", "ATTEMPTS", "WORKER", "UNTIL")
 		for j := range h.(*jsonQueue).Jobs() {
 			until := ""
 			if !j.Until.IsZero() {
 				until = "in " + humanize.Span(time.Until(j.Until))
 			}
-			fmt.Fprintf(w, "%s\t%s\t%v\t%d\t%s\t%s\n", j.Entry.Priority, j.Entry.Key, j.State, j.Attempts, j.Worker, until)
+			t.Row(string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until)
 		}
-		return w.Flush()
+		_, err := fmt.Fprint(c.Out, t.String())
+		return err
 	})
 }
 

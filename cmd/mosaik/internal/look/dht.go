@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
@@ -150,8 +151,8 @@ func check(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dhtEntr
 // String returns the view for a terminal.
 func (v *inDHT) String() string {
 	members := 0
-	t := table{}
-	t.row("NODE", "ADDRESS", "KNOWN TO", "STATE")
+	t := table.Table{}
+	t.Row("NODE", "ADDRESS", "KNOWN TO", "STATE")
 	for _, e := range v.Entries {
 		if e.State == isMember {
 			members++
@@ -164,7 +165,7 @@ func (v *inDHT) String() string {
 		if !e.Left.IsZero() {
 			at = "through " + at
 		}
-		t.row(who, at, humanize.Number(e.KnownTo), string(e.State))
+		t.Row(who, at, humanize.Number(e.KnownTo), string(e.State))
 	}
 	out := fmt.Sprintf("%s in the DHT: %s, %s\n", v.Name, humanize.Count(len(v.Entries), "entry"), humanize.Count(members, "member"))
 	if len(v.Entries) > 0 {

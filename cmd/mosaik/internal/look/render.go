@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
@@ -29,19 +30,19 @@ func Overview(n status.Network) string {
 	for _, s := range n.Streams {
 		ends[s.Node]++
 	}
-	t := table{}
-	t.row("NODE", "STATE", "UP FOR", "GROUPS", "LEADS", "STREAMS")
+	t := table.Table{}
+	t.Row("NODE", "STATE", "UP FOR", "GROUPS", "LEADS", "STREAMS")
 	for _, p := range n.Nodes {
 		state := "up"
 		if !p.Answered {
 			state = "no answer"
 		}
-		t.row(fit(p.Label(), maxLabel), state, uptime(n, &p), humanize.Number(joined[p.ID]), humanize.Number(led[p.ID]), humanize.Number(ends[p.ID]))
+		t.Row(fit(p.Label(), maxLabel), state, uptime(n, &p), humanize.Number(joined[p.ID]), humanize.Number(led[p.ID]), humanize.Number(ends[p.ID]))
 	}
 	out += "\n" + t.String()
 	if len(n.Groups) > 0 {
-		t := table{}
-		t.row("GROUP", "STATE", "LEADER", "ONLINE", "COMMANDS")
+		t := table.Table{}
+		t.Row("GROUP", "STATE", "LEADER", "ONLINE", "COMMANDS")
 		for _, g := range n.Groups {
 			here := 0
 			for _, m := range g.Members {
@@ -49,15 +50,15 @@ func Overview(n status.Network) string {
 					here++
 				}
 			}
-			t.row(fit(g.Label(), maxLabel), state(&g), leader(&g), fmt.Sprintf("%d of %d", here, len(g.Members)), humanize.Number(g.Applied))
+			t.Row(fit(g.Label(), maxLabel), state(&g), leader(&g), fmt.Sprintf("%d of %d", here, len(g.Members)), humanize.Number(g.Applied))
 		}
 		out += "\n" + t.String()
 	}
 	if len(streams) > 0 {
-		t := table{}
-		t.row("STREAM", "PRODUCERS", "CONSUMERS", "ITEMS", "WAITING", "DROPPED")
+		t := table.Table{}
+		t.Row("STREAM", "PRODUCERS", "CONSUMERS", "ITEMS", "WAITING", "DROPPED")
 		for _, s := range streams {
-			t.row(fit(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped))
+			t.Row(fit(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped))
 		}
 		out += "\n" + t.String()
 	}
@@ -81,14 +82,14 @@ func Overview(n status.Network) string {
 // Peers shows the nodes.
 func Peers(n status.Network) string {
 	out := heading(n, humanize.Count(len(n.Nodes), "node"))
-	t := table{}
-	t.row("NODE", "ADDRESS", "PATH", "RTT", "UP FOR", "SEES", "VERSION", "TAGS")
+	t := table.Table{}
+	t.Row("NODE", "ADDRESS", "PATH", "RTT", "UP FOR", "SEES", "VERSION", "TAGS")
 	for _, p := range n.Nodes {
 		sees, version := none, none
 		if p.Answered {
 			sees, version = humanize.Number(p.Known), p.Version
 		}
-		t.row(fit(p.Label(), 30), Address(p.Addrs), path(&p), roundTrip(p.RTT), uptime(n, &p), sees, fit(version, 10), fit(cmp.Or(strings.Join(p.Tags, " "), none), 14))
+		t.Row(fit(p.Label(), 30), Address(p.Addrs), path(&p), roundTrip(p.RTT), uptime(n, &p), sees, fit(version, 10), fit(cmp.Or(strings.Join(p.Tags, " "), none), 14))
 	}
 	return out + "\n" + t.String() + after(sentences("", nodeNotes(n)))
 }
@@ -122,8 +123,8 @@ func Groups(n status.Network) string {
 			out += ", history " + g.History
 		}
 		out += "\n"
-		t := table{indent: "  "}
-		t.row("MEMBER", "ROLE", "STATE", "BEHIND", "STORAGE")
+		t := table.Table{Indent: "  "}
+		t.Row("MEMBER", "ROLE", "STATE", "BEHIND", "STORAGE")
 		for _, m := range g.Members {
 			kind := "memory"
 			if m.Durable {
@@ -139,7 +140,7 @@ func Groups(n status.Network) string {
 			if !m.Voter && m.Preference == "Observer" && m.Role != "failed" {
 				role = "observer" // which nodes of v0.2 call a learner
 			}
-			t.row(fit(m.Label(), maxLabel), role, state, behind, kind)
+			t.Row(fit(m.Label(), maxLabel), role, state, behind, kind)
 		}
 		notes := groupNotes(&g)
 		for _, a := range g.Lineage {
@@ -157,10 +158,10 @@ func Streams(n status.Network) string {
 	for _, s := range streams {
 		out += fmt.Sprintf("\n%s: %s, %s\n", s.name, humanize.Count(s.producers, "producer"), humanize.Count(s.consumers, "consumer"))
 		if len(s.pairs) > 0 {
-			t := table{indent: "  "}
-			t.row("PRODUCER", "CONSUMER", "ITEMS", "WAITING", "DROPPED")
+			t := table.Table{Indent: "  "}
+			t.Row("PRODUCER", "CONSUMER", "ITEMS", "WAITING", "DROPPED")
 			for _, p := range s.pairs {
-				t.row(fit(label(n.Nodes, p.from), 30), fit(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped))
+				t.Row(fit(label(n.Nodes, p.from), 30), fit(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped))
 			}
 			out += t.String()
 		}
@@ -180,15 +181,15 @@ func Streams(n status.Network) string {
 }
 
 // functionTable has a line for each function on each node that serves it, and for each node that calls it.
-func functionTable(n status.Network) *table {
-	t := &table{}
-	t.row("FUNCTION", "NODE", "DOES", "CALLS", "FAILED", "RUNNING", "WAITING")
+func functionTable(n status.Network) *table.Table {
+	t := &table.Table{}
+	t.Row("FUNCTION", "NODE", "DOES", "CALLS", "FAILED", "RUNNING", "WAITING")
 	for _, f := range n.Functions {
 		does, running, waiting := "calls it", none, none
 		if f.Serves {
 			does, running, waiting = "serves it", humanize.Number(f.Running), humanize.Number(f.Waiting)
 		}
-		t.row(fit(cmp.Or(f.Name, f.ID.Short()), maxLabel), fit(label(n.Nodes, f.Node), 30), does, humanize.Number(f.Calls), humanize.Number(f.Failed), running, waiting)
+		t.Row(fit(cmp.Or(f.Name, f.ID.Short()), maxLabel), fit(label(n.Nodes, f.Node), 30), does, humanize.Number(f.Calls), humanize.Number(f.Failed), running, waiting)
 	}
 	return t
 }

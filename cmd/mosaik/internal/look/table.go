@@ -10,49 +10,6 @@ import (
 // lineWidth is where sentences break, and what tables should fit into.
 const lineWidth = 98
 
-// table has aligned columns. The first row is the heading.
-type table struct {
-	indent string
-	rows   [][]string
-}
-
-func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
-
-// String returns the table. Numbers are aligned to the right.
-func (t *table) String() string {
-	var widths []int
-	var right []bool
-	for i, row := range t.rows {
-		for c, cell := range row {
-			if c == len(widths) {
-				widths, right = append(widths, 0), append(right, false)
-			}
-			widths[c] = max(widths[c], utf8.RuneCountInString(cell))
-			right[c] = right[c] || i > 0 && numeric(cell)
-		}
-	}
-	var b strings.Builder
-	for _, row := range t.rows {
-		line := t.indent
-		for c, cell := range row {
-			pad := strings.Repeat(" ", widths[c]-utf8.RuneCountInString(cell))
-			if right[c] {
-				line += pad + cell + "  "
-			} else {
-				line += cell + pad + "  "
-			}
-		}
-		b.WriteString(strings.TrimRight(line, " "))
-		b.WriteByte('\n')
-	}
-	return b.String()
-}
-
-// numeric reports whether a cell is a number or a span of time. Other cells of such a column are none.
-func numeric(cell string) bool {
-	return cell != "" && strings.Trim(cell, "0123456789., dhms") == "" && cell[0] <= '9'
-}
-
 // none stands for a value that there is not.
 const none = "-"
 
