@@ -33,7 +33,9 @@ func allOnLoopback(addrs []string) bool {
 	return len(addrs) > 0 && !slices.ContainsFunc(addrs, func(a string) bool { return !onLoopback(a) })
 }
 
-// Strangers returns the peers that [Status] has under that name.
+// Strangers returns the peers that have this network's ID but a different network secret.
+//
+// Deprecated: Use the Strangers field of [Discovery.Status].
 func (d *Discovery) Strangers() []StrangerStatus { return d.estranged.status(time.Now()) }
 
 // Refusal says why the peer and this node refuse each other, empty if the peer did not answer the last attempt, or
@@ -45,9 +47,16 @@ func (c ContactStatus) Refusal() string {
 	return ""
 }
 
-// Misspelt reports whether the contact's host name cannot be looked up.
-func (c ContactStatus) Misspelt() bool {
-	_, is := errors.AsType[*net.DNSError](c.Err)
+// Misspelt reports whether the DNS lookup of the contact's host name failed.
+//
+// Deprecated: Use [ContactStatus.Problem], or check Err for a [*net.DNSError].
+func (c ContactStatus) Misspelt() bool { return isDNSError(c.Err) }
+
+// IsDNSError implements [agent.Agent].
+func (inner) IsDNSError(err error) bool { return isDNSError(err) }
+
+func isDNSError(err error) bool {
+	_, is := errors.AsType[*net.DNSError](err)
 	return is
 }
 
@@ -58,7 +67,7 @@ func (c ContactStatus) Problem() string {
 		return ""
 	}
 	who := c.Name()
-	if c.Misspelt() {
+	if isDNSError(c.Err) {
 		return "the host name of " + who + " cannot be looked up: check its spelling, and the DNS of this host"
 	}
 	if other, ok := errors.AsType[*transport.OtherPeerError](c.Err); ok {

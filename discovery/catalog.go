@@ -103,10 +103,14 @@ func (c Catalog) snap() *snapshot {
 // Peers returns the other peers, signed ones first, each part in the order of ids.
 func (c Catalog) Peers() iter.Seq[PeerInfo] { return c.seq(c.snap().signed, c.snap().unsigned) }
 
-// Signed returns the other peers whose entries are signed.
+// Signed returns the peers whose entries are signed.
+//
+// Deprecated: Use [Catalog.Peers]. Only the deprecated [Discovery.Insert] creates unsigned entries.
 func (c Catalog) Signed() iter.Seq[PeerInfo] { return c.seq(c.snap().signed) }
 
-// Unsigned returns the other peers that are only known from entries inserted by hand.
+// Unsigned returns the peers that are known only from [Discovery.Insert].
+//
+// Deprecated: Add peers with [Discovery.Dial] and list them with [Catalog.Peers].
 func (c Catalog) Unsigned() iter.Seq[PeerInfo] { return c.seq(c.snap().unsigned) }
 
 // All returns this node and then the other peers.

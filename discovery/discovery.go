@@ -69,10 +69,10 @@ type Discovery struct {
 type inner struct{ *Discovery }
 
 func init() {
-	agent.Start = func(env agent.Env, cfg any) (any, agent.Agent, error) {
-		d, err := start(env, cfg.(Config))
+	agent.Register(func(env agent.Env, cfg Config) (*Discovery, agent.Agent, error) {
+		d, err := start(env, cfg)
 		return d, inner{d}, err
-	}
+	})
 }
 
 func start(env agent.Env, cfg Config) (*Discovery, error) {

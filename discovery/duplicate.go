@@ -47,8 +47,13 @@ func (s *store) duplicateLocked() *DuplicateStatus {
 	return s.duplicate
 }
 
-// Contested reports whether another node uses this one's identity.
-func (d *Discovery) Contested() bool {
+// Contested reports whether another node uses this node's identity.
+//
+// Deprecated: Check the Duplicate field of [Discovery.Status], or watch for [DuplicateIdentity] events.
+func (d *Discovery) Contested() bool { return inner{d}.HasDuplicate() }
+
+// HasDuplicate implements [agent.Agent].
+func (d inner) HasDuplicate() bool {
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
 	return d.store.duplicateLocked() != nil

@@ -100,27 +100,33 @@ func (d *Discovery) after(out catalog.Outcome, from PeerID, r *relay) {
 	d.neighbours.tell(out.Tell, from)
 }
 
-// FeedResult says what [Discovery.Feed] did with an entry.
+// FeedResult is the result of [Discovery.Feed].
+//
+// Deprecated: Use [Discovery.Dial] or [Discovery.SyncWith], which return an error.
 type FeedResult uint8
 
+// The results of [Discovery.Feed].
+//
+// Deprecated: See [FeedResult].
 const (
-	// FeedAdded: the peer was not in the catalog.
+	// FeedAdded means that the peer was not in the catalog before.
 	FeedAdded FeedResult = iota + 1
-	// FeedUpdated: the entry is newer than the one in the catalog.
+	// FeedUpdated means that the entry replaced an older version.
 	FeedUpdated
-	// FeedKnown: the catalog has this entry or a newer one.
+	// FeedKnown means that the catalog already has this version or a newer version.
 	FeedKnown
-	// FeedHeld: the peer changes its entry too often; this version will be applied later if none follows.
+	// FeedHeld means that the peer has exceeded its rate limit. The entry is applied later unless a newer version
+	// arrives.
 	FeedHeld
-	// FeedDeparted: the peer has left the network in this incarnation or a later one.
+	// FeedDeparted means that this incarnation of the peer, or a later incarnation, has left the network.
 	FeedDeparted
-	// FeedForeign: the entry is of another network.
+	// FeedForeign means that the entry belongs to another network.
 	FeedForeign
-	// FeedFull: the catalog holds MaxPeers peers.
+	// FeedFull means that the catalog already holds [Config.MaxPeers] peers.
 	FeedFull
-	// FeedSelf: the entry is this node's.
+	// FeedSelf means that the entry belongs to this node.
 	FeedSelf
-	// FeedInvalid: the value holds no entry, or discovery is closed.
+	// FeedInvalid means that the value holds no entry, or that discovery is closed.
 	FeedInvalid
 )
 
@@ -147,9 +153,11 @@ var feedResults = map[catalog.Verdict]FeedResult{
 	catalog.Foreign: FeedForeign, catalog.Full: FeedFull,
 }
 
-// Feed takes in a signed entry that reached the program in some other way, under the same rules as entries from the
-// network: it is passed on to neighbours, and events tell of it. It counts as a sign of life from now, whatever its times
-// are. The catalog shows it when Feed returns.
+// Feed applies a signed entry that the program obtained out of band. The entry is treated like gossip: it is forwarded
+// to the neighbors and causes events. It counts as a heartbeat at the time of the call, regardless of its timestamps.
+// The catalog reflects the entry when Feed returns.
+//
+// Deprecated: Use [Discovery.Dial] or [Discovery.SyncWith], which fetch the entry from its peer.
 func (d *Discovery) Feed(e SignedPeerEntry) FeedResult {
 	if e.s == nil || d.closed() {
 		return FeedInvalid
@@ -165,10 +173,14 @@ func (d *Discovery) Feed(e SignedPeerEntry) FeedResult {
 	return feedResults[out.Verdict]
 }
 
-// Insert adds an unsigned entry, for a peer that is not in the catalog yet. It tells this node where the peer is
-// and what to expect of it; it is not passed on, and no link is made because of it. It reports false for this node, for
-// another network, for a peer with a signed entry, and when there are MaxPeers unsigned entries. A signed entry replaces
-// it; without one it is dropped after PurgeAfter.
+// Insert adds an unsigned entry for a peer that is not in the catalog yet. The entry gives this node the peer's
+// addresses and services. It is not gossiped, and no link is opened because of it. A signed entry replaces it;
+// otherwise it expires after [Config.PurgeAfter].
+//
+// Insert returns false if the entry belongs to this node or to another network, if the peer has a signed entry, or if
+// the catalog already holds [Config.MaxPeers] unsigned entries.
+//
+// Deprecated: Use [Discovery.Dial], which fetches the peer's signed entry and retries until it succeeds.
 func (d *Discovery) Insert(e PeerEntry) bool {
 	if check(e.entry()) != nil || d.closed() {
 		return false
@@ -193,10 +205,15 @@ func (d *Discovery) Insert(e PeerEntry) bool {
 	return ok
 }
 
-// InsertAddr is Insert of an entry that says nothing but the address.
+// InsertAddr calls [Discovery.Insert] with an entry that contains only the address.
+//
+// Deprecated: Use [Discovery.Dial].
 func (d *Discovery) InsertAddr(a PeerAddr) bool { return d.Insert(NewEntry(d.env.Network, a)) }
 
-// Remove removes an unsigned entry. It reports whether there was one.
+// Remove removes an unsigned entry and reports whether it existed.
+//
+// Deprecated: Add peers with [Discovery.Dial] instead of [Discovery.Insert]. Such peers are removed automatically when
+// they depart.
 func (d *Discovery) Remove(p PeerID) bool {
 	if d.closed() {
 		return false
@@ -213,7 +230,10 @@ func (d *Discovery) Remove(p PeerID) bool {
 	return removed
 }
 
-// ClearUnsigned removes all unsigned entries. It reports whether there were any.
+// ClearUnsigned removes all unsigned entries and reports whether there were any.
+//
+// Deprecated: Add peers with [Discovery.Dial] instead of [Discovery.Insert]. Such peers are removed automatically when
+// they depart.
 func (d *Discovery) ClearUnsigned() bool {
 	if d.closed() {
 		return false

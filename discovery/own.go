@@ -48,7 +48,10 @@ func (o *ownEntry) announce() {
 // Me returns this node's own entry.
 func (d *Discovery) Me() PeerEntry { return d.Catalog().Local().PeerEntry }
 
-// MeSigned returns this node's own entry with its signature.
+// MeSigned returns the local entry with its signature.
+//
+// Deprecated: Use [Discovery.Me] to read the entry. To introduce this node to another node, pass its address to that
+// node's [Discovery.Dial].
 func (d *Discovery) MeSigned() SignedPeerEntry { return SignedPeerEntry{d.Catalog().Local().signed} }
 
 // AddTags puts tags on this node's entry. Like all changes of it, it shows in the local catalog before it returns,

@@ -24,10 +24,15 @@ func (p PeerInfo) RTT() (time.Duration, bool) { return p.rtt, p.measured }
 // RTTBelow reports whether the round-trip time is below the limit or unknown.
 func (p PeerInfo) RTTBelow(limit time.Duration) bool { return !p.measured || p.rtt < limit }
 
-// Signed reports whether the peer itself vouches for the entry. Entries that were inserted by hand are unsigned.
+// Signed reports whether the peer has signed the entry.
+//
+// Deprecated: Every entry is signed unless the program calls the deprecated [Discovery.Insert]. Use [Discovery.Dial] to
+// add peers.
 func (p PeerInfo) Signed() bool { return p.signed != nil }
 
-// SignedEntry returns the entry with its signature, for [Discovery.Feed] on another node; false when it is unsigned.
+// SignedEntry returns the entry with its signature. It returns false if the entry is unsigned.
+//
+// Deprecated: Pass [PeerEntry.Addr] to [Discovery.Dial] on the other node, which then fetches the entry.
 func (p PeerInfo) SignedEntry() (SignedPeerEntry, bool) {
 	return SignedPeerEntry{p.signed}, p.signed != nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -122,6 +123,14 @@ func (c *conns) takeRefused() map[PeerID]transport.Event {
 	return out
 }
 
+// SecretMismatches implements [agent.Agent].
+func (d inner) SecretMismatches() (out []agent.SecretMismatch) {
+	for _, s := range d.estranged.status(time.Now()) {
+		out = append(out, agent.SecretMismatch(s))
+	}
+	return out
+}
+
 // estrange records a peer with another network secret.
 func (d *Discovery) estrange(p PeerID) {
 	if d.estranged.refused(p, time.Now()) {
@@ -133,7 +142,7 @@ func (d *Discovery) estrange(p PeerID) {
 // uses this node's key, or that there are peers of the same network name with another network secret. The Status of
 // groups and streams has it too.
 func (d *Discovery) Note() string {
-	if d.Contested() {
+	if (inner{d}).HasDuplicate() {
 		return duplicateNote
 	}
 	n := d.estranged.count(time.Now())

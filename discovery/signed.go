@@ -8,8 +8,11 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// SignedPeerEntry is an entry with the signature of its peer, which was checked when the value was made. The signature
-// covers the network id and every byte of the entry. The zero value is no entry.
+// SignedPeerEntry is a peer entry with a verified signature. The signature covers the network ID and every byte of the
+// entry. The zero value holds no entry.
+//
+// Deprecated: Nodes sign and exchange their entries automatically. Use [PeerEntry] to read an entry, and
+// [Discovery.Dial] to introduce nodes to each other.
 type SignedPeerEntry struct{ s *wire.Signed }
 
 // IsZero reports whether s is the zero value.
@@ -48,5 +51,20 @@ func (s *SignedPeerEntry) UnmarshalBinary(data []byte) error {
 		return fmt.Errorf("discovery: unmarshal signed entry of %s: %w", d.Peer.Short(), ErrBadSignature)
 	}
 	s.s = d
+	return nil
+}
+
+// MarshalEntry implements [agent.Agent].
+func (d inner) MarshalEntry() []byte { return d.MeSigned().s.Append(nil) }
+
+// ApplyEntry implements [agent.Agent].
+func (d inner) ApplyEntry(data []byte) error {
+	var e SignedPeerEntry
+	if err := e.UnmarshalBinary(data); err != nil {
+		return err
+	}
+	if d.Feed(e) == FeedInvalid {
+		return ErrClosed // the entry is valid, so no other cause is left
+	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -388,7 +389,9 @@ func TestUnknownCallerBecomesKnown(t *testing.T) {
 		if err := late.Discovery().AddTags("friend"); err != nil {
 			t.Fatal(err)
 		}
-		late.Discovery().Feed(net.Node(0).Discovery().MeSigned())
+		if err := node.Of(late).Agent.ApplyEntry(node.Of(net.Node(0)).Agent.MarshalEntry()); err != nil {
+			t.Fatal(err)
+		}
 		if _, known := net.Node(0).Discovery().Catalog().Get(late.ID()); known {
 			t.Fatal("the handler's node knows the caller before the call")
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -95,8 +96,8 @@ func TestTicketIsRemoved(t *testing.T) {
 		if err := net.Node(1).Discovery().RemoveTicketsOf(v.Class()); err != nil {
 			t.Fatal(err)
 		}
-		if e, ok := net.Node(1).Discovery().Catalog().Local().SignedEntry(); ok {
-			net.Node(0).Discovery().Feed(e)
+		if err := node.Of(net.Node(0)).Agent.ApplyEntry(node.Of(net.Node(1)).Agent.MarshalEntry()); err != nil {
+			t.Fatal(err)
 		}
 		bonds(t, gs, 0, 0)
 	})

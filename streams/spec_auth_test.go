@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/testutil/tickettest"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -317,8 +318,8 @@ func TestConsumerDynamicTags(t *testing.T) {
 		if err := net.Node(1).Discovery().RemoveTags("good"); err != nil {
 			t.Fatal(err)
 		}
-		if e, ok := net.Node(1).Discovery().Catalog().Local().SignedEntry(); ok {
-			net.Node(0).Discovery().Feed(e)
+		if err := node.Of(net.Node(0)).Agent.ApplyEntry(node.Of(net.Node(1)).Agent.MarshalEntry()); err != nil {
+			t.Fatal(err)
 		}
 		within(t, 3*time.Second, "unsubscribed", c.When().Unsubscribed)
 		if n := len(c.Producers()); n != 0 {

@@ -56,11 +56,13 @@ func TestSubscriptionTriggersCatalogSync(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		//lint:ignore SA1019 This test checks that an entry added with the deprecated Insert still works.
 		consumer.Discovery().Insert(e)
 		within(t, 10*time.Second, "subscribed", subscribed(c.When()))
 		within(t, 10*time.Second, "subscribed", subscribed(p.When()))
 		net.WaitFor("the entry is signed and has its tags", func() bool {
 			p, ok := consumer.Discovery().Catalog().Get(producer.ID())
+			//lint:ignore SA1019 The signed entry must replace the entry from Insert.
 			return ok && p.Signed() && p.HasTag("a") && p.HasTag("b") && p.HasTag("c")
 		})
 		send(t, p, msg{"x"})

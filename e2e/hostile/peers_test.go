@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -242,15 +243,11 @@ func (p *peers) lie(nodes []*mosaik.Network, key ed25519.PrivateKey) {
 	if err := d.AddTicket(tickets.Ticket{Class: id.Of("opinion"), Data: []byte(text)}); err != nil {
 		return
 	}
-	e, ok := d.Catalog().Local().SignedEntry()
-	if !ok {
-		return
-	}
+	e := node.Of(nodes[0]).Agent.MarshalEntry()
 	twin, err := twinOf(e, nodes[0].NetworkID(), key, text, other)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err == nil {
-		nodes[1].Discovery().Feed(twin)
+	if err == nil && node.Of(nodes[1]).Agent.ApplyEntry(twin) == nil {
 		p.Twins++
 	}
 }

@@ -9,20 +9,17 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/testnet"
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
 // twinOf returns another entry with the version of a signed one: in it, the text is replaced by one of equal length.
-func twinOf(e discovery.SignedPeerEntry, network id.ID, key ed25519.PrivateKey, text, other string) (twin discovery.SignedPeerEntry, err error) {
-	b, err := e.MarshalBinary() // length, entry, signature
-	if err != nil {
-		return twin, err
-	}
+func twinOf(b []byte, network id.ID, key ed25519.PrivateKey, text, other string) ([]byte, error) {
+	// b holds the length, the entry and the signature.
 	if bytes.Count(b, []byte(text)) != 1 || len(text) != len(other) {
-		return twin, errors.New("the text is not in the entry, or has another length")
+		return nil, errors.New("the text is not in the entry, or has another length")
 	}
 	b = bytes.Replace(b, []byte(text), []byte(other), 1)
 	signed := b[:len(b)-ed25519.SignatureSize]
@@ -31,8 +28,7 @@ func twinOf(e discovery.SignedPeerEntry, network id.ID, key ed25519.PrivateKey, 
 	}
 	message := append(append([]byte("mosaik/discovery/entry/1\x00"), network[:]...), signed[1:]...)
 	copy(b[len(b)-ed25519.SignatureSize:], ed25519.Sign(key, message))
-	err = twin.UnmarshalBinary(b)
-	return twin, err
+	return b, nil
 }
 
 // A node that tells its peers two different things as one version of its entry does not keep them apart: all come to
@@ -47,16 +43,11 @@ func TestEntrySignedTwice(t *testing.T) {
 	for round := range 5 {
 		said := fmt.Sprintf("said to all %d", round)
 		must(t, liar.Discovery().ReplaceTicket(tickets.Ticket{Class: id.Of("opinion"), Data: []byte(said)}))
-		e, ok := liar.Discovery().Catalog().Local().SignedEntry()
-		if !ok {
-			t.Fatal("the entry is not signed")
-		}
+		e := node.Of(liar).Agent.MarshalEntry()
 		for i, other := range []string{"said to one", "said to two"} {
 			twin, err := twinOf(e, liar.NetworkID(), key, "said to all", other)
 			must(t, err)
-			if got := net.Node(i).Discovery().Feed(twin); got == discovery.FeedInvalid {
-				t.Fatalf("the twin is %v", got)
-			}
+			must(t, node.Of(net.Node(i)).Agent.ApplyEntry(twin))
 		}
 		net.WaitUntil("all believe the same", func() error {
 			var first []byte

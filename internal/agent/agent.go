@@ -16,11 +16,6 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Start publishes the node's entry and begins to look for others. It does not wait for peers. The entry's incarnation
-// is that of the host. cfg is a discovery.Config; public is the *discovery.Discovery of the same node. Package
-// discovery sets Start.
-var Start func(env Env, cfg any) (public any, a Agent, err error)
-
 // Env is what discovery runs on.
 type Env struct {
 	Host      transport.Host        // ended by its owner, after discovery
@@ -88,12 +83,38 @@ type Agent interface {
 	// within a minute, and on Close.
 	UseAddressBook(b AddressBook)
 
+	// HasDuplicate reports whether another node uses this node's identity.
+	HasDuplicate() bool
+
+	// SecretMismatches returns the peers that were recently rejected because they have a different network secret.
+	SecretMismatches() []SecretMismatch
+
+	// IsDNSError reports whether a contact's error is a failed DNS lookup. Services may not import package net.
+	IsDNSError(err error) bool
+
+	// MarshalEntry returns the local entry with its signature, in the wire encoding.
+	MarshalEntry() []byte
+
+	// ApplyEntry verifies the result of another node's MarshalEntry and applies it as if it had arrived by gossip. The
+	// catalog reflects the entry when the call returns. Tests use it to control which node learns of a change, and when.
+	// It fails if the data is invalid or discovery is closed.
+	ApplyEntry(data []byte) error
+
 	// Close tells the neighbours that this node departs, waits until they have heard it, but no longer than the
 	// departure window and ctx, and ends discovery. It is idempotent; every call waits for the one close.
 	Close(ctx context.Context) error
 
 	// Kill ends discovery without a goodbye, as if the process had died. The registry keeps what it has.
 	Kill()
+}
+
+// SecretMismatch describes a peer that has this network's ID but a different network secret.
+type SecretMismatch struct {
+	Peer id.PeerID
+	// Since and Last are the times of the first and the latest rejected handshake.
+	Since, Last time.Time
+	// Times is the number of rejected handshakes.
+	Times int
 }
 
 // AddressBook keeps the addresses of a node's peers from one start to the next. Its methods may block. Its dynamic type

@@ -181,7 +181,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n.Host = host
 	n.Tracer = tracing.New(cfg.Tracing, metric.Label(cfg.Called, cfg.Network), cfg.Names.Describe(host.ID()), cfg.Logger)
-	public, inner, err := agent.Start(agent.Env{
+	n.Disc, n.Agent, err = agent.Start[*discovery.Discovery](agent.Env{
 		Host:      host,
 		Key:       cfg.Key,
 		Network:   cfg.Network,
@@ -205,7 +205,6 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		cfg.LogQueue.Flush()
 		return nil, err
 	}
-	n.Disc, n.Agent = public.(*discovery.Discovery), inner
 	n.count.opened(n.Disc.Catalog().Local().StartedAt())
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.answer)

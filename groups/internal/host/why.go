@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/agent"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
@@ -207,16 +208,16 @@ func (g *Group) elsewhere() int {
 type absent struct {
 	mu         sync.Mutex
 	at         time.Duration
-	strangers  []discovery.StrangerStatus
+	strangers  []agent.SecretMismatch
 	unanswered []discovery.ContactStatus
 }
 
-func (s *Service) absentees() (strangers []discovery.StrangerStatus, unanswered []discovery.ContactStatus) {
+func (s *Service) absentees() (strangers []agent.SecretMismatch, unanswered []discovery.ContactStatus) {
 	a, now := &s.absent, s.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if now-a.at >= Tick/2 {
-		a.at, a.strangers, a.unanswered = now, s.node.Disc.Strangers(), s.node.Disc.Unanswered()
+		a.at, a.strangers, a.unanswered = now, s.node.Agent.SecretMismatches(), s.node.Disc.Unanswered()
 	}
 	return a.strangers, a.unanswered
 }
@@ -227,7 +228,7 @@ func (s *Service) apart(missing []core.Missing) (out []string) {
 		return slices.ContainsFunc(missing, func(m core.Missing) bool { return m.Peer == p })
 	}
 	strangers, unanswered := s.absentees()
-	if s.node.Disc.Contested() || slices.ContainsFunc(strangers, func(x discovery.StrangerStatus) bool { return lacks(x.Peer) }) {
+	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(strangers, func(x agent.SecretMismatch) bool { return lacks(x.Peer) }) {
 		out = append(out, s.strangers())
 	}
 	for _, c := range unanswered {
@@ -243,7 +244,7 @@ func (s *Service) apart(missing []core.Missing) (out []string) {
 const visitFor = 10 * time.Second
 
 // visited reports whether a refused peer was here for a moment only.
-func visited(x *discovery.StrangerStatus) bool {
+func visited(x *agent.SecretMismatch) bool {
 	return time.Since(x.Last) > visitFor && x.Last.Sub(x.Since) < visitFor
 }
 
@@ -306,7 +307,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		case refusedPeers[c.Addr.ID]:
 		case c.Refusal() != "":
 			add(true, false, "%s", c.Problem())
-		case c.Misspelt():
+		case l.svc.node.Agent.IsDNSError(c.Err):
 			add(false, false, "%s", c.Problem())
 		default:
 			add(false, false, "bootstrap peer %s has not answered; start it, or take it out of the list", peer)
