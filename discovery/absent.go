@@ -15,8 +15,8 @@ import (
 // ExpiresAt returns when a peer that gives no further sign of life leaves the catalog.
 func (d *Discovery) ExpiresAt(p PeerInfo) time.Time { return p.SeenAt().Add(d.cfg.PurgeAfter) }
 
-// GoneHere implements [agent.Agent].
-func (d inner) GoneHere(p PeerAddr) bool {
+// ExitedLocally implements [agent.Agent].
+func (d inner) ExitedLocally(p PeerAddr) bool {
 	if d.registry == nil || len(d.registry.regs) == 0 || !allOnLoopback(p.Addrs) || d.host.Connected(p.ID) {
 		return false
 	}

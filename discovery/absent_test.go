@@ -16,8 +16,8 @@ func TestGoneHere(t *testing.T) {
 	other := PeerID{1}
 	here := PeerAddr{ID: other, Addrs: []string{"/ip4/127.0.0.1/tcp/1", "/ip6/::1/udp/1/quic-v1"}}
 	far := PeerAddr{ID: other, Addrs: []string{"/ip4/127.0.0.1/tcp/1", "/ip4/10.0.0.1/tcp/1"}}
-	if !a.GoneHere(here) || a.GoneHere(far) || a.GoneHere(PeerAddr{ID: other}) {
-		t.Errorf("not in the registry: here %v, elsewhere %v", a.GoneHere(here), a.GoneHere(far))
+	if !a.ExitedLocally(here) || a.ExitedLocally(far) || a.ExitedLocally(PeerAddr{ID: other}) {
+		t.Errorf("not in the registry: here %v, elsewhere %v", a.ExitedLocally(here), a.ExitedLocally(far))
 	}
 	reg, err := local.Open(dir, w.network, other)
 	if err != nil {
@@ -26,10 +26,10 @@ func TestGoneHere(t *testing.T) {
 	if err := reg.Publish(here, 1); err != nil {
 		t.Fatal(err)
 	}
-	if a.GoneHere(here) {
+	if a.ExitedLocally(here) {
 		t.Error("its process runs, and it counts as gone")
 	}
-	if w.start(nodeOptions{}).GoneHere(here) {
+	if w.start(nodeOptions{}).ExitedLocally(here) {
 		t.Error("gone for a node that does not use the registry")
 	}
 }

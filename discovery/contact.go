@@ -160,7 +160,7 @@ func (h *neighbours) greetMet() {
 func (d *Discovery) checkReach(addrs []string) {
 	away := func(a string) bool { return !onLoopback(a) }
 	open := func(l transport.Listener) bool { return !l.IP.IsLoopback() } // also where there are link-local addresses alone
-	if d.env.Passing || !slices.ContainsFunc(addrs, away) || slices.ContainsFunc(d.host.Addr().Addrs, away) || slices.ContainsFunc(d.host.Listeners(), open) {
+	if d.env.Transient || !slices.ContainsFunc(addrs, away) || slices.ContainsFunc(d.host.Addr().Addrs, away) || slices.ContainsFunc(d.host.Listeners(), open) {
 		return
 	}
 	d.keepsToHost.Do(func() {

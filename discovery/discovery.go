@@ -118,7 +118,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 			return nil, err
 		}
 	}
-	if d.count, err = newMetrics(env.Metrics, metric.Label(env.Called, env.Network)); err != nil {
+	if d.count, err = newMetrics(env.Metrics, metric.Label(env.NetworkName, env.Network)); err != nil {
 		d.registry.abandon()
 		return nil, fmt.Errorf("discovery: %w", err)
 	}
@@ -157,7 +157,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	if d.registry != nil {
 		d.loops.Go(d.runRegistry)
 	}
-	if !env.Unlisted && !env.Passing {
+	if !env.Unlisted && !env.Transient {
 		d.loops.Go(d.runFormer)
 	}
 	for _, s := range d.sources {

@@ -30,7 +30,7 @@ type firstRound struct {
 }
 
 // Discovering implements [agent.Agent].
-func (d inner) Discovering() string {
+func (d inner) FirstRoundPending() string {
 	// The sources come first: a source adds its contacts before it reports that it is done.
 	var pending []string
 	if d.registry != nil && !d.first.registryRead.Load() {

@@ -13,11 +13,11 @@ import (
 )
 
 // scripted is a source that runs a function.
-type scripted func(agent.Seeker)
+type scripted func(agent.Node)
 
 func (scripted) Name() string { return "script" }
 
-func (s scripted) Run(ctx context.Context, node agent.Seeker) {
+func (s scripted) Run(ctx context.Context, node agent.Node) {
 	s(node)
 	<-ctx.Done()
 }
@@ -51,7 +51,7 @@ func TestFirstRound(t *testing.T) {
 			o.book = &fixedBook{data}
 		},
 		"source": func(o *nodeOptions, a PeerAddr) {
-			o.sources = []agent.Source{scripted(func(node agent.Seeker) {
+			o.sources = []agent.Source{scripted(func(node agent.Node) {
 				node.Found(a)
 				node.FirstRoundDone()
 			})}
@@ -61,7 +61,7 @@ func TestFirstRound(t *testing.T) {
 			t.Run(name+" is "+state, func(t *testing.T) {
 				inWorld(t, func(t *testing.T, w *world) {
 					other := w.node()
-					if pending := other.Discovering(); pending != "" {
+					if pending := other.FirstRoundPending(); pending != "" {
 						t.Errorf("a node without sources waits for %s", pending)
 					}
 					o := nodeOptions{wrap: func(h transport.Host) transport.Host { return slowDials{h} }}
@@ -71,12 +71,12 @@ func TestFirstRound(t *testing.T) {
 					}
 					n := w.start(o)
 					time.Sleep(3 * time.Second)
-					if pending := n.Discovering(); !strings.Contains(pending, "the first attempt to reach") {
+					if pending := n.FirstRoundPending(); !strings.Contains(pending, "the first attempt to reach") {
 						t.Errorf("during the first attempt the node waits for %q", pending)
 					}
-					for began := time.Now(); n.Discovering() != ""; time.Sleep(time.Millisecond) {
+					for began := time.Now(); n.FirstRoundPending() != ""; time.Sleep(time.Millisecond) {
 						if time.Since(began) > 15*time.Second {
-							t.Fatal("the node still waits for", n.Discovering())
+							t.Fatal("the node still waits for", n.FirstRoundPending())
 						}
 					}
 					if got := n.Catalog().Len() == 1; got != up {
@@ -91,13 +91,13 @@ func TestFirstRound(t *testing.T) {
 // A peer that a source finds again at the same address is dialed at once, however long its backoff has become.
 func TestSourceEndsBackoff(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		seeker := make(chan agent.Seeker, 1)
+		seeker := make(chan agent.Node, 1)
 		key := w.newKey()
 		other := w.start(nodeOptions{key: key, listen: "/memory/77"})
 		at := other.host.Addr()
 		other.stop()
 		data, _ := json.Marshal(bookContent{bookVersion, []bookEntry{{at, time.Now()}}})
-		n := w.start(nodeOptions{book: &fixedBook{data}, sources: []agent.Source{scripted(func(s agent.Seeker) { seeker <- s })}})
+		n := w.start(nodeOptions{book: &fixedBook{data}, sources: []agent.Source{scripted(func(s agent.Node) { seeker <- s })}})
 		for time.Until(n.Status().Contacts[0].Next) < time.Minute {
 			time.Sleep(5 * time.Second)
 		}

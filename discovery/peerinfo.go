@@ -37,7 +37,7 @@ func (p PeerInfo) SignedEntry() (SignedPeerEntry, bool) {
 	return SignedPeerEntry{p.signed}, p.signed != nil
 }
 
-// SeenAt returns when the peer gave the latest sign of life that this node knows of, by this node's clock. It is
+// ObservePublicIP returns when the peer gave the latest sign of life that this node knows of, by this node's clock. It is
 // updated with about a second's delay.
 func (p PeerInfo) SeenAt() time.Time { return time.UnixMilli(p.alive) }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// SeekMembers implements [agent.Agent].
-func (d inner) SeekMembers(group id.ID, members []PeerID) {
+// SetExpectedMembers implements [agent.Agent].
+func (d inner) SetExpectedMembers(group id.ID, members []PeerID) {
 	addrs := make([]PeerAddr, 0, len(members))
 	for _, p := range members {
 		if p == d.self {

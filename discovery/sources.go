@@ -40,16 +40,16 @@ func movedAll(all []*source) {
 
 func (s *source) Self() PeerAddr                  { return s.d.ownAddr() }
 func (s *source) Listeners() []transport.Listener { return s.d.host.Listeners() }
-func (s *source) Learn(a PeerAddr)                { s.d.host.Learn(a) }
-func (s *source) Silent() bool                    { return s.d.env.Unlisted }
-func (s *source) Moved() <-chan struct{}          { return s.readdr }
+func (s *source) AddAddrs(a PeerAddr)             { s.d.host.Learn(a) }
+func (s *source) Unlisted() bool                  { return s.d.env.Unlisted }
+func (s *source) AddrsChanged() <-chan struct{}   { return s.readdr }
 func (s *source) Alone() bool                     { return s.d.alone() }
-func (s *source) Size() int                       { return s.d.store.size() }
+func (s *source) NumPeers() int                   { return s.d.store.size() }
 func (s *source) Knows(p PeerID) bool             { return s.d.store.known(p) }
-func (s *source) SeenAt(ip netip.Addr)            { s.d.unreachable.addOwn(ip) }
+func (s *source) ObservePublicIP(ip netip.Addr)   { s.d.unreachable.addOwn(ip) }
 func (s *source) FirstRoundDone()                 { s.firstRoundDone.Store(true) }
 
-func (s *source) Lost() int {
+func (s *source) NumLost() int {
 	store := s.d.store
 	store.mu.Lock()
 	defer store.mu.Unlock()
@@ -67,7 +67,7 @@ func (s *source) Identify(ctx context.Context, site transport.Site) (PeerID, err
 	return s.d.identifyAnnounced(ctx, s.Name(), site)
 }
 
-func (s *source) Trouble(err error) {
+func (s *source) SetError(err error) {
 	s.mu.Lock()
 	before := s.trouble
 	s.trouble = err

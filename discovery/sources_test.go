@@ -18,8 +18,8 @@ type noticeboard struct {
 
 func (b *noticeboard) Name() string { return "board" }
 
-func (b *noticeboard) Run(ctx context.Context, node agent.Seeker) {
-	node.Trouble(b.wrong)
+func (b *noticeboard) Run(ctx context.Context, node agent.Node) {
+	node.SetError(b.wrong)
 	select {
 	case b.board <- node.Self():
 	case a := <-b.board:

@@ -142,7 +142,7 @@ func (d *Discovery) Status() Status {
 	d.describeUnreachable(&out, c)
 	outlook := d.host.Outlook()
 	out.Reach = describeOutlook(outlook, d.env.Names)
-	out.secluded = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Passing
+	out.secluded = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Transient
 	for _, c := range d.host.Connections() {
 		out.Connections = append(out.Connections, ConnectionStatus(c))
 	}

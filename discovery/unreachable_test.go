@@ -21,7 +21,7 @@ type announcements struct {
 
 func (a *announcements) Name() string { return a.way }
 
-func (a *announcements) Run(ctx context.Context, node agent.Seeker) {
+func (a *announcements) Run(ctx context.Context, node agent.Node) {
 	for {
 		select {
 		case site := <-a.sites:

@@ -132,7 +132,7 @@ func (w *world) start(o nodeOptions) *testNode {
 	}
 	log := new(logBuffer)
 	d, err := start(agent.Env{
-		Host: host, Key: o.key, Network: o.network, Bootstrap: peers, Peers: o.peers, Tags: o.tags, Registry: o.registry, Sources: o.sources, Unlisted: o.unlisted, Passing: o.passing, Book: o.book, Metrics: o.metrics, Clock: o.clock, Elapsed: o.elapsed,
+		Host: host, Key: o.key, Network: o.network, Bootstrap: peers, Peers: o.peers, Tags: o.tags, Registry: o.registry, Sources: o.sources, Unlisted: o.unlisted, Transient: o.passing, Book: o.book, Metrics: o.metrics, Clock: o.clock, Elapsed: o.elapsed,
 		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}, o.Config)
 	if err != nil {

@@ -29,7 +29,7 @@ func withSlowSource(takes time.Duration, finds ...mosaik.PeerAddr) mosaik.Option
 
 func (slowSource) Name() string { return "dht" }
 
-func (s slowSource) Run(ctx context.Context, node agent.Seeker) {
+func (s slowSource) Run(ctx context.Context, node agent.Node) {
 	select {
 	case <-time.After(s.takes):
 		for _, a := range s.finds {

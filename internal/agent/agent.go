@@ -18,24 +18,24 @@ import (
 
 // Env is what discovery runs on.
 type Env struct {
-	Host      transport.Host        // ended by its owner, after discovery
-	Key       ed25519.PrivateKey    // of the host's identity
-	Network   id.ID                 // as the host's
-	Called    string                // the network's name, for metrics; empty if unknown
-	Name      string                // of the first entry
-	Names     *names.Table          // is told what peers call themselves; nil: made by Start
-	Bootstrap []id.PeerAddr         // peers to contact first
-	Peers     []string              // addresses to contact first, of any peer: host:port, DNS names or multiaddrs
-	Tags      []string              // of the first entry
-	Registry  bool                  // use the same-host registry
-	Sources   []Source              // other ways to find peers
-	Unlisted  bool                  // learn of others, and tell them nothing: no catalog and no registry lists this node
-	Passing   bool                  // it is no matter that other machines cannot connect to this node
-	Book      AddressBook           // where the addresses of peers are kept; nil: nowhere, until UseAddressBook
-	Clock     func() time.Time      // the wall clock; nil: time.Now
-	Elapsed   func() time.Duration  // a clock that runs on while the system is suspended; nil: package steady
-	Logger    *slog.Logger          // nil: log nowhere
-	Metrics   prometheus.Registerer // nil: metrics are kept but not exported
+	Host        transport.Host        // ended by its owner, after discovery
+	Key         ed25519.PrivateKey    // of the host's identity
+	Network     id.ID                 // as the host's
+	NetworkName string                // the network's name, for metrics; empty if unknown
+	Name        string                // of the first entry
+	Names       *names.Table          // is told what peers call themselves; nil: made by Start
+	Bootstrap   []id.PeerAddr         // peers to contact first
+	Peers       []string              // addresses to contact first, of any peer: host:port, DNS names or multiaddrs
+	Tags        []string              // of the first entry
+	Registry    bool                  // use the same-host registry
+	Sources     []Source              // other ways to find peers
+	Unlisted    bool                  // learn of others, and tell them nothing: no catalog and no registry lists this node
+	Transient   bool                  // it is no matter that other machines cannot connect to this node
+	Book        AddressBook           // where the addresses of peers are kept; nil: nowhere, until UseAddressBook
+	Clock       func() time.Time      // the wall clock; nil: time.Now
+	Elapsed     func() time.Duration  // a clock that runs on while the system is suspended; nil: package steady
+	Logger      *slog.Logger          // nil: log nowhere
+	Metrics     prometheus.Registerer // nil: metrics are kept but not exported
 }
 
 // Agent announces what runs on a node, and ends discovery with it. It is safe for concurrent use.
@@ -52,15 +52,15 @@ type Agent interface {
 	AddFunction(function id.ID, name string) error
 	RemoveFunctions(functions ...id.ID) error
 
-	// SeekMembers names the members of a group that are expected back whenever they are away, even if they said
+	// SetExpectedMembers names the members of a group that are expected back whenever they are away, even if they said
 	// goodbye. While such a peer is not in the catalog its last known addresses are dialled, at least every 40 s and
 	// without end. Each call replaces the earlier list of the group. Package groups calls it with the voters that have
 	// their log on disk.
-	SeekMembers(group id.ID, members []id.PeerID)
+	SetExpectedMembers(group id.ID, members []id.PeerID)
 
-	// GoneHere reports whether a peer without a connection to this node ran on this host, and its process has ended: it
+	// ExitedLocally reports whether a peer without a connection to this node ran on this host, and its process has ended: it
 	// has no address but those of loopback, and the registry of this host does not know it.
-	GoneHere(p id.PeerAddr) bool
+	ExitedLocally(p id.PeerAddr) bool
 
 	// OnThisHost reports whether a peer is known to run on this host: the same-host registry lists it, or all its IP
 	// addresses other than loopback are also this node's.
@@ -69,7 +69,7 @@ type Agent interface {
 	// Discovering names what the first round of discovery still waits for: sources that have not looked for peers yet, and
 	// first attempts to reach seed addresses and the peers that were found. It returns an empty string once the catalog has
 	// the result of the round, or after 45 seconds.
-	Discovering() string
+	FirstRoundPending() string
 
 	// ObserveRTT records a round-trip time that a service has measured. Peers that are not in the catalog are ignored.
 	ObserveRTT(p id.PeerID, rtt time.Duration)

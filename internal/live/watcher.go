@@ -162,5 +162,5 @@ func (w *Watcher) compare(ctx context.Context, peer mosaik.PeerID) {
 
 // gone reports whether the process of a peer is known to have ended.
 func (w *Watcher) gone(p *status.Peer) bool {
-	return w.node.Agent.GoneHere(mosaik.PeerAddr{ID: p.ID, Addrs: p.Addrs})
+	return w.node.Agent.ExitedLocally(mosaik.PeerAddr{ID: p.ID, Addrs: p.Addrs})
 }

@@ -246,7 +246,7 @@ func (s *Service) leave(ctx context.Context, m *membership, how parting) error {
 	ended := g.stop(ctx) // before the bonds end, so that the others hear that this member is gone for good
 	s.withdraw(g, s.mesh.Remove)
 	if !keep {
-		s.node.Agent.SeekMembers(g.cfg.ID, nil)
+		s.node.Agent.SetExpectedMembers(g.cfg.ID, nil)
 	}
 	release := func() {
 		if !keep {

@@ -40,7 +40,7 @@ func (l *loop) seekVoters(s *core.Status) {
 	}
 	if !slices.Equal(voters, l.sought) {
 		l.sought = voters
-		l.svc.node.Agent.SeekMembers(l.cfg.ID, voters)
+		l.svc.node.Agent.SetExpectedMembers(l.cfg.ID, voters)
 	}
 }
 

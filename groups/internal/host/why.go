@@ -251,7 +251,7 @@ func visited(x *agent.SecretMismatch) bool {
 // obstacles returns what speaks against founding the group now, in the words that Status shows.
 func (l *loop) obstacles() []core.Obstacle {
 	// Discovery is asked first: once it reports that it is done, the catalog lists the members that it has found.
-	pending := l.svc.node.Agent.Discovering()
+	pending := l.svc.node.Agent.FirstRoundPending()
 	list := l.knownObstacles()
 	if pending != "" {
 		list = append(list, core.Obstacle{Text: "discovery is waiting for " + pending, Discovery: true})
@@ -318,7 +318,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		switch {
 		case denied && !l.cfg.ValidatorsMayDiffer:
 			// All members have the same validators: it is in no group with others, and founds none either.
-		case !l.cfg.Engine.Durable && l.svc.node.Agent.GoneHere(p.Addr()):
+		case !l.cfg.Engine.Durable && l.svc.node.Agent.ExitedLocally(p.Addr()):
 			// What a member in memory had is gone with its process.
 		case denied:
 			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that passes the new ones",

@@ -23,7 +23,7 @@ const (
 
 // dialNew dials the addresses of a lookup that were not dialed recently, at most triedMost, so that a node gets past any
 // number of false addresses. It reports whether such addresses remain.
-func (d *side) dialNew(ctx context.Context, node agent.Seeker, target krpc.ID, seen map[netip.AddrPort]int) (more bool) {
+func (d *side) dialNew(ctx context.Context, node agent.Node, target krpc.ID, seen map[netip.AddrPort]int) (more bool) {
 	d.listed = append(d.listed, pick(target, seen)...)
 	now := time.Now()
 	maps.DeleteFunc(seen, func(a netip.AddrPort, _ int) bool {
@@ -41,13 +41,13 @@ func (d *side) dialNew(ctx context.Context, node agent.Seeker, target krpc.ID, s
 }
 
 // redial dials a few addresses of the last lookup whose backoff has ended.
-func (d *side) redial(ctx context.Context, node agent.Seeker) {
+func (d *side) redial(ctx context.Context, node agent.Node) {
 	d.dial(ctx, node, d.listed, maxRedials)
 }
 
 // dial finds out who is at the addresses, until it has started limit dials or the node has met enough peers. It does not
 // wait for the results.
-func (d *side) dial(ctx context.Context, node agent.Seeker, addrs []netip.AddrPort, limit int) {
+func (d *side) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPort, limit int) {
 	if len(addrs) == 0 || !node.Alone() && d.met(node) >= enough {
 		return
 	}
@@ -90,7 +90,7 @@ func (d *side) isOwn(a netip.AddrPort) bool {
 }
 
 // met returns how many addresses of the last lookup led to a peer that is in the catalog.
-func (d *side) met(node agent.Seeker) (n int) {
+func (d *side) met(node agent.Node) (n int) {
 	now := time.Now()
 	for _, a := range d.listed {
 		if last, _ := d.s.tried.last(a, now); !last.who.IsZero() && node.Knows(last.who) {

@@ -60,10 +60,10 @@ var (
 //
 // There are at least two visits, and the last one follows the node's announcement. Of two nodes that start at the same time,
 // at least one therefore finds the other.
-func (d *side) firstRound(ctx context.Context, node agent.Seeker) error {
+func (d *side) firstRound(ctx context.Context, node agent.Node) error {
 	d.starting = true
 	defer func() { d.starting = false }()
-	if !sleep(ctx, visitTick) || !node.Alone() && !chosen(node.Size()) {
+	if !sleep(ctx, visitTick) || !node.Alone() && !chosen(node.NumPeers()) {
 		return nil
 	}
 	var dialed time.Time // when the first dials had started
@@ -94,7 +94,7 @@ func (d *side) firstRound(ctx context.Context, node agent.Seeker) error {
 }
 
 // run does the first round, and then visits the DHT whenever that is due.
-func (d *side) run(ctx context.Context, node agent.Seeker) {
+func (d *side) run(ctx context.Context, node agent.Node) {
 	since := time.Now() // the last event after which other nodes are likely to appear in the DHT
 	err := d.firstRound(ctx, node)
 	d.first.Done()
@@ -115,7 +115,7 @@ func (d *side) run(ctx context.Context, node agent.Seeker) {
 	}
 	finish(err)
 	read, checked := last, last // when words were last read, and when the public address was last checked
-	alone, lost := node.Alone(), node.Lost()
+	alone, lost := node.Alone(), node.NumLost()
 	moved := false // the node's entries in the DHT may be out of date
 	tick := time.NewTicker(visitTick)
 	defer tick.Stop()
@@ -131,12 +131,12 @@ func (d *side) run(ctx context.Context, node agent.Seeker) {
 		}
 		now := time.Now()
 		wasAlone, hadLost := alone, lost
-		if alone, lost = node.Alone(), node.Lost(); alone != wasAlone || lost > hadLost {
+		if alone, lost = node.Alone(), node.NumLost(); alone != wasAlone || lost > hadLost {
 			since = now
 		}
 		interval := pause(alone, now.Sub(since))
 		if d.met(node) == 0 {
-			interval = min(interval, searchPause(node.Size()))
+			interval = min(interval, searchPause(node.NumPeers()))
 			d.redial(ctx, node)
 		}
 		if len(d.announced) > 0 && failures.Failures == 0 && min(now.Sub(checked), now.Sub(last)) >= addressEvery {
@@ -152,7 +152,7 @@ func (d *side) run(ctx context.Context, node agent.Seeker) {
 		if now.Before(due) || now.Sub(last) < minPause {
 			continue
 		}
-		if !alone && !moved && failures.Failures == 0 && !chosen(node.Size()) {
+		if !alone && !moved && failures.Failures == 0 && !chosen(node.NumPeers()) {
 			finish(nil)
 			continue
 		}
@@ -177,7 +177,7 @@ var errAllSilent = errors.New("no node of the DHT answers")
 
 // visit looks for other nodes, announces this node where that is due, and dials the new addresses. It fails if it reaches no
 // keeper, or if no keeper has the announcement. again reports that another visit may find more at once.
-func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err error) {
+func (d *side) visit(run context.Context, node agent.Node) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(run, visitWithin)
 	defer cancel()
 	if err := d.begins.resolve(ctx); err != nil {
@@ -190,7 +190,7 @@ func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err er
 	defer c.close()
 	self := node.Self()
 	d.ports = nil
-	if !node.Silent() {
+	if !node.Unlisted() {
 		d.ports = portsOf(self.Addrs, c.family, c.scope)
 	}
 	for i, r := range d.s.places {
@@ -201,9 +201,9 @@ func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err er
 			return false, errAllSilent
 		}
 		d.own = search.seenAt()
-		node.SeenAt(d.own)
+		node.ObservePublicIP(d.own)
 		added, refused := d.announce(ctx, c, search)
-		if len(d.ports) == 0 && !node.Silent() {
+		if len(d.ports) == 0 && !node.Unlisted() {
 			refused = d.leaveWord(ctx, c, &r, self)
 		}
 		if i == 0 {
@@ -216,7 +216,7 @@ func (d *side) visit(run context.Context, node agent.Seeker) (again bool, err er
 }
 
 // readWords looks for nodes that can only be reached through others. It follows a visit.
-func (d *side) readWords(ctx context.Context, node agent.Seeker) error {
+func (d *side) readWords(ctx context.Context, node agent.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, visitWithin)
 	defer cancel()
 	c, err := d.begins.open()

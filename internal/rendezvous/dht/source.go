@@ -90,7 +90,7 @@ func New(cfg Config) *Source {
 func (s *Source) Name() string { return "dht" }
 
 // Run implements [agent.Source].
-func (s *Source) Run(ctx context.Context, node agent.Seeker) {
+func (s *Source) Run(ctx context.Context, node agent.Node) {
 	s.places = s.cfg.places() // slow with a secret
 	var all sync.WaitGroup
 	for _, d := range s.sides {
@@ -106,7 +106,7 @@ func (s *Source) Run(ctx context.Context, node agent.Seeker) {
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
-		case <-node.Moved():
+		case <-node.AddrsChanged():
 			for _, d := range s.sides {
 				select {
 				case d.kick <- struct{}{}:
@@ -126,12 +126,12 @@ var (
 )
 
 // report tells the node how a visit went. A short interruption is no trouble, nor is a machine without IPv6.
-func (s *Source) report(node agent.Seeker, d *side, err error) {
+func (s *Source) report(node agent.Node, d *side, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if d.err, d.works = err, err == nil; d.works {
 		d.fails = 0
-		node.Trouble(nil)
+		node.SetError(nil)
 		return
 	}
 	s.cfg.Logger.Debug("a visit to the DHT failed", "network", d.begins.family.udp, "err", err)
@@ -147,7 +147,7 @@ func (s *Source) report(node agent.Seeker, d *side, err error) {
 			trouble = errUnreachable
 		}
 	}
-	node.Trouble(trouble)
+	node.SetError(trouble)
 }
 
 // otherWorks reports whether the last visit to the DHT of the other family succeeded.

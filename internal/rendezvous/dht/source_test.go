@@ -48,7 +48,7 @@ func TestSecrets(t *testing.T) {
 		n.cfg.Secret, n.cfg.Former = "new", []string{"old"}
 		run(t, n.cfg, both)
 		await(t, "nodes with a common secret meet", func() bool { return old.Knows(both.self.ID) && both.Knows(old.self.ID) })
-		if open.Size() > 0 || old.Knows(open.self.ID) {
+		if open.NumPeers() > 0 || old.Knows(open.self.ID) {
 			t.Error("a node without the secret meets those with it")
 		}
 	})

@@ -54,13 +54,13 @@ func (w *world) add(name string, addrs ...string) *peer {
 	return p
 }
 
-func (p *peer) Silent() bool           { return p.silent }
-func (p *peer) Moved() <-chan struct{} { return p.moved }
-func (p *peer) Alone() bool            { return p.Size() == 0 }
-func (p *peer) Learn(id.PeerAddr)      {}
-func (p *peer) Lost() int              { return int(p.lost.Load()) }
-func (p *peer) SeenAt(netip.Addr)      {}
-func (p *peer) FirstRoundDone()        { p.roundDone.Store(true) }
+func (p *peer) Unlisted() bool                { return p.silent }
+func (p *peer) AddrsChanged() <-chan struct{} { return p.moved }
+func (p *peer) Alone() bool                   { return p.NumPeers() == 0 }
+func (p *peer) AddAddrs(id.PeerAddr)          {}
+func (p *peer) NumLost() int                  { return int(p.lost.Load()) }
+func (p *peer) ObservePublicIP(netip.Addr)    {}
+func (p *peer) FirstRoundDone()               { p.roundDone.Store(true) }
 
 func (p *peer) Listeners() []transport.Listener { return nil }
 
@@ -70,7 +70,7 @@ func (p *peer) Self() id.PeerAddr {
 	return p.self
 }
 
-func (p *peer) Size() int {
+func (p *peer) NumPeers() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.found)
@@ -111,7 +111,7 @@ func (p *peer) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	return id.PeerID{}, errors.New("refused")
 }
 
-func (p *peer) Trouble(err error) {
+func (p *peer) SetError(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.trouble = err

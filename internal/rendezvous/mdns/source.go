@@ -42,7 +42,7 @@ func (s *Source) Heard() bool { return s.heard.Load() }
 func (s *Source) Name() string { return "lan" }
 
 // Run implements [agent.Source].
-func (s *Source) Run(ctx context.Context, node agent.Seeker) {
+func (s *Source) Run(ctx context.Context, node agent.Node) {
 	ctx, cancel := context.WithCancel(ctx)
 	r := &run{
 		source:  s,
@@ -73,7 +73,7 @@ func (s *Source) Run(ctx context.Context, node agent.Seeker) {
 type run struct {
 	source  *Source
 	ctx     context.Context
-	node    agent.Seeker
+	node    agent.Node
 	self    id.PeerID
 	tags    []string
 	heard   chan heard
@@ -108,7 +108,7 @@ func (r *run) loop() {
 		select {
 		case <-r.ctx.Done():
 			return
-		case <-r.node.Moved():
+		case <-r.node.AddrsChanged():
 			r.looked = time.Time{}
 		case h := <-r.heard:
 			r.hear(time.Now(), h)
@@ -135,7 +135,7 @@ func (r *run) step(now time.Time) (next time.Time) {
 		r.looked = now
 		r.look()
 	}
-	alone, size := r.node.Alone(), r.node.Size()
+	alone, size := r.node.Alone(), r.node.NumPeers()
 	lost := alone && !r.alone
 	r.alone = alone
 	for _, p := range r.posts {
@@ -171,7 +171,7 @@ func (r *run) step(now time.Time) (next time.Time) {
 		r.wrong = now
 	}
 	if err == nil || now.Sub(r.wrong) >= troubleWait {
-		r.node.Trouble(err)
+		r.node.SetError(err)
 	}
 	return next
 }
@@ -279,7 +279,7 @@ func (r *run) call(p *post) {
 // tell sends records of this node, if it wants to be known and can be reached on the link.
 func (r *run) tell(p *post, tag int, set records, life uint32) {
 	p.replies[tag].settle(set)
-	if r.node.Silent() {
+	if r.node.Unlisted() {
 		return
 	}
 	if n, ok := p.link.notice(notice{peer: r.self}, r.node.Listeners()); ok {
@@ -314,7 +314,7 @@ func (r *run) hear(now time.Time, h heard) {
 		return // the link has changed since
 	}
 	p := r.posts[at]
-	size := r.node.Size()
+	size := r.node.NumPeers()
 	for tag, set := range h.asked {
 		p.replies[tag].asked(now, size, set)
 	}
@@ -365,7 +365,7 @@ func (r *run) check(c check) {
 	who, err := r.node.Identify(ctx, transport.Site(to.Addrs))
 	c.ok = err == nil && who == c.peer
 	if c.ok && r.node.Knows(c.peer) {
-		r.node.Learn(to)
+		r.node.AddAddrs(to)
 	} else if c.ok {
 		r.node.Found(to)
 	}

@@ -17,7 +17,7 @@ func NotFound(net *mosaik.Network, wait time.Duration) error {
 	n := node.Of(net)
 	text := fmt.Sprintf("no node of network %q was found within %s", n.Called, humanize.Span(wait))
 	notes := net.Status().Notes
-	if pending := n.Agent.Discovering(); pending != "" && len(notes) == 0 {
+	if pending := n.Agent.FirstRoundPending(); pending != "" && len(notes) == 0 {
 		notes = []string{"discovery still waits for " + pending}
 	}
 	if len(notes) > 0 {
