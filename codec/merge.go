@@ -2,6 +2,7 @@ package codec
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -15,8 +16,13 @@ import (
 // Elements of lists have no names. One keeps its unknown fields if the rest of it has not changed, wherever it stands now,
 // or if it was changed in its place.
 type Merger struct {
-	// Most is the most bytes that a merged value may have. New elements of a list get the fields that the first type lacks,
-	// which can make a short value very long.
+	// MaxBytes is the maximum size of a merged value. New elements of a list get the fields that the first type lacks,
+	// which can make a small value very large. If MaxBytes is zero, Most applies, which [Merge] sets to [math.MaxInt32].
+	MaxBytes int
+
+	// Most is used if MaxBytes is zero.
+	//
+	// Deprecated: Use MaxBytes.
 	Most int
 
 	*Converter
@@ -73,9 +79,11 @@ func (m *Merger) Append(dst, value, old []byte) ([]byte, error) {
 	}
 }
 
+func (m *Merger) maxBytes() int { return cmp.Or(m.MaxBytes, m.Most) }
+
 // value merges a value with old. Both are whole encodings; old is nil if there is none.
 func (m *Merger) value(dst []byte, s *shape, value, old []byte, depth int) ([]byte, error) {
-	if len(dst) > m.Most {
+	if len(dst) > m.maxBytes() {
 		return dst, errLong
 	}
 	to := m.to[s]
@@ -245,7 +253,7 @@ func (m *Merger) elems(dst []byte, s, to *shape, r, was *reader, n, k, depth int
 		if v := m.view(s, old[i], depth); v != nil {
 			seen[i], size = string(v), size+len(v)
 		}
-		if size > m.Most {
+		if size > m.maxBytes() {
 			return dst, errLong
 		}
 	}

@@ -107,7 +107,7 @@ func holds(p player, n int) error {
 // inBatches has small portions: the members give up what they have in their logs almost at once, so that who joins gets
 // the state, in chunks of about so many elements.
 func inBatches(batch int) collections.Option {
-	return collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, Most: 4, Chunk: min(batch*8, 4<<20)}))
+	return collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4, Chunk: min(batch*8, 4<<20)}))
 }
 
 // syncTest has a writer on node 0, and opens readers.

@@ -114,7 +114,7 @@ func (l *diary) Restore(r io.Reader) error {
 
 // tight makes members cut their logs almost at once.
 func tight(chunk int) groups.Option {
-	return groups.WithRetention(groups.Retention{Keep: 2, Most: 4, Chunk: chunk})
+	return groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4, Chunk: chunk})
 }
 
 func joinDiary(t testing.TB, net *mosaik.Network, key groups.Key, faults *diaryFaults, opts ...groups.Option) *counterGroup {

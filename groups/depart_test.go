@@ -69,7 +69,7 @@ func (d slowDiary) Restore(r io.Reader) error {
 
 func joinSlowDiary(t *testing.T, net *testnet.Sim, i int, key groups.Key, takes time.Duration) *counterGroup {
 	t.Helper()
-	g, err := groups.Join(net.Node(i), key, func() slowDiary { return slowDiary{newDiary(), takes} }, groups.WithRetention(groups.Retention{Keep: 10, Most: 20}))
+	g, err := groups.Join(net.Node(i), key, func() slowDiary { return slowDiary{newDiary(), takes} }, groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 20}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,16 +41,21 @@ type BatchApplier[C, R any] interface {
 // names a command in one history only, so a machine that hands out positions needs both.
 type Historian interface {
 	// Continue says that the state is of a history, by the name that [Status] has. from is the histories that this one
-	// continues, the nearest first and at most [LineageMost]; what was merged into it is not among them. The group calls
+	// continues, the nearest first and at most [MaxLineage]; what was merged into it is not among them. The group calls
 	// Continue like Apply: before the first command, after Restore, and when the group continues in another history with
 	// the same state. That is at other commands on other members, so Continue must not change what Snapshot writes.
 	Continue(history string, from []Ancestor)
 }
 
-// LineageMost is how many of the histories that it continues a history knows. The farthest are forgotten.
-const LineageMost = 64
+// MaxLineage is how many of the histories that it continues a history knows. The farthest are forgotten.
+const MaxLineage = 64
 
-var _ = [1]struct{}{}[LineageMost-wire.ParentsMost] // they are one number
+// LineageMost equals [MaxLineage].
+//
+// Deprecated: Use [MaxLineage].
+const LineageMost = MaxLineage
+
+var _ = [1]struct{}{}[MaxLineage-wire.ParentsMost] // they are one number
 
 // ApplyContext says where in the group's history a command stands. It is the same on all members.
 type ApplyContext struct {

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -232,28 +233,33 @@ type Retention struct {
 	// four times as much. In a group of fewer than three voters only these bounds hold, since a merge with another
 	// history of the group needs the log. A log on disk also keeps all entries after the last complete snapshot. Defaults
 	// 100,000 and 128 MiB.
-	Most      int
-	MostBytes int64
+	MaxEntries int
+	MaxBytes   int64
 
 	// Chunk is the size of the pieces in which state is fetched, in bytes, when this member leads. Default 1 MiB, at most
 	// 4 MiB. Up to 32 of them are in memory on the member that fetches.
 	Chunk int
+
+	// Most is used if MaxEntries is zero.
+	//
+	// Deprecated: Use MaxEntries.
+	Most int
+
+	// MostBytes is used if MaxBytes is zero.
+	//
+	// Deprecated: Use MaxBytes.
+	MostBytes int64
 }
 
+// withDefaults returns r with its zero fields set to their defaults. It folds the deprecated fields into their
+// replacements, so that equivalent settings compare equal.
 func (r Retention) withDefaults() Retention {
-	if r.Keep == 0 {
-		r.Keep = 10_000
+	return Retention{
+		Keep:       cmp.Or(r.Keep, 10_000),
+		MaxEntries: cmp.Or(r.MaxEntries, r.Most, max(100_000, r.Keep)),
+		MaxBytes:   cmp.Or(r.MaxBytes, r.MostBytes, 128<<20),
+		Chunk:      cmp.Or(r.Chunk, 1<<20),
 	}
-	if r.Most == 0 {
-		r.Most = max(100_000, r.Keep)
-	}
-	if r.MostBytes == 0 {
-		r.MostBytes = 128 << 20
-	}
-	if r.Chunk == 0 {
-		r.Chunk = 1 << 20
-	}
-	return r
 }
 
 // validate checks r after withDefaults.
@@ -261,10 +267,10 @@ func (r Retention) validate() error {
 	switch {
 	case r.Keep < 1:
 		return fmt.Errorf("groups: Retention.Keep is %d, must be at least 1", r.Keep)
-	case r.Most < r.Keep:
-		return fmt.Errorf("groups: Retention.Most is %d, must be at least Keep, which is %d", r.Most, r.Keep)
-	case r.MostBytes < 1:
-		return fmt.Errorf("groups: Retention.MostBytes is %d, must be at least 1", r.MostBytes)
+	case r.MaxEntries < r.Keep:
+		return fmt.Errorf("groups: Retention.MaxEntries is %d, must be at least Keep, which is %d", r.MaxEntries, r.Keep)
+	case r.MaxBytes < 1:
+		return fmt.Errorf("groups: Retention.MaxBytes is %d, must be at least 1", r.MaxBytes)
 	case r.Chunk < 1 || r.Chunk > 4<<20:
 		return fmt.Errorf("groups: Retention.Chunk is %d, must be from 1 to 4 MiB", r.Chunk)
 	}

@@ -154,7 +154,7 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 	t.Parallel()
 	// Room for what happens while the state is fetched and compared: a log that is cut sooner makes the joiner begin
 	// again.
-	retention := groups.WithRetention(groups.Retention{Keep: 10, Most: 10_000, Chunk: 1000})
+	retention := groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 10_000, Chunk: 1000})
 	net, key, gs, _ := diariesThatKeep(t, 3, retention)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -399,7 +399,7 @@ func TestWithoutSnapshotterTheLogIsKept(t *testing.T) {
 func TestRetentionIsChecked(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
-	for _, r := range []groups.Retention{{Keep: -1}, {Keep: 10, Most: 5}, {MostBytes: -1}, {Chunk: -1}, {Chunk: 5 << 20}} {
+	for _, r := range []groups.Retention{{Keep: -1}, {Keep: 10, MaxEntries: 5}, {MaxBytes: -1}, {Chunk: -1}, {Chunk: 5 << 20}} {
 		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newDiary, groups.WithRetention(r)); err == nil || errors.Is(err, groups.ErrClosed) {
 			t.Errorf("%+v: %v", r, err)
 		}

@@ -83,7 +83,7 @@ func TestTime(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
-		short := groups.WithRetention(groups.Retention{Keep: 1, Most: 2})
+		short := groups.WithRetention(groups.Retention{Keep: 1, MaxEntries: 2})
 		var gs []*annalsGroup
 		for i := range 3 {
 			g := joinAnnals(t, net.Node(i), key, short)

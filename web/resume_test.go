@@ -107,7 +107,7 @@ func TestDisconnectDuringReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := testnet.Simulated(t, 2)
 		nodes.DiscoverAll(t.Context())
-		m := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](nodes.Node(0), "m", collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, Most: 4}))))
+		m := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](nodes.Node(0), "m", collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4}))))
 		check := checked[collections.Outcome[int]](t)
 		for i := range 4 {
 			check(m.Put(t.Context(), fmt.Sprint(i), 1))

@@ -48,7 +48,7 @@ func TestBackupRestoreDelete(t *testing.T) {
 		net := testnet.Loopback(t, 0)
 		g, err := groups.Join(net.Add(mosaik.WithStorage(store), mosaik.WithKeyFile(dir+".key")), key, func() *abacus { return new(abacus) },
 			groups.WithConsensus(groups.Consensus{BootstrapDelay: 300 * time.Millisecond, Patience: time.Minute}),
-			groups.WithRetention(groups.Retention{Keep: 2, Most: 4}))
+			groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4}))
 		if err != nil {
 			t.Fatal(err)
 		}

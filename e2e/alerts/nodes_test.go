@@ -163,7 +163,7 @@ type member[C interface{ amount() int }] = groups.Group[C, struct{}, int]
 // join joins a group on a node.
 func join[C interface{ amount() int }](w *world, net *mosaik.Network, name string, p *replica, opts ...groups.Option) *member[C] {
 	w.Helper()
-	opts = append([]groups.Option{groups.WithName(name), groups.ExpectMembers(3), groups.WithRetention(groups.Retention{Keep: 16, Most: 64}),
+	opts = append([]groups.Option{groups.WithName(name), groups.ExpectMembers(3), groups.WithRetention(groups.Retention{Keep: 16, MaxEntries: 64}),
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: time.Second, Patience: 2 * time.Second})}, opts...)
 	g, err := groups.Join(net, groups.KeyFrom("the key of "+name), func() *tally[C] { return &tally[C]{replica: p} }, opts...)
 	if err != nil {

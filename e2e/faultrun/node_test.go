@@ -257,7 +257,7 @@ func (s *spec) options() []groups.Option {
 }
 
 // shortLogs has logs cut early.
-var shortLogs = groups.Retention{Keep: keptLeast, Most: keptMost, Chunk: 16 << 10}
+var shortLogs = groups.Retention{Keep: keptLeast, MaxEntries: keptMost, Chunk: 16 << 10}
 
 // join joins the group of a machine.
 func (s *spec) join(net *mosaik.Network, kind int) (*group, error) {

@@ -120,7 +120,7 @@ func relationOf(from, to string) *relation {
 	}
 	if r.err == nil {
 		if m, err := codec.Merge(format, a, b); err == nil {
-			m.Most, r.merge = textMost, m
+			m.MaxBytes, r.merge = textMost, m
 		}
 	}
 	return r

@@ -86,9 +86,9 @@ func (c *CatchUp) checkOutrun(index uint64) {
 	if c.outrun++; c.outrun < outrunMost {
 		return
 	}
-	option := "MostBytes"
+	option := "MaxBytes"
 	if index-before > uint64(c.entries) {
-		option = "Most"
+		option = "MaxEntries"
 	}
 	c.FetchFailed(fmt.Errorf("groups: the others cut their logs before this member has the state that comes before, %d times in a row: "+
 		"raise %s in the Retention of all members", c.outrun, option), index)

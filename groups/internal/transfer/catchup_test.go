@@ -121,7 +121,7 @@ func TestStuckUntilTheNextFetchBringsSomething(t *testing.T) {
 // The others cut their logs faster than a member fetches the state: it says which option to raise until it is online.
 func TestFetchesOutrunByTheLog(t *testing.T) {
 	t.Parallel()
-	for option, step := range map[string]uint64{"MostBytes": 50, "Most": 500} {
+	for option, step := range map[string]uint64{"MaxBytes": 50, "MaxEntries": 500} {
 		o, index := newObserved(), uint64(1000)
 		fetch := func() {
 			o.FetchBegins(index)

@@ -50,7 +50,7 @@ func TestLargeCommandsAreCompacted(t *testing.T) {
 	net := testnet.Loopback(t, 0)
 	net.Add(mosaik.WithStorage(store))
 	openMap := func() *collections.Map[int, string] {
-		m, err := collections.NewMap[int, string](net.Node(0), "one", collections.WithGroup(hurried, groups.WithRetention(groups.Retention{MostBytes: limit})))
+		m, err := collections.NewMap[int, string](net.Node(0), "one", collections.WithGroup(hurried, groups.WithRetention(groups.Retention{MaxBytes: limit})))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -203,7 +203,7 @@ func TestRecoverStoreWithCutLog(t *testing.T) {
 	tm := newTeam(t, 2)
 	key := groups.RandomKey()
 	join := func(i int) *shelfGroup {
-		g, err := groups.Join(tm.net.Node(i), key, newShelf, groups.WithRetention(groups.Retention{Keep: 20, Most: 100}), hurried, groups.ExpectMembers(2))
+		g, err := groups.Join(tm.net.Node(i), key, newShelf, groups.WithRetention(groups.Retention{Keep: 20, MaxEntries: 100}), hurried, groups.ExpectMembers(2))
 		if err != nil {
 			t.Fatal(err)
 		}

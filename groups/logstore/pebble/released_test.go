@@ -114,7 +114,7 @@ func joinReleased(t *testing.T, n *mosaik.Network, expect int) *shelfGroup {
 	t.Helper()
 	g, err := groups.Join(n, releasedKey, newShelf, groups.ExpectMembers(expect), groups.MergeSurface(),
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: 300 * time.Millisecond, Patience: time.Minute, MaxVoters: 3}),
-		groups.WithRetention(groups.Retention{Keep: 4, Most: 16, Chunk: 64}))
+		groups.WithRetention(groups.Retention{Keep: 4, MaxEntries: 16, Chunk: 64}))
 	if err != nil {
 		t.Fatal(err)
 	}
