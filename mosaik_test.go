@@ -255,7 +255,7 @@ func TestSecret(t *testing.T) {
 	if n := told("bad network proof"); n != 2 {
 		t.Errorf("%d lines of two refused nodes:\n%s", n, log.String())
 	}
-	if note := a.Discovery().Note(); !strings.Contains(note, "2 peers of this network are refused") {
+	if note := a.Discovery().Note(); !strings.Contains(note, "2 peers of this network are rejected") {
 		t.Errorf("note %q", note)
 	}
 	if n := a.Discovery().Catalog().Len(); n != 1 {

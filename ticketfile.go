@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
@@ -188,7 +189,7 @@ func (f *ticketFiles) Describe(s *status.Node) {
 	defer f.mu.Unlock()
 	for _, file := range f.all {
 		if file.note != "" {
-			s.Notes = append(s.Notes, file.note)
+			reason.AddNote(s, status.CodeTicketFile, file.note)
 		}
 	}
 }

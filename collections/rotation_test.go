@@ -166,7 +166,7 @@ func TestRequireTicketTooEarly(t *testing.T) {
 		r, issuer := startRotation(t, net, nil), tickettest.New("a")
 		r.issuers = []tickettest.Issuer{issuer}
 		r.refuses(collections.CreatedWith(), collections.RequireTicket(issuer))
-		if reason := r.maps[2].Status().Reason; !strings.Contains(reason, "needs a ticket that passes the new ones") {
+		if reason := r.maps[2].Status().Reason; !strings.Contains(reason, "needs a ticket that the new validators accept") {
 			t.Errorf("the reason is %q", reason)
 		}
 		issuer.Give(t, time.Hour, net.Node(0), net.Node(1))

@@ -2,14 +2,15 @@ package discovery
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // ExpiresAt returns when a peer that gives no further sign of life leaves the catalog.
@@ -62,32 +63,37 @@ func isDNSError(err error) bool {
 
 // Problem says in one sentence why the contact is not reached and, where that is known, what to check. It is empty if
 // the last attempt succeeded, or there was none.
-func (c ContactStatus) Problem() string {
+func (c ContactStatus) Problem() string { return c.problem().Text }
+
+// ProblemCode returns the status code of [ContactStatus.Problem], or an empty code if there is no problem.
+func (c ContactStatus) ProblemCode() status.Code { return c.problem().Code }
+
+func (c ContactStatus) problem() reason.Reason {
 	if c.Err == nil {
-		return ""
+		return reason.Reason{}
 	}
 	who := c.Name()
 	if isDNSError(c.Err) {
-		return "the host name of " + who + " cannot be looked up: check its spelling, and the DNS of this host"
+		return reason.Newf(status.CodeContactUnresolved, "cannot resolve the host name of %s: check its spelling and the DNS of this host", who)
 	}
 	if other, ok := errors.AsType[*transport.OtherPeerError](c.Err); ok {
-		return fmt.Sprintf("another node answers at the address of %s: %s", who, other.Peer.Short())
+		return reason.Newf(status.CodeContactWrongNode, "a different node listens at the address of %s: %s", who, other.Peer.Short())
 	}
 	closed, _ := errors.AsType[*link.CloseError](c.Err)
 	switch why := c.Refusal(); {
 	case why == "" && platform.IsConnRefused(c.Err):
-		return "no node listens at " + who
+		return reason.New(status.CodeContactNotListening, "no node listens at "+who)
 	case why == "":
-		return who + " does not answer"
+		return reason.New(status.CodeContactUnresponsive, who+" does not respond")
 	case closed.Code == link.CodeDifferentNetwork:
-		return who + " " + otherNetworkNote
+		return reason.New(status.CodeNetworkMismatch, who+" "+otherNetworkNote)
 	case closed.Code == link.CodeBadProof:
-		return who + " has another network secret: all nodes need the same, or none"
+		return reason.New(status.CodeSecretMismatch, who+" has another network secret: all nodes need the same secret, or none")
 	case closed.Code == link.CodeSupplanted:
-		return who + " refuses this node: another node runs with its key"
+		return reason.New(status.CodeDuplicateKey, who+" rejects this node: another node runs with this node's key")
 	case closed.Remote:
-		return who + " refuses this node: " + why
+		return reason.New(reason.FromLink(closed.Code), who+" rejects this node: "+why)
 	default:
-		return who + " is refused: " + why
+		return reason.New(reason.FromLink(closed.Code), who+" is rejected: "+why)
 	}
 }

@@ -110,7 +110,7 @@ func TestAddressBookIsKept(t *testing.T) {
 			t.Errorf("the metric says that %v peers are sought, want 1", n)
 		}
 		if s := a.Status(); len(s.Contacts) != 1 || s.Contacts[0].Origin != "remembered" || s.Contacts[0].Seen.IsZero() ||
-			!strings.Contains(s.String(), "no sign of life from 1 peer, such as "+c.self.Short()) {
+			!strings.Contains(s.String(), "no heartbeat from 1 peer, such as "+c.self.Short()) {
 			t.Errorf("contacts %+v\n%s", s.Contacts, s)
 		}
 		a.stop()

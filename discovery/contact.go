@@ -106,7 +106,7 @@ func (d *Discovery) presence(p PeerID) overlay.Presence {
 }
 
 // otherNetworkNote says what is wrong with a contact that refuses this node for its network, and what to check.
-const otherNetworkNote = "is in another network: check the network's name on both nodes, and the port, since each network of a machine has its own"
+const otherNetworkNote = "is in another network: check the network name on both nodes, and the port, because each network on a host has its own port"
 
 // missed logs that a contact was not reached, if that is due.
 func (h *neighbours) missed(contact any, err error, tell func(reason string) bool) {

@@ -33,7 +33,7 @@ func (d *Discovery) duplicateReported(start int64) {
 }
 
 // duplicateNote says what another node with this one's identity means.
-const duplicateNote = "another node runs with this node's key, and peers keep to the one that was started last: was a copy of this node's directory started? Stop the copy"
+const duplicateNote = "another node runs with this node's key, and peers use the node that started last: if a copy of this node's directory is running, stop the copy"
 
 // duplicateStays is how long another node with this one's identity counts after it was last noticed. Peers that refuse
 // this node because of it are asked again more often.

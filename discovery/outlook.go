@@ -12,9 +12,9 @@ import (
 // network.
 func describeOutlook(o transport.Outlook, table *names.Table) string {
 	at := strings.Join(o.At, " and ")
-	wall := "a firewall lets none of them connect"
+	wall := "a firewall blocks inbound connections"
 	if o.Translated {
-		wall = "a router lets none of them connect"
+		wall = "a router blocks inbound connections"
 	}
 	relays := make([]string, len(o.Relays))
 	for i, p := range o.Relays {
@@ -22,9 +22,9 @@ func describeOutlook(o transport.Outlook, table *names.Table) string {
 	}
 	switch {
 	case o.Reach == transport.ReachHost:
-		return "nodes on this machine can reach this node, others cannot"
+		return "only nodes on this host can reach this node"
 	case o.Reach == transport.ReachLAN:
-		return "nodes on the networks of this machine can reach this node, unless a firewall keeps them out"
+		return "nodes on this host's networks can reach this node, unless a firewall blocks them"
 	case o.Reach != transport.ReachInternet:
 		return ""
 	case !o.Known:

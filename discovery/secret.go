@@ -163,5 +163,5 @@ func strangersNote(n int) string {
 	default:
 		text += " are"
 	}
-	return text + " refused: another network secret; all nodes need the same, or none"
+	return text + " rejected: another network secret; all nodes need the same secret, or none"
 }

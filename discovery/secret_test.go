@@ -24,7 +24,7 @@ func TestStrangersAreBounded(t *testing.T) {
 		}
 		stranger(0)
 		stranger(0)
-		if want := "1 peer of this network is refused: another network secret"; !strings.HasPrefix(d.Note(), want) || warned != 1 {
+		if want := "1 peer of this network is rejected: another network secret"; !strings.HasPrefix(d.Note(), want) || warned != 1 {
 			t.Errorf("note %q, want %q; warned %d times, want once", d.Note(), want, warned)
 		}
 		for n := range 1000 {
@@ -33,7 +33,7 @@ func TestStrangersAreBounded(t *testing.T) {
 		if n := d.estranged.count(time.Now()); n != strangersMost || len(d.estranged.status(time.Now())) != strangersMost {
 			t.Errorf("%d strangers", n)
 		}
-		if !strings.HasPrefix(d.Note(), "64 peers of this network or more are refused") {
+		if !strings.HasPrefix(d.Note(), "64 peers of this network or more are rejected") {
 			t.Errorf("note of many: %q", d.Note())
 		}
 		if warned != strangersBurst {

@@ -12,6 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // Status explains the state of discovery on a node.
@@ -249,7 +251,7 @@ func (s Status) String() string {
 const foundFails = 3
 
 // noAddressNote is for a node that listens on all interfaces of a machine that does not tell which it has.
-const noAddressNote = "the addresses of this machine are not known, so that other nodes cannot dial this one: name one with mosaik.WithAdvertise"
+const noAddressNote = "the addresses of this host are unknown, so other nodes cannot dial this node: set an address with mosaik.WithAdvertise"
 
 // departs reports whether a comparison ended because the peer left in order.
 func departs(err error) bool {
@@ -258,9 +260,12 @@ func departs(err error) bool {
 }
 
 // Notes says what is wrong or may keep peers away, one sentence each.
-func (s Status) Notes() []string {
-	out := []string{}
-	note := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+func (s Status) Notes() []string { return s.notes().Texts() }
+
+// NoteCodes returns the status code of each note, in the order of [Status.Notes].
+func (s Status) NoteCodes() []status.Code { return s.notes().Codes() }
+
+func (s Status) notes() (out reason.List) {
 	var silent []ContactStatus
 	for _, c := range s.Contacts {
 		switch {
@@ -272,47 +277,47 @@ func (s Status) Notes() []string {
 		case !c.Answered.IsZero() && s.Peers > 0 && c.Refusal() == "": // it was there, and those that miss it report it
 		default:
 			c.Address = cmp.Or(c.Address, s.names.Describe(c.Addr.ID))
-			if text := c.Problem(); !slices.Contains(out, text) {
-				out = append(out, text)
+			if r := c.problem(); !slices.Contains(out, r) {
+				out = append(out, r)
 			}
 		}
 	}
 	if len(silent) > 0 && s.Peers == 0 { // a node in company does without them: they may have been replaced
 		c := silent[0]
-		note("no sign of life from %s, such as %s, last seen %s",
+		out.Addf(status.CodeAlone, "no heartbeat from %s, such as %s, last seen %s",
 			humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), humanize.Moment(c.Seen))
 	}
 	out = append(out, s.unreachableNotes()...)
 	if len(s.Strangers) > 0 {
 		x := slices.MaxFunc(s.Strangers, func(a, b StrangerStatus) int { return a.Last.Compare(b.Last) })
-		note("%s; the latest was %s at %s", strangersNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Moment(x.Last))
+		out.Addf(status.CodeSecretMismatch, "%s; the latest was %s at %s", strangersNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Moment(x.Last))
 	}
 	if s.Drift != nil {
 		side := "behind"
 		if s.Drift.Ahead {
 			side = "ahead of"
 		}
-		note("the clock of peer %s is %s %s this node's", s.names.Describe(s.Drift.Peer), humanize.Span(s.Drift.Off), side)
+		out.Addf(status.CodeClockSkew, "the clock of peer %s is %s %s this node's", s.names.Describe(s.Drift.Peer), humanize.Span(s.Drift.Off), side)
 	}
 	if s.Duplicate != nil {
-		note("%s; last noticed at %s", duplicateNote, humanize.Moment(s.Duplicate.At))
+		out.Addf(status.CodeDuplicateKey, "%s; last noticed at %s", duplicateNote, humanize.Moment(s.Duplicate.At))
 	}
 	if len(s.Self.Addrs) == 0 {
-		note(noAddressNote)
+		out.Add(status.CodeNoAddress, noAddressNote)
 	}
 	if s.Registry.Err != nil {
-		note("same-host registry not used: %v", s.Registry.Err)
+		out.Addf(status.CodeRegistryUnusable, "same-host registry not used: %v", s.Registry.Err)
 	}
 	if s.secluded {
-		note("%s", s.Reach)
+		out.Add(status.CodeNoInbound, s.Reach)
 	}
 	for _, w := range s.Ways {
 		if w.Err != nil {
-			note("%s: %v", w.Name, w.Err)
+			out.Addf(reason.CodeOf(w.Err, status.CodeSourceFailed), "%s: %v", w.Name, w.Err)
 		}
 	}
 	if s.LastSync.Err != nil && !departs(s.LastSync.Err) {
-		note("last comparison failed: %v", s.LastSync.Err)
+		out.Addf(status.CodeSyncFailed, "last catalog sync failed: %v", s.LastSync.Err)
 	}
 	return out
 }

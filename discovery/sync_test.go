@@ -189,7 +189,7 @@ func TestBootstrapPeersThatComeLater(t *testing.T) {
 		if s.AloneSince.IsZero() || len(s.Contacts) != 1 || s.Contacts[0].Fails < 3 || s.Contacts[0].Origin != "bootstrap" {
 			t.Errorf("status of a node alone: %+v", s)
 		}
-		if text := s.String(); text == "" || !hasAll(text, "no neighbour since", "does not answer") {
+		if text := s.String(); text == "" || !hasAll(text, "no neighbour since", "does not respond") {
 			t.Errorf("in words: %q", text)
 		}
 		host, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key, Listen: addr.Addrs})

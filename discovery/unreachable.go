@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -10,7 +9,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // Limits of the record of unreachable addresses. Any host can announce any number of addresses.
@@ -184,15 +185,19 @@ func sameHost(own, peer []string) (same bool) {
 
 // unreachableNotes returns the notes about unreachable addresses. A node that knows a peer on another host has none, because
 // stale announcements and nodes behind a NAT are normal in a working network.
-func (s Status) unreachableNotes() (notes []string) {
+func (s Status) unreachableNotes() (notes reason.List) {
 	if !s.isolated {
 		return nil
 	}
 	for _, u := range s.Unreachable[:min(len(s.Unreachable), maxUnreachableNotes)] {
-		notes = append(notes, u.Problem())
+		code := status.CodeDHTPeerUnreachable
+		if u.Way == "lan" {
+			code = status.CodeLANPeerUnreachable
+		}
+		notes.Add(code, u.Problem())
 	}
 	if more := len(s.Unreachable) - len(notes); more > 0 {
-		notes = append(notes, fmt.Sprintf("%s cannot be reached either", humanize.Count(more, "other announced node")))
+		notes.Addf(status.CodeMoreUnreachable, "%s cannot be reached either", humanize.Count(more, "other announced node"))
 	}
 	return notes
 }

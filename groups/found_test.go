@@ -22,7 +22,7 @@ func holdsBackFor(t *testing.T, s groups.Status, reasons ...string) {
 	if s.Online || s.History != "" {
 		t.Errorf("founded a group: %v", s)
 	}
-	for _, text := range append(reasons, "no group founded") {
+	for _, text := range append(reasons, "bootstrap blocked") {
 		if !strings.Contains(s.Reason, text) {
 			t.Errorf("the reason does not say %q: %s", text, s.Reason)
 		}
@@ -42,8 +42,8 @@ func TestSilentContactHoldsBack(t *testing.T) {
 		key := groups.RandomKey()
 		g := join(t, net.Node(1), key)
 		time.Sleep(time.Hour)
-		holdsBack(t, g.Status(), "bootstrap peer "+first.ID().Short()+" has not answered")
-		if n := len(log.lines(t, "no group founded")); n != 1 {
+		holdsBack(t, g.Status(), "bootstrap peer "+first.ID().Short()+" has not responded")
+		if n := len(log.lines(t, "bootstrap blocked")); n != 1 {
 			t.Errorf("%d warnings, want one", n)
 		}
 
@@ -68,7 +68,7 @@ func TestVotesReplaceSilentContact(t *testing.T) {
 		key := groups.RandomKey()
 		g := join(t, net.Node(1), key, groups.ExpectMembers(3))
 		time.Sleep(time.Minute)
-		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "2 of 3 expected members") || !strings.Contains(s.Reason, "has not answered") {
+		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "2 of 3 expected members") || !strings.Contains(s.Reason, "has not responded") {
 			t.Errorf("alone: %v", s)
 		}
 		join(t, net.Node(2), key, groups.ExpectMembers(3))
@@ -157,9 +157,9 @@ func TestObstaclesNamedByAddress(t *testing.T) {
 		g := join(t, net.Node(2), groups.RandomKey())
 		time.Sleep(time.Minute)
 		s := g.Status()
-		holdsBack(t, s, "bootstrap peer "+silent+" has not answered",
-			"peer "+stranger.Addr().Addrs[0]+" ("+stranger.ID().Short()+") of this network is refused: another network secret")
-		if n := strings.Count(s.Reason, "is refused"); n != 1 {
+		holdsBack(t, s, "bootstrap peer "+silent+" has not responded",
+			"peer "+stranger.Addr().Addrs[0]+" ("+stranger.ID().Short()+") of this network is rejected: another network secret")
+		if n := strings.Count(s.Reason, "is rejected"); n != 1 {
 			t.Errorf("the peer is named %d times: %s", n, s.Reason)
 		}
 	})

@@ -25,11 +25,11 @@ func TestNoMajority(t *testing.T) {
 			_, err := gs[0].Execute(t.Context(), 1)
 			sent <- err
 		}()
-		if err := <-sent; !errors.Is(err, groups.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "1 of 2 voters are here, 2 are needed") {
+		if err := <-sent; !errors.Is(err, groups.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "1 of 2 voters reachable, 2 needed") {
 			t.Errorf("a call that was sent when the other fell silent: %v", err)
 		}
 		late := join(t, net.Node(2), key)
-		const why = "1 of 2 voters are here, 2 are needed; missing: "
+		const why = "1 of 2 voters reachable, 2 needed; missing: "
 		for name, g := range map[string]*counterGroup{"the one that is left": gs[0], "the newcomer": late} {
 			net.WaitFor(name+" says why", func() bool { return strings.Contains(g.Status().Reason, why) })
 			time.Sleep(time.Second)

@@ -46,7 +46,7 @@ func TestSettingsDiffer(t *testing.T) {
 		if n := log.count(asked); n != 1 {
 			t.Errorf("%d lines in the log say so", n)
 		}
-		const patient = "the ElectionTimeout of this member, 200ms, is too short for the heartbeats of the leader: it waits for 1s instead"
+		const patient = "the ElectionTimeout of this member, 200ms, is too short for the leader's heartbeat interval: it uses 1s instead"
 		if note := third.Status().Note; !strings.Contains(note, patient) {
 			t.Errorf("the impatient member notes %q", note)
 		}

@@ -186,7 +186,7 @@ func TestPredecessorOutOfReach(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
-		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "the earlier group is offline: no group founded") {
+		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "the earlier group is offline: bootstrap blocked") {
 			t.Errorf("while the earlier group is out of reach: %v", s)
 		}
 		net.Heal()

@@ -20,7 +20,7 @@ func TestObserver(t *testing.T) {
 	meet(t, net)
 	key := groups.RandomKey()
 	watcher := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
-	equal(t, "why the observer waits", contains(watcher.Status().Reason, "not an observer") || contains(watcher.Status().Reason, "just been joined"), true)
+	equal(t, "why the observer waits", contains(watcher.Status().Reason, "not an observer") || contains(watcher.Status().Reason, "member is starting"), true)
 	gs := []*counterGroup{watcher, join(t, net.Node(1), key), join(t, net.Node(2), key)}
 	for _, g := range gs {
 		within(t, bootstrapLimit(), "online", g.When().Online)
@@ -47,7 +47,7 @@ func TestObserverWaitsForFounders(t *testing.T) {
 	key := groups.RandomKey()
 	watcher := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
 	join(t, net.Node(1), key, groups.ExpectMembers(3))
-	const want = "waiting for 2 of 3 expected members to see each other, 1 do"
+	const want = "waiting for 2 of 3 expected members to connect, 1 so far"
 	net.WaitFor(want, func() bool { return watcher.Status().Reason == want })
 }
 

@@ -64,10 +64,10 @@ func TestReplacedGroupIsNoAlarm(t *testing.T) {
 		net.Kill(0)
 		net.Kill(2)
 		time.Sleep(30 * time.Second)
-		if logs[1].count(`"WARN"`, "no majority") == 0 {
+		if logs[1].count(`"WARN"`, "no quorum") == 0 {
 			t.Error("no warning that the new group has no majority")
 		}
-		if logs[1].count(`"WARN"`, "no majority", old[0].ID().Short()) > 0 {
+		if logs[1].count(`"WARN"`, "no quorum", old[0].ID().Short()) > 0 {
 			t.Error("a warning that the group that was replaced has no majority")
 		}
 	})

@@ -51,10 +51,10 @@ func TestOtherSecretIsTold(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		const note = "1 peer of this network is refused: another network secret"
+		const note = "1 peer of this network is rejected: another network secret"
 		time.Sleep(15 * time.Minute)
 		for i, g := range gs {
-			holdsBack(t, g.Status(), "peer "+net.Node(1-i).ID().Short()+" of this network is refused: another network secret")
+			holdsBack(t, g.Status(), "peer "+net.Node(1-i).ID().Short()+" of this network is rejected: another network secret")
 			if s := feeds[i].Status(); !strings.Contains(s.Note, note) || !strings.Contains(s.String(), note) {
 				t.Errorf("stream on node %d: %v", i, s)
 			}

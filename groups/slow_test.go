@@ -135,7 +135,7 @@ func TestSlowMachineIsNamed(t *testing.T) {
 		hang       func(context.Context, *slowGroup)
 	}{
 		{"apply", "the state machine has been applying command 1 for ", func(ctx context.Context, g *slowGroup) { g.Execute(ctx, -1) }},
-		{"query", "queries of the state machine have held up command 1 for ", func(ctx context.Context, g *slowGroup) { g.Query(ctx, true, groups.Weak) }},
+		{"query", "queries of the state machine have blocked command 1 for ", func(ctx context.Context, g *slowGroup) { g.Query(ctx, true, groups.Weak) }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

@@ -216,7 +216,7 @@ func TestDivergingImagesAreReported(t *testing.T) {
 	eventually(t, "reports", func() bool { return told(0) || told(1) && told(2) })
 	for i, g := range gs {
 		eventually(t, "a note on those that have reported, and on no other", func() bool {
-			return strings.Contains(g.Status().Note, "may not be that of the group: the state after") == told(i)
+			return strings.Contains(g.Status().Note, "may have diverged from the group: the state after") == told(i)
 		})
 	}
 }

@@ -125,7 +125,7 @@ func TestStartFromBadBackup(t *testing.T) {
 					return io.NopCloser(bytes.NewReader(b)), nil
 				})))
 			time.Sleep(30 * time.Second)
-			if s := g.Status(); s.Online || !strings.Contains(s.Reason, "cannot read the state that the group is to begin with: the backup cannot be used") {
+			if s := g.Status(); s.Online || !strings.Contains(s.Reason, "cannot read the initial state of the group: the backup cannot be used") {
 				t.Errorf("%s: %s", name, s)
 			}
 			mended.Store(true)

@@ -51,7 +51,7 @@ func TestStuckWithoutRestore(t *testing.T) {
 	late := joinDiary(t, net.Node(3), key, f, impatient, tight(64))
 	eventually(t, "a reason", func() bool {
 		why := late.Status().Reason
-		return strings.Contains(why, "Restore: no restore today") && strings.Contains(why, "has got no further for ")
+		return strings.Contains(why, "Restore: no restore today") && strings.Contains(why, "no progress for ")
 	})
 	wantStuck(t, late, "Restore: no restore today", errNoRestore)
 	equal(t, "elsewhere", query(t, gs[1], groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
@@ -107,14 +107,14 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 	eventually(t, "a reason", func() bool {
 		why := late.Status().Reason
 		for i := range gs {
-			if !strings.Contains(why, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write out its state: the machine's Snapshot: no view today") {
+			if !strings.Contains(why, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the machine's Snapshot: no view today") {
 				return false
 			}
 		}
 		return strings.Contains(why, "catching up")
 	})
 	for _, g := range gs {
-		if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write out its state") || !strings.Contains(st.Note, "no view today") {
+		if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write a snapshot") || !strings.Contains(st.Note, "no view today") {
 			t.Errorf("a member whose Snapshot fails does not say so: %v", st)
 		}
 	}
@@ -152,7 +152,7 @@ func TestStuckForUnknownReasons(t *testing.T) {
 		if _, err := late.Query(ctx, struct{}{}, groups.Strong); !errors.Is(err, groups.ErrStuck) || !errors.Is(err, groups.ErrNotApplied) {
 			t.Errorf("a read: %v", err)
 		}
-		if why := late.Status().Reason; !strings.Contains(why, "is not a Snapshotter") || !strings.Contains(why, "has got no further for ") {
+		if why := late.Status().Reason; !strings.Contains(why, "is not a Snapshotter") || !strings.Contains(why, "no progress for ") {
 			t.Errorf("reason: %s", why)
 		}
 	})

@@ -158,7 +158,7 @@ func TestOwnTicketHoldsBack(t *testing.T) {
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))
 		gs := ticketed(t, net, v)
 		time.Sleep(time.Minute)
-		holdsBackFor(t, gs[2].Status(), "own ticket", "carries none", "this node needs a ticket that passes")
+		holdsBackFor(t, gs[2].Status(), "own ticket", "carries none", "this node needs a valid ticket")
 		if why := gs[2].Status().Reason; strings.Contains(why, "FoundAlone") {
 			t.Errorf("the reason advises a group that no other node can join: %s", why)
 		}
@@ -183,7 +183,7 @@ func TestOwnTicket(t *testing.T) {
 			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.FoundAlone()))
 		}
 		refused := func(text string) bool {
-			return strings.Contains(text, "own ticket the group's validators refuse") && strings.Contains(text, "carries none")
+			return strings.Contains(text, "the group's validators reject its ticket") && strings.Contains(text, "carries none")
 		}
 		net.WaitFor("the reason", func() bool { return refused(gs[2].Status().Reason) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

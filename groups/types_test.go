@@ -261,7 +261,7 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 		net.Heal()
 		time.Sleep(20 * time.Second)
 		equal(t, "the new one", gs[2].lines(t), "{a b 7 lunch}")
-		if st := gs[2].Status(); !strings.Contains(st.Note, "once all members there know the commands of this one") {
+		if st := gs[2].Status(); !strings.Contains(st.Note, "once all its members know the commands of this history") {
 			t.Errorf("the status does not say what the merge waits for: %s", st)
 		}
 		net.Isolate(2) // else the first one that comes back may join the other history
@@ -355,7 +355,7 @@ func TestOldHistoryWaitsForItsProgram(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		paid(t, gs[0], 2, "")
 		equal(t, "the old one", gs[0].lines(t), "{a b 1} {a b 2}")
-		if st := gs[0].Status(); !strings.Contains(st.Note, "once all members here know the commands of that one") {
+		if st := gs[0].Status(); !strings.Contains(st.Note, "once all members of this history know its commands") {
 			t.Errorf("the status does not say what the merge waits for: %s", st)
 		}
 	})

@@ -71,7 +71,7 @@ func TestTicketsExpire(t *testing.T) {
 		}
 		net.WaitFor("all vote", func() bool { return gs[0].Status().Voters == 3 && gs[1].Status().Online && gs[2].Status().Online })
 		time.Sleep(2 * time.Minute)
-		for i, want := range []string{"have a ticket that passes", "this node needs a ticket that passes", "this node needs a ticket that passes"} {
+		for i, want := range []string{"have a valid ticket", "this node needs a valid ticket", "this node needs a valid ticket"} {
 			st := gs[i].Status()
 			if st.Online || !strings.Contains(st.Reason, want) || !strings.Contains(st.Reason, "expired") || strings.Contains(st.Reason, "Recover") {
 				t.Errorf("node %d: %v", i, st)

@@ -74,7 +74,7 @@ func tidy(v reflect.Value) {
 	case reflect.String:
 		v.SetString(names.Line(v.String(), maxText))
 	case reflect.Slice:
-		if v.IsNil() {
+		if v.IsNil() && v.Type() != reflect.TypeFor[[]Code]() {
 			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
 		}
 		if v.Type().Elem().Kind() == reflect.String && v.Len() > maxTexts {

@@ -20,6 +20,7 @@ type Network struct {
 	Streams   []Stream   `json:"streams"`   // producers before consumers
 	Functions []Function `json:"functions"` // those that are served before callers
 	Notes     []string   `json:"notes"`     // of the one who asked
+	NoteCodes []Code     `json:"note_codes,omitempty"`
 }
 
 // Merge puts together which nodes there are and what those that were asked have answered. Nodes have their Problem set if
@@ -37,15 +38,16 @@ func Merge(nodes []Peer, answers []Node) Network {
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
 		if a := said[n.ID]; a != nil {
-			n.Answered, n.Problem = true, ""
-			n.Version, n.Known, n.Notes, n.Reach, n.Connections = a.Version, a.Known, a.Notes, a.Reach, a.Connections
+			n.Answered, n.Problem, n.ProblemCode = true, "", ""
+			n.Version, n.Known, n.Reach, n.Connections = a.Version, a.Known, a.Reach, a.Connections
+			n.Notes, n.NoteCodes = cloneNotes(a.Notes, a.NoteCodes)
 			for _, lost := range a.Peers {
 				if !lost.Lost.IsZero() && said[lost.ID] != nil { // otherwise that peer's Problem says enough
-					n.Notes = append(slices.Clip(n.Notes), "cannot reach "+lost.Label())
+					n.addNote(CodeUnreachable, "cannot reach "+lost.Label())
 				}
 			}
 			if a.Omitted > 0 {
-				n.Notes = append(slices.Clip(n.Notes), fmt.Sprintf("its answer leaves out %d groups, streams or peers", a.Omitted))
+				n.addNote(CodeStatusTruncated, fmt.Sprintf("its status omits %d groups, streams or peers", a.Omitted))
 			}
 		}
 	}
@@ -120,7 +122,7 @@ func mergeViews(nodes []Peer, views []view) Group {
 	g := *first.Group
 	g.Role, g.Failed = "", ""
 	g.Members = slices.Clone(g.Members)
-	g.Notes = slices.Clone(g.Notes)
+	g.Notes, g.NoteCodes = cloneNotes(g.Notes, g.NoteCodes)
 	if first.Failed != "" {
 		g.Online, g.Reason = false, first.Failed
 	}
@@ -129,7 +131,7 @@ func mergeViews(nodes []Peer, views []view) Group {
 			g.Collection = v.Collection
 		}
 		if v.Replaced && !g.Replaced { // what one member knows is final
-			g.Online, g.Replaced, g.Reason = false, true, v.Reason
+			g.Online, g.Replaced, g.Reason, g.Code = false, true, v.Reason, CodeReplaced
 		}
 		at := slices.IndexFunc(g.Members, func(m Member) bool { return m.ID == v.by.ID })
 		if at < 0 {
@@ -140,25 +142,26 @@ func mergeViews(nodes []Peer, views []view) Group {
 	}
 	slices.SortFunc(g.Members, func(a, b Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 	if g.Replaced {
-		g.Notes = []string{}
+		g.Notes, g.NoteCodes = []string{}, nil
 		return g // who is missing does not matter any more
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
-		if note := m.note(g.Online, nodes); note != "" {
-			g.Notes = append(g.Notes, note)
+		if code, note := m.note(g.Online, nodes); note != "" {
+			g.addNote(code, note)
 		}
 	}
 	if lacks := g.VotersExpected - g.Voters; g.Online && lacks > 0 {
-		g.Notes = append(g.Notes, fmt.Sprintf("the group has %d of %d expected voters: start %s", g.Voters, g.VotersExpected, humanize.Count(lacks, "more member")))
+		g.addNote(CodeVotersMissing, fmt.Sprintf("the group has %d of %d expected voters: start %s",
+			g.Voters, g.VotersExpected, humanize.Count(lacks, "more member")))
 	}
 	for _, v := range views[1:] {
 		if v.leads() && first.leads() && v.Online {
-			g.Notes = append(g.Notes, fmt.Sprintf("%s leads too, in the earlier term %d", v.by.Label(), v.Term))
+			g.addNote(CodeStaleLeader, fmt.Sprintf("%s still acts as the leader of the earlier term %d", v.by.Label(), v.Term))
 		}
-		for _, note := range v.Notes {
+		for i, note := range v.Notes {
 			if !slices.Contains(g.Notes, note) {
-				g.Notes = append(g.Notes, v.by.Label()+": "+note)
+				g.addNote(codeAt(v.NoteCodes, i), v.by.Label()+": "+note)
 			}
 		}
 	}
@@ -167,7 +170,8 @@ func mergeViews(nodes []Peer, views []view) Group {
 
 // speak takes over what a member says of itself.
 func (m *Member) speak(v view, leader uint64) {
-	m.Answered, m.Role, m.Online, m.Reason, m.Applied = true, v.Role, v.Online, v.Reason, v.Applied
+	m.Answered, m.Role, m.Online, m.Applied = true, v.Role, v.Online, v.Applied
+	m.Reason, m.Code = v.Reason, v.Code
 	if v.Failed != "" {
 		m.Role, m.Online, m.Reason = "failed", false, v.Failed
 	}
@@ -177,27 +181,53 @@ func (m *Member) speak(v view, leader uint64) {
 	}
 }
 
-// note says what is wrong with a member, if anything is.
-func (m *Member) note(online bool, nodes []Peer) string {
+// note returns a note about the member and its code, or an empty note if the member is healthy.
+func (m *Member) note(groupOnline bool, nodes []Peer) (Code, string) {
 	switch {
-	case m.Answered && m.Online, m.Answered && !online && m.Role != "failed":
-		return "" // the group's reason says it
+	case m.Answered && m.Online, m.Answered && !groupOnline && m.Role != "failed":
+		return "", "" // The group's reason covers an offline member.
 	case m.Answered:
-		return m.Label() + " is offline: " + m.Reason
+		return cmp.Or(m.Code, CodeUnknown), m.Label() + " is offline: " + m.Reason
 	}
-	at := slices.IndexFunc(nodes, func(n Peer) bool { return n.ID == m.ID })
+	i := slices.IndexFunc(nodes, func(n Peer) bool { return n.ID == m.ID })
 	switch {
-	case at < 0 && m.Reachable:
-		return m.Label() + " is connected, but not listed in the network"
-	case at < 0:
-		return m.Label() + " is not there" + seen(m.Seen)
-	case nodes[at].Answered:
-		return m.Label() + " is a member, but has not joined the group since it was started"
-	case m.Reachable:
-		return m.Label() + " is connected to other members, but has not answered here: " + nodes[at].Problem
-	default:
-		return m.Label() + " does not answer: " + nodes[at].Problem
+	case i < 0 && m.Reachable:
+		return CodeMemberUnlisted, m.Label() + " is connected, but is not listed in the network"
+	case i < 0:
+		return CodeMemberGone, m.Label() + " is not in the network" + seen(m.Seen)
+	case nodes[i].Answered:
+		return CodeMemberNotJoined, m.Label() + " is a member, but has not joined the group since it started"
 	}
+	code, problem := cmp.Or(nodes[i].ProblemCode, CodeUnreachable), nodes[i].Problem
+	if m.Reachable {
+		return code, m.Label() + " is connected to other members, but does not respond to this node: " + problem
+	}
+	return code, m.Label() + " does not respond: " + problem
+}
+
+func (g *Group) addNote(code Code, text string) {
+	g.Notes, g.NoteCodes = append(g.Notes, text), append(g.NoteCodes, code)
+}
+
+func (p *Peer) addNote(code Code, text string) {
+	p.Notes, p.NoteCodes = append(p.Notes, text), append(p.NoteCodes, code)
+}
+
+// cloneNotes copies notes and their codes. The copy has exactly one code for each note, so both lists can be extended.
+func cloneNotes(notes []string, codes []Code) ([]string, []Code) {
+	var aligned []Code
+	for i := range notes {
+		aligned = append(aligned, codeAt(codes, i))
+	}
+	return slices.Clone(notes), aligned
+}
+
+// codeAt returns the code of the i-th note, or [CodeUnknown] if the note has none.
+func codeAt(codes []Code, i int) Code {
+	if i < len(codes) {
+		return codes[i]
+	}
+	return CodeUnknown
 }
 
 func seen(at time.Time) string {
@@ -217,7 +247,8 @@ func markRivals(groups []Group) {
 	}
 	for i := range groups {
 		if n := histories[groups[i].ID]; n > 1 && !conflict[groups[i].ID] { // members report a conflict themselves
-			groups[i].Notes = append(groups[i].Notes, fmt.Sprintf("the group has %d histories, this is %s: they merge once they see each other", n, groups[i].History))
+			groups[i].addNote(CodeSplitBrain, fmt.Sprintf(
+				"the group has %d histories, which merge when their members connect; this one is %s", n, groups[i].History))
 		}
 	}
 }

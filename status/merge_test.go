@@ -50,7 +50,7 @@ func TestVotersAreMissing(t *testing.T) {
 func TestMergeGroups(t *testing.T) {
 	t.Parallel()
 	here := []Peer{{ID: a, Name: "alpha"}, {ID: b, Name: "beta"}, {ID: c, Name: "gamma", Problem: "it cannot be reached"}}
-	offline := Group{Role: "follower", History: "h1", Term: 3, Applied: 7, Reason: "no majority: 1 of 3 voters is here"}
+	offline := Group{Role: "follower", History: "h1", Term: 3, Applied: 7, Reason: "no quorum: 1 of 3 voters reachable"}
 	for name, x := range map[string]struct {
 		answers []Node
 		online  []bool   // of each group, in order
@@ -73,7 +73,7 @@ func TestMergeGroups(t *testing.T) {
 		"one is cut off": {
 			[]Node{says(b, offline, a, b, c), says(a, led("leader", a, 10), a, b, c), says(c, led("follower", a, 10), a, b, c)},
 			[]bool{true}, []string{"alpha leader 0", "beta follower 3", "gamma follower 0"},
-			[]string{"beta (0b00000000) is offline: no majority: 1 of 3 voters is here"},
+			[]string{"beta (0b00000000) is offline: no quorum: 1 of 3 voters reachable"},
 		},
 		"an old leader has not heard of the new one": {
 			[]Node{says(b, Group{Role: "leader", Online: true, Leader: b, History: "h1", Term: 2, Applied: 50}, a, b, c), says(a, led("leader", a, 10), a, b, c), says(c, led("follower", a, 10), a, b, c)},

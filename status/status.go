@@ -37,7 +37,8 @@ type Node struct {
 	// Omitted counts groups, streams and peers that did not fit into the answer to another node.
 	Omitted int `json:"omitted,omitempty"`
 	// Reach says in a sentence whether others can reach the node, how, and if not, why.
-	Reach string `json:"reach,omitempty"`
+	Reach     string `json:"reach,omitempty"`
+	NoteCodes []Code `json:"note_codes,omitempty"`
 }
 
 // Peer is a node as others see it.
@@ -63,6 +64,8 @@ type Peer struct {
 	Reach    string   `json:"reach,omitempty"` // see [Node]
 
 	Connections []Connection `json:"connections,omitempty"` // of the node to others, see [Node]
+	ProblemCode Code         `json:"problem_code,omitempty"`
+	NoteCodes   []Code       `json:"note_codes,omitempty"`
 }
 
 // Connection is a connection between two nodes, as one of them sees it.
@@ -111,6 +114,8 @@ type Group struct {
 	// Collection says which collection the group is. It is the zero value for other groups, and where only members of
 	// v0.2 or earlier have told.
 	Collection Collection `json:"collection,omitzero"`
+	Code       Code       `json:"code,omitempty"`
+	NoteCodes  []Code     `json:"note_codes,omitempty"`
 }
 
 // Collection is a data structure of package collections.
@@ -161,20 +166,23 @@ type Member struct {
 	Reason   string `json:"reason,omitempty"`
 	Applied  uint64 `json:"applied"`
 	Behind   uint64 `json:"behind"` // commands that the leader has applied and it has not; some are under way under load
+	Code     Code   `json:"code,omitempty"`
 }
 
 // Stream is a producer or a consumer of a stream on a node.
 type Stream struct {
-	ID       id.ID     `json:"id"`
-	Name     string    `json:"name,omitempty"`
-	Node     id.PeerID `json:"node"`
-	Producer bool      `json:"producer"` // false: a consumer
-	Online   bool      `json:"online"`
-	Reason   string    `json:"reason,omitempty"` // why it waits
-	Items    uint64    `json:"items"`            // sent by the program, or arrived
-	Dropped  uint64    `json:"dropped"`          // for consumers that lag; a consumer does not count them here
-	Channels []Channel `json:"channels"`         // to the nodes at the other end
-	Refused  []string  `json:"refused"`          // which peers have no channel, and why
+	ID           id.ID     `json:"id"`
+	Name         string    `json:"name,omitempty"`
+	Node         id.PeerID `json:"node"`
+	Producer     bool      `json:"producer"` // false: a consumer
+	Online       bool      `json:"online"`
+	Reason       string    `json:"reason,omitempty"` // why it waits
+	Items        uint64    `json:"items"`            // sent by the program, or arrived
+	Dropped      uint64    `json:"dropped"`          // for consumers that lag; a consumer does not count them here
+	Channels     []Channel `json:"channels"`         // to the nodes at the other end
+	Refused      []string  `json:"refused"`          // which peers have no channel, and why
+	Code         Code      `json:"code,omitempty"`
+	RefusedCodes []Code    `json:"refused_codes,omitempty"`
 }
 
 // Function is a function that a node serves, or calls.
@@ -198,7 +206,9 @@ type Function struct {
 
 	// Refusals says which callers this node does not allow, or which nodes do not serve the function for this caller,
 	// and why, a line for each.
-	Refusals string `json:"refusals,omitempty"`
+	Refusals     string `json:"refusals,omitempty"`
+	Code         Code   `json:"code,omitempty"`
+	RefusalCodes string `json:"refusal_codes,omitempty"`
 }
 
 // Channel connects a producer with a consumer.

@@ -114,7 +114,7 @@ func TestStuckConsumersAreCutOff(t *testing.T) {
 					}
 				}()
 				time.Sleep(4 * time.Second)
-				if s := p.Status(); !strings.Contains(s.String(), "waits for "+net.Node(at).Discovery().Describe(net.Node(at).ID())) {
+				if s := p.Status(); !strings.Contains(s.String(), "blocked by "+net.Node(at).Discovery().Describe(net.Node(at).ID())) {
 					t.Errorf("the status does not say what Send waits for:\n%v", s)
 				}
 				<-all

@@ -105,7 +105,7 @@ func TestDHT(t *testing.T) {
 	}
 
 	d.Close()
-	if out, err := runDHT(t, d, "dht command"); err == nil || !strings.Contains(err.Error(), "no node of the DHT answers") {
+	if out, err := runDHT(t, d, "dht command"); err == nil || !strings.Contains(err.Error(), "no DHT node responds") {
 		t.Errorf("without a DHT: %v\n%s", err, out)
 	}
 }

@@ -94,7 +94,7 @@ func TestDoctor(t *testing.T) {
 			"", []string{"second", "--reach", "lan", "--wait", "100ms"},
 			[]string{"warning  port 4001: node ", "in another network", "-> give the node another port (--listen :4002)"}},
 		"no DHT": {nil, "export MOSAIK_DHT_ROUTERS=THERE:6881", []string{"well", "--reach", "internet", "--peer", "THERE"},
-			[]string{"ok       finding peers by lan: no node on another machine answers; the given", "warning  finding peers by dht: no node of the DHT answers", "-> let UDP out"}},
+			[]string{"ok       finding peers by lan: no node on another machine answers; the given", "warning  finding peers by dht: no DHT node responds", "-> let UDP out"}},
 		"a slow clock": {func(t *testing.T, _, there *host) {
 			proctest.Start(t, there.command("late", "slow"), there.enter()).Next()
 		}, "", []string{"slow", "--reach", "lan", "--peer", "THERE:LATE"},

@@ -47,7 +47,7 @@ func TestPortMapping(t *testing.T) {
 			}
 			address := outside.net.Addr(outside.i)
 			for _, h := range all {
-				h.env = append(h.env, "MOSAIK_DHT_ROUTERS="+address+":6881") // where no node of the DHT answers
+				h.env = append(h.env, "MOSAIK_DHT_ROUTERS="+address+":6881") // where no DHT node responds
 			}
 			packets, err := behind.net.Capture(behind.i)
 			if err != nil {

@@ -210,9 +210,9 @@ func TestRestartWithWrongSecret(t *testing.T) {
 	second = start(1, "wrong")
 	for _, s := range []*service{first, second} {
 		v := s.await("says why", func(v view) bool {
-			return !v.Online && strings.HasPrefix(v.Reason, "1 peer of this network is refused: another network secret")
+			return !v.Online && strings.HasPrefix(v.Reason, "1 peer of this network is rejected: another network secret")
 		})
-		if !strings.Contains(v.Reason, "no majority") || strings.Contains(v.Reason, "Recover") {
+		if !strings.Contains(v.Reason, "no quorum") || strings.Contains(v.Reason, "Recover") {
 			t.Errorf("host %d: %s", s.host, v.Reason)
 		}
 	}

@@ -63,7 +63,7 @@ func TestNewcomerLearnsTheReason(t *testing.T) {
 			first.awaitVoters(2)
 			second.awaitVoters(2)
 			second.kill()
-			const want = "1 of 2 voters are here, 2 are needed"
+			const want = "1 of 2 voters reachable, 2 needed"
 			first.await(want, func(v view) bool { return !v.Online && strings.Contains(v.Reason, want) })
 			v := start(2).await(want, func(v view) bool { return !v.Online && strings.Contains(v.Reason, want) })
 			d.say("the newcomer says: %s", v.Reason)

@@ -92,7 +92,7 @@ func TestDHTFirstAnnouncementLost(t *testing.T) {
 	cloud, home := l.server("server", line{}), l.home("home", routerConfig{})
 	d.silence(d.nodes)
 	server := cloud.member()
-	server.awaitNote("no node of the DHT answers")
+	server.awaitNote("no DHT node responds")
 	d.heal()
 	l.meet(recovery, server, home.member())
 	d.checkNotBanned()

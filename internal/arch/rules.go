@@ -40,6 +40,8 @@ var layers = []layer{
 	{1, "internal/transport/nat/portmap", "asks routers, which know nothing of mosaik; it needs only backoff"},
 	{10, "codec", "wire formats know bytes and types, not what they are for"},
 	{10, "status", "what a node says of itself is text and numbers; services fill it in"},
+	{11, "internal/reason", "pairs status messages with codes; needs only status and the close codes of links"},
+	{11, "internal/diagnose", "maps status codes to advice; needs only status"},
 	{10, "tickets", "tickets are values; discovery carries them, groups and streams check them"},
 	{10, "internal/link", "frames on a stream need only the stream"},
 	{9, "internal/names", "readable names for ids, wherever they are shown"},

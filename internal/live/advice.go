@@ -24,7 +24,7 @@ const (
 // reasons are for groups and members that take no commands. The first phrase that fits counts.
 var reasons = []advice{
 	{"history conflict", conflictTodo},
-	{"an election is under way", "Wait: an election takes one to three seconds. If it does not end, the voters cannot reach each other: run “mosaik doctor {network}” on their machines."},
+	{"an election is in progress", "Wait: an election takes one to three seconds. If it does not end, the voters cannot reach each other: run “mosaik doctor {network}” on their machines."},
 	{"waiting for a majority to confirm the new term", waitTodo},
 	{"another network secret", secretTodo},
 	{"the group's validators refuse this node", ticketTodo},
@@ -80,8 +80,8 @@ var nodeRemarks = []remark{
 	{"announces itself on the LAN", "unreachable", Warn, "{who} cannot reach a node on the LAN", "Open the port that the reason names for TCP and UDP in the firewall of that host."},
 	{"the DHT lists a node", "unreachable", Warn, "{who} cannot reach a node that the DHT lists", "Start the node at the address that the reason names. Open its port for TCP and UDP in the firewall, or forward it in the NAT router."},
 	{"other announced node", "unreachable", Info, "{who} cannot reach further announced nodes", doctorTodo},
-	{"no node of the DHT answers", "dht", Warn, "{who} cannot use the DHT", "Let UDP out to any address, or give the node the address of another one in MOSAIK_PEERS."},
-	{"no router of the DHT resolves", "dht", Warn, "{who} cannot resolve the routers of the DHT", "Check the name server of the host, or give the IP address of a DHT node in MOSAIK_DHT_ROUTERS."},
+	{"no DHT node responds", "dht", Warn, "{who} cannot use the DHT", "Let UDP out to any address, or give the node the address of another one in MOSAIK_PEERS."},
+	{"no DHT router resolves", "dht", Warn, "{who} cannot resolve the routers of the DHT", "Check the name server of the host, or give the IP address of a DHT node in MOSAIK_DHT_ROUTERS."},
 	{"no node of the DHT accepts", "dht", Warn, "{who} is not announced in the DHT", "Run “mosaik dht {network}” on the host, or give the other nodes its address in MOSAIK_PEERS."},
 	{"no node listens at", "contact", Warn, "{who} finds no node at an address that it was given", "Start the node there, or take the address out of the list of peers."},
 	{"cannot be looked up", "contact", Warn, "{who} was given the name of a host that does not exist", "Correct the name in the list of peers, or the DNS of the machine."},
@@ -101,8 +101,8 @@ const conflictTodo = "Give each installation its own network name. If the histor
 var groupRemarks = []remark{
 	{"history conflict", "history-conflict", Error, "{group} was bootstrapped more than once", conflictTodo},
 	{"cannot get the state of the group", "member-stuck", Error, "{who} cannot get the state of {group}", "Correct what the reason names: this member's Restore, or the Snapshot of the others. If the log outruns the fetch, raise the option of Retention that the reason names."},
-	{"state may not be that of the group", "state-differs", Error, "the state of {group} on {who} differs from the others'", "Take no answers from this member. The state machine is not deterministic, or writes equal states as different bytes: correct that, and let the member join again."},
-	{"cannot write out its state", "snapshot", Warn, "{who} cannot write out the state of {group} for new members", "Correct what the reason names: Snapshot of the state machine fails."},
+	{"state may have diverged from the group", "state-differs", Error, "the state of {group} on {who} differs from the others'", "Take no answers from this member. The state machine is not deterministic, or writes equal states as different bytes: correct that, and let the member join again."},
+	{"cannot write a snapshot", "snapshot", Warn, "{who} cannot write out the state of {group} for new members", "Correct what the reason names: Snapshot of the state machine fails."},
 	{"the group's validators refuse", "ticket", Warn, "the ticket of {who} is refused in {group}", ticketTodo},
 	{"does not take all commands of the newest program yet", "outdated", Info, "{group} waits for nodes with the earlier program", "Restart the nodes that the reason names with the new program."},
 	{"the state machine", "machine-slow", Warn, "the state machine of {group} is slow on {who}", "Look at what the program does in Apply, Query and Snapshot, and at the load of the machine."},

@@ -20,10 +20,10 @@ func TestLeaderIsLost(t *testing.T) {
 	s.node("db1").silent = ProcessEnded
 	for _, name := range []string{"db2", "db3"} {
 		g := &s.node(name).Groups[0]
-		g.Online, g.Leader, g.Reason = false, id.PeerID{}, "no leader: an election is under way among 2 of 3 voters"
+		g.Online, g.Leader, g.Reason = false, id.PeerID{}, "no leader: an election is in progress among 2 of 3 voters"
 	}
 	s.after(100 * time.Millisecond)
-	offline := "warn: orders takes no commands; no leader: an election is under way among 2 of 3 voters"
+	offline := "warn: orders takes no commands; no leader: an election is in progress among 2 of 3 voters"
 	expect(t, "events after the loss", s.events(), "warn: db1 does not answer; its process has ended. It was a member of orders", offline)
 	if urgent := s.core.Urgent(s.state); len(urgent) != 2 {
 		t.Errorf("%d nodes are to be asked at once, want the 2 that elect", len(urgent))

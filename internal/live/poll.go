@@ -173,7 +173,7 @@ func (p *poll) answered(r result) {
 		// It answers others, and this node with the next question.
 	default:
 		p.hurry = p.hurry || t.answer != nil
-		t.answer, t.problem = nil, node.Silence(r.err, askTimeout)
+		t.answer, t.problem = nil, node.StatusFailure(r.err, askTimeout).Text
 	}
 	p.news = true
 }

@@ -28,7 +28,7 @@ func TestProblems(t *testing.T) {
 			s.node("db2").silent, s.node("db3").silent = "no answer within 2s", "no answer within 2s"
 			g := &s.node("db1").Groups[0]
 			g.Role, g.Online, g.Leader = "follower", false, id.PeerID{}
-			g.Reason = "no majority: 1 of 3 voters are here, 2 are needed; the group continues when enough voters are back; if they are lost for good, call Recover"
+			g.Reason = "no quorum: 1 of 3 voters reachable, 2 needed; the group continues when enough voters return; if they are permanently lost, call Recover"
 		}, 0, "error: orders takes no commands; no majority", "mosaik group recover"},
 		"a member has failed": {func(s *scene) {
 			s.node("db2").Groups[0].Failed = "groups: the state machine panicked at command 7: oops"

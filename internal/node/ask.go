@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -77,22 +79,23 @@ func (n *Node) StatusOf(ctx context.Context, peer id.PeerID) (status.Node, error
 	return st, nil
 }
 
-// Silence says why a node has not told its status: err is what StatusOf returned within the time.
-func Silence(err error, within time.Duration) string {
+// StatusFailure explains why a node has not reported its status. err is the error of a [Node.StatusOf] call that had the
+// given timeout.
+func StatusFailure(err error, timeout time.Duration) reason.Reason {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), link.CodeOf(err) == link.CodeTimeout:
-		return "no answer within " + humanize.Span(within)
+		return reason.New(status.CodeUnreachable, "timed out after "+humanize.Span(timeout))
 	case errors.Is(err, transport.ErrUnreachable), errors.Is(err, transport.ErrNoAddress):
-		return "it cannot be reached from here"
+		return reason.New(status.CodeUnreachable, "it is unreachable from this node")
 	case link.CodeOf(err) == link.CodeUnknownProtocol:
-		return "its version of mosaik has no status"
+		return reason.New(status.CodeStatusUnsupported, "its version of mosaik does not report a status")
 	case link.CodeOf(err) == link.CodeShutdown:
-		return "it is closing"
+		return reason.New(status.CodeShuttingDown, "it is shutting down")
 	}
-	if inner := errors.Unwrap(err); inner != nil { // without its name
+	if inner := errors.Unwrap(err); inner != nil { // The outer error only adds the node's name.
 		err = inner
 	}
-	return err.Error()
+	return reason.New(status.CodeStatusFailed, err.Error())
 }
 
 func (n *Node) ask(ctx context.Context, peer id.PeerID) (st status.Node, err error) {
@@ -106,6 +109,7 @@ func (n *Node) ask(ctx context.Context, peer id.PeerID) (st status.Node, err err
 	if st.ID != peer || st.Network != n.Network {
 		return st, fmt.Errorf("the answer describes another node")
 	}
+	diagnose.InferCodes(&st)
 	for i := range st.Streams {
 		st.Streams[i].Node = peer
 	}

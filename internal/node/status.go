@@ -20,7 +20,8 @@ func (n *Node) describe(allPeers bool) status.Node {
 	out := status.Node{
 		ID: n.ID(), Name: n.Name, Network: n.Network, Version: moduleVersion(), Started: me.StartedAt(),
 		Addrs: append([]string{}, disc.Self.Addrs...), Known: disc.Peers,
-		Peers: []status.Peer{}, Groups: []status.Group{}, Streams: []status.Stream{}, Functions: []status.Function{}, Notes: disc.Notes(),
+		Peers: []status.Peer{}, Groups: []status.Group{}, Streams: []status.Stream{}, Functions: []status.Function{},
+		Notes: disc.Notes(), NoteCodes: disc.NoteCodes(),
 		Reach: disc.Reach, Connections: make([]status.Connection, 0, len(disc.Connections)),
 	}
 	if out.At = time.Now(); n.Clock != nil {

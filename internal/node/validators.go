@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/tickets"
 )
@@ -82,7 +83,9 @@ func (s *validatorWarnings) Describe(out *status.Node) {
 		warners = append(warners, *use...)
 	}
 	s.mu.Unlock()
-	out.Notes = append(out.Notes, warningsOf(warners)...)
+	for _, warning := range warningsOf(warners) {
+		reason.AddNote(out, status.CodeValidatorWarning, warning)
+	}
 }
 
 // Close implements [Service].

@@ -17,6 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/admission"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // CallerConfig describes a function to call.
@@ -130,7 +132,7 @@ func (c *Caller) update(now time.Time) {
 		if c.admission != nil {
 			if v := c.admission.Judge(info, now); v.Decision != admission.Allowed {
 				if !v.Since.IsZero() {
-					denied[info.ID()] = errors.New(link.CodeFunctionNotAllowed.Apart(v.Reason, false))
+					denied[info.ID()] = reason.NewError(status.CodeNotAllowed, link.CodeFunctionNotAllowed.Apart(v.Reason, false))
 				}
 				return
 			}
@@ -201,25 +203,27 @@ func (c *Caller) Refusals() map[id.PeerID]error {
 }
 
 // Why returns the reason why calls wait, or an empty string if a handler is available.
-func (c *Caller) Why() string {
+func (c *Caller) Why() string { return c.waitReason().Text }
+
+func (c *Caller) waitReason() reason.Reason {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.candidates) == 0 && len(c.denied) > 0 {
-		return "no node that serves the function is allowed: " + strings.Join(c.svc.describe(c.denied), "; ")
+		return reason.New(status.CodeNotAllowed, "no node that serves the function is allowed: "+strings.Join(c.svc.describe(c.denied), "; "))
 	}
 	if len(c.candidates) == 0 {
-		return "no node serves the function"
+		return reason.New(status.CodeNoHandler, "no node serves the function")
 	}
 	now := time.Now()
 	if err := c.refusedByAll(now); err != nil {
-		return err.Error()
+		return reason.New(refusalCode(err), err.Error())
 	}
 	for _, k := range c.candidates {
 		if !now.Before(k.retryAt) {
-			return ""
+			return reason.Reason{}
 		}
 	}
-	return "all handlers are busy or out of reach"
+	return reason.New(status.CodeHandlersBusy, "all handlers are busy or unreachable")
 }
 
 // resolved is the decoder for a type of answers, or why there is none.

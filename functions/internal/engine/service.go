@@ -28,6 +28,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -244,8 +245,8 @@ func (s *Service) Describe(n *status.Node) {
 	for _, h := range s.handlers {
 		st := h.Stats()
 		f := status.Function{ID: h.cfg.Function, Name: h.cfg.Name, Node: s.self, Serves: true, Online: true,
-			Calls: st.Served + st.Failed, Failed: st.Failed, Refused: st.Refused, Running: st.Running, Waiting: st.Waiting,
-			Refusals: strings.Join(s.describe(h.Refusals()), "\n")}
+			Calls: st.Served + st.Failed, Failed: st.Failed, Refused: st.Refused, Running: st.Running, Waiting: st.Waiting}
+		s.setRefusals(&f, h.Refusals())
 		describeTimes(&f, &h.latest)
 		out = append(out, f)
 	}
@@ -257,12 +258,15 @@ func (s *Service) Describe(n *status.Node) {
 		if shown[c] {
 			continue
 		}
-		f := status.Function{ID: c.cfg.Function, Name: c.cfg.Name, Node: s.self, Refusals: strings.Join(s.describe(c.Refusals()), "\n")}
+		f := status.Function{ID: c.cfg.Function, Name: c.cfg.Name, Node: s.self}
+		s.setRefusals(&f, c.Refusals())
 		var took []*latest
 		for _, c := range []*Caller{c, c.cfg.Streams} {
 			if c != nil {
 				took = append(took, &c.latest)
-				f.Reason = cmp.Or(f.Reason, c.Why())
+				if why := c.waitReason(); f.Reason == "" {
+					f.Reason, f.Code = why.Text, why.Code
+				}
 				f.Calls += uint64(c.numbers.answered.Get())
 				f.Failed += uint64(c.numbers.failed.Get() + c.numbers.unknown.Get())
 			}
@@ -276,4 +280,26 @@ func (s *Service) Describe(n *status.Node) {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Reason, b.Reason), cmp.Compare(a.Calls, b.Calls))
 	})
 	n.Functions = append(n.Functions, out...)
+}
+
+// setRefusals adds the rejected or rejecting peers to the status of a function, sorted by their messages.
+func (s *Service) setRefusals(f *status.Function, byPeer map[id.PeerID]error) {
+	var lines reason.List
+	for peer, err := range byPeer {
+		lines.Add(refusalCode(err), s.called(peer)+": "+err.Error())
+	}
+	slices.SortFunc(lines, func(a, b reason.Reason) int { return cmp.Compare(a.Text, b.Text) })
+	codes := make([]string, len(lines))
+	for i, line := range lines {
+		codes[i] = string(line.Code)
+	}
+	f.Refusals, f.RefusalCodes = strings.Join(lines.Texts(), "\n"), strings.Join(codes, " ")
+}
+
+// refusalCode returns the status code for an error with which a caller or a handler was rejected.
+func refusalCode(err error) status.Code {
+	if r, ok := errors.AsType[*Refusal](err); ok {
+		return reason.FromLink(r.Code)
+	}
+	return reason.CodeOf(err, status.CodeRejected)
 }

@@ -355,6 +355,6 @@ func (b *founding) whyBound() string {
 	if len(lost) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("bound by its vote to a history that may have begun on %s, which cannot be reached; bring it back, or, if it is lost "+
-		"for good, leave the group on this node and join it again", strings.Join(lost, " and "))
+	return fmt.Sprintf("this member has voted for a history that may have been bootstrapped on %s, which is unreachable; "+
+		"restart that node or, if it is permanently lost, leave the group on this node and join it again", strings.Join(lost, " and "))
 }

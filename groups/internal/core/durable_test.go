@@ -349,13 +349,13 @@ func TestContradictionIsNoted(t *testing.T) {
 		return r.describing.status
 	}
 	send(have)
-	if s := send(have + 1); s.Online || !strings.Contains(s.Reason, "contradicts the leader") {
+	if s := send(have + 1); s.Online || !strings.Contains(s.Reason, "conflicts with the leader") {
 		t.Errorf("the committed logs differ, and the status is online %v: %s", s.Online, s.Reason)
 	}
 	if r.fatal != nil {
 		t.Errorf("the member has failed: %v", r.fatal)
 	}
-	if s := send(have); strings.Contains(s.Reason, "contradicts") {
+	if s := send(have); strings.Contains(s.Reason, "conflicts with") {
 		t.Errorf("another leader has the same log, and the status says: %s", s.Reason)
 	}
 }

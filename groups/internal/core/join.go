@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // foundStep is how much longer a founder of the next rank waits.
@@ -248,6 +249,9 @@ func (b *bootstrap) onRemoved(from id.PeerID, m *wire.Removed) {
 type Obstacle struct {
 	Text string // what is wrong, and what to do
 
+	// Code is the status code of an obstacle that needs a change of configuration. It is empty for other obstacles.
+	Code status.Code
+
 	// Refused: one side turns the other away, and the configuration has to change. Otherwise the peer is silent and may
 	// be down: then the votes of more than half of the members that are expected are enough without it.
 	Rejected bool
@@ -265,7 +269,8 @@ type Obstacle struct {
 }
 
 // formerText is why a member whose log was part of the group founds no other one.
-const formerText = "removed from the group; waiting for a member to join it again, since founding a second history would put the first at risk"
+const formerText = "removed from the group; waiting for another member in order to rejoin, " +
+	"because bootstrapping a second history would put the first at risk"
 
 // Obstacles implements Engine.
 func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
@@ -332,4 +337,14 @@ func (b *bootstrap) whyHeld() string {
 		}
 	}
 	return out.String()
+}
+
+// blockedCode returns the status code of a blocked bootstrap: the code of the first obstacle that has one.
+func (b *bootstrap) blockedCode() status.Code {
+	for _, o := range b.obstacles {
+		if o.Code != "" {
+			return o.Code
+		}
+	}
+	return status.CodeBootstrapBlocked
 }

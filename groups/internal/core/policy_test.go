@@ -126,7 +126,7 @@ func TestLargestExpectationCounts(t *testing.T) {
 	if a.status.Role != RoleUnjoined || b.status.Role != RoleUnjoined {
 		t.Fatalf("two members, of which one expects five, have founded a history: %+v", b.status.Policy)
 	}
-	if want := "waiting for 3 of 5 expected members to see each other, 2 do; this member expects 1, and another one more"; b.status.Reason != want {
+	if want := "waiting for 3 of 5 expected members to connect, 2 so far; this member expects 1, but another member expects more"; b.status.Reason != want {
 		t.Errorf("reason %q, want %q", b.status.Reason, want)
 	}
 	d := c.start("d", nil)

@@ -20,7 +20,7 @@ func TestNoteOnRivals(t *testing.T) {
 			h.Leader = id.PeerID{8}
 		}
 		r.Receive(c.now, c.node("b").peer, h)
-		note := r.describing.note()
+		note := r.describing.note().Text
 		if !strings.Contains(note, "0700000000") || strings.Contains(note, "(will be merged)") != led || strings.Contains(note, "has no leader") == led {
 			t.Errorf("a history with a leader (%v): %q", led, note)
 		}

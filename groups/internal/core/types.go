@@ -142,9 +142,9 @@ func (r *membership) apart(inForce string) string {
 	case inForce == own:
 		return ""
 	case r.canApply(inForce) != nil:
-		return "all members here know the commands of that one"
+		return "all members of this history know its commands"
 	case own != "" && (inForce == "" || r.cfg.Covers(inForce, own) != nil):
-		return "all members there know the commands of this one"
+		return "all its members know the commands of this history"
 	default:
 		return ""
 	}

@@ -45,7 +45,7 @@ func (r *membership) provenDead(row *member.Row) string {
 		return why
 	}
 	if r.over[row.Nonce] && !row.Durable {
-		return "its process has ended"
+		return "its process has exited"
 	}
 	if row.Peer == r.cfg.Self {
 		return "restarted without its log" // that was this node, in an earlier life
@@ -57,7 +57,7 @@ func (r *membership) provenDead(row *member.Row) string {
 	elsewhere := !p.hello.HistoryID.IsZero() && p.hello.HistoryID != r.historyID
 	switch {
 	case p.hello.Member == row.ID && elsewhere:
-		return "joined another history before it began in this one" // who goes over later takes a new id
+		return "joined another history before it started in this history" // who goes over later takes a new id
 	case p.hello.Member == row.ID:
 		return ""
 	case p.hello.Nonce != row.Nonce:

@@ -42,7 +42,7 @@ func TestViewOfAMember(t *testing.T) {
 		"away for long, on disk":      {link: &peer{seen: now - 11*time.Second}, durable: true},
 		"said that it goes":           {link: &peer{seen: now}, change: func(m *membership) { m.leavers = map[uint64]bool{22: true} }, out: true},
 		"said farewell":               {link: &peer{seen: now}, change: func(m *membership) { m.deadMembers = map[uint64]string{22: "said farewell"} }, dead: true, out: true},
-		"its process has ended":       {link: &peer{seen: now}, change: func(m *membership) { m.over = map[uint64]bool{2: true} }, dead: true, out: true},
+		"its process has exited":       {link: &peer{seen: now}, change: func(m *membership) { m.over = map[uint64]bool{2: true} }, dead: true, out: true},
 		"the same, on disk":           {link: &peer{seen: now}, durable: true, change: func(m *membership) { m.over = map[uint64]bool{2: true} }},
 	} {
 		r := newParts()

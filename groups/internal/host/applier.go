@@ -148,7 +148,7 @@ func (a *applier) carryOut(o *order) bool {
 	if !o.reset {
 		if in := o.run.Ancestry; in != a.entered {
 			if err := a.contain(func() { a.machine.Enter(in) }); err != nil {
-				a.fail(err)
+				a.failStateMachine(err)
 				return false
 			}
 			a.entered = in
@@ -162,7 +162,7 @@ func (a *applier) carryOut(o *order) bool {
 		o.keep.Take()
 	}
 	if err := a.contain(a.machine.Reset); err != nil {
-		a.fail(err)
+		a.failStateMachine(err)
 		return false
 	}
 	a.progress.restart()
@@ -225,7 +225,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 			a.settleApplied(piece)
 		}
 		if failure != nil {
-			a.fail(failure)
+			a.failStateMachine(failure)
 			return false
 		}
 	}
@@ -284,7 +284,7 @@ func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 		a.meter.installed.Inc()
 	}
 	if err != nil {
-		a.fail(err)
+		a.failStateMachine(err)
 		return false
 	}
 	a.progress.advance(in.UserIndex)

@@ -229,7 +229,7 @@ func (l *loop) report(before, after *State) {
 		if after.Online {
 			kind = WentOnline
 		}
-		why := l.reason(after, nil)
+		why := l.quorumReason(after, nil).Text
 		l.events.emit(Event{Kind: kind, Reason: why})
 		if after.Online {
 			l.log.Info(kind.String(), "index", after.Committed)

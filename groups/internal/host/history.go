@@ -79,7 +79,7 @@ func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 		ev.Kind = QuorumLost
 		l.state.change(func(s *State) { l.meter.quorumLost.Set(oneIf(!s.Fenced)) })
 		if s := l.State(); !s.Online {
-			ev.Reason = l.reason(s, nil)
+			ev.Reason = l.quorumReason(s, nil).Text
 		}
 		l.outage = outage{since: l.svc.now(), reason: ev.Reason}
 	case core.EventQuorumRestored:
@@ -121,7 +121,7 @@ func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) 
 	case a := <-answer:
 		if a.Failure != "" {
 			if s := g.State(); s.Reason != "" {
-				a.Failure = strings.Replace(a.Failure, s.Reason, g.reason(s, nil), 1) // the engine knows less about it
+				a.Failure = strings.Replace(a.Failure, s.Reason, g.quorumReason(s, nil).Text, 1) // the engine knows less about it
 			}
 			return a.Plan, errors.New(a.Failure)
 		}

@@ -70,10 +70,10 @@ const (
 
 var callTexts = [...]string{
 	Applying:    "the state machine has been applying command %d",
-	Batching:    "the state machine has been applying a batch that begins with command %d",
-	Yielding:    "queries of the state machine have held up command %d",
+	Batching:    "the state machine has been applying a batch that starts with command %d",
+	Yielding:    "queries of the state machine have blocked command %d",
 	Viewing:     "the state machine's Snapshot after command %d has been running",
-	Restoring:   "the state machine's Restore has been at piece %d of the state",
+	Restoring:   "the state machine's Restore has been processing chunk %d of the state",
 	Remembering: "the state machine's Restore has been reading the saved state as of command %d",
 }
 

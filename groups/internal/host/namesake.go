@@ -18,7 +18,7 @@ import (
 // namesakeNoteTime is how long the status repeats the warning about a namesake.
 const namesakeNoteTime = time.Hour
 
-const namesakeAdvice = "if its secret or ticket validators were changed, pass the original ones to CreatedWith"
+const namesakeAdvice = "if its secret or ticket validators were changed, pass the original values to CreatedWith"
 
 // namesake is a group that a peer is in and this node is not.
 type namesake struct {

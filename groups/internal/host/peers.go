@@ -172,5 +172,5 @@ func (g *Group) Judged(refusal string) {
 		g.log.Info("the group's validators accept this node's own ticket")
 		return
 	}
-	g.log.Warn("the group's validators refuse this node's own ticket: no member will bond with it", "reason", refusal)
+	g.log.Warn("the group's validators reject this node's ticket: no member will bond with it", "reason", refusal)
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // Configure has the group take over the parts of a policy that are wished for, and waits until this member has applied
@@ -74,7 +76,7 @@ func (g *Group) unmet(s *State) (core.Parts, string) {
 	if parts == 0 {
 		return 0, ""
 	}
-	return parts, fmt.Sprintf("this member was started with %s, and the group has %s, which counts: Configure changes it",
+	return parts, fmt.Sprintf("this member was started with %s, but the group's %s applies; use Configure to change it",
 		PolicyText(w.Policy, parts), PolicyText(s.Policy, parts))
 }
 
@@ -110,7 +112,7 @@ func (g *Group) impatient(wait time.Duration) string {
 	if wait == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the ElectionTimeout of this member, %v, is too short for the heartbeats of the leader: it waits for %v instead",
+	return fmt.Sprintf("the ElectionTimeout of this member, %v, is too short for the leader's heartbeat interval: it uses %v instead",
 		g.cfg.Engine.ElectionTimeout, wait)
 }
 
@@ -170,7 +172,7 @@ func (g *Group) Lacks(s *State, who id.PeerID, next string) string {
 	if who != c.Self {
 		i := slices.IndexFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == who })
 		if i < 0 {
-			return "is away"
+			return "is disconnected"
 		}
 		own = s.Bonds[i].Type
 	}
@@ -210,7 +212,7 @@ func (g *Group) lacking(s *State, next string) string {
 // upgrading says what a rolling upgrade waits for, in the same words on all members.
 func (g *Group) upgrading(s *State) string {
 	if who := g.lacking(s, g.NextType(s)); who != "" {
-		return "the group does not take all commands of the newest program yet: " + who
+		return "the group does not accept all commands of the newest program yet: " + who
 	}
 	return ""
 }
@@ -267,11 +269,12 @@ func (g *Group) awaitsProgram(s *State) bool {
 }
 
 // whyAwaiting says for how many nodes the group waits.
-func (g *Group) whyAwaiting(s *State) string {
+func (g *Group) whyAwaiting(s *State) reason.Reason {
 	if more := g.cfg.Engine.Expect/2 - len(s.Bonds); more > 0 {
-		return fmt.Sprintf("waiting for %s with the new program; until then the nodes with the earlier program take commands", humanize.Count(more, "more node"))
+		return reason.Newf(status.CodeUpgradePending,
+			"waiting for %s with the new program; until then the nodes with the earlier program accept commands", humanize.Count(more, "more node"))
 	}
-	return "enough nodes have the new program: the group begins in a moment"
+	return reason.New(status.CodeBootstrapping, "enough nodes have the new program: the group is about to start")
 }
 
 // succeeded reports whether this node is in a group that takes over the state of this one. If it is not, it has the

@@ -54,7 +54,7 @@ type stateBoard struct {
 
 func (b *stateBoard) init() {
 	b.now.Store(&State{
-		Status: core.Status{Reason: "the group has just been joined"},
+		Status: core.Status{Code: status.CodeJoining, Reason: "the member is starting"},
 		next:   make(chan struct{}),
 	})
 }
@@ -241,18 +241,18 @@ const (
 func (g *Group) describe() status.Group {
 	s := g.State()
 	table, next := g.svc.names, g.NextType(s)
+	why, notes := g.offlineReason(s), g.notes(s)
 	out := status.Group{
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleText(s),
-		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: g.Why(s), Since: g.Time(s.Since),
+		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: why.Text, Code: why.Code,
+		Since:  g.Time(s.Since),
 		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.Target(s.Policy.Expect, s.Policy.MaxVoters),
-		Members: make([]status.Member, 0, len(s.Members)), Notes: []string{}, Lineage: []status.Ancestor{},
-		Type: names.Line(s.Policy.Types.Last(), typeTold), NextType: names.Line(next, typeTold),
+		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
+		Lineage: []status.Ancestor{},
+		Type:    names.Line(s.Policy.Types.Last(), typeTold), NextType: names.Line(next, typeTold),
 	}
 	if s.Ended != nil {
 		out.Failed = s.Ended.Error()
-	}
-	if note := g.Note(s); note != "" {
-		out.Notes = append(out.Notes, note)
 	}
 	for a := range Lineage(s.Absorbed, &s.Ancestry) {
 		if len(out.Lineage) == ancestorsTold {
@@ -270,6 +270,7 @@ func (g *Group) describe() status.Group {
 		}
 		if m.Peer == g.svc.node.ID() {
 			x.Answered, x.Role, x.Online, x.Reason, x.Applied = true, out.Role, out.Online, out.Reason, out.Applied
+			x.Code = out.Code
 		}
 		out.Members = append(out.Members, x)
 	}

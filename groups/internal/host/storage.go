@@ -293,9 +293,9 @@ func (g *Group) orphans() string {
 
 // unjoined says which groups this node has not joined, and what to do about them.
 func unjoined(left []held) string {
-	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the machine's signature and the ticket validators. "+
-		"To keep a group when its secret or validators change, pass the original ones to CreatedWith. "+
-		"Stop the node to see them with mosaik group list, and to remove those whose state is not needed any more with mosaik group delete",
+	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the state machine's signature and the ticket validators. "+
+		"To keep a group when its secret or validators change, pass the original values to CreatedWith. "+
+		"With the node stopped, mosaik group list shows these groups, and mosaik group delete removes an unneeded group",
 		humanize.Count(len(left), "group"), left[0])
 }
 

@@ -1,10 +1,13 @@
 package host
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
@@ -16,88 +19,145 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // whyMost bounds the refusals that are told in one line.
 const whyMost = 3
 
-// Why explains why the group is not online in a state, empty if it is. To what the engine says it adds what that
-// cannot know, since it sees only bonds that are up: which peers are refused, and that there are others that may be in
-// another group by mistake.
-func (g *Group) Why(s *State) string {
-	if s.Online || s.Ended != nil || s.Fenced || s.BootstrapBlocked {
-		return s.Reason // nothing else matters, or it names all that is refused
+// Why explains why the group is offline in state s. It returns an empty string if the group is online.
+func (g *Group) Why(s *State) string { return g.offlineReason(s).Text }
+
+// offlineReason extends the engine's reason with facts that only the host knows, such as rejected peers and slow state
+// machine calls. The code of the result identifies the root cause.
+func (g *Group) offlineReason(s *State) reason.Reason {
+	if s.Ended != nil {
+		return reason.New(g.failureCode(s.Ended), s.Reason)
+	}
+	if s.Online || s.Fenced || s.BootstrapBlocked {
+		return reason.New(s.Code, s.Reason) // A blocked bootstrap already names the rejected peers.
 	}
 	refused := g.Refusals()
-	var b strings.Builder
+	var primary reason.Reason
 	awaits := g.awaitsProgram(s)
 	if awaits {
-		b.WriteString(g.whyAwaiting(s))
+		primary = g.whyAwaiting(s)
 	} else {
-		b.WriteString(g.reason(s, refused))
+		primary = g.quorumReason(s, refused)
 	}
+	var faults reason.List // of this member
 	if s.NoSeed != "" && s.Role == core.RoleUnjoined {
-		b.WriteString("; this member cannot read the state that the group is to begin with: " + strings.TrimPrefix(s.NoSeed, "groups: "))
+		faults.Add(status.CodeInitialStateUnreadable,
+			"this member cannot read the initial state of the group: "+strings.TrimPrefix(s.NoSeed, "groups: "))
 	}
 	if s.Stuck != nil {
-		b.WriteString("; " + s.Stuck.Text(s.Reason))
+		faults.Add(status.CodeTransferStalled, s.Stuck.Text(s.Reason))
 	}
 	if s.Refused != "" {
-		b.WriteString("; " + s.unwelcome())
+		faults.Add(status.CodeNotAllowed, s.unwelcome())
 	}
-	if text := g.Slow(s); text != "" {
-		b.WriteString("; " + text)
-	}
+	faults.Add(status.CodeStateMachineSlow, g.Slow(s))
 	if s.DiskStalled != 0 {
-		fmt.Fprintf(&b, "; the disk has confirmed no write for %s", humanize.Span(g.svc.now()-s.DiskStalled))
+		faults.Addf(status.CodeDiskStalled, "the disk has confirmed no write for %s", humanize.Span(g.svc.now()-s.DiskStalled))
 	}
+	parts := append([]string{primary.Text}, faults.Texts()...)
 	for i, r := range refused {
 		if i == whyMost {
-			fmt.Fprintf(&b, "; and no bond to %d more", len(refused)-i)
+			parts = append(parts, fmt.Sprintf("and no bond to %d more", len(refused)-i))
 			break
 		}
-		fmt.Fprintf(&b, "; no bond to %s: %s", g.Names().Describe(r.Peer), r)
+		parts = append(parts, fmt.Sprintf("no bond to %s: %s", g.Names().Describe(r.Peer), r))
 	}
 	if s.Role == core.RoleUnjoined && !awaits && len(s.Bonds) == 0 && len(refused) == 0 {
 		if n := g.elsewhere(); n > 0 {
-			fmt.Fprintf(&b, "; no peer is in this group, and %s in others: "+
-				"members need the same key, machine signature and validators", humanize.Count(n, "peer"))
+			parts = append(parts, fmt.Sprintf("no peer is in this group, and %s in others: "+
+				"members need the same key, state machine signature and validators", humanize.Count(n, "peer")))
 		}
 	}
-	return b.String()
+	return reason.New(rootCause(primary.Code, faults.Codes(), refused), strings.Join(parts, "; "))
 }
 
-// reason is what the engine says of that, with the voters without which there is no majority by name, but for those
-// that are refused. Before it comes what is known to keep this node from them: then they are not lost, and a recovery
-// would be wrong.
-func (g *Group) reason(s *State, refused []bond.PeerRefusal) string {
-	var b strings.Builder
-	outlook := outlook(s, refused)
-	if g.awaitsMove(s) {
-		b.WriteString(whyMoving + "; ")
-		outlook = ""
+// rootCause chooses the code of a reason that has several parts. A code that only describes what the member is waiting
+// for yields to a fault that explains the wait.
+func rootCause(primary status.Code, faults []status.Code, refused []bond.PeerRefusal) status.Code {
+	if primary != status.CodeHistoryConflict && slices.Contains(faults, status.CodeNotAllowed) {
+		return status.CodeNotAllowed // A member with a rejected ticket has no bonds at all.
 	}
-	if len(s.Missing) > 0 && s.Role != core.RoleUnjoined {
-		for _, cause := range g.svc.apart(s.Missing) {
-			b.WriteString(cause + "; ")
-			outlook = ""
+	switch primary {
+	case status.CodeTooFewMembers, status.CodeBootstrapping:
+		if i := slices.IndexFunc(refused, bond.PeerRefusal.Lasting); i >= 0 && len(faults) == 0 {
+			return reason.FromLink(refused[i].Code)
+		}
+		fallthrough
+	case status.CodeJoining, status.CodeCatchingUp, status.CodeTransferStalled:
+		for _, code := range []status.Code{
+			status.CodeInitialStateUnreadable, status.CodeDiskStalled, status.CodeStateMachineSlow, status.CodeTransferStalled,
+		} {
+			if slices.Contains(faults, code) {
+				return code
+			}
 		}
 	}
-	b.WriteString(s.Reason)
-	told := 0
+	return primary
+}
+
+// failStateMachine fails the group because of an error in its state machine.
+func (g *Group) failStateMachine(cause error) {
+	g.stateMachineFailed.Store(true)
+	g.fail(cause)
+}
+
+// failureCode returns the status code for the error with which the group has stopped on this node.
+func (g *Group) failureCode(err error) status.Code {
+	_, outdated := errors.AsType[*core.OutdatedProgramError](err)
+	_, system := errors.AsType[syscall.Errno](err)
+	switch {
+	case outdated:
+		return status.CodeSchemaMismatch
+	case system, errors.Is(err, logstore.ErrCorrupt):
+		return status.CodeStoreFailed
+	case errors.Is(err, ErrClosed):
+		return status.CodeClosed
+	case g.stateMachineFailed.Load():
+		return status.CodeStateMachineFailed
+	default:
+		return status.CodeGroupFailed
+	}
+}
+
+// quorumReason extends the engine's reason with the names of the missing voters, except for rejected voters. Known
+// causes that separate this node from the voters come first. They replace the advice to recover the group, which would
+// be wrong while the voters are running.
+func (g *Group) quorumReason(s *State, refused []bond.PeerRefusal) reason.Reason {
+	var causes reason.List
+	if g.awaitsMove(s) {
+		causes.Add(status.CodeIDChanged, whyMoving)
+	}
+	if len(s.Missing) > 0 && s.Role != core.RoleUnjoined {
+		causes = append(causes, g.svc.apart(s.Missing)...)
+	}
+	next := outlook(s, refused)
+	if len(causes) > 0 {
+		next = reason.Reason{Code: causes[0].Code}
+	}
+	var b strings.Builder
+	b.WriteString(strings.Join(append(causes.Texts(), s.Reason), "; "))
+	listed := 0
 	for i, m := range s.Missing {
 		if !m.Dead && slices.ContainsFunc(refused, func(r bond.PeerRefusal) bool { return r.Peer == m.Peer }) {
 			continue
 		}
-		if told == whyMost {
+		if listed == whyMost {
 			fmt.Fprintf(&b, "; and %d more", len(s.Missing)-i)
 			break
 		}
-		b.WriteString([]string{"; missing: ", "; "}[min(told, 1)])
-		told++
+		b.WriteString([]string{"; missing: ", "; "}[min(listed, 1)])
+		listed++
 		if g.deserted(m.Peer) && !g.awaitsMove(s) {
-			fmt.Fprintf(&b, "%s, which runs, and is in other groups", g.svc.node.Names.Describe(m.Peer))
-			outlook = "a later version of the program may have replaced this group: start the same version on all nodes"
+			fmt.Fprintf(&b, "%s, which is running but is only in other groups", g.svc.node.Names.Describe(m.Peer))
+			next = reason.New(status.CodeVersionMismatch,
+				"a later version of the program may have replaced this group: start the same version on all nodes")
 			continue
 		}
 		fmt.Fprintf(&b, "%s, %s", g.svc.node.Names.Describe(m.Peer), m.Why)
@@ -105,19 +165,20 @@ func (g *Group) reason(s *State, refused []bond.PeerRefusal) string {
 			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(g.svc.now()-m.Seen))
 		}
 	}
-	if outlook != "" {
-		b.WriteString("; " + outlook)
+	if next.Text != "" {
+		b.WriteString("; " + next.Text)
 	}
-	return b.String()
+	return reason.New(cmp.Or(next.Code, s.Code), b.String())
 }
 
-// outlook returns that of the engine. It advises no recovery while voters run and are refused for their tickets or secrets.
-func outlook(s *State, refused []bond.PeerRefusal) string {
-	if !strings.HasSuffix(s.Outlook, core.IfLost) {
-		return s.Outlook
+// outlook returns how the group regains its quorum. It does not advise a recovery while voters are running and are
+// rejected because of a ticket or a secret. The code is empty unless such a rejection is the cause.
+func outlook(s *State, refused []bond.PeerRefusal) reason.Reason {
+	if s.Code != status.CodeQuorumLost {
+		return reason.Reason{Text: s.Outlook}
 	}
 	if s.Refused != "" {
-		return "" // unwelcome says what to do
+		return reason.Reason{Code: status.CodeNotAllowed} // The note about this node's ticket has the remedy.
 	}
 	for _, r := range refused {
 		if !slices.ContainsFunc(s.Missing, func(m core.Missing) bool { return m.Peer == r.Peer }) {
@@ -125,12 +186,12 @@ func outlook(s *State, refused []bond.PeerRefusal) string {
 		}
 		switch r.Code {
 		case link.CodeGroupNotAllowed:
-			return "the group continues when enough voters have a ticket that passes"
+			return reason.New(status.CodeNotAllowed, "the group continues when enough voters have a valid ticket")
 		case link.CodeGroupInvalidProof:
-			return remedy(r.Code)
+			return reason.New(status.CodeGroupSecretMismatch, remedy(r.Code))
 		}
 	}
-	return s.Outlook
+	return reason.Reason{Text: s.Outlook}
 }
 
 // deserted reports whether a peer is connected and in groups, but not in this one.
@@ -139,54 +200,58 @@ func (g *Group) deserted(peer id.PeerID) bool {
 	return known && len(p.Groups()) > 0 && !p.HasGroup(g.cfg.ID) && g.svc.node.Host.Connected(peer)
 }
 
-// Note says what else is in progress or wrong, empty most of the time.
-func (g *Group) Note(s *State) string {
+// Note returns the notes of the group in state s as one message. It is usually empty.
+func (g *Group) Note(s *State) string { return g.notes(s).String() }
+
+// notes returns the operations in progress and the problems that do not keep the group offline.
+func (g *Group) notes(s *State) reason.List {
 	if s.Ended != nil {
-		return ""
+		return nil
 	}
-	var notes []string
-	if s.Note != "" {
-		notes = append(notes, s.Note)
-	}
+	notes := slices.Clone(s.Notes)
 	if s.Stuck != nil && s.Online {
-		notes = append(notes, "this member lags, and cannot get the state of the group: it "+s.Stuck.String())
+		notes.Add(status.CodeTransferStalled, "this member lags and cannot fetch the state of the group: "+s.Stuck.String())
 	}
-	if text := g.orphans(); text != "" {
-		notes = append(notes, text)
-	}
+	notes.Add(status.CodeUnjoinedGroups, g.orphans())
 	if s.Differs != "" {
-		notes = append(notes, "this member's state may not be that of the group: "+s.Differs)
+		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Differs)
 	}
-	if text := g.Slow(s); text != "" && s.Online {
-		notes = append(notes, text)
+	if s.Online {
+		notes.Add(status.CodeStateMachineSlow, g.Slow(s))
 	}
 	if s.Refused != "" && s.Online {
-		notes = append(notes, s.unwelcome())
+		notes.Add(status.CodeNotAllowed, s.unwelcome())
 	}
 	if u := s.Unwritten; u != nil {
-		notes = append(notes, fmt.Sprintf("this member cannot write out its state for those who need it, for %s: %v",
-			humanize.Span(g.svc.now()-u.Since), u.Err))
+		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot for other members (failing for %s): %v",
+			humanize.Span(g.svc.now()-u.Since), u.Err)
 	}
-	parts, unmet := g.unmet(s)
-	if parts == core.PartExpect { // counts only while a group begins
-		unmet = ""
+	notes.Add(status.CodeNameReused, g.namesakeWarning())
+	notes.Add(status.CodeMembersOutdated, g.upgrading(s))
+	if parts, unmet := g.unmet(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.
+		notes.Add(status.CodeSettingsDiffer, unmet)
 	}
-	for _, text := range []string{g.namesakeWarning(), g.upgrading(s), unmet, g.impatient(s.ExtendedTimeout)} {
-		if text != "" {
-			notes = append(notes, text)
-		}
+	notes.Add(status.CodeElectionTimeoutShort, g.impatient(s.ExtendedTimeout))
+	if r := g.svc.discoveryNote(); !r.IsZero() && !s.BootstrapBlocked {
+		notes = append(notes, r)
 	}
-	if text := g.svc.strangers(); text != "" && !s.BootstrapBlocked {
-		notes = append(notes, text)
+	return notes
+}
+
+// discoveryNote reports that another node uses this node's key, or that peers have a different network secret.
+func (s *Service) discoveryNote() reason.Reason {
+	r := reason.New(status.CodeSecretMismatch, s.strangers())
+	if !r.IsZero() && s.node.Agent.HasDuplicate() {
+		r.Code = status.CodeDuplicateKey
 	}
-	return strings.Join(notes, "; ")
+	return r
 }
 
 var preferences = map[core.Preference]string{core.Normal: "Normal", core.Reluctant: "Reluctant", core.Observer: "Observer"}
 
 // unwelcome says that the group's validators refuse this node itself.
 func (s *State) unwelcome() string {
-	return "no member bonds with this node, whose own ticket the group's validators refuse: " + s.Refused + "; " + remedy(link.CodeGroupNotAllowed)
+	return "this node has no bonds, because the group's validators reject its ticket: " + s.Refused + "; " + remedy(link.CodeGroupNotAllowed)
 }
 
 // elsewhere returns how many peers are in groups and not in this one, zero if some are in this one.
@@ -223,17 +288,18 @@ func (s *Service) absentees() (strangers []agent.SecretMismatch, unanswered []di
 }
 
 // apart says in words what is known to keep this node from voters that run, one sentence each.
-func (s *Service) apart(missing []core.Missing) (out []string) {
+func (s *Service) apart(missing []core.Missing) (out reason.List) {
 	lacks := func(p id.PeerID) bool {
 		return slices.ContainsFunc(missing, func(m core.Missing) bool { return m.Peer == p })
 	}
 	strangers, unanswered := s.absentees()
 	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(strangers, func(x agent.SecretMismatch) bool { return lacks(x.Peer) }) {
-		out = append(out, s.strangers())
+		r := s.discoveryNote()
+		out.Add(r.Code, r.Text)
 	}
 	for _, c := range unanswered {
 		if c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof && lacks(c.Addr.ID) && len(out) < whyMost { // strangers has those
-			out = append(out, c.Problem())
+			out.Add(c.ProblemCode(), c.Problem())
 		}
 	}
 	return out
@@ -271,13 +337,14 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		}
 	}
 	if own := l.State().Refused; own != "" {
-		text := fmt.Sprintf("the group's validators refuse this node's own ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
-		refused = append(refused, core.Obstacle{Text: text, Rejected: true, Listed: true, Ticket: true})
+		text := fmt.Sprintf("the group's validators reject this node's ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
+		refused = append(refused, core.Obstacle{Text: text, Code: status.CodeNotAllowed, Rejected: true, Listed: true, Ticket: true})
 	} else if l.svc.mesh.Judging(l.cfg.ID) {
-		add(true, true, "the group's validators are checking this node's own ticket")
+		add(true, true, "the group's validators are checking this node's ticket")
 	}
 	if text := l.namesakeObstacle(); text != "" {
 		add(true, true, "%s", text)
+		refused[len(refused)-1].Code = status.CodeNameReused
 	}
 	disc := l.svc.node.Disc
 	strangers, unanswered := l.svc.absentees()
@@ -295,7 +362,8 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		if at := address[x.Peer]; at != "" {
 			peer = names.Label(at, x.Peer.Short())
 		}
-		add(true, false, "peer %s of this network is refused: another network secret; all nodes need the same, or none", peer)
+		add(true, false, "peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
+		refused[len(refused)-1].Code = status.CodeSecretMismatch
 	}
 	for _, c := range unanswered {
 		peer := c.Address
@@ -307,10 +375,11 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		case refusedPeers[c.Addr.ID]:
 		case c.Refusal() != "":
 			add(true, false, "%s", c.Problem())
+			refused[len(refused)-1].Code = c.ProblemCode()
 		case l.svc.node.Agent.IsDNSError(c.Err):
 			add(false, false, "%s", c.Problem())
 		default:
-			add(false, false, "bootstrap peer %s has not answered; start it, or take it out of the list", peer)
+			add(false, false, "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
 		}
 	}
 	l.unbonded(func(p discovery.PeerInfo, r *bond.PeerRefusal) {
@@ -321,13 +390,14 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		case !l.cfg.Engine.Durable && l.svc.node.Agent.ExitedLocally(p.Addr()):
 			// What a member in memory had is gone with its process.
 		case denied:
-			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that passes the new ones",
+			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that the new validators accept",
 				disc.Describe(p.ID()), r)
 		case r != nil && r.Lasting():
 			add(true, true, "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
+			refused[len(refused)-1].Code = reason.FromLink(r.Code)
 			refused[len(refused)-1].Ticket = r.Code == link.CodeGroupNotAllowed
 		default:
-			add(false, true, "member %s cannot be reached; if it does not come back it is forgotten at %s",
+			add(false, true, "member %s cannot be reached; unless it returns, its peer entry expires at %s",
 				disc.Describe(p.ID()), humanize.Moment(disc.ExpiresAt(p)))
 		}
 	})
@@ -364,11 +434,11 @@ func (l *loop) unbonded(do func(discovery.PeerInfo, *bond.PeerRefusal)) {
 func remedy(code link.Code) string {
 	switch code {
 	case link.CodeGroupNotAllowed:
-		return "this node needs a ticket that passes"
+		return "this node needs a valid ticket"
 	case link.CodeGroupSchemaMismatch:
 		return "all members need the same type of commands"
 	case link.CodeGroupInvalidProof:
-		return "members need a secret in common: to change it, first restart all nodes with both the old and the new one"
+		return "members need a secret in common: to change it, first restart all nodes with both the old and the new secret"
 	default:
 		return "all members need the same version of the program"
 	}
@@ -469,5 +539,5 @@ func (g *Group) awaitsMove(s *State) bool {
 	return g.moving.Load() && !s.Online && s.Ended == nil && len(s.Missing) > 0
 }
 
-const whyMoving = "this node has the group from before its id changed, by another key or an earlier release: it continues when most voters are " +
-	"restarted like this one, so continue with the next; until then the others take commands"
+const whyMoving = "the group id has changed on this node because of a new key or release; the group continues here when " +
+	"most voters have the new id, so restart the next node; until then the other nodes accept commands"

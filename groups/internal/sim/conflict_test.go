@@ -64,7 +64,7 @@ func (x *installations) stayApart() {
 	x.Until(20*time.Second, func() bool {
 		for i, n := range x.nodes[:4] {
 			if want := []core.HistoryID{x.first, x.second}[i/2]; n.Status.HistoryID != want || len(n.Log) != 2-i/2 ||
-				strings.Contains(n.Status.Note, "commands wait") {
+				strings.Contains(n.Status.Note, "commands are paused") {
 				x.t.Fatalf("%v is in history %x with %d commands: %s", n, n.Status.HistoryID[:5], len(n.Log), n.Status.Note)
 			}
 		}

@@ -162,7 +162,7 @@ func TestComplaints(t *testing.T) {
 	o.Complained(one, "disk\x1b full", lagging(), idle)
 	o.Complained(two, "broken", lagging(), idle)
 	o.Complained(two, "broken", lagging(), idle)
-	if len(o.shown) != 2 || len(o.stuck.Peers) != 2 || !strings.Contains(o.stuck.String(), "cannot write out its state: disk  full") {
+	if len(o.shown) != 2 || len(o.stuck.Peers) != 2 || !strings.Contains(o.stuck.String(), "cannot write a snapshot: disk  full") {
 		t.Errorf("shown %d times: %s", len(o.shown), o.stuck)
 	}
 	o.PeerDown(one)

@@ -40,19 +40,19 @@ func (s *Stuck) String() string { return s.Text("") }
 // Text is String without the parts that told has already. told is a text that is shown before it.
 func (s *Stuck) Text(told string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "has got no further for %s", humanize.Span(s.driver.Now()-s.Since))
+	fmt.Fprintf(&b, "no progress for %s", humanize.Span(s.driver.Now()-s.Since))
 	if s.disk && told == "" {
-		b.WriteString("; its disk confirms no writes")
+		b.WriteString("; its disk is stalled")
 	}
 	if s.Own != nil && !strings.Contains(told, s.Own.Error()) {
 		fmt.Fprintf(&b, "; the last fetch failed: %s", strings.TrimPrefix(s.Own.Error(), "groups: "))
 	}
 	for i, c := range s.Peers {
 		if i == complaintsTold {
-			fmt.Fprintf(&b, "; nor can %d more", len(s.Peers)-i)
+			fmt.Fprintf(&b, "; and %d more members cannot either", len(s.Peers)-i)
 			break
 		}
-		fmt.Fprintf(&b, "; %s cannot write out its state: %s", s.driver.Describe(c.Peer), c.Text)
+		fmt.Fprintf(&b, "; %s cannot write a snapshot: %s", s.driver.Describe(c.Peer), c.Text)
 	}
 	return b.String()
 }

@@ -45,7 +45,7 @@ func TestAnotherKey(t *testing.T) {
 		t.Errorf("the store has %q as %s, known as %s", s.Name, s.Group, s.Known)
 	}
 	tm.restart(0)
-	tm.net.WaitFor("the reason", func() bool { return strings.Contains(tm.groups[0].Status().Reason, "no majority") })
+	tm.net.WaitFor("the reason", func() bool { return strings.Contains(tm.groups[0].Status().Reason, "no quorum") })
 	if st := tm.groups[0].Status(); st.Ready || strings.Contains(st.Reason, "the next") {
 		t.Errorf("without a majority after the roll-out: %v", st)
 	}

@@ -2,7 +2,6 @@ package dht
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"math/rand/v2"
 	"net/netip"
@@ -10,7 +9,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // Times of announcements.
@@ -22,7 +23,8 @@ const (
 )
 
 // errNotAccepted reports that lookups work, but other nodes cannot find this one.
-var errNotAccepted = errors.New("no node of the DHT accepts the announcement of this node, so other nodes cannot find it there")
+var errNotAccepted = reason.NewError(status.CodeDHTNotAnnounced,
+	"no DHT node accepts this node's announcement, so other nodes cannot find it in the DHT")
 
 // announcement is a port that one node of the DHT stores for a target.
 type announcement struct {

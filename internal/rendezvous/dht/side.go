@@ -173,7 +173,7 @@ func (d *side) run(ctx context.Context, node agent.Node) {
 }
 
 // errAllSilent reports that no node of the DHT answers.
-var errAllSilent = errors.New("no node of the DHT answers")
+var errAllSilent = errors.New("no DHT node responds")
 
 // visit looks for other nodes, announces this node where that is due, and dials the new addresses. It fails if it reaches no
 // keeper, or if no keeper has the announcement. again reports that another visit may find more at once.

@@ -20,7 +20,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // Config says where the nodes of a network meet.
@@ -121,8 +123,10 @@ func (s *Source) Run(ctx context.Context, node agent.Node) {
 
 // Errors for the status of a node.
 var (
-	errUnreachable = errors.New("no node of the DHT answers: there is no connection to the internet, or a firewall blocks UDP")
-	errUnresolved  = errors.New("no router of the DHT resolves to a usable address: there is no connection to the internet, or DNS does not work")
+	errUnreachable = reason.NewError(status.CodeDHTUnreachable,
+		"no DHT node responds: there is no connection to the internet, or a firewall blocks UDP")
+	errUnresolved = reason.NewError(status.CodeDHTUnresolved,
+		"no DHT router resolves to a usable address: there is no connection to the internet, or DNS does not work")
 )
 
 // report tells the node how a visit went. A short interruption is no trouble, nor is a machine without IPv6.

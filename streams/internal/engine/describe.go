@@ -7,42 +7,49 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 // Why returns why the producer waits; empty when it does not.
-func (s *Sink) Why() string {
+func (s *Sink) Why() string { return s.waitReason().Text }
+
+func (s *Sink) waitReason() reason.Reason {
 	if text := s.unsettled(); text != "" {
-		return text
+		return reason.New(status.CodeItemTypeUnknown, text)
 	}
 	if !s.IsOnline() {
-		text := unmet(len(s.Channels()), "consumer")
+		r := unmet(len(s.Channels()), "consumer", status.CodeNoConsumer)
 		if c, at := s.LastEnded(); c != nil {
 			code, detail := c.Reason()
-			text += fmt.Sprintf("; the channel to %s ended %s ago: %s", s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(at)), code.Explain(detail))
+			r.Text += fmt.Sprintf("; the channel to %s was closed %s ago: %s",
+				s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(at)), code.Explain(detail))
 		}
-		return text
+		return r
 	}
 	if c, since := s.WaitsFor(); c != nil {
-		return fmt.Sprintf("it waits for %s, which has taken nothing for %s", s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(since)))
+		return reason.Newf(status.CodeBackpressure, "blocked by %s, which has consumed nothing for %s",
+			s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(since)))
 	}
-	return ""
+	return reason.Reason{}
 }
 
 // Why returns why the consumer is not online; empty when it is.
-func (s *Source) Why() string {
+func (s *Source) Why() string { return s.waitReason().Text }
+
+func (s *Source) waitReason() reason.Reason {
 	if s.IsOnline() {
-		return ""
+		return reason.Reason{}
 	}
-	return unmet(len(s.Channels()), "producer")
+	return unmet(len(s.Channels()), "producer", status.CodeNoProducer)
 }
 
-// unmet says that the online condition is not met.
-func unmet(n int, others string) string {
+// unmet reports that the online condition is not met with n peers of the given role. noPeers is the code if n is zero.
+func unmet(n int, role string, noPeers status.Code) reason.Reason {
 	if n == 0 {
-		return "no " + others + " is connected"
+		return reason.New(noPeers, "no "+role+" is connected")
 	}
-	return "its online condition is not met with " + humanize.Count(n, others)
+	return reason.New(status.CodeConditionUnmet, "its online condition is not met with "+humanize.Count(n, role))
 }
 
 // Describe adds the producers and consumers of this node to its status, those that are not online first.
@@ -67,15 +74,18 @@ func (s *Service) Describe(n *status.Node) {
 }
 
 func (s *Sink) describe() status.Stream {
+	why := s.waitReason()
 	count := s.Stats()
 	return s.svc.describe(status.Stream{
-		ID: s.cfg.Stream, Name: s.cfg.Name, Producer: true, Online: s.IsOnline(), Reason: s.Why(), Items: count.Items, Dropped: count.Dropped,
+		ID: s.cfg.Stream, Name: s.cfg.Name, Producer: true, Online: s.IsOnline(), Reason: why.Text, Code: why.Code,
+		Items: count.Items, Dropped: count.Dropped,
 	}, s.Channels(), s.Refusals(), nil)
 }
 
 func (s *Source) describe() status.Stream {
+	why := s.waitReason()
 	out := s.svc.describe(status.Stream{
-		ID: s.cfg.Stream, Name: s.cfg.Name, Online: s.IsOnline(), Reason: s.Why(),
+		ID: s.cfg.Stream, Name: s.cfg.Name, Online: s.IsOnline(), Reason: why.Text, Code: why.Code,
 	}, s.Channels(), s.Refusals(), s)
 	for _, c := range out.Channels {
 		out.Items += c.Items
@@ -101,6 +111,7 @@ func (s *Service) describe(out status.Stream, channels []*Channel, refused []Ref
 	}
 	for _, r := range refused {
 		out.Refused = append(out.Refused, s.node.Names.Describe(r.Peer)+": "+r.String())
+		out.RefusedCodes = append(out.RefusedCodes, reason.FromLink(r.Code))
 	}
 	return out
 }

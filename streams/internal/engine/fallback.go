@@ -220,7 +220,7 @@ func (s *Sink) unsettled() string {
 	if s.fallback.problem != "" {
 		return s.fallback.problem
 	}
-	return "no program has said yet what the items are"
+	return "no program has declared the item type yet"
 }
 
 // pause waits, and reports false if ctx ends first.

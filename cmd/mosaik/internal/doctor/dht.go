@@ -88,7 +88,7 @@ func (c *dhtCheck) results(remote bool) []Result {
 				"pass, or give the IP address of a DHT node in " + mosaik.DHTRoutersEnv + instead}}
 		}
 		if errors.Is(c.err, context.DeadlineExceeded) {
-			found = "no node of the DHT answers within " + humanize.Span(dhtFor)
+			found = "no DHT node responds within " + humanize.Span(dhtFor)
 		}
 		return []Result{{failed, check, found, openUDP}}
 	}

@@ -168,7 +168,7 @@ func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own s
 			defer cancel()
 			st, err := net.StatusOf(ask, p.ID)
 			if err != nil {
-				p.Problem = node.Silence(err, timeout)
+				p.Problem = node.StatusFailure(err, timeout).Text
 				if closed, ok := errors.AsType[*link.CloseError](err); !ok || !closed.Remote { // The network may be the cause.
 					p.Problem = probe(ctx, net, p, p.Problem)
 				}

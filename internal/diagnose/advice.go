@@ -1,0 +1,348 @@
+package diagnose
+
+import "github.com/mosaik-go/mosaik/status"
+
+// wait is the advice for conditions that need no operator.
+var wait = Advice{Action: "Wait: this condition clears automatically.", Transient: true}
+
+// advice has an entry for every code of package status.
+var advice = map[status.Code]Advice{
+	status.CodeUnknown: {
+		Action:       "Check the log of the node.",
+		Connectivity: true,
+	},
+
+	status.CodeElection: {
+		Action: "Wait: a leader election takes one to three seconds. If it does not finish, the voters cannot reach each " +
+			"other.",
+		Transient: true, Connectivity: true,
+	},
+	status.CodeQuorumLost: {
+		Action: "Restart the missing voters with their keys and data. If they are permanently lost, stop the member with " +
+			`the most commands and run "mosaik group recover DIR" on its host. The command reports what may be lost.`,
+		Connectivity: true,
+	},
+	status.CodeRecovering: wait,
+	status.CodeRecoveryBlocked: {
+		Action:       "Start the other members. The group continues when all of them are connected.",
+		Connectivity: true,
+	},
+	status.CodeLeaderUnreachable: {
+		Action:       "Firewalls must allow TCP and UDP between this member and the leader.",
+		Connectivity: true,
+	},
+	status.CodeLogConflict: {
+		Action: `Back up the store of this member. Then delete its log with "mosaik group delete" and restart the node.`,
+	},
+	status.CodeDiskStalled: {
+		Action: "Check the disk of the affected host: its free space, its load and the kernel log. Replace the host if " +
+			"the disk does not recover.",
+	},
+	status.CodeJoining:       wait,
+	status.CodeCatchingUp:    wait,
+	status.CodeBootstrapping: wait,
+	status.CodeTooFewMembers: {
+		Action:       "Start the missing members. The group starts when more than half of the expected members are connected.",
+		Connectivity: true,
+	},
+	status.CodeOnlyObservers: {
+		Action: "Start a member that can vote. Observers do not bootstrap groups.",
+	},
+	status.CodeBootstrapBlocked: {
+		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, start " +
+			"one node with groups.FoundAlone().",
+		Connectivity: true,
+	},
+	status.CodeBootstrapVoteHeld: {
+		Action: "Restart the node that the reason names. If it is permanently lost, leave the group on this node and join" +
+			" it again.",
+		Connectivity: true,
+	},
+	status.CodeInitialStateUnreadable: {
+		Action: "Fix the error that the reason names. The member cannot read the backup or the previous group.",
+	},
+	status.CodeRemoved: {
+		Action:       "Start another member of the group, so that this node can rejoin it.",
+		Connectivity: true,
+	},
+	status.CodeUpgradePending: {
+		Action: "Restart the next node with the new program.",
+	},
+	status.CodeIDChanged: {
+		Action: "Restart the next node with the same key and release as this node.",
+	},
+	status.CodeReplaced: {
+		Action: "Restart the nodes that still use this group with the new program.",
+	},
+	status.CodeClosed: {
+		Action: "Join the group again if the node still needs it.",
+	},
+	status.CodeStateMachineFailed: {
+		Action: "Fix the state machine for the command or snapshot that the node's log names, and restart all nodes with " +
+			"the fix.",
+	},
+	status.CodeStoreFailed: {
+		Action: "Free disk space or replace the disk, and restart the program. If the store is corrupt, move its " +
+			"directory away and start with an empty directory. The other members then send the state.",
+	},
+	status.CodeGroupFailed: {
+		Action: "Check the log of the node, and restart the node when the cause is fixed.",
+	},
+
+	status.CodeHistoryConflict: {
+		Action: "Give each installation its own network name. If the histories belong together, back up both and run " +
+			`"mosaik merge".`,
+	},
+	status.CodeMerging: wait,
+	status.CodeMergeBlocked: {
+		Action: `Start the missing members of this history. If they are permanently lost, recover it with "mosaik group ` +
+			`recover DIR".`,
+	},
+	status.CodeTransferStalled: {
+		Action: "Fix the error that the reason names, in this member's Restore or in the other members' Snapshot. If the " +
+			"log is compacted before the fetch completes, raise the Retention option that the reason names.",
+	},
+	status.CodeSnapshotFailed: {
+		Action: "Fix the error that the state machine's Snapshot returns.",
+	},
+	status.CodeStateDiverged: {
+		Action: "Do not read from this member. The state machine is not deterministic, or it encodes equal states " +
+			"differently. Fix it, and let the member rejoin.",
+	},
+	status.CodeStateMachineSlow: {
+		Action: "Check the load of the host, and the state machine's Apply, Query, Snapshot and Restore. Apply must not " +
+			"block. Restart the program if it hangs.",
+	},
+	status.CodeMembersOutdated: {
+		Action: "Restart the nodes that the reason names with the new program.",
+	},
+	status.CodeSettingsDiffer: {
+		Action: "Change the group with Group.Configure, or start the node with the group's settings.",
+	},
+	status.CodeElectionTimeoutShort: {
+		Action: "Start the node with an ElectionTimeout of more than two of the leader's heartbeat intervals.",
+	},
+	status.CodeUnjoinedGroups: {
+		Action: "No action is needed if the program is still starting. Otherwise stop the node and list the groups with " +
+			`"mosaik group list".`,
+	},
+	status.CodeNameReused: {
+		Action: "If the group's secret or ticket validators were changed, pass the original values to CreatedWith.",
+	},
+
+	status.CodeSecretMismatch: {
+		Action: "Set the same MOSAIK_SECRET on all nodes, or on none.",
+	},
+	status.CodeGroupSecretMismatch: {
+		Action: "Give all members the same group secret. To change it, first restart all nodes with both the old and the " +
+			"new secret.",
+	},
+	status.CodeNetworkMismatch: {
+		Action: "Use the same network name on both nodes; names must match exactly. If the peer's host runs several " +
+			"networks, give the port of the right network.",
+	},
+	status.CodeVersionMismatch: {
+		Action: "Update the older program, so that all nodes run the same version.",
+	},
+	status.CodeSchemaMismatch: {
+		Action: "Run the same version of the program on all nodes, or use types that are versions of each other.",
+	},
+	status.CodeNotAllowed: {
+		Action: `Give the node a valid ticket. "mosaik ticket inspect" shows why a ticket is rejected.`,
+	},
+	status.CodeDuplicateKey: {
+		Action: "Stop the node that was started from a copy of the other node's directory, and give it its own directory.",
+	},
+	status.CodeRejected: {
+		Action: "Check the logs of both nodes. docs/monitoring.md lists the reasons for a rejection.",
+	},
+
+	status.CodeContactUnresolved: {
+		Action: "Check the spelling of the host name, and the name server of this host (/etc/resolv.conf).",
+	},
+	status.CodeContactNotListening: {
+		Action: "Start the node at that address, with MOSAIK_REACH=lan if it is on another host, or remove the address " +
+			"from the list of peers.",
+	},
+	status.CodeContactUnresponsive: {
+		Action: "Start the node at that address, or remove the address from the list of peers. Firewalls must allow TCP " +
+			"and UDP to its port.",
+		Connectivity: true,
+	},
+	status.CodeContactWrongNode: {
+		Action: "Correct the address or the id in the list of peers.",
+	},
+	status.CodeAlone: {
+		Action:       "Start the other nodes. Firewalls must allow TCP and UDP to their ports.",
+		Connectivity: true,
+	},
+	status.CodeLANPeerUnreachable: {
+		Action: "Open that port for TCP and UDP in the firewall of that host. The firewall allows Multicast DNS but " +
+			"blocks the node.",
+	},
+	status.CodeDHTPeerUnreachable: {
+		Action: "Start the node at that address, and open its port for TCP and UDP in the firewall, or forward it in the " +
+			"NAT router. One node that all others can dial is enough. The DHT keeps the address of a stopped node for" +
+			" about an hour.",
+	},
+	status.CodeMoreUnreachable: {
+		Action:       "Firewalls must allow TCP and UDP to the ports of the nodes.",
+		Connectivity: true,
+	},
+	status.CodeDHTUnreachable: {
+		Action: "Allow outbound UDP to any address and its responses, or give the address of another node: " +
+			"MOSAIK_PEERS=host:4001.",
+	},
+	status.CodeDHTUnresolved: {
+		Action: "Check the name server of this host (/etc/resolv.conf) and that firewalls allow UDP. Alternatively, give " +
+			"the IP address of a DHT node in MOSAIK_DHT_ROUTERS, or the address of another node in MOSAIK_PEERS.",
+	},
+	status.CodeDHTNotAnnounced: {
+		Action: `Run "mosaik dht" on the host, or give its address to the other nodes in MOSAIK_PEERS.`,
+	},
+	status.CodeRegistryUnusable: {
+		Action: "Restrict the directory to its owner (chmod 700), or set MOSAIK_REGISTRY to another directory for all " +
+			"programs.",
+	},
+	status.CodeSourceFailed: {
+		Action: "Fix the error that the reason names, or give the address of another node in MOSAIK_PEERS.",
+	},
+	status.CodeSyncFailed: wait,
+	status.CodeNoAddress: {
+		Action: "Set the node's address with mosaik.WithAdvertise or --advertise.",
+	},
+	status.CodeNoInbound: {
+		Action: "Open the node's port for TCP and UDP in the firewall or router, or start a node that all others can " +
+			"reach. That node acts as a relay.",
+	},
+	status.CodeClockSkew: {
+		Action: "Synchronize the clocks of both hosts with an NTP service, such as chronyd or systemd-timesyncd.",
+	},
+	status.CodeValidatorWarning: {
+		Action: "Correct the option or the file that the reason names. See docs/tickets.md.",
+	},
+	status.CodeTicketFile: {
+		Action: "Write a valid ticket for this node to the file, and make the file readable for the program.",
+	},
+
+	status.CodeNotPolled: wait,
+	status.CodeUnreachable: {
+		Action:       "Check that the host and the program are running. Firewalls must allow TCP and UDP to the node's port.",
+		Connectivity: true,
+	},
+	status.CodeProcessExited: {
+		Action: "Restart the program. If the node is not needed, no action is required: its peers forget it after a few " +
+			"minutes.",
+	},
+	status.CodeShuttingDown: wait,
+	status.CodeStatusUnsupported: {
+		Action: "Update the program on that node to see its status.",
+	},
+	status.CodeStatusFailed: {
+		Action:       "Check the log of that node.",
+		Connectivity: true,
+	},
+
+	status.CodeStatusTruncated: {
+		Action: "Call Network.Status in that node's program to see its full status.",
+	},
+	status.CodeMemberUnlisted: {
+		Action:    "Wait for discovery to list the member.",
+		Transient: true, Connectivity: true,
+	},
+	status.CodeMemberGone: {
+		Action: "Restart the member with its key and data. If it is permanently lost, start a node on another host. The " +
+			"group replaces the member automatically, after 5 minutes if it is stored on disk.",
+	},
+	status.CodeMemberNotJoined: {
+		Action: "Join the group in that node's program, or remove the member with Group.RemoveMember.",
+	},
+	status.CodeVotersMissing: {
+		Action: "Start more members. A member that was removed joins as a new member. To keep the group smaller, lower " +
+			"ExpectMembers with Group.Configure.",
+	},
+	status.CodeStaleLeader: wait,
+	status.CodeSplitBrain: {
+		Action:    "Wait: the histories merge when their members connect and each history has a quorum.",
+		Transient: true,
+	},
+
+	status.CodeNoConsumer: {
+		Action: "Start a consumer. To drop items while there is no consumer, create the producer with " +
+			"OnlineWhen(AtLeast(0)).",
+	},
+	status.CodeNoProducer: {
+		Action: `Start a node that produces the stream. If such a node is running, compare the stream names with "mosaik ` +
+			`streams". If the stream is not needed, stop its consumers.`,
+	},
+	status.CodeConditionUnmet: {
+		Action: "Start more nodes at the other end of the stream, or change the OnlineWhen condition.",
+	},
+	status.CodeItemTypeUnknown: {
+		Action: "Start a Go program that produces or consumes the stream, or fix the type error that the reason names.",
+	},
+	status.CodeBackpressure: {
+		Action: "Make the consumer faster. A producer with OnLag(streams.DropOldest) does not wait for slow consumers.",
+	},
+	status.CodeConsumerTooSlow: {
+		Action: "Make the consumer faster.",
+	},
+	status.CodeConsumerLimit: {
+		Action: "Raise the producer's MaxConsumers, or stop consumers that are not needed.",
+	},
+	status.CodeNoKeys: {
+		Action: "Produce the stream with WithKey, or consume it without Keys.",
+	},
+	status.CodeDisconnected: {
+		Action:       "Check that the peer is running. The subscription is retried automatically.",
+		Connectivity: true,
+	},
+	status.CodeNoHandler: {
+		Action: "Start a node that serves the function.",
+	},
+	status.CodeHandlersBusy: {
+		Action: "Start more nodes that serve the function, or raise its Concurrency.",
+	},
+}
+
+// notes has an entry for the codes that nodes report in notes. The kinds are part of the web API and must not change.
+var notes = map[status.Code]Note{
+	status.CodeValidatorWarning:    {"validator", Warn, "a ticket validator on {who} needs attention"},
+	status.CodeTicketFile:          {OtherKind, Info, "{who} cannot use a ticket file"},
+	status.CodeClockSkew:           {"clock", Warn, "the clocks of nodes differ"},
+	status.CodeDuplicateKey:        {"duplicate", Error, "two nodes run with the same key, according to {who}"},
+	status.CodeSecretMismatch:      {"secret", Warn, "{who} and other nodes have different network secrets"},
+	status.CodeNetworkMismatch:     {"contact", Warn, "{who} has the address of a node in another network"},
+	status.CodeVersionMismatch:     {"contact", Warn, "{who} and another node run incompatible versions"},
+	status.CodeRejected:            {"contact", Warn, "{who} and another node reject each other"},
+	status.CodeContactNotListening: {"contact", Warn, "{who} finds no node at a configured address"},
+	status.CodeContactUnresolved:   {"contact", Warn, "{who} cannot resolve a configured host name"},
+	status.CodeContactWrongNode:    {"contact", Warn, "{who} finds an unexpected node at a configured address"},
+	status.CodeContactUnresponsive: {"contact", Warn, "{who} gets no response from a configured address"},
+	status.CodeLANPeerUnreachable:  {"unreachable", Warn, "{who} cannot reach a node on the LAN"},
+	status.CodeDHTPeerUnreachable:  {"unreachable", Warn, "{who} cannot reach a node that the DHT lists"},
+	status.CodeMoreUnreachable:     {"unreachable", Info, "{who} cannot reach more announced nodes"},
+	status.CodeDHTUnreachable:      {"dht", Warn, "{who} cannot use the DHT"},
+	status.CodeDHTUnresolved:       {"dht", Warn, "{who} cannot resolve the DHT routers"},
+	status.CodeDHTNotAnnounced:     {"dht", Warn, "{who} is not announced in the DHT"},
+	status.CodeSourceFailed:        {OtherKind, Info, "a discovery source has failed on {who}"},
+	status.CodeNoAddress:           {"address", Warn, "other nodes cannot connect to {who}"},
+	status.CodeNoInbound:           {"address", Warn, "other nodes cannot connect to {who}"},
+	status.CodeRegistryUnusable:    {"registry", Warn, "{who} cannot discover nodes on its own host"},
+	status.CodeAlone:               {"alone", Warn, "{who} finds no other node"},
+	status.CodeSyncFailed:          {"comparison", Info, "{who} could not synchronize its catalog"},
+
+	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
+	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
+	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
+	status.CodeSnapshotFailed:       {"snapshot", Warn, "{who} cannot write a snapshot of {group}"},
+	status.CodeNotAllowed:           {"ticket", Warn, "{group} rejects the ticket of {who}"},
+	status.CodeMembersOutdated:      {"outdated", Info, "{group} is waiting for nodes to be upgraded"},
+	status.CodeStateMachineSlow:     {"machine-slow", Warn, "the state machine of {group} is slow on {who}"},
+	status.CodeSettingsDiffer:       {"settings", Info, "the settings of {who} differ from the settings of {group}"},
+	status.CodeElectionTimeoutShort: {"settings", Info, "the ElectionTimeout of {who} is too short for {group}"},
+	status.CodeUnjoinedGroups:       {"orphans", Info, "the store of {who} has groups that the node has not joined"},
+	status.CodeNameReused:           {OtherKind, Info, "{who} knows another group with the name of {group}"},
+	status.CodeMergeBlocked:         {"histories", Warn, "a history of {group} on {who} is waiting to be merged"},
+	status.CodeMerging:              {"merging", Info, "{group} is merging with another history"},
+}

@@ -1,0 +1,97 @@
+// Package diagnose maps the codes of package status to advice for operators. The web page, "mosaik status" and
+// "mosaik doctor" all take their advice from here.
+//
+// advice.go holds the table. legacy.go infers codes for nodes of releases that do not send any.
+package diagnose
+
+import (
+	"strings"
+
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// Level is the severity of a problem.
+type Level string
+
+const (
+	// Info means that no action is needed.
+	Info Level = "info"
+	// Warn means that something works, but is degraded or at risk.
+	Warn Level = "warn"
+	// Error means that something does not work.
+	Error Level = "error"
+)
+
+// Advice tells an operator what to do about a code.
+type Advice struct {
+	// Action is the remedy, in complete sentences.
+	Action string
+	// Transient is true if the condition normally clears without an operator.
+	Transient bool
+	// Connectivity is true if the network between the nodes may be the cause, so that "mosaik doctor" can find out more.
+	Connectivity bool
+}
+
+// For returns the advice for a code. It returns general advice for an empty or unknown code.
+func For(code status.Code) Advice {
+	if a, ok := advice[code]; ok {
+		return a
+	}
+	return advice[status.CodeUnknown]
+}
+
+// Text returns the action, followed by the "mosaik doctor" command for the named network if that command can help.
+func (a Advice) Text(network string) string {
+	if !a.Connectivity {
+		return a.Action
+	}
+	return a.Action + ` Run "mosaik doctor ` + ShellQuote(network) + `" on the affected hosts to check the connection.`
+}
+
+// Note describes how a note is presented as a problem.
+type Note struct {
+	// Kind is the kind of the problem in the JSON of the web API. Several codes can share a kind.
+	Kind  string
+	Level Level
+	// Title is a headline in which {who} stands for the reporting nodes and {group} for the group.
+	Title string
+}
+
+// OtherKind is the kind of notes that have no specific kind.
+const OtherKind = "note"
+
+// ForNote returns the presentation of a note with the given code.
+func ForNote(code status.Code) Note {
+	if n, ok := notes[code]; ok {
+		return n
+	}
+	return Note{OtherKind, Info, "{who} has a note"}
+}
+
+// CodeAt returns the code of the i-th message of a list, or [status.CodeUnknown] if the list of codes is too short. A
+// peer controls the lengths of both lists.
+func CodeAt(codes []status.Code, i int) status.Code {
+	if i < len(codes) && codes[i] != "" {
+		return codes[i]
+	}
+	return status.CodeUnknown
+}
+
+// RefusalCodes returns the codes of the lines of f.Refusals.
+func RefusalCodes(f *status.Function) (codes []status.Code) {
+	for code := range strings.FieldsSeq(f.RefusalCodes) {
+		codes = append(codes, status.Code(code))
+	}
+	return codes
+}
+
+// ShellQuote returns s as a single argument for a POSIX shell.
+func ShellQuote(s string) string {
+	special := func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:@", r))
+	}
+	if s != "" && !strings.ContainsFunc(s, special) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

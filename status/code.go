@@ -1,0 +1,213 @@
+package status
+
+// Code identifies the cause that a reason or a note describes. The messages are meant for people and may change between
+// releases; the codes are stable, so programs should branch on them.
+//
+// Later releases may add codes, and a program must tolerate those that it does not know. Releases up to v0.3 send no
+// codes. For such nodes, Network.StatusOf of package mosaik infers the code from the message.
+type Code string
+
+// CodeUnknown is the code of a message from an earlier release that was not recognized.
+const CodeUnknown Code = "unknown"
+
+// These codes explain why a group is offline on a member. See [Group.Code] and [Member.Code].
+const (
+	// CodeElection means that a leader election is in progress.
+	CodeElection Code = "election"
+	// CodeQuorumLost means that too few voters are reachable, and that the group waits for them.
+	CodeQuorumLost Code = "quorum-lost"
+	// CodeRecovering means that the group has lost its quorum and is recovering without an operator.
+	CodeRecovering Code = "recovering"
+	// CodeRecoveryBlocked means that the missing voters cannot return, and that the recovery needs all other members.
+	CodeRecoveryBlocked Code = "recovery-blocked"
+	// CodeLeaderUnreachable means that other members follow a leader that this member cannot reach.
+	CodeLeaderUnreachable Code = "leader-unreachable"
+	// CodeLogConflict means that a committed entry of this member differs from the leader's entry.
+	CodeLogConflict Code = "log-conflict"
+	// CodeDiskStalled means that the disk of this member, or the disks of too many voters, do not complete writes.
+	CodeDiskStalled Code = "disk-stalled"
+	// CodeJoining means that the member is starting, or is waiting for the leader to add it.
+	CodeJoining Code = "joining"
+	// CodeCatchingUp means that the member is receiving the log or a snapshot.
+	CodeCatchingUp Code = "catching-up"
+	// CodeBootstrapping means that the group has no history yet, and that its bootstrap is in progress.
+	CodeBootstrapping Code = "bootstrapping"
+	// CodeTooFewMembers means that a new group is waiting for a quorum of its expected members.
+	CodeTooFewMembers Code = "too-few-members"
+	// CodeOnlyObservers means that no connected member may bootstrap the group, because all are observers.
+	CodeOnlyObservers Code = "only-observers"
+	// CodeBootstrapBlocked means that the member does not bootstrap the group, because it may exist on an unreachable peer.
+	CodeBootstrapBlocked Code = "bootstrap-blocked"
+	// CodeBootstrapVoteHeld means that the member has voted for a bootstrap by a peer that has become unreachable.
+	CodeBootstrapVoteHeld Code = "bootstrap-vote-held"
+	// CodeInitialStateUnreadable means that the member cannot read the state with which the group is to be bootstrapped.
+	CodeInitialStateUnreadable Code = "initial-state-unreadable"
+	// CodeRemoved means that the member was removed from the group, and needs another member to rejoin it.
+	CodeRemoved Code = "removed"
+	// CodeUpgradePending means that a group that replaces another is waiting for more nodes with the new program.
+	CodeUpgradePending Code = "upgrade-pending"
+	// CodeIDChanged means that the group id has changed on this node, and that most voters still use the previous id.
+	CodeIDChanged Code = "id-changed"
+	// CodeReplaced means that another group has taken over the state. See [Group.Replaced].
+	CodeReplaced Code = "replaced"
+	// CodeClosed means that the group was closed on this node.
+	CodeClosed Code = "closed"
+	// CodeStateMachineFailed means that the state machine panicked or could not restore a snapshot.
+	CodeStateMachineFailed Code = "state-machine-failed"
+	// CodeStoreFailed means that the log store is corrupt, full or unreadable.
+	CodeStoreFailed Code = "store-failed"
+	// CodeGroupFailed means that the group has failed on this node for another reason.
+	CodeGroupFailed Code = "group-failed"
+)
+
+// These codes appear in the notes of a group. Some also explain why it is offline.
+const (
+	// CodeHistoryConflict means that the group has histories that merge only on request. See [Group.Conflicts].
+	CodeHistoryConflict Code = "history-conflict"
+	// CodeMerging means that the member knows other histories of the group, and that they will merge.
+	CodeMerging Code = "merging"
+	// CodeMergeBlocked means that the member's history cannot merge with another, because it has no quorum.
+	CodeMergeBlocked Code = "merge-blocked"
+	// CodeTransferStalled means that the member needs a snapshot and cannot fetch it.
+	CodeTransferStalled Code = "transfer-stalled"
+	// CodeSnapshotFailed means that the member cannot write a snapshot for other members.
+	CodeSnapshotFailed Code = "snapshot-failed"
+	// CodeStateDiverged means that the member's snapshot differs from the leader's.
+	CodeStateDiverged Code = "state-diverged"
+	// CodeStateMachineSlow means that a call of the state machine has been running for a long time.
+	CodeStateMachineSlow Code = "state-machine-slow"
+	// CodeMembersOutdated means that some members do not know all commands of [Group.NextType].
+	CodeMembersOutdated Code = "members-outdated"
+	// CodeSettingsDiffer means that the member was started with settings other than the group's.
+	CodeSettingsDiffer Code = "settings-differ"
+	// CodeElectionTimeoutShort means that the member's election timeout is too short for the leader's heartbeat interval.
+	CodeElectionTimeoutShort Code = "election-timeout-short"
+	// CodeUnjoinedGroups means that the store holds groups that the node has not joined.
+	CodeUnjoinedGroups Code = "unjoined-groups"
+	// CodeNameReused means that another group has the same name but a different id.
+	CodeNameReused Code = "name-reused"
+)
+
+// These codes report that two nodes reject each other. They appear with nodes, groups, streams and functions.
+const (
+	// CodeSecretMismatch means that the nodes have different network secrets.
+	CodeSecretMismatch Code = "secret-mismatch"
+	// CodeGroupSecretMismatch means that two members of a group have no group secret in common.
+	CodeGroupSecretMismatch Code = "group-secret-mismatch"
+	// CodeNetworkMismatch means that the peer belongs to another network.
+	CodeNetworkMismatch Code = "network-mismatch"
+	// CodeVersionMismatch means that the nodes run incompatible versions of mosaik or of the program.
+	CodeVersionMismatch Code = "version-mismatch"
+	// CodeSchemaMismatch means that the nodes use incompatible types for commands, items or calls.
+	CodeSchemaMismatch Code = "schema-mismatch"
+	// CodeNotAllowed means that a ticket validator or a requirement rejects one of the nodes.
+	CodeNotAllowed Code = "not-allowed"
+	// CodeDuplicateKey means that two nodes run with the same key.
+	CodeDuplicateKey Code = "duplicate-key"
+	// CodeRejected means that one of the nodes rejects the other for another reason.
+	CodeRejected Code = "rejected"
+)
+
+// These codes appear in the notes of a node. See [Node.NoteCodes]. A contact is an address that the node was given or
+// has found.
+const (
+	// CodeContactUnresolved means that the host name of a contact cannot be resolved.
+	CodeContactUnresolved Code = "contact-unresolved"
+	// CodeContactNotListening means that the connection to a contact was refused.
+	CodeContactNotListening Code = "contact-not-listening"
+	// CodeContactUnresponsive means that a contact does not respond.
+	CodeContactUnresponsive Code = "contact-unresponsive"
+	// CodeContactWrongNode means that a node with an unexpected id listens at the address of a contact.
+	CodeContactWrongNode Code = "contact-wrong-node"
+	// CodeAlone means that the node has no peers, and that the peers it remembers do not respond.
+	CodeAlone Code = "alone"
+	// CodeLANPeerUnreachable means that an address announced on the LAN does not respond.
+	CodeLANPeerUnreachable Code = "lan-peer-unreachable"
+	// CodeDHTPeerUnreachable means that an address announced in the DHT does not respond.
+	CodeDHTPeerUnreachable Code = "dht-peer-unreachable"
+	// CodeMoreUnreachable means that more announced addresses do not respond than the notes list.
+	CodeMoreUnreachable Code = "more-unreachable"
+	// CodeDHTUnreachable means that no DHT node responds.
+	CodeDHTUnreachable Code = "dht-unreachable"
+	// CodeDHTUnresolved means that no DHT router resolves to a usable address.
+	CodeDHTUnresolved Code = "dht-unresolved"
+	// CodeDHTNotAnnounced means that no DHT node accepts the node's announcement.
+	CodeDHTNotAnnounced Code = "dht-not-announced"
+	// CodeRegistryUnusable means that the node cannot use the same-host registry.
+	CodeRegistryUnusable Code = "registry-unusable"
+	// CodeSourceFailed means that a discovery source, such as Multicast DNS, has failed for another reason.
+	CodeSourceFailed Code = "source-failed"
+	// CodeSyncFailed means that the last synchronization of the catalog with a peer failed.
+	CodeSyncFailed Code = "sync-failed"
+	// CodeNoAddress means that the node does not know an address of its host.
+	CodeNoAddress Code = "no-address"
+	// CodeNoInbound means that a NAT or firewall blocks inbound connections, and that the node has no relay.
+	CodeNoInbound Code = "no-inbound"
+	// CodeClockSkew means that the clock of a peer differs too much from the node's clock.
+	CodeClockSkew Code = "clock-skew"
+	// CodeValidatorWarning means that a ticket validator has reported a warning.
+	CodeValidatorWarning Code = "validator-warning"
+	// CodeTicketFile means that a ticket file cannot be read or holds no valid ticket.
+	CodeTicketFile Code = "ticket-file"
+)
+
+// These codes explain why a node has not reported its status. See [Peer.ProblemCode].
+const (
+	// CodeNotPolled means that the status has not been requested yet. It is not a fault.
+	CodeNotPolled Code = "not-polled"
+	// CodeUnreachable means that the node cannot be reached or did not respond in time. [Merge] also uses it for the
+	// note that one responding node cannot reach another.
+	CodeUnreachable Code = "unreachable"
+	// CodeProcessExited means that the node's process is known to have exited.
+	CodeProcessExited Code = "process-exited"
+	// CodeShuttingDown means that the node is shutting down.
+	CodeShuttingDown Code = "shutting-down"
+	// CodeStatusUnsupported means that the node's version of mosaik does not serve its status.
+	CodeStatusUnsupported Code = "status-unsupported"
+	// CodeStatusFailed means that the request failed for another reason, such as a malformed response.
+	CodeStatusFailed Code = "status-failed"
+)
+
+// These codes appear in the notes that [Merge] adds.
+const (
+	// CodeStatusTruncated means that a node's response omits items. See [Node.Omitted].
+	CodeStatusTruncated Code = "status-truncated"
+	// CodeMemberUnlisted means that a member is connected to the group but is missing from the list of nodes.
+	CodeMemberUnlisted Code = "member-unlisted"
+	// CodeMemberGone means that a member is neither connected nor in the list of nodes.
+	CodeMemberGone Code = "member-gone"
+	// CodeMemberNotJoined means that a member's node runs but has not joined the group since it started.
+	CodeMemberNotJoined Code = "member-not-joined"
+	// CodeVotersMissing means that the group has fewer voters than [Group.VotersExpected].
+	CodeVotersMissing Code = "voters-missing"
+	// CodeStaleLeader means that a member still acts as the leader of an earlier term.
+	CodeStaleLeader Code = "stale-leader"
+	// CodeSplitBrain means that the group has several histories, which merge when their members connect.
+	CodeSplitBrain Code = "split-brain"
+)
+
+// These codes explain why a stream or a function call is blocked. See [Stream.Code] and [Function.Code].
+const (
+	// CodeNoConsumer means that the producer has no consumer.
+	CodeNoConsumer Code = "no-consumer"
+	// CodeNoProducer means that the consumer has no producer.
+	CodeNoProducer Code = "no-producer"
+	// CodeConditionUnmet means that the connected peers do not satisfy the online condition.
+	CodeConditionUnmet Code = "condition-unmet"
+	// CodeItemTypeUnknown means that a JSON producer has no usable item type yet.
+	CodeItemTypeUnknown Code = "item-type-unknown"
+	// CodeBackpressure means that the producer is blocked by a slow consumer.
+	CodeBackpressure Code = "backpressure"
+	// CodeConsumerTooSlow means that the producer has disconnected a slow consumer.
+	CodeConsumerTooSlow Code = "consumer-too-slow"
+	// CodeConsumerLimit means that the producer has reached its maximum number of consumers.
+	CodeConsumerLimit Code = "consumer-limit"
+	// CodeNoKeys means that the consumer filters by key, but the stream has no keys.
+	CodeNoKeys Code = "no-keys"
+	// CodeDisconnected means that a subscription is being set up, or that its connection was lost.
+	CodeDisconnected Code = "disconnected"
+	// CodeNoHandler means that no node serves the function.
+	CodeNoHandler Code = "no-handler"
+	// CodeHandlersBusy means that all nodes that serve the function are busy or unreachable.
+	CodeHandlersBusy Code = "handlers-busy"
+)
