@@ -6,21 +6,21 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/live"
+	"github.com/mosaik-go/mosaik/internal/monitor"
 )
 
 // watcher has the state of the network. It begins to watch when the state is first asked for.
 type watcher struct {
 	mu   sync.Mutex
-	live *live.Watcher
+	live *monitor.Watcher
 }
 
 // watched returns the watcher of the site, or nil if the site has ended.
-func (s *site) watched() *live.Watcher {
+func (s *site) watched() *monitor.Watcher {
 	s.watcher.mu.Lock()
 	defer s.watcher.mu.Unlock()
 	if s.watcher.live == nil && s.life.Err() == nil {
-		w := live.Start(s.net)
+		w := monitor.Start(s.net)
 		if !s.background(func() {
 			<-s.life.Done()
 			w.Close()
@@ -33,11 +33,11 @@ func (s *site) watched() *live.Watcher {
 	return s.watcher.live
 }
 
-var briefParam = param{"brief", flag, fmt.Sprintf("With the status: only the latest %d events, instead of all that the server remembers.", live.EventsBrief)}
+var briefParam = param{"brief", flag, fmt.Sprintf("With the status: only the latest %d events, instead of all that the server remembers.", monitor.EventsBrief)}
 
 func statusRoutes() []*route {
 	return []*route{
-		{method: "GET", path: "api/status", does: "Show the nodes, groups, streams and functions of the network, what is wrong and what has happened", serve: getStatus, gives: live.State{},
+		{method: "GET", path: "api/status", does: "Show the nodes, groups, streams and functions of the network, what is wrong and what has happened", serve: getStatus, gives: monitor.State{},
 			params: []param{briefParam}},
 	}
 }

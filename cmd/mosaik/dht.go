@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 )
 
 // dhtCommand shows what nodes across the internet find of a network.
@@ -12,7 +12,7 @@ func dhtCommand() *cobra.Command {
 	var identity identityFlags
 	var secret string
 	var routers []string
-	cfg := look.DHTConfig{}
+	cfg := inspect.DHTConfig{}
 	cmd := &cobra.Command{
 		Use:   "dht NETWORK",
 		Short: "Show what the DHT holds for a network, and check it",
@@ -32,7 +32,7 @@ The command asks nodes on the internet, unless --router names others.`,
 				cfg.Options = append(cfg.Options, flagged("router", mosaik.WithDHTRouters(routers...)))
 			}
 			cfg.Network, cfg.Out = args[0], cmd.OutOrStdout()
-			return look.DHT(cmd.Context(), cfg)
+			return inspect.DHT(cmd.Context(), cfg)
 		},
 	}
 	cmd.Flags().StringVar(&secret, "secret", "", "the network's secret, if it has one; other users see it in the process list, unlike $"+mosaik.SecretEnv)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -17,19 +17,19 @@ The command joins the network as a node that no other lists, asks all others for
 prints what they say. Without --reach and --peer it sees the nodes of this user on this machine.`
 	return []*cobra.Command{
 		lookCommand("status", "Show who is in a running network: nodes, groups and streams",
-			"Shows the nodes of a running network, who leads which group, what is offline and why, and streams."+common, look.Overview),
+			"Shows the nodes of a running network, who leads which group, what is offline and why, and streams."+common, inspect.Overview),
 		lookCommand("peers", "Show the nodes of a running network",
-			"Shows the nodes of a running network: addresses, how this machine reaches them, round-trip times,\nuptime, how many others they see, versions, tags."+common, look.Peers),
+			"Shows the nodes of a running network: addresses, how this machine reaches them, round-trip times,\nuptime, how many others they see, versions, tags."+common, inspect.Peers),
 		lookCommand("groups", "Show the groups of a running network and their members",
-			"Shows each group of a running network: who leads, who lags by how much, who is offline and why."+common, look.Groups),
+			"Shows each group of a running network: who leads, who lags by how much, who is offline and why."+common, inspect.Groups),
 		lookCommand("streams", "Show the streams of a running network",
-			"Shows each stream of a running network: producers, consumers, and how many items wait\nor were dropped."+common, look.Streams),
+			"Shows each stream of a running network: producers, consumers, and how many items wait\nor were dropped."+common, inspect.Streams),
 	}
 }
 
 func lookCommand(name, short, long string, render func(status.Network) string) *cobra.Command {
 	var network networkFlags
-	cfg := look.Config{Render: render}
+	cfg := inspect.Config{Render: render}
 	cmd := &cobra.Command{
 		Use:   name + " NETWORK",
 		Short: short,
@@ -40,7 +40,7 @@ func lookCommand(name, short, long string, render func(status.Network) string) *
 				return err
 			}
 			cfg.Network, cfg.Options, cfg.Out = args[0], opts, cmd.OutOrStdout()
-			return look.Run(cmd.Context(), cfg)
+			return inspect.Run(cmd.Context(), cfg)
 		},
 	}
 	network.add(cmd)

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/web"
@@ -122,8 +122,8 @@ func (c *webConfig) run(ctx context.Context) error {
 	}
 	fmt.Fprintln(c.out, pageAddress(listener.Addr(), local, token))
 	return serveWeb(ctx, listener, web.Handler(network, opts...), func() {
-		if err := look.Settle(ctx, network, webLookTime); err != nil && ctx.Err() == nil {
-			fmt.Fprintf(c.complain, "mosaik: %v\nThe page shows nodes when they come.\n", look.NotFound(network, webLookTime))
+		if err := inspect.Settle(ctx, network, webLookTime); err != nil && ctx.Err() == nil {
+			fmt.Fprintf(c.complain, "mosaik: %v\nThe page shows nodes when they come.\n", inspect.NotFound(network, webLookTime))
 		}
 	})
 }

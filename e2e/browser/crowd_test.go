@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/live"
+	"github.com/mosaik-go/mosaik/internal/monitor"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -20,7 +20,7 @@ import (
 // from the first to all of its group. Some do not answer.
 type many struct {
 	mu    sync.Mutex // guards the following fields
-	core  live.Core
+	core  monitor.Core
 	nodes []status.Node
 	at    time.Time
 }
@@ -70,12 +70,12 @@ func (m *many) next() []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.at = m.at.Add(time.Second)
-	r := live.Round{Network: id.Of("market"), Name: "market", At: m.at, Every: 3 * time.Second}
+	r := monitor.Round{Network: id.Of("market"), Name: "market", At: m.at, Every: 3 * time.Second}
 	for i := range m.nodes {
 		n := &m.nodes[i]
 		peer := status.Peer{ID: n.ID, Name: n.Name, Addrs: n.Addrs, Tags: []string{}, Started: n.Started, Seen: m.at, Transport: "quic", RTT: 0.3 + rand.Float64()}
 		if i%97 == 40 || i == int(m.at.Unix()/5)%len(m.nodes) {
-			peer.Problem = live.ProcessEnded
+			peer.Problem = monitor.ProcessEnded
 			r.Nodes = append(r.Nodes, peer)
 			continue
 		}
@@ -86,7 +86,7 @@ func (m *many) next() []byte {
 		answer.Groups[0].Applied = second*uint64(100+i/3) + second%7*20
 		answer.Streams[0].Items = second * 300
 		answer.Functions[0].Calls = second*uint64(40+i%9) + second%5*8
-		r.Answers = append(r.Answers, live.Answer{Node: answer, At: m.at})
+		r.Answers = append(r.Answers, monitor.Answer{Node: answer, At: m.at})
 	}
 	b, err := json.Marshal(m.core.Update(r))
 	if err != nil {

@@ -71,7 +71,7 @@ var layers = []layer{
 	{40, "internal/node", "a node is a transport, discovery and the services attached to it"},
 	{50, ".", "the public node; services take it as an argument, it knows none of them"},
 	{51, "internal/testutil/tickettest", "gives tickets to the nodes of tests"},
-	{58, "internal/live", "watches a network by what its nodes say, whatever runs on them"},
+	{58, "internal/monitor", "watches a network by what its nodes say, whatever runs on them"},
 	{51, "internal/testutil/spantest", "records the spans of the nodes of tests"},
 	{59, "groups/internal/clock", "a pure rule for times"},
 	{60, "groups/internal/backup", "a file format, which knows neither machines nor engines"},

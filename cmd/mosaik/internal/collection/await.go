@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
@@ -79,7 +79,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handl
 		case over && o.here:
 			return fmt.Errorf("the %s %q is offline: %s", k.Name, c.Name, h.Status().Reason)
 		case over && o.nodes == 0:
-			return fmt.Errorf("no program in network %q serves a %s %q, and %w", c.Network, k.Name, c.Name, look.NotFound(net, c.Wait))
+			return fmt.Errorf("no program in network %q serves a %s %q, and %w", c.Network, k.Name, c.Name, inspect.NotFound(net, c.Wait))
 		case over:
 			return fmt.Errorf("no program in network %q serves a %s %q: %s", c.Network, k.Name, c.Name, o.instead(k.Name))
 		case !o.here && o.nodes > 0 && !told:

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/look"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
@@ -36,9 +36,9 @@ func (p *patient) network(ctx context.Context) []Result {
 	}
 	var ways ways
 	wait.Go(func() { ways = p.checkWays(ctx) })
-	_ = look.Settle(ctx, p.net, p.cfg.Wait) // The other checks may still find nodes.
+	_ = inspect.Settle(ctx, p.net, p.cfg.Wait) // The other checks may still find nodes.
 	wait.Wait()
-	own, said := look.Ask(ctx, p.net, askFor)
+	own, said := inspect.Ask(ctx, p.net, askFor)
 	remote := slices.ContainsFunc(said, func(n status.Node) bool {
 		return !node.Of(p.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
 	})
@@ -96,7 +96,7 @@ func (p *patient) site(ctx context.Context, check string, s transport.Site) Resu
 		})
 	}
 	wait.Wait()
-	where := look.Address(s)
+	where := inspect.Address(s)
 	tcp, tried := errs["TCP"]
 	quic, triedQUIC := errs["UDP"]
 	switch {
@@ -207,7 +207,7 @@ func (p *patient) notFound(before []Result) Result {
 	return r
 }
 
-// nodes judges what the nodes of the network see, as [look.Ask] returns it. remote says that a node on another host has
+// nodes judges what the nodes of the network see, as [inspect.Ask] returns it. remote says that a node on another host has
 // responded.
 func (p *patient) nodes(own status.Node, said []status.Node, remote bool) (out []Result) {
 	silent := make(map[mosaik.PeerID]string)

@@ -1,6 +1,6 @@
-// Package look shows who is in a running network: it joins as a node that no other lists, asks all others for their
+// Package inspect shows who is in a running network: it joins as a node that no other lists, asks all others for their
 // status and prints what they say, once or again and again.
-package look
+package inspect
 
 import (
 	"context"

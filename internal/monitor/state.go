@@ -1,7 +1,7 @@
-// Package live keeps a view of a running network for the web page and for programs: what all nodes say of themselves, how
+// Package monitor keeps a view of a running network for the web page and for programs: what all nodes say of themselves, how
 // fast things go, what is wrong, why and what to do about it, and what has happened. [Core] decides all of that and is
 // pure; [Watcher] asks the nodes.
-package live
+package monitor
 
 import (
 	"time"
