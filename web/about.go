@@ -6,21 +6,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// about says what a client should know of its server.
+// about is the response to GET api/about.
 type about struct {
 	Network  string `json:"network"`
-	Node     string `json:"node"` // name and beginning of the id
+	Node     string `json:"node"` // node name and a prefix of the peer ID
 	Version  string `json:"version"`
 	ReadOnly bool   `json:"read_only"`
 }
 
 func aboutRoutes() []*route {
 	return []*route{
-		{method: "GET", path: "api/about", does: "Show which node answers, and whether it is read-only", gives: about{}, serve: getAbout},
+		{method: "GET", path: "api/about", summary: "Show the serving node and whether the API is read-only", response: about{}, serve: getAbout},
 	}
 }
 
-func getAbout(_ context.Context, c *call) (answer, error) {
+func getAbout(_ context.Context, c *call) (response, error) {
 	s := c.net.Status()
-	return answer{value: about{Network: node.Of(c.net).Called, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly}}, nil
+	return response{value: about{Network: node.Of(c.net).Called, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly}}, nil
 }

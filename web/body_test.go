@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// dial returns a connection to the server, for what no HTTP client does.
+// dial returns a raw connection to the server, for requests that an HTTP client would not send.
 func (c *client) dial() net.Conn {
 	c.t.Helper()
 	conn, err := new(net.Dialer).DialContext(c.t.Context(), "tcp", strings.Trim(strings.TrimPrefix(c.base, "http:"), "/"))
@@ -28,13 +28,13 @@ func (c *client) dial() net.Conn {
 	return conn
 }
 
-// A client that announces a body and does not send it gets an answer, whatever that is about.
-func TestMissingBodies(t *testing.T) {
+// A client that announces a body and never sends it gets a response on every kind of route.
+func TestMissingBodyGetsResponse(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
-	h := Handler(own).(*site)
-	h.limits.upload = 100 * time.Millisecond
-	c := serveHandler(t, own, h)
+	gateway := testnet.Loopback(t, 1).Node(0)
+	h := Handler(gateway).(*server)
+	h.limits.uploadTimeout = 100 * time.Millisecond
+	c := serveHandler(t, gateway, h)
 	for _, x := range []struct {
 		status  int
 		request string
@@ -58,22 +58,22 @@ func TestMissingBodies(t *testing.T) {
 	}
 }
 
-// Requests with large bodies do not wait for ever for each other.
-func TestManyLargeBodies(t *testing.T) {
+// A request with a large body does not wait forever for a slot.
+func TestLargeBodyRejectedWhenSlotsAreFull(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
-	h := Handler(own).(*site)
-	h.limits.upload, h.limits.small = 200*time.Millisecond, 10
-	for range cap(h.large) {
-		h.large <- struct{}{}
+	gateway := testnet.Loopback(t, 1).Node(0)
+	h := Handler(gateway).(*server)
+	h.limits.uploadTimeout, h.limits.smallBody = 200*time.Millisecond, 10
+	for range cap(h.largeBodySlots) {
+		h.largeBodySlots <- struct{}{}
 	}
-	c := serveHandler(t, own, h)
+	c := serveHandler(t, gateway, h)
 	c.want(429, "large bodies", "PUT", "api/maps/m/a", "more than ten bytes")
 	c.want(404, "", "PUT", "api/maps/m/a", "small")
 }
 
-// An answer to HEAD ends, also where that to GET does not.
-func TestHeadOfEvents(t *testing.T) {
+// The response to HEAD completes even on a route whose GET response never does.
+func TestHeadOfEventStreamCompletes(t *testing.T) {
 	t.Parallel()
 	conn := serve(t, testnet.Loopback(t, 1).Node(0)).dial()
 	fmt.Fprint(conn, "HEAD /api/follow?of=status HTTP/1.1\r\nHost: localhost\r\n\r\nGET /api/maps HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -89,18 +89,18 @@ func TestHeadOfEvents(t *testing.T) {
 	}
 }
 
-// The connection of a client that does not read the files it asks for is closed.
-func TestUnreadFiles(t *testing.T) {
+// The server closes the connection of a client that requests files and does not read them.
+func TestStalledDownloadIsDisconnected(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
-	h := Handler(own).(*site)
-	h.limits.upload, h.limits.stall = 100*time.Millisecond, 100*time.Millisecond
-	conn := serveHandler(t, own, h).dial()
+	gateway := testnet.Loopback(t, 1).Node(0)
+	h := Handler(gateway).(*server)
+	h.limits.uploadTimeout, h.limits.writeTimeout = 100*time.Millisecond, 100*time.Millisecond
+	conn := serveHandler(t, gateway, h).dial()
 	for {
 		if _, err := fmt.Fprint(conn, "GET /page/style.css HTTP/1.1\r\nHost: localhost\r\n\r\n"); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("the server still waits for the client")
+			t.Fatal("the server is still waiting for the client")
 		} else if err != nil {
-			return // closed
+			return // The server has closed the connection.
 		}
 	}
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// change is a change of a collection of any kind. Texts without a value are empty.
+// change is a change to a collection of any kind. JSON fields that do not apply are empty.
 type change struct {
 	kind            collections.ChangeKind
 	key, new, old   collections.JSON
-	at              int // position in a list
+	at              int // index in a list
 	version, resume collections.Version
 }
 
-// body returns the change as the rest of an event.
-func (c *change) body() string {
+// eventBody encodes the change in the format of event.body.
+func (c *change) eventBody() string {
 	b := append(make([]byte, 0, 64+len(c.key)+len(c.new)+len(c.old)), `"kind":"`...)
 	b = append(b, c.kind.String()...)
 	b = append(b, '"')
@@ -37,8 +37,9 @@ func (c *change) body() string {
 	return string(append(b, '}'))
 }
 
-// changesOf converts what the Watch of a collection returns.
-func changesOf[K comparable, V any](seq iter.Seq[collections.Change[K, V]], key func(K) collections.JSON, value func(V) collections.JSON) iter.Seq[change] {
+// convertChanges converts the sequence that a collection's Watch method returns. key and value are nil if the kind of
+// collection has no keys or no values.
+func convertChanges[K comparable, V any](seq iter.Seq[collections.Change[K, V]], key func(K) collections.JSON, value func(V) collections.JSON) iter.Seq[change] {
 	return func(yield func(change) bool) {
 		for c := range seq {
 			out := change{kind: c.Kind, at: c.At, version: c.Version, resume: c.Resume}
@@ -55,44 +56,45 @@ func changesOf[K comparable, V any](seq iter.Seq[collections.Change[K, V]], key 
 	}
 }
 
-func same(text collections.JSON) collections.JSON { return text }
+func identity(text collections.JSON) collections.JSON { return text }
 
 func watchMap(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return changesOf(h.(*jsonMap).Watch(ctx, from), same, same)
+	return convertChanges(h.(*jsonMap).Watch(ctx, from), identity, identity)
 }
 
 func watchSet(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return changesOf(h.(*jsonSet).Watch(ctx, from), same, nil)
+	return convertChanges(h.(*jsonSet).Watch(ctx, from), identity, nil)
 }
 
 func watchList(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return changesOf(h.(*jsonList).Watch(ctx, from), nil, same)
+	return convertChanges(h.(*jsonList).Watch(ctx, from), nil, identity)
 }
 
 func watchCell(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return changesOf(h.(*jsonCell).Watch(ctx, from), nil, same)
+	return convertChanges(h.(*jsonCell).Watch(ctx, from), nil, identity)
 }
 
 func watchOnce(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return changesOf(h.(*jsonOnce).Watch(ctx, from), nil, same)
+	return convertChanges(h.(*jsonOnce).Watch(ctx, from), nil, identity)
 }
 
 func watchQueue(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return changesOf(h.(*jsonQueue).Watch(ctx, from), same, func(e jsonEntry) collections.JSON {
+	return convertChanges(h.(*jsonQueue).Watch(ctx, from), identity, func(e jsonEntry) collections.JSON {
 		if e.Priority == "" {
 			return ""
 		}
-		return queuedText(e.Priority, e.Value)
+		return queueEventValue(e.Priority, e.Value)
 	})
 }
 
-// watchLock returns who holds a lock, as holder says it.
+// watchLock reports changes of a lock's holder. The values are [holder] objects.
 func watchLock(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
 	return func(yield func(change) bool) {
 		for c := range h.(*collections.Lock).Watch(ctx, from) {
 			out := change{kind: c.Kind, version: c.Version, resume: c.Resume}
 			if c.New.Holder != "" {
-				b, _ := json.Marshal(holder{Held: true, Holder: c.New.Holder, Token: binary.BigEndian.Uint64(c.New.Token[:])}) // text and numbers
+				// cannot fail
+				b, _ := json.Marshal(holder{Held: true, Holder: c.New.Holder, Token: binary.BigEndian.Uint64(c.New.Token[:])})
 				out.new = collections.JSON(b)
 			}
 			if !yield(out) {

@@ -11,119 +11,123 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// claims are the jobs and locks that clients have. This node holds them for the clients, and gives them up when their leases
-// end.
-type claims struct {
-	site *site
-	mu   sync.Mutex
-	open map[string]*claim
+// claimTable tracks the jobs and locks that the node holds on behalf of clients, and releases them when their leases
+// expire. It is safe for concurrent use.
+type claimTable struct {
+	server *server
+	mu     sync.Mutex
+	byID   map[string]*claim
 }
 
-// claim is a job or a lock that a client has.
+// claim is a job or a lock that a client holds.
 type claim struct {
-	job   *collections.Job[collections.JSON, collections.JSON, collections.JSON] // or nil
-	lease *collections.Lease                                                     // or nil
-	grace time.Duration                                                          // after the lease, until end is called
-	end   func(context.Context) error                                            // gives it up
+	job   *collections.Job[collections.JSON, collections.JSON, collections.JSON] // nil for a lock
+	lease *collections.Lease                                                     // nil for a job
+	// grace is the time between the expiry of the lease and the call to release.
+	grace time.Duration
+	// release returns the job to its queue or releases the lock.
+	release func(context.Context) error
 
-	id     string
-	opened *opened
-	timer  *time.Timer
+	id         string
+	collection *cachedCollection
+	timer      *time.Timer
 }
 
 const (
-	claimsMost = 10_000
-	endTimeout = 10 * time.Second
+	maxClaims      = 10_000
+	releaseTimeout = 10 * time.Second
 )
 
-// add notes what a client has got, and returns the id for it. It gives it up if the client is gone.
-func (f *claims) add(ctx context.Context, c *call, x *claim) (string, error) {
-	x.id, x.opened = rand.Text(), c.opened
-	f.mu.Lock()
-	full := len(f.open) >= claimsMost
+// add registers a claim and returns its ID. If the table is full or ctx is done, add releases the claim and returns an
+// error.
+func (t *claimTable) add(ctx context.Context, c *call, cl *claim) (string, error) {
+	cl.id, cl.collection = rand.Text(), c.collection
+	t.mu.Lock()
+	full := len(t.byID) >= maxClaims
 	if !full && ctx.Err() == nil {
-		if f.open == nil {
-			f.open = make(map[string]*claim)
+		if t.byID == nil {
+			t.byID = make(map[string]*claim)
 		}
-		f.open[x.id] = x
-		c.shelf.hold(x.opened)
-		x.timer = time.AfterFunc(c.lease()+x.grace, func() { f.site.background(func() { f.expire(x) }) })
+		t.byID[cl.id] = cl
+		c.handles.retain(cl.collection)
+		cl.timer = time.AfterFunc(c.lease()+cl.grace, func() { t.server.spawn(func() { t.expire(cl) }) })
 	}
-	f.mu.Unlock()
+	t.mu.Unlock()
 	switch {
-	case x.timer != nil:
-		return x.id, nil
+	case cl.timer != nil:
+		return cl.id, nil
 	case full:
-		x.giveUp()
-		return "", failf(functions.ResourceExhausted, "the clients have %d jobs and locks, which is the limit", claimsMost)
+		cl.abandon()
+		return "", errorf(functions.ResourceExhausted, "too many jobs and locks held by clients: the limit is %d", maxClaims)
 	default:
-		x.giveUp()
+		cl.abandon()
 		return "", context.Cause(ctx)
 	}
 }
 
-func (x *claim) giveUp() {
-	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
+func (cl *claim) abandon() {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
-	_ = x.end(ctx) // otherwise it ends with its lease
+	_ = cl.release(ctx) // If this fails, the lease expires.
 }
 
-func (f *claims) get(id string) *claim {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.open[id]
+func (t *claimTable) get(id string) *claim {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byID[id]
 }
 
-// extend begins a new lease. It returns false if the claim has ended.
-func (f *claims) extend(x *claim, lease time.Duration) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.open[x.id] == x && x.timer.Reset(lease+x.grace)
+// extend restarts the lease of a claim. It returns false if the claim has expired or was removed.
+func (t *claimTable) extend(cl *claim, lease time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byID[cl.id] == cl && cl.timer.Reset(lease+cl.grace)
 }
 
-// remove forgets a claim. It reports whether it was there.
-func (f *claims) remove(x *claim) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.open[x.id] != x {
+// remove removes a claim without releasing it, and reports whether the claim was registered.
+func (t *claimTable) remove(cl *claim) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byID[cl.id] != cl {
 		return false
 	}
-	delete(f.open, x.id)
-	x.timer.Stop()
-	f.site.shelf.leave(x.opened)
+	delete(t.byID, cl.id)
+	cl.timer.Stop()
+	t.server.handles.put(cl.collection)
 	return true
 }
 
-func (f *claims) expire(x *claim) {
-	if f.remove(x) {
-		x.giveUp()
+func (t *claimTable) expire(cl *claim) {
+	if t.remove(cl) {
+		cl.abandon()
 	}
 }
 
-// endWith makes the answer to a request that ends a claim. After an error the client may try again, unless the claim is lost.
-func (f *claims) endWith(x *claim, err error) (answer, error) {
+// finish returns the response to a request that completed or released a claim with the result err. After an error other
+// than ErrLost the claim stays registered, so that the client can retry.
+func (t *claimTable) finish(cl *claim, err error) (response, error) {
 	if err == nil || errors.Is(err, collections.ErrLost) {
-		f.remove(x)
+		t.remove(cl)
 	}
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return answer{value: outcome{OK: true}}, nil
+	return response{value: outcome{OK: true}}, nil
 }
 
-// sweep gives up all claims when the site ends.
-func (f *claims) sweep(all bool) {
+// sweep releases all claims if all is set, which happens when the server closes. Until then, timers expire the claims.
+func (t *claimTable) sweep(all bool) {
 	if !all {
 		return
 	}
-	f.mu.Lock()
-	open := f.open
-	f.open = nil
-	f.mu.Unlock()
-	var ending sync.WaitGroup
-	for _, x := range open {
-		x.timer.Stop()
-		ending.Go(x.giveUp)
+	t.mu.Lock()
+	open := t.byID
+	t.byID = nil
+	t.mu.Unlock()
+	var wg sync.WaitGroup
+	for _, cl := range open {
+		cl.timer.Stop()
+		wg.Go(cl.abandon)
 	}
-	ending.Wait()
+	wg.Wait()
 }

@@ -10,80 +10,85 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-type written = collections.Outcome[collections.JSON]
+type writeResult = collections.Outcome[collections.JSON]
 
-// write is a write that replaces or removes a value, and may depend on what that is.
-type write struct {
-	at    collections.JSON                        // key or position, for texts; empty: there is only one value
-	now   func() (collections.JSON, bool)         // the value
-	any   func() (written, error)                 // whatever the value is
-	first func() (written, error)                 // only if there is none; nil: this write needs one
-	after func(collections.JSON) (written, error) // only if it is this one; nil: a value cannot be replaced
+// writeOp is a write that replaces or removes a value, with one function for each supported precondition.
+type writeOp struct {
+	// key is the key or list index, for error messages. It is empty for collections with a single value.
+	key collections.JSON
+	// load reads the current value from the local replica.
+	load func() (collections.JSON, bool)
+	// always writes unconditionally.
+	always func() (writeResult, error)
+	// ifAbsent writes only if no value exists. It is nil if the operation requires an existing value.
+	ifAbsent func() (writeResult, error)
+	// ifEqual writes only if the current value equals its argument. It is nil if the value cannot be replaced.
+	ifEqual func(collections.JSON) (writeResult, error)
 }
 
-// is returns a function that reports whether a value is there, and this one.
-func is(want collections.JSON) func(collections.JSON, bool) bool {
-	return func(v collections.JSON, there bool) bool { return there && v == want }
+// equals returns a predicate that reports whether a value exists and equals want.
+func equals(want collections.JSON) func(collections.JSON, bool) bool {
+	return func(v collections.JSON, exists bool) bool { return exists && v == want }
 }
 
-// conditions returns an error if the request has conditions that its route would not heed.
-func (c *call) conditions() error {
-	if c.route.conditional || safe(c.http.Method) {
+// checkConditionsSupported rejects a write with precondition headers that its route would ignore.
+func (c *call) checkConditionsSupported() error {
+	if c.route.conditional || isSafeMethod(c.http.Method) {
 		return nil
 	}
 	for _, name := range []string{"If-Match", "If-None-Match"} {
 		if c.http.Header.Get(name) != "" {
-			return wrongf(name, "this request cannot depend on a value: nothing was done")
+			return invalidf(name, "this operation does not support preconditions; nothing was written")
 		}
 	}
 	return nil
 }
 
-// write does a write if the conditions in the headers hold: If-Match has the ETag of the value, or * if there must be one,
-// and If-None-Match: * says that there must be none.
-func (c *call) write(ctx context.Context, h handle, w *write) (answer, error) {
-	etag, none := c.http.Header.Get("If-Match"), c.http.Header.Get("If-None-Match")
+// conditionalWrite performs w if the request's preconditions hold. If-Match requires the value to have the given ETag
+// or, with "*", to exist. "If-None-Match: *" requires that no value exists.
+func (c *call) conditionalWrite(ctx context.Context, h handle, w *writeOp) (response, error) {
+	etag, ifNoneMatch := c.http.Header.Get("If-Match"), c.http.Header.Get("If-None-Match")
 	switch {
-	case none != "" && (none != "*" || etag != ""):
-		return answer{}, wrongf("If-None-Match", `a write can have the header "If-None-Match: *", or If-Match with an ETag`)
+	case ifNoneMatch != "" && (ifNoneMatch != "*" || etag != ""):
+		return response{}, invalidf("If-None-Match", `a write accepts either "If-None-Match: *" or If-Match with an ETag`)
 	case strings.Contains(etag, ","):
-		return answer{}, wrongf("If-Match", "there is more than one ETag")
-	case none != "" && w.first == nil:
-		return answer{}, wrongf("If-None-Match", "this needs a value that is there")
-	case none != "":
-		o, err := w.first()
+		return response{}, invalidf("If-Match", "If-Match must contain a single ETag")
+	case ifNoneMatch != "" && w.ifAbsent == nil:
+		return response{}, invalidf("If-None-Match", "this operation requires an existing value")
+	case ifNoneMatch != "":
+		o, err := w.ifAbsent()
 		if err == nil && !o.OK {
-			err = w.unmet("there is a value already")
+			err = w.preconditionFailed("a value already exists")
 		}
-		return outcomeOf(o, err)
+		return writeResponse(o, err)
 	case etag == "":
-		return outcomeOf(w.any())
-	case w.after == nil:
-		return answer{}, wrongf("If-Match", "the value cannot be replaced")
+		return writeResponse(w.always())
+	case w.ifEqual == nil:
+		return response{}, invalidf("If-Match", "the value cannot be replaced")
 	}
-	for latest := false; ; {
-		old, ok := w.now()
+	for synced := false; ; {
+		old, ok := w.load()
 		if !ok || etag != "*" && etag != etagOf(old) {
-			if latest {
-				return answer{}, w.unmet(fmt.Sprintf("its value is not that of the ETag %s", etag))
+			if synced {
+				return response{}, w.preconditionFailed(fmt.Sprintf("the value does not match the ETag %s", etag))
 			}
-			if err := h.Strong(ctx); err != nil { // this copy may lag behind the client
-				return answer{}, err
+			if err := h.Strong(ctx); err != nil { // The local replica may be older than what the client has seen.
+				return response{}, err
 			}
-			latest = true
+			synced = true
 			continue
 		}
-		if o, err := w.after(old); err != nil || o.OK {
-			return outcomeOf(o, err)
+		if o, err := w.ifEqual(old); err != nil || o.OK {
+			return writeResponse(o, err)
 		}
 	}
 }
 
-// unmet is the problem of a write whose condition does not hold.
-func (w *write) unmet(why string) error {
+// preconditionFailed returns the 412 error for w.
+func (w *writeOp) preconditionFailed(why string) error {
 	what := "nothing was written"
-	if w.at != "" {
-		what = fmt.Sprintf("nothing was written to %.80s", w.at)
+	if w.key != "" {
+		what = fmt.Sprintf("nothing was written to %.80s", w.key)
 	}
-	return failf(functions.FailedPrecondition, "%s: %s", what, why).with(http.StatusPreconditionFailed)
+	return errorf(functions.FailedPrecondition, "%s: %s", what, why).withStatus(http.StatusPreconditionFailed)
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// All that has an ETag can be written on condition that it has not changed.
-func TestConditionsOfAllKinds(t *testing.T) {
+// Every value that has an ETag supports conditional writes.
+func TestConditionalWritesOnAllKinds(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m"))
 	must[*collections.Cell[string]](t)(collections.NewCell[string](program, "c"))
 	must[*collections.Vec[string]](t)(collections.NewVec[string](program, "l"))
 	must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
-	c := serve(t, own)
+	c := serve(t, gateway)
 	for _, path := range []string{"api/maps/m/k", "api/cells/c", "api/queues/q/k"} {
 		c.want(412, "failed_precondition", "PUT", path, "0", "If-Match", "*")
 		c.want(200, `"ok":true`, "PUT", path, "1", "If-None-Match", "*")
-		c.want(412, "there is a value already", "PUT", path, "2", "If-None-Match", "*")
+		c.want(412, "a value already exists", "PUT", path, "2", "If-None-Match", "*")
 	}
 	c.want(200, `"ok":true`, "POST", "api/lists/l", "1")
 	for _, path := range []string{"api/maps/m/k", "api/cells/c", "api/queues/q/k", "api/lists/l/0"} {
@@ -36,47 +36,47 @@ func TestConditionsOfAllKinds(t *testing.T) {
 		c.want(200, `"2"`, "GET", path, "")
 	}
 
-	// What has moved within a list is not removed by its old position.
+	// A conditional delete does not remove the element that has moved into the old position.
 	res, _ := c.do("GET", "api/lists/l/0", "")
 	tag := res.Header.Get("ETag")
 	c.want(200, `"ok":true`, "POST", "api/lists/l/0", "new")
 	c.want(412, "failed_precondition", "DELETE", "api/lists/l/0", "", "If-Match", tag)
 	c.want(200, `"value":"2","ok":true`, "DELETE", "api/lists/l/1", "", "If-Match", tag)
 	c.want(412, "failed_precondition", "DELETE", "api/lists/l/1", "", "If-Match", tag)
-	c.want(400, "this request cannot depend on a value", "POST", "api/lists/l", "x", "If-Match", tag)
+	c.want(400, "does not support preconditions", "POST", "api/lists/l", "x", "If-Match", tag)
 	c.want(200, `{"elements":["new"]`, "GET", "api/lists/l", "")
 }
 
-// A collection with a secret that the node does not have is no mystery.
-func TestSecret(t *testing.T) {
+// If the node lacks the secret of a collection, the error reports that.
+func TestMissingSecretIsReported(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m", collections.WithSecret("rosebud")))
 	if _, err := m.Put(t.Context(), "a", "b"); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
-	c.want(403, `the map \"m\" takes a secret`, "GET", "api/maps/m", "")
-	c = serve(t, own, Collection("map", "m", collections.WithSecret("rosebud")))
+	c := serve(t, gateway)
+	c.want(403, `the map \"m\" requires a secret`, "GET", "api/maps/m", "")
+	c = serve(t, gateway, Collection("map", "m", collections.WithSecret("rosebud")))
 	c.want(200, `"b"`, "GET", "api/maps/m/a", "")
 }
 
-// A collection that got its secret later has the id of the open one. The handler does not get it from the program on the
-// same node.
+// A collection whose secret was added later keeps the group ID it had without a secret. The handler still needs the
+// secret, even if a program on the same node has it.
 func TestSecretAddedLater(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for seconds")
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m", collections.CreatedWith(), collections.WithSecret("rosebud")))
 	if _, err := m.Put(t.Context(), "a", "b"); err != nil {
 		t.Fatal(err)
 	}
 	serve(t, program).want(403, "another secret", "GET", "api/maps/m/a", "")
-	serve(t, own).want(403, "takes a secret", "GET", "api/maps/m/a", "")
+	serve(t, gateway).want(403, "requires a secret", "GET", "api/maps/m/a", "")
 }
 
-// A node that does not answer leaves time to ask others what a collection takes.
-func TestSecretWithSilentNode(t *testing.T) {
+// An unresponsive member leaves enough time to ask another member which credentials a collection requires.
+func TestMissingSecretWithUnresponsivePeer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
@@ -84,9 +84,9 @@ func TestSecretWithSilentNode(t *testing.T) {
 		for i := range 2 {
 			must[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(i), "m", collections.WithSecret("rosebud")))
 		}
-		time.Sleep(5 * time.Second) // all know that
-		own := net.Node(2)
-		for p := range own.Discovery().Catalog().Peers() { // the first is asked first
+		time.Sleep(5 * time.Second) // Wait for the peer entries to spread.
+		gateway := net.Node(2)
+		for p := range gateway.Discovery().Catalog().Peers() { // Pause the peer that is queried first.
 			for i := range 2 {
 				if net.Node(i).ID() == p.ID() {
 					net.Pause(i)
@@ -97,14 +97,15 @@ func TestSecretWithSilentNode(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		if got := (&site{net: own}).takes(ctx, mapKind, "m", nil); got != "a secret" {
+		if got := (&server{net: gateway}).requiredCredentials(ctx, mapKind, "m", nil); got != "a secret" {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-// Without a majority, a node that has the secret answers that the collection is offline, not that the secret is missing.
-func TestSecretWithoutMajority(t *testing.T) {
+// During quorum loss, a node that has the secret reports that the collection is offline, not that the secret is
+// missing.
+func TestSecretDuringQuorumLoss(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	net := testnet.Simulated(t, 3)
@@ -122,5 +123,5 @@ func TestSecretWithoutMajority(t *testing.T) {
 	net.WaitFor("both members vote", func() bool { return maps[0].Status().Group.Voters == 2 && maps[1].Status().Group.Voters == 2 })
 	net.Kill(1)
 	serve(t, net.Node(2), Collection("map", "m", secret)).want(503, "unavailable", "GET", "api/maps/m?timeout=5s", "")
-	serve(t, net.Node(2)).want(403, "takes a secret", "GET", "api/maps/m", "")
+	serve(t, net.Node(2)).want(403, "requires a secret", "GET", "api/maps/m", "")
 }

@@ -1,15 +1,18 @@
-// Package web serves a page that shows a network while it runs, and an HTTP interface by which browsers, curl and
-// programs in any language take part in it.
+// Package web serves a live dashboard of a network and an HTTP API for its collections, functions and streams.
+// Browsers, curl and programs in any language can use the API.
 //
 //	http.Handle("/mosaik/", web.Handler(net, web.Prefix("/mosaik/")))
 //	log.Fatal(http.ListenAndServe("127.0.0.1:8080", nil))
 //
-// The command "mosaik web" serves the same without a program. Page and interface come from the binary: nothing is loaded
-// from elsewhere.
+// The command "mosaik web" runs the same handler as a standalone server. All assets are embedded in the binary,
+// including the Python client (mosaik.py) and the JavaScript client (mosaik.mjs). The handler describes its API at
+// api/openapi.json.
 //
-// Without [Token] or [Authorize] only programs and browsers on the same machine are answered. Requests that come from
-// pages of other web sites are refused, see [Origins]. Behind a reverse proxy always set Token or Authorize: the handler
-// cannot detect every proxy, and the clients of one that runs on the same host would count as local.
+// # Access control
 //
-// The manual is docs/web.md.
+// Without [Token] or [Authorize], the handler serves only clients on the same host. It rejects cross-origin browser
+// requests unless [Origins] allows them. Always set Token or Authorize behind a reverse proxy: the handler cannot
+// detect every proxy, and the clients of a proxy on the same host would count as local.
+//
+// The manual is docs/web.md in the repository.
 package web

@@ -9,75 +9,75 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// elements is a part of a set or a list.
+// elements is one page of a set or a list.
 type elements struct {
 	Elements []json.RawMessage   `json:"elements"`
-	Next     *string             `json:"next,omitempty"` // for the parameter after, if there are more
+	Next     *string             `json:"next,omitempty"` // value for the after parameter; nil on the last page
 	Version  collections.Version `json:"version"`
 }
 
 func setRoutes() []*route {
 	wait := []param{timeoutParam}
 	return []*route{
-		setKind.list(),
-		{method: "GET", path: "api/sets/{name}", does: "List elements in their order", serve: listSet, gives: elements{},
+		setKind.listRoute(),
+		{method: "GET", path: "api/sets/{name}", summary: "List elements in order", serve: listSet, response: elements{},
 			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
-		{method: "GET", path: "api/sets/{name}/{key}", does: "Check that the set has an element: true, or 404", serve: hasElement, gives: true, params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/sets/{name}/{key}", does: "Add an element", serve: addElement, gives: outcome{}, params: []param{ttlParam, timeoutParam}},
-		{method: "DELETE", path: "api/sets/{name}/{key}", does: "Remove an element", serve: removeElement, gives: outcome{}, params: wait},
-		{method: "POST", path: "api/sets/{name}/clear", does: "Remove all elements", serve: clearOf[*jsonSet](setKind), gives: outcome{}, params: wait},
+		{method: "GET", path: "api/sets/{name}/{key}", summary: "Check whether the set contains an element; responds with true or 404", serve: hasElement, response: true, params: []param{strongParam, timeoutParam}},
+		{method: "PUT", path: "api/sets/{name}/{key}", summary: "Add an element", serve: addElement, response: outcome{}, params: []param{ttlParam, timeoutParam}},
+		{method: "DELETE", path: "api/sets/{name}/{key}", summary: "Remove an element", serve: removeElement, response: outcome{}, params: wait},
+		{method: "POST", path: "api/sets/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonSet](setKind), response: outcome{}, params: wait},
 	}
 }
 
 func listRoutes() []*route {
 	wait := []param{timeoutParam}
 	return []*route{
-		listKind.list(),
-		{method: "GET", path: "api/lists/{name}", does: "List elements in their order", serve: listList, gives: elements{},
-			params: []param{{"after", number, "Begin behind this position."}, limitParam, strongParam, timeoutParam}},
-		{method: "POST", path: "api/lists/{name}", does: "Add the body at the end", serve: pushBack, takes: anyValue{}, gives: outcome{}, params: wait},
-		{method: "POST", path: "api/lists/{name}/clear", does: "Remove all elements", serve: clearOf[*jsonList](listKind), gives: outcome{}, params: wait},
-		{method: "POST", path: "api/lists/{name}/pop", does: "Remove the first element and return it, or the last one", serve: popElement, gives: outcome{},
-			params: []param{{"last", flag, "Take the last element."}, timeoutParam}},
-		{method: "GET", path: "api/lists/{name}/{position}", does: "Read the element at a position, from 0 on", serve: getElement, gives: anyValue{}, params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/lists/{name}/{position}", does: "Replace the element at a position", serve: setElement, takes: anyValue{}, gives: outcome{}, conditional: true, params: wait},
-		{method: "POST", path: "api/lists/{name}/{position}", does: "Insert the body at a position", serve: insertElement, takes: anyValue{}, gives: outcome{}, params: wait},
-		{method: "DELETE", path: "api/lists/{name}/{position}", does: "Remove the element at a position", serve: dropElement, gives: outcome{}, conditional: true, params: wait},
+		listKind.listRoute(),
+		{method: "GET", path: "api/lists/{name}", summary: "List elements in order", serve: listList, response: elements{},
+			params: []param{{"after", intParam, "Start after this position."}, limitParam, strongParam, timeoutParam}},
+		{method: "POST", path: "api/lists/{name}", summary: "Append the request body", serve: pushBack, request: anyValue{}, response: outcome{}, params: wait},
+		{method: "POST", path: "api/lists/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonList](listKind), response: outcome{}, params: wait},
+		{method: "POST", path: "api/lists/{name}/pop", summary: "Remove and return the first or last element", serve: popElement, response: outcome{},
+			params: []param{{"last", boolParam, "Remove the last element instead of the first."}, timeoutParam}},
+		{method: "GET", path: "api/lists/{name}/{position}", summary: "Read the element at a zero-based position", serve: getElement, response: anyValue{}, params: []param{strongParam, timeoutParam}},
+		{method: "PUT", path: "api/lists/{name}/{position}", summary: "Replace the element at a position", serve: setElement, request: anyValue{}, response: outcome{}, conditional: true, params: wait},
+		{method: "POST", path: "api/lists/{name}/{position}", summary: "Insert the request body at a position", serve: insertElement, request: anyValue{}, response: outcome{}, params: wait},
+		{method: "DELETE", path: "api/lists/{name}/{position}", summary: "Remove the element at a position", serve: removeListElement, response: outcome{}, conditional: true, params: wait},
 	}
 }
 
 func cellRoutes() []*route {
 	read, wait := []param{strongParam, timeoutParam}, []param{timeoutParam}
 	return []*route{
-		cellKind.list(),
-		{method: "GET", path: "api/cells/{name}", does: "Read the value", serve: loadFrom[*jsonCell](cellKind), gives: anyValue{}, params: read},
-		{method: "PUT", path: "api/cells/{name}", does: "Set the value", serve: storeInCell, takes: anyValue{}, gives: outcome{}, conditional: true, params: wait},
-		{method: "DELETE", path: "api/cells/{name}", does: "Remove the value", serve: clearCell, gives: outcome{}, conditional: true, params: wait},
-		{method: "POST", path: "api/cells/{name}/add", does: "Add the number in the body to the value", serve: addToCell, takes: oneOrTwo{}, gives: outcome{}, params: wait},
-		onceKind.list(),
-		{method: "GET", path: "api/onces/{name}", does: "Read the value", serve: loadFrom[*jsonOnce](onceKind), gives: anyValue{}, params: read},
-		{method: "PUT", path: "api/onces/{name}", does: "Set the value, unless it is set: ok says whether this request did", serve: storeOnce, takes: anyValue{}, gives: outcome{}, conditional: true, params: wait},
+		cellKind.listRoute(),
+		{method: "GET", path: "api/cells/{name}", summary: "Read the value", serve: loadHandler[*jsonCell](cellKind), response: anyValue{}, params: read},
+		{method: "PUT", path: "api/cells/{name}", summary: "Set the value", serve: storeInCell, request: anyValue{}, response: outcome{}, conditional: true, params: wait},
+		{method: "DELETE", path: "api/cells/{name}", summary: "Remove the value", serve: clearCell, response: outcome{}, conditional: true, params: wait},
+		{method: "POST", path: "api/cells/{name}/add", summary: "Add the number in the request body to the value", serve: addToCell, request: numberValue{}, response: outcome{}, params: wait},
+		onceKind.listRoute(),
+		{method: "GET", path: "api/onces/{name}", summary: "Read the value", serve: loadHandler[*jsonOnce](onceKind), response: anyValue{}, params: read},
+		{method: "PUT", path: "api/onces/{name}", summary: "Set the value unless it is already set; ok reports whether this request set it", serve: storeOnce, request: anyValue{}, response: outcome{}, conditional: true, params: wait},
 	}
 }
 
-// clearOf returns what removes all elements of a collection.
-func clearOf[H interface {
+// clearHandler returns a route handler that removes all elements of a collection of kind k.
+func clearHandler[H interface {
 	handle
 	Clear(context.Context) (collections.Outcome[int], error)
-}](k *kind) func(context.Context, *call) (answer, error) {
-	return func(ctx context.Context, c *call) (answer, error) {
-		h, err := open[H](ctx, c, k)
+}](k *kind) func(context.Context, *call) (response, error) {
+	return func(ctx context.Context, c *call) (response, error) {
+		h, err := openCollection[H](ctx, c, k)
 		if err != nil {
-			return answer{}, err
+			return response{}, err
 		}
-		return countOf(h.Clear(ctx))
+		return countResponse(h.Clear(ctx))
 	}
 }
 
-// setTable gives a set the methods of a map.
+// setTable adapts a set to the table interface. All values are empty.
 type setTable struct{ *jsonSet }
 
-func paired(seq iter.Seq[collections.JSON]) iter.Seq2[collections.JSON, collections.JSON] {
+func withEmptyValues(seq iter.Seq[collections.JSON]) iter.Seq2[collections.JSON, collections.JSON] {
 	return func(yield func(k, v collections.JSON) bool) {
 		for k := range seq {
 			if !yield(k, "") {
@@ -87,33 +87,35 @@ func paired(seq iter.Seq[collections.JSON]) iter.Seq2[collections.JSON, collecti
 	}
 }
 
-func (s setTable) All() iter.Seq2[collections.JSON, collections.JSON] { return paired(s.jsonSet.All()) }
+func (s setTable) All() iter.Seq2[collections.JSON, collections.JSON] {
+	return withEmptyValues(s.jsonSet.All())
+}
 
 func (s setTable) Prefix(p collections.JSON) iter.Seq2[collections.JSON, collections.JSON] {
-	return paired(s.jsonSet.Prefix(p))
+	return withEmptyValues(s.jsonSet.Prefix(p))
 }
 
 func (s setTable) Range(from, to collections.JSON) iter.Seq2[collections.JSON, collections.JSON] {
-	return paired(s.jsonSet.Range(from, to))
+	return withEmptyValues(s.jsonSet.Range(from, to))
 }
 
-func listSet(ctx context.Context, c *call) (answer, error) {
-	s, err := open[*jsonSet](ctx, c, setKind)
+func listSet(ctx context.Context, c *call) (response, error) {
+	s, err := openCollection[*jsonSet](ctx, c, setKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	out := elements{Elements: []json.RawMessage{}, Version: s.Version()}
-	rows, err := c.part(setTable{s})
+	rows, err := c.scan(setTable{s})
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	out.Next = c.page(rows, func(k, _ collections.JSON) { out.Elements = append(out.Elements, raw(k)) })
-	return answer{value: out}, nil
+	out.Next = c.paginate(rows, func(k, _ collections.JSON) { out.Elements = append(out.Elements, rawJSON(k)) })
+	return response{value: out}, nil
 }
 
 // getFromSet implements kind.get.
 func getFromSet(h handle, key collections.JSON) (version collections.Version, value collections.JSON) {
-	version = steady(h, func() {
+	version = readAtVersion(h, func() {
 		if value = ""; h.(*jsonSet).Has(key) {
 			value = "true"
 		}
@@ -121,174 +123,174 @@ func getFromSet(h handle, key collections.JSON) (version collections.Version, va
 	return version, value
 }
 
-func hasElement(ctx context.Context, c *call) (answer, error) {
-	s, err := open[*jsonSet](ctx, c, setKind)
+func hasElement(ctx context.Context, c *call) (response, error) {
+	s, err := openCollection[*jsonSet](ctx, c, setKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	x, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	if !s.Has(x) {
-		return answer{}, c.noKey(x)
+		return response{}, c.keyNotFound(x)
 	}
-	return answer{value: true}, nil
+	return response{value: true}, nil
 }
 
-func addElement(ctx context.Context, c *call) (answer, error) {
-	s, err := open[*jsonSet](ctx, c, setKind)
+func addElement(ctx context.Context, c *call) (response, error) {
+	s, err := openCollection[*jsonSet](ctx, c, setKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	if _, err := c.typed(ctx); err != nil {
-		return answer{}, err
+	if _, err := c.ensureTypes(ctx); err != nil {
+		return response{}, err
 	}
 	x, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return outcomeOf(s.Add(ctx, x, c.expiry()...))
+	return writeResponse(s.Add(ctx, x, c.putOptions()...))
 }
 
-func removeElement(ctx context.Context, c *call) (answer, error) {
-	s, err := open[*jsonSet](ctx, c, setKind)
+func removeElement(ctx context.Context, c *call) (response, error) {
+	s, err := openCollection[*jsonSet](ctx, c, setKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	x, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return outcomeOf(s.Remove(ctx, x))
+	return writeResponse(s.Remove(ctx, x))
 }
 
-func listList(ctx context.Context, c *call) (answer, error) {
-	l, err := open[*jsonList](ctx, c, listKind)
+func listList(ctx context.Context, c *call) (response, error) {
+	l, err := openCollection[*jsonList](ctx, c, listKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	out := elements{Elements: []json.RawMessage{}, Version: l.Version()}
-	after := get(c, "after", -1)
-	out.Next = c.page(func(yield func(k, v collections.JSON) bool) {
+	after := queryParam(c, "after", -1)
+	out.Next = c.paginate(func(yield func(k, v collections.JSON) bool) {
 		for i, v := range l.All() {
 			if i > after && !yield(collections.JSON(strconv.Itoa(i)), v) {
 				return
 			}
 		}
-	}, func(_, v collections.JSON) { out.Elements = append(out.Elements, raw(v)) })
-	return answer{value: out}, nil
+	}, func(_, v collections.JSON) { out.Elements = append(out.Elements, rawJSON(v)) })
+	return response{value: out}, nil
 }
 
-func pushBack(ctx context.Context, c *call) (answer, error) {
+func pushBack(ctx context.Context, c *call) (response, error) {
 	l, v, err := listAndValue(ctx, c)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return outcomeOf(l.PushBack(ctx, v))
+	return writeResponse(l.PushBack(ctx, v))
 }
 
-// listAndValue returns the list, and the body as a value for it.
+// listAndValue opens the list and converts the request body to its element type.
 func listAndValue(ctx context.Context, c *call) (*jsonList, collections.JSON, error) {
-	l, err := open[*jsonList](ctx, c, listKind)
+	l, err := openCollection[*jsonList](ctx, c, listKind)
 	if err != nil {
 		return nil, "", err
 	}
-	v, err := c.onlyValue(ctx)
+	v, err := c.bodyValue(ctx)
 	return l, v, err
 }
 
-// onlyValue returns the body as a value of the collection.
-func (c *call) onlyValue(ctx context.Context) (collections.JSON, error) {
-	s, err := c.typed(ctx)
+// bodyValue converts the request body to the value type of the call's collection.
+func (c *call) bodyValue(ctx context.Context) (collections.JSON, error) {
+	s, err := c.ensureTypes(ctx)
 	if err != nil {
 		return "", err
 	}
-	return c.value(s.Values[0])
+	return c.bodyAs(s.Values[0])
 }
 
-func popElement(ctx context.Context, c *call) (answer, error) {
-	l, err := open[*jsonList](ctx, c, listKind)
+func popElement(ctx context.Context, c *call) (response, error) {
+	l, err := openCollection[*jsonList](ctx, c, listKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	if get(c, "last", false) {
-		return outcomeOf(l.PopBack(ctx))
+	if queryParam(c, "last", false) {
+		return writeResponse(l.PopBack(ctx))
 	}
-	return outcomeOf(l.PopFront(ctx))
+	return writeResponse(l.PopFront(ctx))
 }
 
-// position returns the position in the path.
+// position parses the list index in the path.
 func (c *call) position() (int, error) {
-	n, err := number.parse("position", []string{c.parts["position"]})
+	n, err := intParam.parse("position", []string{c.pathParams["position"]})
 	if err != nil {
 		return 0, err
 	}
 	return n.(int), nil
 }
 
-func (c *call) noPosition(i int) error {
-	return noneAt("position", "the list %q has no position %d", c.opened.place.name, i)
+func (c *call) positionNotFound(i int) error {
+	return notFoundf("position", "the list %q has no position %d", c.collection.key.name, i)
 }
 
-func getElement(ctx context.Context, c *call) (answer, error) {
-	l, err := open[*jsonList](ctx, c, listKind)
+func getElement(ctx context.Context, c *call) (response, error) {
+	l, err := openCollection[*jsonList](ctx, c, listKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	i, err := c.position()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	v, ok := l.Get(i)
 	if !ok {
-		return answer{}, c.noPosition(i)
+		return response{}, c.positionNotFound(i)
 	}
-	return answer{value: raw(v), etag: etagOf(v)}, nil
+	return response{value: rawJSON(v), etag: etagOf(v)}, nil
 }
 
-func setElement(ctx context.Context, c *call) (answer, error) {
+func setElement(ctx context.Context, c *call) (response, error) {
 	l, v, err := listAndValue(ctx, c)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.changeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (written, error) { return l.Set(ctx, i, v) })
+	return c.writeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (writeResult, error) { return l.Set(ctx, i, v) })
 }
 
-func dropElement(ctx context.Context, c *call) (answer, error) {
-	l, err := open[*jsonList](ctx, c, listKind)
+func removeListElement(ctx context.Context, c *call) (response, error) {
+	l, err := openCollection[*jsonList](ctx, c, listKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.changeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (written, error) { return l.Remove(ctx, i) })
+	return c.writeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (writeResult, error) { return l.Remove(ctx, i) })
 }
 
-func insertElement(ctx context.Context, c *call) (answer, error) {
+func insertElement(ctx context.Context, c *call) (response, error) {
 	l, v, err := listAndValue(ctx, c)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.changeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (written, error) { return l.Insert(ctx, i, v) })
+	return c.writeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (writeResult, error) { return l.Insert(ctx, i, v) })
 }
 
-// changeElement does a write at the position in the path.
-func (c *call) changeElement(ctx context.Context, l *jsonList, change func(context.Context, *jsonList, int) (written, error)) (answer, error) {
+// writeElement applies change at the list index in the path, subject to the request's preconditions.
+func (c *call) writeElement(ctx context.Context, l *jsonList, change func(context.Context, *jsonList, int) (writeResult, error)) (response, error) {
 	i, err := c.position()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.write(ctx, l, &write{
-		at: collections.JSON(strconv.Itoa(i)), now: func() (collections.JSON, bool) { return l.Get(i) },
-		any: func() (written, error) {
+	return c.conditionalWrite(ctx, l, &writeOp{
+		key: collections.JSON(strconv.Itoa(i)), load: func() (collections.JSON, bool) { return l.Get(i) },
+		always: func() (writeResult, error) {
 			o, err := change(ctx, l, i)
 			if err == nil && !o.OK {
-				err = c.noPosition(i)
+				err = c.positionNotFound(i)
 			}
 			return o, err
 		},
-		after: func(old collections.JSON) (o written, err error) {
+		ifEqual: func(old collections.JSON) (o writeResult, err error) {
 			version, err := l.Tx(ctx, func(ctx context.Context, l *jsonList) error {
-				if o = (written{}); !is(old)(l.Get(i)) {
+				if o = (writeResult{}); !equals(old)(l.Get(i)) {
 					return nil
 				}
 				o, err = change(ctx, l, i)
@@ -300,75 +302,75 @@ func (c *call) changeElement(ctx context.Context, l *jsonList, change func(conte
 	})
 }
 
-// loadFrom returns what reads a single value.
-func loadFrom[H interface {
+// loadHandler returns a route handler that reads the value of a cell or a once.
+func loadHandler[H interface {
 	handle
 	Load() (collections.JSON, bool)
-}](k *kind) func(context.Context, *call) (answer, error) {
-	return func(ctx context.Context, c *call) (answer, error) {
-		h, err := open[H](ctx, c, k)
+}](k *kind) func(context.Context, *call) (response, error) {
+	return func(ctx context.Context, c *call) (response, error) {
+		h, err := openCollection[H](ctx, c, k)
 		if err != nil {
-			return answer{}, err
+			return response{}, err
 		}
 		v, ok := h.Load()
 		if !ok {
-			return answer{}, noneAt("value", "the %s %q has no value", k.name, c.opened.place.name)
+			return response{}, notFoundf("value", "the %s %q has no value", k.name, c.collection.key.name)
 		}
-		return answer{value: raw(v), etag: etagOf(v)}, nil
+		return response{value: rawJSON(v), etag: etagOf(v)}, nil
 	}
 }
 
-func storeInCell(ctx context.Context, c *call) (answer, error) {
-	h, err := open[*jsonCell](ctx, c, cellKind)
+func storeInCell(ctx context.Context, c *call) (response, error) {
+	h, err := openCollection[*jsonCell](ctx, c, cellKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	v, err := c.onlyValue(ctx)
+	v, err := c.bodyValue(ctx)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.write(ctx, h, &write{
-		now:   h.Load,
-		any:   func() (written, error) { return h.Store(ctx, v) },
-		first: func() (written, error) { return h.StoreIfEmpty(ctx, v) },
-		after: func(old collections.JSON) (written, error) { return h.CompareAndSwap(ctx, old, v) },
+	return c.conditionalWrite(ctx, h, &writeOp{
+		load:     h.Load,
+		always:   func() (writeResult, error) { return h.Store(ctx, v) },
+		ifAbsent: func() (writeResult, error) { return h.StoreIfEmpty(ctx, v) },
+		ifEqual:  func(old collections.JSON) (writeResult, error) { return h.CompareAndSwap(ctx, old, v) },
 	})
 }
 
-func clearCell(ctx context.Context, c *call) (answer, error) {
-	h, err := open[*jsonCell](ctx, c, cellKind)
+func clearCell(ctx context.Context, c *call) (response, error) {
+	h, err := openCollection[*jsonCell](ctx, c, cellKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.write(ctx, h, &write{
-		now:   h.Load,
-		any:   func() (written, error) { return h.Clear(ctx) },
-		after: func(old collections.JSON) (written, error) { return h.CompareAndClear(ctx, old) },
+	return c.conditionalWrite(ctx, h, &writeOp{
+		load:    h.Load,
+		always:  func() (writeResult, error) { return h.Clear(ctx) },
+		ifEqual: func(old collections.JSON) (writeResult, error) { return h.CompareAndClear(ctx, old) },
 	})
 }
 
-func storeOnce(ctx context.Context, c *call) (answer, error) {
-	h, err := open[*jsonOnce](ctx, c, onceKind)
+func storeOnce(ctx context.Context, c *call) (response, error) {
+	h, err := openCollection[*jsonOnce](ctx, c, onceKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	v, err := c.onlyValue(ctx)
+	v, err := c.bodyValue(ctx)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	store := func() (written, error) { return h.Store(ctx, v) }
-	return c.write(ctx, h, &write{now: h.Load, any: store, first: store})
+	store := func() (writeResult, error) { return h.Store(ctx, v) }
+	return c.conditionalWrite(ctx, h, &writeOp{load: h.Load, always: store, ifAbsent: store})
 }
 
-func addToCell(ctx context.Context, c *call) (answer, error) {
-	h, err := open[*jsonCell](ctx, c, cellKind)
+func addToCell(ctx context.Context, c *call) (response, error) {
+	h, err := openCollection[*jsonCell](ctx, c, cellKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	c.oneIfEmpty()
-	n, err := c.onlyValue(ctx)
+	c.defaultIncrement()
+	n, err := c.bodyValue(ctx)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return outcomeOf(h.Add(ctx, n))
+	return writeResponse(h.Add(ctx, n))
 }

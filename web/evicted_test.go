@@ -6,12 +6,12 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// A push to a full queue reports that its entry was not kept.
+// A push to a full queue reports that its entry was evicted.
 func TestPushToFullQueue(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q", collections.Bounded(1)))
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `"ok":false`, "PUT", "api/queues/q/a", "1")
 	c.want(200, `"evicted":true`, "PUT", "api/queues/q/b", "2")
 	c.want(200, `"key":"a"`, "POST", "api/queues/q/take?wait=10s", "")

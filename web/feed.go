@@ -8,183 +8,189 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// feed is something that clients follow. It keeps the latest notes, encoded once for all followers. Each follower reads them
-// at its own pace; one that falls behind finds that they are gone.
+// feed is a bounded buffer of recent events, encoded once for all subscribers. Events have consecutive sequence
+// numbers, and each subscriber reads at its own pace. The feed never waits for a subscriber: it drops the oldest
+// events, and read reports the loss. A feed is safe for concurrent use.
 type feed struct {
-	waker *waker
-	keep  int // notes
-	size  int // bytes that the notes may have, but for the latest
+	waker     *waker
+	maxEvents int // maximum number of buffered events
+	maxBytes  int // maximum size of the buffered events; the newest event is always kept
 
-	mu        sync.Mutex
-	notes     []note
-	bytes     int
-	first     uint64 // number of the first note
-	over      bool   // no note follows
-	followers map[*follower]struct{}
-	queued    bool // the waker will wake the followers
+	mu          sync.Mutex
+	events      []event
+	bytes       int
+	first       uint64 // sequence number of events[0]
+	closed      bool   // no more events will be published
+	subscribers map[*subscriber]struct{}
+	queued      bool // the feed is in the waker's queue
 }
 
-// note is something that has happened to what a feed is about.
-type note struct {
-	body    string              // the event without its beginning, see following.write
-	at      string              // position of a follower that has seen it; empty: it stays the same
-	version collections.Version // of a collection; zero: it is not about its content
+// event is a server-sent event.
+type event struct {
+	// body is the event's JSON object without the opening brace and the "of" member, which subscription.write adds.
+	body string
+	// position is where a subscriber resumes after this event. An empty position leaves the subscriber's position
+	// unchanged.
+	position string
+	// version is the version of the collection after a change. It is zero for all other events.
+	version collections.Version
 }
 
-func newFeed(w *waker, keep, size int) *feed {
-	return &feed{waker: w, keep: keep, size: size, followers: make(map[*follower]struct{})}
+func newFeed(w *waker, maxEvents, maxBytes int) *feed {
+	return &feed{waker: w, maxEvents: maxEvents, maxBytes: maxBytes, subscribers: make(map[*subscriber]struct{})}
 }
 
-// publish adds a note.
-func (f *feed) publish(n note) {
+// publish appends an event and wakes the subscribers.
+func (f *feed) publish(e event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.notes = append(f.notes, n)
-	f.bytes += len(n.body)
-	for len(f.notes) > f.keep || f.bytes > f.size && len(f.notes) > 1 {
+	f.events = append(f.events, e)
+	f.bytes += len(e.body)
+	for len(f.events) > f.maxEvents || f.bytes > f.maxBytes && len(f.events) > 1 {
 		f.dropLocked()
 	}
 	f.wakeLocked()
 }
 
 func (f *feed) dropLocked() {
-	f.bytes -= len(f.notes[0].body)
-	f.notes[0] = note{} // the array stays until it is full
-	f.notes = f.notes[1:]
+	f.bytes -= len(f.events[0].body)
+	f.events[0] = event{} // Release the body, which the backing array would keep alive.
+	f.events = f.events[1:]
 	f.first++
 }
 
-// lose drops all notes, and has the followers catch up as if there had been more.
-func (f *feed) lose() {
+// invalidate drops all events and skips a sequence number, which forces every subscriber to catch up.
+func (f *feed) invalidate() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for len(f.notes) > 0 {
+	for len(f.events) > 0 {
 		f.dropLocked()
 	}
 	f.first++
 	f.wakeLocked()
 }
 
-// end ends the followers.
-func (f *feed) end() {
+// close marks the end of the feed. Subscribers disconnect after they have read the remaining events.
+func (f *feed) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.over = true
+	f.closed = true
 	f.wakeLocked()
 }
 
-// read copies notes from a number on to buf. lost is how many of them are gone.
-func (f *feed) read(from uint64, buf []note) (n int, lost uint64, over bool) {
+// read copies events to buf, starting at the sequence number from. If that event was dropped, read copies nothing and
+// returns the number of lost events. closed reports that no further events will follow.
+func (f *feed) read(from uint64, buf []event) (n int, lost uint64, closed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if from < f.first {
-		return 0, f.first - from, f.over
+		return 0, f.first - from, f.closed
 	}
-	n = copy(buf, f.notes[min(from-f.first, uint64(len(f.notes))):])
-	return n, 0, f.over && n == 0
+	n = copy(buf, f.events[min(from-f.first, uint64(len(f.events))):])
+	return n, 0, f.closed && n == 0
 }
 
-// next returns the number of the next note that comes.
+// next returns the sequence number that the next event will get.
 func (f *feed) next() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.first + uint64(len(f.notes))
+	return f.first + uint64(len(f.events))
 }
 
-// join makes a client a follower.
-func (f *feed) join(w *follower) {
+// subscribe registers s to be woken by new events.
+func (f *feed) subscribe(s *subscriber) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.followers[w] = struct{}{}
+	f.subscribers[s] = struct{}{}
 }
 
-// leave returns how many followers stay.
-func (f *feed) leave(w *follower) int {
+// unsubscribe removes s and returns the number of remaining subscribers.
+func (f *feed) unsubscribe(s *subscriber) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.followers, w)
-	return len(f.followers)
+	delete(f.subscribers, s)
+	return len(f.subscribers)
 }
 
-// wakeLocked has the followers read on: at once if they are few.
+// wakeLocked wakes the subscribers directly if they fit in one batch, and otherwise queues the feed for the waker.
 func (f *feed) wakeLocked() {
-	if len(f.followers) > wakeMost {
+	if len(f.subscribers) > maxWakeBatch {
 		if !f.queued {
 			f.queued = true
 			f.waker.add(f)
 		}
 		return
 	}
-	for w := range f.followers {
-		w.wake()
+	for s := range f.subscribers {
+		s.wake()
 	}
 }
 
 const (
-	wakeMost  = 64               // followers at a time
-	wakeLeast = 4                // while the processors are busy
-	wakePause = time.Millisecond // between those and the next ones
+	maxWakeBatch = 64               // subscribers woken at once
+	minWakeBatch = 4                // batch size under CPU saturation
+	wakeDelay    = time.Millisecond // delay between batches
 )
 
-// waker wakes the followers of feeds that have many, some at a time, so that they do not keep the processors from others.
+// waker wakes the subscribers of large feeds in batches, so that a fan-out does not starve other requests of CPU time.
 type waker struct {
 	mu    sync.Mutex
 	feeds []*feed
-	news  chan struct{} // capacity one: there are feeds
+	ready chan struct{} // signals that feeds is not empty; capacity 1
 }
 
-func (k *waker) add(f *feed) {
-	k.mu.Lock()
-	k.feeds = append(k.feeds, f)
-	k.mu.Unlock()
+func (w *waker) add(f *feed) {
+	w.mu.Lock()
+	w.feeds = append(w.feeds, f)
+	w.mu.Unlock()
 	select {
-	case k.news <- struct{}{}:
+	case w.ready <- struct{}{}:
 	default:
 	}
 }
 
-// run works until stop is closed.
-func (k *waker) run(stop <-chan struct{}) {
-	var all []*follower
+// run processes queued feeds until stop is closed.
+func (w *waker) run(stop <-chan struct{}) {
+	var all []*subscriber
 	for {
 		select {
-		case <-k.news:
+		case <-w.ready:
 		case <-stop:
 			return
 		}
-		k.mu.Lock()
-		feeds := k.feeds
-		k.feeds = nil
-		k.mu.Unlock()
+		w.mu.Lock()
+		feeds := w.feeds
+		w.feeds = nil
+		w.mu.Unlock()
 		for _, f := range feeds {
 			f.mu.Lock()
 			f.queued = false
-			all = slices.Grow(all[:0], len(f.followers))
-			for w := range f.followers {
-				all = append(all, w)
+			all = slices.Grow(all[:0], len(f.subscribers))
+			for s := range f.subscribers {
+				all = append(all, s)
 			}
 			f.mu.Unlock()
-			k.wake(all)
+			w.wake(all)
 			clear(all)
 		}
 	}
 }
 
-// wake wakes followers, fewer at a time when the pauses between them last longer than they should: then more goroutines are
-// ready than the processors can run, and requests of others wait with them.
-func (k *waker) wake(all []*follower) {
-	for some := wakeMost / 2; len(all) > 0; {
-		n := min(some, len(all))
-		for _, w := range all[:n] {
-			w.wake()
+// wake wakes the subscribers in batches of adaptive size. If the sleep between batches overruns, the scheduler has a
+// backlog that also delays other requests, and the batch size is halved.
+func (w *waker) wake(all []*subscriber) {
+	for batch := maxWakeBatch / 2; len(all) > 0; {
+		n := min(batch, len(all))
+		for _, s := range all[:n] {
+			s.wake()
 		}
 		all = all[n:]
-		begin := time.Now()
-		time.Sleep(wakePause)
-		if time.Since(begin) > 2*wakePause {
-			some = max(some/2, wakeLeast)
+		start := time.Now()
+		time.Sleep(wakeDelay)
+		if time.Since(start) > 2*wakeDelay {
+			batch = max(batch/2, minWakeBatch)
 		} else {
-			some = min(some+wakeLeast, wakeMost)
+			batch = min(batch+minWakeBatch, maxWakeBatch)
 		}
 	}
 }

@@ -15,21 +15,21 @@ import (
 //go:embed page clients
 var embedded embed.FS
 
-// file is a file of the page.
+// file is an embedded static file.
 type file struct {
-	data       []byte
-	kind, etag string
+	data              []byte
+	contentType, etag string
 }
 
-// kindsOfFiles are the content types by extension. Those of package mime depend on the machine, and browsers run no script
-// that has another one.
-var kindsOfFiles = map[string]string{
+// contentTypes maps file extensions to content types. The table of package mime depends on the host, and browsers do
+// not run a script that has the wrong type.
+var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".mjs": "text/javascript; charset=utf-8",
 	".svg": "image/svg+xml", ".png": "image/png", ".ico": "image/x-icon", ".json": "application/json",
 	".webmanifest": "application/manifest+json", ".woff2": "font/woff2", ".py": "text/x-python; charset=utf-8",
 }
 
-// files are all files, by their path below the prefix. The page itself has the empty path.
+// files holds the static files by their path relative to the prefix. The index page has the empty path.
 var files = readFiles()
 
 func readFiles() map[string]*file {
@@ -44,28 +44,28 @@ func readFiles() map[string]*file {
 		if name == "page/index.html" {
 			name = ""
 		}
-		all[name] = &file{data, kindsOfFiles[path.Ext(name)], `"` + hex.EncodeToString(sum[:8]) + `"`}
+		all[name] = &file{data, contentTypes[path.Ext(name)], `"` + hex.EncodeToString(sum[:8]) + `"`}
 		return err
 	})
 	if err != nil {
-		panic(err) // the files are in the binary
+		panic(err) // Reading embedded files cannot fail.
 	}
-	all[""].kind = kindsOfFiles[".html"]
+	all[""].contentType = contentTypes[".html"]
 	return all
 }
 
 func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	if f.kind != "" {
-		h.Set("Content-Type", f.kind)
+	if f.contentType != "" {
+		h.Set("Content-Type", f.contentType)
 	}
 	h.Set("ETag", f.etag)
-	h.Set("Cache-Control", "no-cache") // asks whether there is a new one: the binary may have changed
+	h.Set("Cache-Control", "no-cache") // Always revalidate, because the binary may have been upgraded.
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(f.data))
 }
 
-// askToken is the page for browsers that have no valid cookie.
-var askToken = strings.TrimSpace(`
+// loginPage asks browsers without a valid cookie for the token.
+var loginPage = strings.TrimSpace(`
 <!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -75,7 +75,7 @@ var askToken = strings.TrimSpace(`
 <main class="login">
 <h1>mosaik</h1>
 <form>
-<label for="token">This page needs its token. “mosaik web” prints it, or the one who runs the program has it.</label>
+<label for="token">Enter the access token. “mosaik web” prints it at startup; otherwise ask the operator.</label>
 <input id="token" name="token" type="password" autocomplete="current-password" required autofocus>
 <button>Open</button>
 </form>

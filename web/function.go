@@ -17,39 +17,39 @@ import (
 
 func functionRoutes() []*route {
 	return []*route{
-		{method: "GET", path: "api/functions", does: "List the functions that nodes serve", serve: listFunctions, gives: names{}},
-		{method: "POST", path: "api/functions/{name}", does: "Call a function with the body as its argument", serve: callFunction, takes: anyValue{}, gives: anyValue{}, usual: callTimeout,
-			params: []param{{"timeout", span, "How long the call may take, 30s if it is not given, and 5m at most. A function that answers with a stream has no limit without it."}}},
+		{method: "GET", path: "api/functions", summary: "List the functions that nodes serve", serve: listFunctions, response: names{}},
+		{method: "POST", path: "api/functions/{name}", summary: "Call a function with the request body as its argument", serve: callFunction, request: anyValue{}, response: anyValue{}, timeout: callTimeout,
+			params: []param{{"timeout", durationParam, "Timeout of the call. The default is 30s and the maximum is 5m. A streaming function has no timeout by default."}}},
 	}
 }
 
-func listFunctions(_ context.Context, c *call) (answer, error) {
-	return answer{value: names{c.offered(functionsOf)}}, nil
+func listFunctions(_ context.Context, c *call) (response, error) {
+	return response{value: names{c.advertised(functionsOf)}}, nil
 }
 
-// schemas remembers for a short time what functions take.
-type schemas struct {
-	mu sync.Mutex
-	of map[string]known
+// schemaCache caches the schemas of functions for schemaTTL. It is safe for concurrent use.
+type schemaCache struct {
+	mu     sync.Mutex
+	byName map[string]cachedSchema
 }
 
-type known struct {
+type cachedSchema struct {
 	functions.Schema
-	until time.Time
+	expires time.Time
 }
 
 const (
-	callTimeout   = 30 * time.Second // as functions.Timeout has it
+	callTimeout   = 30 * time.Second // the default of functions.Timeout
 	streamTimeout = 365 * 24 * time.Hour
-	schemaFresh   = 10 * time.Second
-	schemasMost   = 1000
+	schemaTTL     = 10 * time.Second
+	maxSchemas    = 1000
 )
 
-func (m *schemas) get(ctx context.Context, c *call, name string) (functions.Schema, error) {
+func (m *schemaCache) get(ctx context.Context, c *call, name string) (functions.Schema, error) {
 	m.mu.Lock()
-	k := m.of[name]
+	k := m.byName[name]
 	m.mu.Unlock()
-	if time.Now().Before(k.until) {
+	if time.Now().Before(k.expires) {
 		return k.Schema, nil
 	}
 	s, err := functions.SchemaOf(ctx, c.net, name)
@@ -58,68 +58,69 @@ func (m *schemas) get(ctx context.Context, c *call, name string) (functions.Sche
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.of == nil || len(m.of) >= schemasMost {
-		m.of = make(map[string]known)
+	if m.byName == nil || len(m.byName) >= maxSchemas {
+		m.byName = make(map[string]cachedSchema)
 	}
-	m.of[name] = known{s, time.Now().Add(schemaFresh)}
+	m.byName[name] = cachedSchema{s, time.Now().Add(schemaTTL)}
 	return s, nil
 }
 
-func callFunction(ctx context.Context, c *call) (answer, error) {
-	name := input.Text(c.parts["name"])
-	if err := c.look(ctx, func() error {
-		if names := c.offered(functionsOf); !slices.Contains(names, name) {
-			return missing("function", name, names)
+func callFunction(ctx context.Context, c *call) (response, error) {
+	name := input.Text(c.pathParams["name"])
+	if err := c.awaitDiscovery(ctx, func() error {
+		if names := c.advertised(functionsOf); !slices.Contains(names, name) {
+			return unknownName("function", name, names)
 		}
 		return nil
 	}); err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	s, err := c.schemas.get(ctx, c, name)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	argument := json.RawMessage("null")
 	if strings.HasPrefix(s.Request, "{") {
 		argument = json.RawMessage("{}")
 	}
 	if len(c.body) > 0 || s.Request == "string" {
-		v, err := c.value(s.RequestCodec + " " + s.Request)
+		v, err := c.bodyAs(s.RequestCodec + " " + s.Request)
 		if err != nil {
-			return answer{}, err
+			return response{}, err
 		}
 		argument = json.RawMessage(v)
 	}
 	if s.Stream {
-		return c.streamed(name, string(argument))
+		return c.callStreaming(name, string(argument))
 	}
 	for text, err := range functions.CallJSON(ctx, c.net, name, string(argument)) {
-		return answer{value: json.RawMessage(text)}, err
+		return response{value: json.RawMessage(text)}, err
 	}
-	return answer{}, fmt.Errorf("the function %q has not answered", name)
+	return response{}, fmt.Errorf("function %q returned no response", name)
 }
 
-// streamed sends the answers of a function as they come: as events if the client asks for them, and otherwise one in a line.
-func (c *call) streamed(name, argument string) (answer, error) {
-	if c.out == nil {
-		return answer{}, wrongf("Idempotency-Key", "the function %q answers with a stream, which is not kept for a repeated request", name)
+// callStreaming calls a streaming function and forwards its items as they arrive: as server-sent events if the client
+// accepts them, and otherwise as JSON Lines.
+func (c *call) callStreaming(name, argument string) (response, error) {
+	if c.w == nil {
+		return response{}, invalidf("Idempotency-Key", "function %q returns a stream, which cannot be replayed; omit the Idempotency-Key", name)
 	}
-	ctx, cancel := c.lasting()
+	ctx, cancel := c.streamContext()
 	defer cancel()
-	out := &itemWriter{call: c, control: http.NewResponseController(c.out), events: strings.Contains(c.http.Header.Get("Accept"), "text/event-stream")}
-	_ = out.control.SetWriteDeadline(time.Time{}) // the first item may take long
+	out := &itemWriter{call: c, control: http.NewResponseController(c.w), events: strings.Contains(c.http.Header.Get("Accept"), "text/event-stream")}
+	_ = out.control.SetWriteDeadline(time.Time{}) // The first item may take arbitrarily long.
 	stop := out.startHeartbeats(cancel)
 	defer stop()
 	for text, err := range functions.CallJSON(ctx, c.net, name, argument, functions.Timeout(streamTimeout)) {
 		if err != nil {
 			stop()
-			return answer{}, out.fail(err)
+			return response{}, out.fail(err)
 		}
 		if err := out.item("", compact(json.RawMessage(text))); err != nil {
-			return answer{}, err
+			return response{}, err
 		}
 	}
-	return answer{}, out.write("") // sends the headers if there was no item
+	return response{}, out.write("") // Send the headers if there was no item.
 }
 
 // itemWriter writes the response of a streaming function.
@@ -137,7 +138,7 @@ func (w *itemWriter) write(text string) error {
 	c := w.call
 	if !c.sent {
 		c.sent = true
-		h := c.out.Header()
+		h := c.w.Header()
 		h.Set("Content-Type", "application/jsonl")
 		if w.events {
 			h.Set("Content-Type", "text/event-stream")
@@ -145,15 +146,15 @@ func (w *itemWriter) write(text string) error {
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Accel-Buffering", "no")
 	}
-	_ = w.control.SetWriteDeadline(time.Now().Add(c.limits.stall))
-	if _, err := io.WriteString(c.out, text); err != nil {
+	_ = w.control.SetWriteDeadline(time.Now().Add(c.limits.writeTimeout))
+	if _, err := io.WriteString(c.w, text); err != nil {
 		return err
 	}
-	defer w.control.SetWriteDeadline(time.Time{}) // as for subscribers
+	defer w.control.SetWriteDeadline(time.Time{}) // See subscriber.flush.
 	return w.control.Flush()
 }
 
-// item sends a JSON text. fields are lines that precede it in a server-sent event.
+// item sends one JSON value. fields are lines that precede it in a server-sent event.
 func (w *itemWriter) item(fields string, text []byte) error {
 	if w.events {
 		return w.write(fields + "data: " + string(text) + "\n\n")
@@ -166,7 +167,7 @@ func (w *itemWriter) fail(err error) error {
 	if !w.call.sent {
 		return err
 	}
-	problem, _ := json.Marshal(map[string]any{"error": explain(err)})
+	problem, _ := json.Marshal(map[string]any{"error": toProblem(err)})
 	return w.item("event: error\n", problem)
 }
 

@@ -18,16 +18,16 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-func TestStrangeInput(t *testing.T) {
+func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "a/b c"))
 	if err := m.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h := Handler(own).(*site)
-	h.limits.body, h.limits.small = 2000, 1000
-	c := serveHandler(t, own, h)
+	h := Handler(gateway).(*server)
+	h.limits.body, h.limits.smallBody = 2000, 1000
+	c := serveHandler(t, gateway, h)
 	const at = "api/maps/a%2Fb%20c"
 	for path, key := range map[string]string{
 		"/x%2Fy": "x/y", "/%22quoted%22": `"quoted"`, "?key=": "", "?key=.": ".", "?key=..": "..", "/%EF%BB%BFbom": "\ufeffbom", "/12": "12",
@@ -42,38 +42,38 @@ func TestStrangeInput(t *testing.T) {
 			t.Errorf("%s: the map has %q for the key %.40q", path, v, key)
 		}
 	}
-	c.want(200, `"ok":false`, "PUT", "api/maps/%EF%BB%BFa%2Fb%20c%0A/name", "v") // names are cleaned
+	c.want(200, `"ok":false`, "PUT", "api/maps/%EF%BB%BFa%2Fb%20c%0A/name", "v") // Names are normalized.
 	c.want(400, "0xff", "PUT", at+"/%FF", "v")
 	c.want(404, "%2F", "GET", at+"/a/b", "")
-	c.want(404, "there is nothing", "GET", at+"/", "")
-	c.want(404, "there is nothing", "GET", "api/maps//a", "")
-	c.want(404, "there is nothing", "GET", "api/x", "")
+	c.want(404, "unknown path", "GET", at+"/", "")
+	c.want(404, "unknown path", "GET", "api/maps//a", "")
+	c.want(404, "unknown path", "GET", "api/x", "")
 	c.want(405, "GET, PUT, DELETE", "POST", at+"/a", "")
 	c.want(400, `"field":"limt"`, "GET", at+"?limt=5", "")
 	c.want(400, `"field":"limit"`, "GET", at+"?limit=-5", "")
 	c.want(400, `"field":"limit"`, "GET", at+"?limit=0", "")
 	c.want(200, `"next":""`, "GET", at+"?limit=1", "") // the first key is empty
 	c.want(200, `[{"key":"\"quoted\""`, "GET", at+"?limit=1&after=", "")
-	c.want(200, `"v"`, "GET", at+"/12", "", serverHeader, "another") // a read has no effect that could be unknown
+	c.want(200, `"v"`, "GET", at+"/12", "", serverHeader, "another") // A read may go to any server.
 	c.want(400, `"field":"limit"`, "GET", at+"?limit=5&limit=6", "")
 	c.want(400, `"field":"timeout"`, "GET", at+"?timeout=5", "")
 	c.want(400, `"field":"key"`, "PUT", at+"?key=a&key=b", "v")
-	c.want(400, "the query cannot be read", "PUT", at+"/a?ttl=5s;timeout=5s", "v")
-	c.want(400, "the query cannot be read", "GET", at+"?key=100%", "")
+	c.want(400, "invalid query", "PUT", at+"/a?ttl=5s;timeout=5s", "v")
+	c.want(400, "invalid query", "GET", at+"?key=100%", "")
 	c.want(400, `"field":"strong"`, "GET", at+"?strong=perhaps", "")
 	c.want(400, "not JSON", "PUT", at+"/a", `{"x":`, "Content-Type", "application/json")
 	c.want(400, "to be string, not 5", "PUT", at+"/a", `5`, "Content-Type", "application/json; charset=utf-8")
 	c.want(200, "", "PUT", at+"/a", strings.Repeat("x", 2000))
-	c.want(413, "longer than 2000 bytes", "PUT", at+"/a", strings.Repeat("x", 2001))
-	if len(h.busy) != 0 || len(h.large) != 0 {
-		t.Errorf("%d requests and %d large bodies still have their places", len(h.busy), len(h.large))
+	c.want(413, "larger than 2000 bytes", "PUT", at+"/a", strings.Repeat("x", 2001))
+	if len(h.requestSlots) != 0 || len(h.largeBodySlots) != 0 {
+		t.Errorf("%d requests and %d large bodies still hold slots", len(h.requestSlots), len(h.largeBodySlots))
 	}
 }
 
-// Bodies as editors and libraries make them.
-func TestBodiesAsSent(t *testing.T) {
+// The server accepts the byte-order marks, encodings and content types that editors and libraries produce.
+func TestBodyEncodings(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	texts := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "texts"))
 	prices := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](program, "prices"))
 	files := must[*collections.Map[string, []byte]](t)(collections.NewMap[string, []byte](program, "files", collections.Quota(1000)))
@@ -83,7 +83,7 @@ func TestBodiesAsSent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	for _, x := range []struct{ of, kind, body, want string }{
 		{"prices", "application/json", "\ufeff{\"Amount\":1}\r\n", `"Amount":1`},
 		{"prices", "", "\ufeff{\"Amount\":2}", `"Amount":2`},
@@ -97,27 +97,27 @@ func TestBodiesAsSent(t *testing.T) {
 	}
 	c.want(400, `"field":"Content-Type"`, "PUT", "api/maps/texts/k", `"q"`, "Content-Type", "application/json, application/json")
 
-	// Clients would repeat these after 429 or 503.
+	// Clients would retry these requests if the status were 429 or 503.
 	long := strings.Repeat("x", 5<<20)
 	c.want(413, `"effect":"none"`, "PUT", "api/maps/texts/k", long)
 	c.want(413, `"effect":"none"`, "POST", "api/functions/count", long)
 	c.want(507, `"effect":"none"`, "PUT", "api/maps/files/k", long[:2000])
 }
 
-// A client that sends its body slowly gets an error, and one that asks too often, too.
-func TestLimits(t *testing.T) {
+// The server rejects a client that sends its body too slowly or exceeds the rate limit.
+func TestUploadTimeoutAndRateLimit(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
-	h := Handler(own).(*site)
-	h.limits.upload, h.limits.burst, h.limits.perSecond = 100*time.Millisecond, 5, 0.001
-	c := serveHandler(t, own, h)
+	gateway := testnet.Loopback(t, 1).Node(0)
+	h := Handler(gateway).(*server)
+	h.limits.uploadTimeout, h.limits.burst, h.limits.perSecond = 100*time.Millisecond, 5, 0.001
+	c := serveHandler(t, gateway, h)
 	body, feed := io.Pipe()
 	defer feed.Close()
 	req, err := http.NewRequestWithContext(t.Context(), "PUT", c.base+"api/maps/m/a", body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	go feed.Write([]byte("slow")) // and nothing more
+	go feed.Write([]byte("slow")) // The rest of the body never arrives.
 	res, err := c.http.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -133,17 +133,17 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// A follower that never reads is disconnected, and does not slow others.
-func TestStalledFollower(t *testing.T) {
+// A subscriber that never reads is disconnected and does not slow down other subscribers.
+func TestStalledSubscriberIsDisconnected(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m"))
 	if err := m.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h := Handler(own).(*site)
-	h.limits.stall = 300 * time.Millisecond
-	c := serveHandler(t, own, h)
+	h := Handler(gateway).(*server)
+	h.limits.writeTimeout = 300 * time.Millisecond
+	c := serveHandler(t, gateway, h)
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimSuffix(strings.TrimPrefix(c.base, "http://"), "/"))
 	if err != nil {
 		t.Fatal(err)
@@ -161,33 +161,33 @@ func TestStalledFollower(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.expect(`"kind":"put","key":"k"`)
-		if h.following.Load() == 1 {
+		if h.subscribers.Load() == 1 {
 			return
 		}
 		if i > 20 {
-			time.Sleep(10 * time.Millisecond) // its connection is full
+			time.Sleep(10 * time.Millisecond) // By now the stalled connection's buffers are full.
 		}
 	}
-	t.Error("a follower that does not read is still there")
+	t.Error("the stalled subscriber is still connected")
 }
 
-// A request with a key is done once, also if the client leaves before the end.
+// A request with an Idempotency-Key runs once, even if its client disconnects before the response.
 func TestIdempotencyKey(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "m"))
 	if err := m.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var calls atomic.Int32
-	begun, end := make(chan struct{}, 10), make(chan struct{})
+	started, proceed := make(chan struct{}, 10), make(chan struct{})
 	must[*functions.Handler](t)(functions.Serve(program, "slow", func(context.Context, string) (int32, error) {
-		begun <- struct{}{}
-		<-end
+		started <- struct{}{}
+		<-proceed
 		return calls.Add(1), nil
 	}))
-	h := Handler(own).(*site)
-	c := serveHandler(t, own, h)
+	h := Handler(gateway).(*server)
+	c := serveHandler(t, gateway, h)
 	first := c.want(200, `{"value":1,"ok":false,`, "POST", "api/maps/m/a/add", "1", "Idempotency-Key", "k1")
 	if again := c.want(200, "", "POST", "api/maps/m/a/add", "1", "Idempotency-Key", "k1"); again != first {
 		t.Errorf("got %s, and then %s", first, again)
@@ -195,28 +195,29 @@ func TestIdempotencyKey(t *testing.T) {
 	c.want(200, `{"value":2,`, "POST", "api/maps/m/a/add", "1", "Idempotency-Key", "k2")
 	c.want(422, `"field":"Idempotency-Key"`, "POST", "api/maps/m/a/add", "2", "Idempotency-Key", "k1")
 	c.want(404, "", "POST", "api/maps/none/a/add", "2", "Idempotency-Key", "k3")
-	c.want(200, "", "POST", "api/maps/m/a/add", "2", "Idempotency-Key", "k3") // nothing had an effect before
+	// The key is free, because its first request had no effect.
+	c.want(200, "", "POST", "api/maps/m/a/add", "2", "Idempotency-Key", "k3")
 
-	ctx, leave := context.WithCancel(t.Context())
+	ctx, disconnect := context.WithCancel(t.Context())
 	req, err := http.NewRequestWithContext(ctx, "POST", c.base+"api/functions/slow", strings.NewReader("x"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Header.Set("Idempotency-Key", "k4")
 	go func() {
-		<-begun
-		leave()
+		<-started
+		disconnect()
 	}()
 	if _, err := c.http.Do(req); err == nil {
-		t.Fatal("the function has answered too early")
+		t.Fatal("the function responded too early")
 	}
 	var repeated sync.WaitGroup
 	for range 2 {
 		repeated.Go(func() { c.want(200, "1", "POST", "api/functions/slow", "x", "Idempotency-Key", "k4") })
 	}
-	for len(h.busy) < 3 { // those that wait for the first count, too
+	for len(h.requestSlots) < 3 { // Retries that wait for the first request also hold slots.
 		time.Sleep(time.Millisecond)
 	}
-	close(end)
+	close(proceed)
 	repeated.Wait()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// must returns a function for the errors of constructors.
+// must returns a function that fails the test if a constructor fails, and closes the result when the test finishes.
 func must[T interface{ Close() error }](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()
@@ -22,9 +22,9 @@ func must[T interface{ Close() error }](t *testing.T) func(T, error) T {
 	}
 }
 
-func TestOtherKinds(t *testing.T) {
+func TestSetsListsAndCells(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	tags := must[*collections.Set[string]](t)(collections.NewSet[string](program, "tags"))
 	must[*collections.Vec[string]](t)(collections.NewVec[string](program, "songs"))
 	must[*collections.Cell[int]](t)(collections.NewCell[int](program, "count"))
@@ -33,7 +33,7 @@ func TestOtherKinds(t *testing.T) {
 	if err := tags.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `{"value":"red","ok":true,`, "PUT", "api/sets/tags/red", "")
 	c.want(200, `"ok":true`, "PUT", "api/sets/tags?key=..", "")
 	c.want(200, `true`, "GET", "api/sets/tags/red", "")
@@ -60,7 +60,7 @@ func TestOtherKinds(t *testing.T) {
 	c.want(200, `{"value":null,"ok":false,`, "PUT", "api/cells/count", "5")
 	c.want(200, `{"value":6,"ok":true,`, "POST", "api/cells/count/add", "")
 	c.want(200, `6`, "GET", "api/cells/count", "")
-	c.want(400, `"code":"failed_precondition","message":"the values are not numbers: their type is string. The type was set`, "POST", "api/cells/title/add", "more")
+	c.want(400, `"code":"failed_precondition","message":"`+collections.ErrNotNumbers.Error()+`: their type is string. The type was set`, "POST", "api/cells/title/add", "more")
 
 	c.want(200, `{"value":"me","ok":true,`, "PUT", "api/onces/owner", "me")
 	c.want(200, `{"value":"me","ok":false,`, "PUT", "api/onces/owner", "you")
@@ -69,12 +69,12 @@ func TestOtherKinds(t *testing.T) {
 
 func TestQueues(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "mails"))
 	if err := q.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	take := func(query string) (j job) {
 		t.Helper()
 		text := c.want(200, `"id":"`, "POST", "api/queues/mails/take"+query, "")
@@ -108,13 +108,13 @@ func TestQueues(t *testing.T) {
 
 func TestLocks(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	l := must[*collections.Lock](t)(collections.NewLock(program, "nightly"))
 	lease, err := l.Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(409, `is held by `, "POST", "api/locks/nightly/acquire", "")
 	c.want(200, `{"held":true,"holder":"`, "GET", "api/locks/nightly", "")
 	if err := lease.Release(t.Context()); err != nil {
@@ -132,7 +132,7 @@ func TestLocks(t *testing.T) {
 	c.want(200, `"ok":true`, "POST", "api/locks/nightly/leases/"+h.ID+"/release", "")
 	c.want(409, `the lock is lost`, "POST", "api/locks/nightly/leases/"+h.ID+"/release", "")
 
-	// A client that does not free the lock loses it.
+	// A client that does not release the lock loses it when the lease expires.
 	c.want(200, `"token":`, "POST", "api/locks/nightly/acquire?lease=100ms", "")
 	if _, err := l.Acquire(t.Context()); err != nil {
 		t.Fatal(err)
@@ -143,7 +143,7 @@ type question struct{ Text string }
 
 func TestFunctions(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	must[*functions.Handler](t)(functions.Serve(program, "greet", func(_ context.Context, name string) (string, error) { return "hello " + name, nil }))
 	must[*functions.Handler](t)(functions.Serve(program, "ask", func(_ context.Context, q question) (int, error) {
 		if q.Text == "" {
@@ -162,14 +162,14 @@ func TestFunctions(t *testing.T) {
 		}
 		return nil
 	}))
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `"hello world"`, "POST", "api/functions/greet", "world")
 	c.want(200, `"hello \"w\""`, "POST", "api/functions/greet", `"w"`)
 	c.want(200, `"hello w"`, "POST", "api/functions/greet", `"w"`, "Content-Type", "application/json")
 	c.want(200, `5`, "POST", "api/functions/ask", `{"Text":"what?"}`)
 	c.want(404, `{"code":"not_found","message":"nothing is asked","effect":"applied"}`, "POST", "api/functions/ask", "")
 	c.want(400, `"effect":"none","field":"Test"`, "POST", "api/functions/ask", `{"Test":"what?"}`)
-	c.want(404, `no node has a function \"aks\": there is \"ask\", \"count\", \"greet\"`, "POST", "api/functions/aks", "")
+	c.want(404, `no node has a function \"aks\"; available: \"ask\", \"count\", \"greet\"`, "POST", "api/functions/aks", "")
 	c.want(200, "0\n1", "POST", "api/functions/count", "2")
 	c.want(200, "data: 0\n\ndata: 1", "POST", "api/functions/count", "2", "Accept", "text/event-stream")
 	c.want(200, "2\n"+`{"error":{"code":"out_of_range","message":"too far","effect":"applied"}}`, "POST", "api/functions/count", "3")
@@ -178,10 +178,10 @@ func TestFunctions(t *testing.T) {
 	}
 }
 
-// A function can take longer than others for its first item, and for the end of its answer.
-func TestSlowStream(t *testing.T) {
+// A streaming function may exceed the route's timeout before its first item or its error.
+func TestStreamingFunctionOutlivesTimeouts(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	must[*functions.Handler](t)(functions.ServeStream(program, "wait", func(_ context.Context, items int, send func(int) error) error {
 		time.Sleep(3 * time.Second)
 		for i := range items {
@@ -191,34 +191,35 @@ func TestSlowStream(t *testing.T) {
 		}
 		return functions.Errorf(functions.OutOfRange, "too far")
 	}))
-	h := Handler(own).(*site)
-	h.limits.upload, h.limits.stall = 300*time.Millisecond, 300*time.Millisecond
+	h := Handler(gateway).(*server)
+	h.limits.uploadTimeout, h.limits.writeTimeout = 300*time.Millisecond, 300*time.Millisecond
 	for _, r := range h.routes {
 		if r.path == "api/functions/{name}" {
-			r.usual = 2 * time.Second
+			r.timeout = 2 * time.Second
 		}
 	}
-	c := serveHandler(t, own, h)
+	c := serveHandler(t, gateway, h)
 	c.want(200, "0\n", "POST", "api/functions/wait", "1")
 	c.want(400, "too far", "POST", "api/functions/wait", "0")
 }
 
-// The handler writes new fields of a type once a program has declared them, also on the program's own node.
-func TestGrownType(t *testing.T) {
+// The handler can write new fields of a type once a program has declared them, even a program on the handler's own
+// node.
+func TestWriteAfterSchemaUpgrade(t *testing.T) {
 	t.Parallel()
 	type grown struct {
 		Amount         int
 		Currency, Shop string
 	}
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	old := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](program, "prices"))
 	if _, err := old.Put(t.Context(), "a", price{1, "EUR"}); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `"ok":false`, "PUT", "api/maps/prices/b", `{"Amount":2}`)
 	c.want(400, `"field":"Shop"`, "PUT", "api/maps/prices/b", `{"Shop":"x"}`)
-	later := must[*collections.Map[string, grown]](t)(collections.NewMap[string, grown](own, "prices"))
+	later := must[*collections.Map[string, grown]](t)(collections.NewMap[string, grown](gateway, "prices"))
 	if _, err := later.Put(t.Context(), "c", grown{Shop: "y"}); err != nil {
 		t.Fatal(err)
 	}
@@ -229,14 +230,14 @@ func TestGrownType(t *testing.T) {
 	c.want(400, `"field":"Shops"`, "PUT", "api/maps/prices/b", `{"Shops":"x"}`)
 }
 
-// Collections that a node keeps for others, without types, have text once a client writes to them.
-func TestKeptCollections(t *testing.T) {
+// Untyped collections on a storage node get string types when a client first writes a string.
+func TestUntypedCollections(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	type text = collections.JSON
 	must[*collections.Map[text, text]](t)(collections.NewMap[text, text](program, "notes", collections.Voter()))
 	must[*collections.PriorityQueue[text, text, text]](t)(collections.NewPriorityQueue[text, text, text](program, "jobs", collections.Voter()))
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `{"entries":[],`, "GET", "api/maps/notes", "")
 	c.want(404, `has no 12`, "GET", "api/maps/notes/12", "")
 	c.want(200, `"ok":false`, "PUT", "api/maps/notes/12", "12")
@@ -245,11 +246,11 @@ func TestKeptCollections(t *testing.T) {
 	c.want(200, `{"entries":[{"priority":7,"key":"a","value":"x",`, "GET", "api/queues/jobs", "")
 }
 
-// When the node of a handler leaves, what its clients have is free for others at once, followers end, and requests are
-// refused.
-func TestNodeCloses(t *testing.T) {
+// When the handler's node closes, its clients' jobs and locks are released immediately, subscribers are disconnected,
+// and new requests are rejected.
+func TestNodeCloseReleasesClaims(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	lock := must[*collections.Lock](t)(collections.NewLock(program, "nightly"))
 	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "mails"))
 	if _, err := q.Push(t.Context(), 1, "a", "to ann"); err != nil {
@@ -258,21 +259,21 @@ func TestNodeCloses(t *testing.T) {
 	if err := lock.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `"token":`, "POST", "api/locks/nightly/acquire?lease=1h", "")
 	c.want(200, `"key":"a"`, "POST", "api/queues/mails/take?lease=1h&wait=10s", "")
 	l := c.follow("", "queues/mails", "status")
 	l.expect("reset")
-	if err := own.Close(); err != nil {
+	if err := gateway.Close(); err != nil {
 		t.Error(err)
 	}
-	for l.lines.Scan() { // until the end
+	for l.lines.Scan() { // Read until the stream closes.
 	}
 	if err := l.lines.Err(); err != nil {
-		t.Errorf("the events end with %v", err)
+		t.Errorf("the event stream failed: %v", err)
 	}
 	c.want(503, `"code":"unavailable"`, "GET", "api/maps", "")
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // a lock that was not freed is held for 10 s
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // An unreleased lock would stay held for 10 s.
 	defer cancel()
 	if _, err := lock.Acquire(ctx); err != nil {
 		t.Error(err)

@@ -8,51 +8,55 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// limits bound what clients can use of the node.
+// limits bounds the resources that clients can use.
 type limits struct {
-	requests  int // that are handled at a time, without followers
-	followers int
-	body      int64         // bytes of a body
-	small     int64         // bytes of a body that needs no place among the large ones
-	large     int           // bodies of more bytes at a time
-	upload    time.Duration // for a body to arrive
-	stall     time.Duration // for a client to take what is sent to it
-	heartbeat time.Duration // between comments on an idle event stream
-	perSecond rate.Limit    // requests of one address
-	burst     int           // that one address may save up
-	addresses int           // whose rates are remembered
-	streams   int           // that clients publish to at once; each takes a place in the entry of the node, which has 1024
+	requests      int // concurrent requests, excluding subscribers
+	subscribers   int
+	body          int64         // maximum size of a request body, in bytes
+	smallBody     int64         // size in bytes from which a body needs a large-body slot
+	largeBodies   int           // concurrent requests with a large body
+	uploadTimeout time.Duration // time for the client to send a body
+	writeTimeout  time.Duration // time for the client to read a write
+	heartbeat     time.Duration // interval between comments on an idle event stream
+	perSecond     rate.Limit    // rate limit per client address
+	burst         int           // burst size per client address
+	addresses     int           // addresses per generation of rateLimiters
+	// streams is the maximum number of cached producers. Each uses one of the 1024 stream slots in the node's peer
+	// entry.
+	streams int
 }
 
 var defaultLimits = limits{
-	requests: 1000, followers: 20_000, body: 8 << 20, small: 64 << 10, large: 16, upload: 30 * time.Second, stall: 15 * time.Second,
+	requests: 1000, subscribers: 20_000, body: 8 << 20, smallBody: 64 << 10, largeBodies: 16, uploadTimeout: 30 * time.Second, writeTimeout: 15 * time.Second,
 	heartbeat: 25 * time.Second, perSecond: 1000, burst: 2000, addresses: 10_000, streams: 500,
 }
 
-// rates limits how many requests each address makes.
-type rates struct {
-	mu          sync.Mutex
-	now, before map[netip.Addr]*rate.Limiter // before has those that were not used since now is empty
+// rateLimiters holds a token bucket for each client address. It is safe for concurrent use.
+type rateLimiters struct {
+	mu sync.Mutex
+	// current and previous are two generations of buckets. When current is full, it replaces previous, which discards
+	// the buckets that were unused for a whole generation.
+	current, previous map[netip.Addr]*rate.Limiter
 }
 
-// of returns the limiter of an address.
-func (r *rates) of(from netip.Addr, l *limits) *rate.Limiter {
+// get returns the token bucket for an address, creating it if necessary.
+func (r *rateLimiters) get(from netip.Addr, l *limits) *rate.Limiter {
 	if from.Is6() && !from.Is4In6() {
-		if net, err := from.Prefix(64); err == nil { // one host often has many of them
+		if net, err := from.Prefix(64); err == nil { // One IPv6 host often controls a whole /64.
 			from = net.Addr()
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	own := r.now[from]
-	if own == nil {
-		if own = r.before[from]; own == nil {
-			own = rate.NewLimiter(l.perSecond, l.burst)
+	limiter := r.current[from]
+	if limiter == nil {
+		if limiter = r.previous[from]; limiter == nil {
+			limiter = rate.NewLimiter(l.perSecond, l.burst)
 		}
-		if r.now == nil || len(r.now) >= l.addresses {
-			r.now, r.before = make(map[netip.Addr]*rate.Limiter), r.now
+		if r.current == nil || len(r.current) >= l.addresses {
+			r.current, r.previous = make(map[netip.Addr]*rate.Limiter), r.current
 		}
-		r.now[from] = own
+		r.current[from] = limiter
 	}
-	return own
+	return limiter
 }

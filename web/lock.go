@@ -8,50 +8,50 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// holder says who has a lock.
+// holder describes the current holder of a lock.
 type holder struct {
 	Held   bool   `json:"held"`
-	Holder string `json:"holder,omitempty"` // name of the node; for clients of the interface it is that of their server
+	Holder string `json:"holder,omitempty"` // node name; for an HTTP client, the name of its server
 	Token  uint64 `json:"token,omitempty"`
 }
 
-// held is a lock that a client has got.
+// held is the response to a request that acquires or extends a lock.
 type held struct {
-	ID    string `json:"id"`       // for the requests that keep and free it
-	Token uint64 `json:"token"`    // higher than that of all holders before
-	Lease int64  `json:"lease_ms"` // in milliseconds; it began between the request and this response
+	ID    string `json:"id"`       // identifies the lease in extend and release requests
+	Token uint64 `json:"token"`    // fencing token, greater than all earlier tokens
+	Lease int64  `json:"lease_ms"` // milliseconds; the lease started between request and response
 }
 
-// lockGrace is how long the server keeps a lock after its lease. It protects clients that count the lease from the arrival
-// of the response, provided that the response takes less time than this.
+// lockGrace is how long the server keeps a lock after its lease expires. It protects clients that count the lease from
+// the arrival of the response, provided that the response takes less time than this.
 const lockGrace = 2 * time.Second
 
 func lockRoutes() []*route {
 	return []*route{
-		lockKind.list(),
-		{method: "GET", path: "api/locks/{name}", does: "Show who holds a lock", serve: showLock, gives: holder{}, params: []param{strongParam, timeoutParam}},
-		{method: "POST", path: "api/locks/{name}/acquire", does: "Take a lock: 409 if it is not free in time", serve: acquire, gives: held{}, claims: true,
+		lockKind.listRoute(),
+		{method: "GET", path: "api/locks/{name}", summary: "Show the holder of a lock", serve: showLock, response: holder{}, params: []param{strongParam, timeoutParam}},
+		{method: "POST", path: "api/locks/{name}/acquire", summary: "Acquire a lock; responds with 409 if it does not become free in time", serve: acquire, response: held{}, claims: true,
 			params: []param{leaseParam, waitParam, timeoutParam}},
-		{method: "POST", path: "api/locks/{name}/leases/{id}/extend", does: "Keep a lock for longer", serve: extendLock, gives: held{},
+		{method: "POST", path: "api/locks/{name}/leases/{id}/extend", summary: "Extend the lease of a lock", serve: extendLock, response: held{},
 			params: []param{leaseParam, timeoutParam}},
-		{method: "POST", path: "api/locks/{name}/leases/{id}/release", does: "Free a lock", serve: releaseLock, gives: outcome{},
+		{method: "POST", path: "api/locks/{name}/leases/{id}/release", summary: "Release a lock", serve: releaseLock, response: outcome{},
 			params: []param{timeoutParam}},
 	}
 }
 
-func showLock(ctx context.Context, c *call) (answer, error) {
-	l, err := open[*collections.Lock](ctx, c, lockKind)
+func showLock(ctx context.Context, c *call) (response, error) {
+	l, err := openCollection[*collections.Lock](ctx, c, lockKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	name, ok := l.Holder()
-	return answer{value: holder{Held: ok, Holder: name}}, nil
+	return response{value: holder{Held: ok, Holder: name}}, nil
 }
 
-func acquire(ctx context.Context, c *call) (answer, error) {
-	l, err := open[*collections.Lock](ctx, c, lockKind)
+func acquire(ctx context.Context, c *call) (response, error) {
+	l, err := openCollection[*collections.Lock](ctx, c, lockKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	var lease *collections.Lease
 	if wait := c.wait(); wait > 0 {
@@ -59,58 +59,58 @@ func acquire(ctx context.Context, c *call) (answer, error) {
 		defer cancel()
 		lease, err = l.Acquire(waiting)
 		if err != nil && waiting.Err() != nil && ctx.Err() == nil && l.Status().Online {
-			err = nil // it was not free in time
+			err = nil // The lock did not become free in time.
 		}
 	} else {
 		lease, _, err = l.TryAcquire(ctx)
 	}
 	switch {
 	case err != nil:
-		return answer{}, err
+		return response{}, err
 	case lease == nil:
 		by, _ := l.Holder()
-		return answer{}, failf(functions.Aborted, "the lock %q is held by %s", c.opened.place.name, by)
+		return response{}, errorf(functions.Aborted, "the lock %q is held by %s", c.collection.key.name, by)
 	}
-	id, err := c.claims.add(ctx, c, &claim{lease: lease, grace: lockGrace, end: lease.Release})
+	id, err := c.claims.add(ctx, c, &claim{lease: lease, grace: lockGrace, release: lease.Release})
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return answer{value: held{id, lease.Token(), c.lease().Milliseconds()}}, nil
+	return response{value: held{id, lease.Token(), c.lease().Milliseconds()}}, nil
 }
 
-// leased returns the lock in the path, which the client has.
-func (c *call) leased() (*claim, error) {
-	x := c.claims.get(c.parts["id"])
-	if x != nil && x.lease != nil {
+// lockClaim returns the claim for the lease ID in the path, or an error if the lock was lost.
+func (c *call) lockClaim() (*claim, error) {
+	cl := c.claims.get(c.pathParams["id"])
+	if cl != nil && cl.lease != nil {
 		select {
-		case <-x.lease.Done():
-			c.claims.remove(x)
+		case <-cl.lease.Done():
+			c.claims.remove(cl)
 		default:
-			return x, nil
+			return cl, nil
 		}
 	}
-	return nil, c.lostLock()
+	return nil, c.errLockLost()
 }
 
-func (c *call) lostLock() error {
-	return failf(functions.Aborted, "the lock is lost: its lease %.40q has ended, it was released, or another server has it", c.parts["id"])
+func (c *call) errLockLost() error {
+	return errorf(functions.Aborted, "the lock is lost: lease %.40q has expired, was released, or belongs to another server", c.pathParams["id"])
 }
 
-func extendLock(_ context.Context, c *call) (answer, error) {
-	x, err := c.leased()
+func extendLock(_ context.Context, c *call) (response, error) {
+	cl, err := c.lockClaim()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	if !c.claims.extend(x, c.lease()) {
-		return answer{}, c.lostLock()
+	if !c.claims.extend(cl, c.lease()) {
+		return response{}, c.errLockLost()
 	}
-	return answer{value: held{x.id, x.lease.Token(), c.lease().Milliseconds()}}, nil
+	return response{value: held{cl.id, cl.lease.Token(), c.lease().Milliseconds()}}, nil
 }
 
-func releaseLock(ctx context.Context, c *call) (answer, error) {
-	x, err := c.leased()
+func releaseLock(ctx context.Context, c *call) (response, error) {
+	cl, err := c.lockClaim()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.claims.endWith(x, x.lease.Release(ctx))
+	return c.claims.finish(cl, cl.lease.Release(ctx))
 }

@@ -9,9 +9,10 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// outcome is the answer to a write, see collections.Outcome.
+// outcome is the response to a write. See [collections.Outcome].
 type outcome struct {
 	Value   any                 `json:"value"`
 	OK      bool                `json:"ok"`
@@ -19,17 +20,17 @@ type outcome struct {
 	Evicted bool                `json:"evicted,omitempty"` // a full queue did not keep the pushed entry
 }
 
-// outcomeOf makes the answer to a write.
-func outcomeOf(o collections.Outcome[collections.JSON], err error) (answer, error) {
+// writeResponse converts the result of a write to a response.
+func writeResponse(o collections.Outcome[collections.JSON], err error) (response, error) {
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return answer{value: outcome{Value: raw(o.Value), OK: o.OK, Version: o.Version, Evicted: o.Evicted}}, nil
+	return response{value: outcome{Value: rawJSON(o.Value), OK: o.OK, Version: o.Version, Evicted: o.Evicted}}, nil
 }
 
-// countOf makes the answer to a write of several elements.
-func countOf(o collections.Outcome[int], err error) (answer, error) {
-	return answer{value: outcome{Value: o.Value, OK: o.OK, Version: o.Version}}, err
+// countResponse converts the result of a bulk write to a response.
+func countResponse(o collections.Outcome[int], err error) (response, error) {
+	return response{value: outcome{Value: o.Value, OK: o.OK, Version: o.Version}}, err
 }
 
 // entry is an entry of a map.
@@ -38,68 +39,68 @@ type entry struct {
 	Value json.RawMessage `json:"value"`
 }
 
-// entries is a part of a map.
+// entries is one page of a map.
 type entries struct {
 	Entries []entry             `json:"entries"`
-	Next    *string             `json:"next,omitempty"` // for the parameter after, if there are more
+	Next    *string             `json:"next,omitempty"` // value for the after parameter; nil on the last page
 	Version collections.Version `json:"version"`
 }
 
-// Parameters that several kinds of collections have.
+// Query parameters shared by several kinds of collections.
 var (
-	strongParam = param{"strong", flag, "Read what any node has committed before the request, not only what this one has applied."}
-	ttlParam    = param{"ttl", span, "Remove the entry after this time."}
-	prefixParam = param{"prefix", text, "Only what begins with this text."}
-	afterParam  = param{"after", text, "Begin behind this one: next of the answer before."}
-	limitParam  = param{"limit", number, "How many to return: 1000 if it is not given, and 10000 at most."}
+	strongParam = param{"strong", boolParam, "Perform a linearizable read, which reflects every write committed before the request."}
+	ttlParam    = param{"ttl", durationParam, "Time to live (TTL). The entry expires after this duration."}
+	prefixParam = param{"prefix", stringParam, "Return only keys with this prefix."}
+	afterParam  = param{"after", stringParam, "Start after this key. Pass the next field of the previous page."}
+	limitParam  = param{"limit", intParam, "Page size. The default is 1000 and the maximum is 10000."}
 )
 
 const (
-	limitUsual = 1000
-	limitMost  = 10_000
-	partMost   = 4 << 20 // bytes of keys and values in one answer, but for the last of them
+	defaultLimit = 1000
+	maxLimit     = 10_000
+	maxPageBytes = 4 << 20 // size of the keys and values in a page, excluding the last entry
 )
 
 func mapRoutes() []*route {
 	return []*route{
-		mapKind.list(),
-		{method: "GET", path: "api/maps/{name}", does: "List entries in the order of their keys", serve: listMap, gives: entries{},
+		mapKind.listRoute(),
+		{method: "GET", path: "api/maps/{name}", summary: "List entries in key order", serve: listMap, response: entries{},
 			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
-		{method: "GET", path: "api/maps/{name}/{key}", does: "Read the value of a key", serve: getEntry, gives: anyValue{},
+		{method: "GET", path: "api/maps/{name}/{key}", summary: "Read the value of a key", serve: getEntry, response: anyValue{},
 			params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/maps/{name}/{key}", does: "Set the value of a key", serve: putEntry, takes: anyValue{}, gives: outcome{}, conditional: true,
+		{method: "PUT", path: "api/maps/{name}/{key}", summary: "Set the value of a key", serve: putEntry, request: anyValue{}, response: outcome{}, conditional: true,
 			params: []param{ttlParam, timeoutParam}},
-		{method: "DELETE", path: "api/maps/{name}/{key}", does: "Remove a key", serve: deleteEntry, gives: outcome{}, conditional: true,
+		{method: "DELETE", path: "api/maps/{name}/{key}", summary: "Remove a key", serve: deleteEntry, response: outcome{}, conditional: true,
 			params: []param{timeoutParam}},
-		{method: "POST", path: "api/maps/{name}/{key}/add", does: "Add the number in the body to the value of a key", serve: addToEntry, takes: oneOrTwo{}, gives: outcome{},
+		{method: "POST", path: "api/maps/{name}/{key}/add", summary: "Add the number in the request body to the value of a key", serve: addToEntry, request: numberValue{}, response: outcome{},
 			params: []param{ttlParam, timeoutParam}},
-		{method: "POST", path: "api/maps/{name}/clear", does: "Remove all entries", serve: clearOf[*jsonMap](mapKind), gives: outcome{},
+		{method: "POST", path: "api/maps/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonMap](mapKind), response: outcome{},
 			params: []param{timeoutParam}},
 	}
 }
 
-func listMap(ctx context.Context, c *call) (answer, error) {
-	m, err := open[*jsonMap](ctx, c, mapKind)
+func listMap(ctx context.Context, c *call) (response, error) {
+	m, err := openCollection[*jsonMap](ctx, c, mapKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	out := entries{Entries: []entry{}, Version: m.Version()}
-	rows, err := c.part(m)
+	rows, err := c.scan(m)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	out.Next = c.page(rows, func(k, v collections.JSON) { out.Entries = append(out.Entries, entry{raw(k), raw(v)}) })
-	return answer{value: out}, nil
+	out.Next = c.paginate(rows, func(k, v collections.JSON) { out.Entries = append(out.Entries, entry{rawJSON(k), rawJSON(v)}) })
+	return response{value: out}, nil
 }
 
-// page adds as many rows as one answer may have. If there are more, it returns the key of the last one for the parameter after,
-// which may be empty.
-func (c *call) page(rows iter.Seq2[collections.JSON, collections.JSON], add func(k, v collections.JSON)) (next *string) {
+// paginate passes one page of rows to add. If more rows remain, it returns the last key added, which is the value for
+// the after parameter and may be the empty string.
+func (c *call) paginate(rows iter.Seq2[collections.JSON, collections.JSON], add func(k, v collections.JSON)) (next *string) {
 	var last collections.JSON
-	n, size, most := 0, 0, min(get(c, "limit", limitUsual), limitMost)
+	n, size, limit := 0, 0, min(queryParam(c, "limit", defaultLimit), maxLimit)
 	for k, v := range rows {
-		if n >= most || size > partMost {
-			return new(plainText(last))
+		if n >= limit || size > maxPageBytes {
+			return new(keyString(last))
 		}
 		add(k, v)
 		last, n, size = k, n+1, size+len(k)+len(v)
@@ -107,23 +108,23 @@ func (c *call) page(rows iter.Seq2[collections.JSON, collections.JSON], add func
 	return nil
 }
 
-// table is a collection whose elements are in the order of their keys.
+// table is a collection that iterates in key order.
 type table interface {
 	All() iter.Seq2[collections.JSON, collections.JSON]
 	Prefix(collections.JSON) iter.Seq2[collections.JSON, collections.JSON]
 	Range(from, to collections.JSON) iter.Seq2[collections.JSON, collections.JSON]
 }
 
-// part returns the entries that the parameters prefix and after ask for.
-func (c *call) part(t table) (iter.Seq2[collections.JSON, collections.JSON], error) {
+// scan returns the entries selected by the prefix and after parameters.
+func (c *call) scan(t table) (iter.Seq2[collections.JSON, collections.JSON], error) {
 	keys := c.schema().Keys
-	prefix, after := get(c, "prefix", ""), get(c, "after", "")
+	prefix, after := queryParam(c, "prefix", ""), queryParam(c, "after", "")
 	_, continues := c.params["after"]
-	isText := description(keys) == "string"
-	if prefix != "" && !isText && keys != "" {
-		return nil, wrongf("prefix", "keys are %s, and only text has a prefix", description(keys))
+	stringKeys := jsoncollection.TypeDescription(keys) == "string"
+	if prefix != "" && !stringKeys && keys != "" {
+		return nil, invalidf("prefix", "prefix requires string keys, but the key type is %s", jsoncollection.TypeDescription(keys))
 	}
-	from, err := fromPath(keys, after)
+	from, err := parseKey(keys, after)
 	if err != nil {
 		return nil, err
 	}
@@ -131,21 +132,21 @@ func (c *call) part(t table) (iter.Seq2[collections.JSON, collections.JSON], err
 	case !continues && prefix == "":
 		return t.All(), nil
 	case !continues:
-		begin, err := quoted(prefix)
-		return t.Prefix(begin), err
-	case isText:
+		start, err := jsonString(prefix)
+		return t.Prefix(start), err
+	case stringKeys:
 		return func(yield func(k, v collections.JSON) bool) {
 			for k, v := range t.Range(from, `""`) {
 				if k == from {
 					continue
 				}
-				if name := plainText(k); !strings.HasPrefix(name, prefix) && name > prefix || !yield(k, v) {
+				if name := keyString(k); !strings.HasPrefix(name, prefix) && name > prefix || !yield(k, v) {
 					return
 				}
 			}
 		}, nil
 	}
-	order, err := orderOf(keys)
+	order, err := sortKeyFunc(keys)
 	if err != nil {
 		return nil, err
 	}
@@ -162,8 +163,8 @@ func (c *call) part(t table) (iter.Seq2[collections.JSON, collections.JSON], err
 	}, nil
 }
 
-// orderOf returns a function that makes texts of keys, which are in the order of the keys.
-func orderOf(typ string) (func(collections.JSON) (string, error), error) {
+// sortKeyFunc returns a function that maps keys of type typ to strings that sort in the same order.
+func sortKeyFunc(typ string) (func(collections.JSON) (string, error), error) {
 	name, description, _ := strings.Cut(typ, " ")
 	keys, err := codec.JSON(name, description)
 	if err != nil {
@@ -180,8 +181,8 @@ func orderOf(typ string) (func(collections.JSON) (string, error), error) {
 	}, err
 }
 
-// plainText returns what stands for a key in a path: the text of a string, and the JSON of all else.
-func plainText(key collections.JSON) string {
+// keyString returns the form of a key used in URLs: a string without quotes, and JSON for any other type.
+func keyString(key collections.JSON) string {
 	var s string
 	if json.Unmarshal([]byte(key), &s) == nil {
 		return s
@@ -189,109 +190,109 @@ func plainText(key collections.JSON) string {
 	return string(key)
 }
 
-func getEntry(ctx context.Context, c *call) (answer, error) {
-	m, err := open[*jsonMap](ctx, c, mapKind)
+func getEntry(ctx context.Context, c *call) (response, error) {
+	m, err := openCollection[*jsonMap](ctx, c, mapKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	v, ok := m.Get(key)
 	if !ok {
-		return answer{}, c.noKey(key)
+		return response{}, c.keyNotFound(key)
 	}
-	return answer{value: raw(v), etag: etagOf(v)}, nil
+	return response{value: rawJSON(v), etag: etagOf(v)}, nil
 }
 
-func (c *call) noKey(key collections.JSON) error {
-	return noneAt(keyParam, "the %s %q has no %.80s", c.opened.place.kind, c.opened.place.name, key)
+func (c *call) keyNotFound(key collections.JSON) error {
+	return notFoundf(keyParam, "the %s %q has no %.80s", c.collection.key.kind, c.collection.key.name, key)
 }
 
-func putEntry(ctx context.Context, c *call) (answer, error) {
-	m, err := open[*jsonMap](ctx, c, mapKind)
+func putEntry(ctx context.Context, c *call) (response, error) {
+	m, err := openCollection[*jsonMap](ctx, c, mapKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, value, err := c.keyAndValue(ctx)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.write(ctx, m, &write{
-		at: key, now: func() (collections.JSON, bool) { return m.Get(key) },
-		any:   func() (written, error) { return m.Put(ctx, key, value, c.expiry()...) },
-		first: func() (written, error) { return m.PutIfAbsent(ctx, key, value, c.expiry()...) },
-		after: func(old collections.JSON) (written, error) {
-			return m.CompareAndSwap(ctx, key, old, value, c.expiry()...)
+	return c.conditionalWrite(ctx, m, &writeOp{
+		key: key, load: func() (collections.JSON, bool) { return m.Get(key) },
+		always:   func() (writeResult, error) { return m.Put(ctx, key, value, c.putOptions()...) },
+		ifAbsent: func() (writeResult, error) { return m.PutIfAbsent(ctx, key, value, c.putOptions()...) },
+		ifEqual: func(old collections.JSON) (writeResult, error) {
+			return m.CompareAndSwap(ctx, key, old, value, c.putOptions()...)
 		},
 	})
 }
 
 // keyAndValue returns the key in the path and the value in the body.
 func (c *call) keyAndValue(ctx context.Context) (key, value collections.JSON, err error) {
-	s, err := c.typed(ctx)
+	s, err := c.ensureTypes(ctx)
 	if err != nil {
 		return "", "", err
 	}
 	if key, err = c.key(); err == nil {
-		value, err = c.value(s.Values[0])
+		value, err = c.bodyAs(s.Values[0])
 	}
 	return key, value, err
 }
 
-func (c *call) expiry() []collections.PutOption {
-	if ttl := get(c, "ttl", time.Duration(0)); ttl > 0 {
+func (c *call) putOptions() []collections.PutOption {
+	if ttl := queryParam(c, "ttl", time.Duration(0)); ttl > 0 {
 		return []collections.PutOption{collections.Expire(ttl)}
 	}
 	return nil
 }
 
-func deleteEntry(ctx context.Context, c *call) (answer, error) {
-	m, err := open[*jsonMap](ctx, c, mapKind)
+func deleteEntry(ctx context.Context, c *call) (response, error) {
+	m, err := openCollection[*jsonMap](ctx, c, mapKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.write(ctx, m, &write{
-		at: key, now: func() (collections.JSON, bool) { return m.Get(key) },
-		any:   func() (written, error) { return m.Delete(ctx, key) },
-		after: func(old collections.JSON) (written, error) { return m.CompareAndDelete(ctx, key, old) },
+	return c.conditionalWrite(ctx, m, &writeOp{
+		key: key, load: func() (collections.JSON, bool) { return m.Get(key) },
+		always:  func() (writeResult, error) { return m.Delete(ctx, key) },
+		ifEqual: func(old collections.JSON) (writeResult, error) { return m.CompareAndDelete(ctx, key, old) },
 	})
 }
 
-// oneIfEmpty makes an empty body the number 1, to count with.
-func (c *call) oneIfEmpty() {
+// defaultIncrement replaces an empty request body with 1.
+func (c *call) defaultIncrement() {
 	if len(c.body) == 0 {
 		c.body = []byte("1")
 	}
 }
 
-func addToEntry(ctx context.Context, c *call) (answer, error) {
-	m, err := open[*jsonMap](ctx, c, mapKind)
+func addToEntry(ctx context.Context, c *call) (response, error) {
+	m, err := openCollection[*jsonMap](ctx, c, mapKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	c.oneIfEmpty()
+	c.defaultIncrement()
 	key, n, err := c.keyAndValue(ctx)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return outcomeOf(m.Add(ctx, key, n, c.expiry()...))
+	return writeResponse(m.Add(ctx, key, n, c.putOptions()...))
 }
 
 // getFromMap implements kind.get.
 func getFromMap(h handle, key collections.JSON) (version collections.Version, value collections.JSON) {
-	version = steady(h, func() { value, _ = h.(*jsonMap).Get(key) })
+	version = readAtVersion(h, func() { value, _ = h.(*jsonMap).Get(key) })
 	return version, value
 }
 
-// steady reads something, and returns a version that has it: what was read may be from a later one only if there are writes
-// all the time.
-func steady(h handle, read func()) (v collections.Version) {
+// readAtVersion calls read and returns the version of the collection that it saw. If writes interfere with every
+// attempt, the data read may be newer than the returned version.
+func readAtVersion(h handle, read func()) (v collections.Version) {
 	for range 10 {
 		v = h.Version()
 		if read(); h.Version() == v {

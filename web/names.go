@@ -1,22 +1,33 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// names is the answer to a request for what there is.
+const (
+	// discoveryTimeout is how long after its start a node waits for peers before it reports a name as unknown.
+	discoveryTimeout = 3 * time.Second
+	// peerStatusTimeout limits each status request of requiredCredentials.
+	peerStatusTimeout = time.Second
+)
+
+// names is the response to a request that lists collections, functions or streams.
 type names struct {
 	Names []string `json:"names"`
 }
 
-// offered returns the names of what the nodes of the network have, in order.
-func (s *site) offered(of func(discovery.PeerInfo) []string) []string {
+// advertised returns the sorted, distinct names that of extracts from all peer entries, including the local entry.
+func (s *server) advertised(of func(discovery.PeerInfo) []string) []string {
 	catalog := s.net.Discovery().Catalog()
 	all := append([]string{}, of(catalog.Local())...)
 	for p := range catalog.Peers() {
@@ -26,8 +37,8 @@ func (s *site) offered(of func(discovery.PeerInfo) []string) []string {
 	return slices.Compact(all)
 }
 
-// named returns the names that a node gives to things, and leaves out those without one.
-func named(p discovery.PeerInfo, ids []id.ID) (out []string) {
+// namesOf returns the names that p advertises for ids, skipping unnamed IDs.
+func namesOf(p discovery.PeerInfo, ids []id.ID) (out []string) {
 	for _, x := range ids {
 		if name := p.NameOf(x); name != "" {
 			out = append(out, name)
@@ -36,13 +47,13 @@ func named(p discovery.PeerInfo, ids []id.ID) (out []string) {
 	return out
 }
 
-func streamsOf(p discovery.PeerInfo) []string { return named(p, p.Streams()) }
+func streamsOf(p discovery.PeerInfo) []string { return namesOf(p, p.Streams()) }
 
-func functionsOf(p discovery.PeerInfo) []string { return named(p, p.Functions()) }
+func functionsOf(p discovery.PeerInfo) []string { return namesOf(p, p.Functions()) }
 
-// groups returns the names of the collections of this kind that a node has.
-func (k *kind) groups(p discovery.PeerInfo) (out []string) {
-	for _, group := range named(p, p.Groups()) {
+// namesAt returns the names of the collections of kind k that p has open.
+func (k *kind) namesAt(p discovery.PeerInfo) (out []string) {
+	for _, group := range namesOf(p, p.Groups()) {
 		if name, ok := strings.CutPrefix(group, k.name+" "); ok {
 			out = append(out, name)
 		}
@@ -50,19 +61,20 @@ func (k *kind) groups(p discovery.PeerInfo) (out []string) {
 	return out
 }
 
-// takes says what a node needs to open a collection, as one that has it tells. It is empty if that is nothing, or not known.
-// Nodes with a bond are not asked: they have accepted what this node has.
-func (s *site) takes(ctx context.Context, k *kind, name string, bonds []groups.Bond) string {
-	asked := 0
+// requiredCredentials asks up to three members of a collection which credentials it requires, and returns a phrase such
+// as "a secret". The result is empty if no credentials are required or no member responds. Bonded members are skipped
+// because they have already accepted this node's credentials.
+func (s *server) requiredCredentials(ctx context.Context, k *kind, name string, bonds []groups.Bond) string {
+	queried := 0
 	for p := range s.net.Discovery().Catalog().Peers() {
-		if !slices.Contains(k.groups(p), name) || slices.ContainsFunc(bonds, func(b groups.Bond) bool { return b.Peer == p.ID() }) {
+		if !slices.Contains(k.namesAt(p), name) || slices.ContainsFunc(bonds, func(b groups.Bond) bool { return b.Peer == p.ID() }) {
 			continue
 		}
-		if asked++; asked > 3 {
+		if queried++; queried > 3 {
 			break
 		}
-		one, cancel := context.WithTimeout(ctx, takesFor)
-		st, err := s.net.StatusOf(one, p.ID())
+		peerCtx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
+		st, err := s.net.StatusOf(peerCtx, p.ID())
 		cancel()
 		if err != nil {
 			continue
@@ -84,9 +96,62 @@ func (s *site) takes(ctx context.Context, k *kind, name string, bonds []groups.B
 	return ""
 }
 
-// list returns the route that lists collections of a kind.
-func (k *kind) list() *route {
-	return &route{method: "GET", path: "api/" + k.path, does: "List the " + k.path + " of the network", gives: names{}, serve: func(_ context.Context, c *call) (answer, error) {
-		return answer{value: names{c.offered(k.groups)}}, nil
+// listRoute returns the route that lists the collections of kind k.
+func (k *kind) listRoute() *route {
+	return &route{method: "GET", path: "api/" + k.path, summary: "List the " + k.path + " of the network", response: names{}, serve: func(_ context.Context, c *call) (response, error) {
+		return response{value: names{c.advertised(k.namesAt)}}, nil
 	}}
+}
+
+// remainingDiscovery returns how much of discoveryTimeout is left. The result is negative once it has elapsed.
+func (s *server) remainingDiscovery() time.Duration {
+	return discoveryTimeout - time.Since(s.net.Discovery().Catalog().Local().StartedAt())
+}
+
+// awaitDiscovery returns the result of check. Until discoveryTimeout has elapsed, it repeats a failed check whenever the
+// catalog changes.
+func (s *server) awaitDiscovery(ctx context.Context, check func() error) error {
+	changed, stop := s.net.Discovery().Watch()
+	defer stop()
+	timeout := time.NewTimer(s.remainingDiscovery())
+	defer timeout.Stop()
+	for {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-timeout.C:
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// unknownName returns the error for a collection, function or stream that no node has. The message lists the existing
+// names or, if there are too many, the most similar names.
+func unknownName(what, name string, names []string) error {
+	if len(names) == 0 {
+		return errorf(functions.NotFound, "no node has a %s %.80q: there are no %ss", what, name, what)
+	}
+	if len(names) > jsoncollection.MaxListedNames {
+		names = slices.Clone(names)
+		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(similarity(name, b), similarity(name, a)) })
+	}
+	return errorf(functions.NotFound, "no node has a %s %.80q; available: %s", what, name, jsoncollection.ListNames(names))
+}
+
+// similarity scores a candidate for a mistyped name: the number of bytes in their common prefix and suffix, minus the
+// number of other bytes in the candidate.
+func similarity(name, candidate string) int {
+	n, prefix, suffix := min(len(name), len(candidate)), 0, 0
+	for prefix < n && name[prefix] == candidate[prefix] {
+		prefix++
+	}
+	for prefix+suffix < n && name[len(name)-1-suffix] == candidate[len(candidate)-1-suffix] {
+		suffix++
+	}
+	return 2*(prefix+suffix) - len(candidate)
 }

@@ -17,56 +17,57 @@ import (
 	"github.com/mosaik-go/mosaik/web/internal/schema"
 )
 
-// What a route takes or gives, where that depends on the types of what it is about.
+// Markers for route.request and route.response, used where no fixed Go type describes the body.
 type (
-	anyValue struct{} // a value of the collection, an argument or an answer of the function, or an item of the stream
-	oneOrTwo struct{} // a number
-	lines    struct{} // one JSON text in a line, or events
+	// has the type of the collection's values, the function's request or response, or the stream's items
+	anyValue        struct{}
+	numberValue     struct{} // a JSON number
+	eventStreamBody struct{} // server-sent events
 )
 
 func openAPIRoutes() []*route {
 	return []*route{
-		{method: "GET", path: "api/openapi.json", does: "Describe this interface as an OpenAPI document, with the types that functions, streams and the collections on this node have now",
-			serve: getOpenAPI, gives: map[string]any{},
-			params: []param{{"all", flag, "Open all collections, so that their types are there, too. This node then has a copy of each for five minutes."}}},
+		{method: "GET", path: "api/openapi.json", summary: "Get this OpenAPI document, with the current types of all functions and streams and of this node's collections",
+			serve: getOpenAPI, response: map[string]any{},
+			params: []param{{"all", boolParam, "Open all collections to include their types. This node then keeps a replica of each for five minutes."}}},
 	}
 }
 
 // object is a JSON object.
 type object = map[string]any
 
-// typed is something with types of its own, which gets a path of its own in the document.
-type typed struct {
-	path    string // of the routes that are meant, such as api/maps/{name}/{key}
-	name    string
-	takes   any // JSON Schema of what is sent
-	gives   any
-	several bool // the answer is a stream
+// typedResource is a collection, function or stream with known types. It gets dedicated paths in the document.
+type typedResource struct {
+	path      string // path of the generic routes, such as api/maps/{name}/{key}
+	name      string
+	request   any // JSON Schema of the request body
+	response  any
+	streaming bool // the response is a stream
 }
 
 const (
-	describeMost    = 200 // things with types of their own in one document
-	describeAtOnce  = 16
-	describeTimeout = 2 * time.Second  // for each of them
-	describeLongest = 10 * time.Second // for all, if collections must be opened
+	maxTypedResources   = 200 // per document
+	describeConcurrency = 16
+	describeTimeout     = 2 * time.Second  // for one collection, and for the whole request without the all parameter
+	describeAllTimeout  = 10 * time.Second // for the whole request with the all parameter
 )
 
-func getOpenAPI(ctx context.Context, c *call) (answer, error) {
-	longest := describeTimeout
-	if get(c, "all", false) {
-		longest = describeLongest
+func getOpenAPI(ctx context.Context, c *call) (response, error) {
+	timeout := describeTimeout
+	if queryParam(c, "all", false) {
+		timeout = describeAllTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, longest)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return answer{value: c.document(c.describe(ctx))}, nil
+	return response{value: c.openAPIDocument(c.collectTypes(ctx))}, nil
 }
 
-// document returns the OpenAPI document.
-func (s *site) document(own []typed) object {
+// openAPIDocument returns the OpenAPI document for all routes and the given resources.
+func (s *server) openAPIDocument(resources []typedResource) object {
 	schemas := schema.New("#/components/schemas/")
 	paths := make(map[string]object)
 	ids := make(map[string]bool)
-	add := func(r *route, path string, t typed) {
+	add := func(r *route, path string, t typedResource) {
 		path = "/" + path
 		if paths[path] == nil {
 			paths[path] = object{}
@@ -74,9 +75,9 @@ func (s *site) document(own []typed) object {
 		paths[path][strings.ToLower(r.method)] = r.operation(operationID(r.method, path, ids), path, t, schemas)
 	}
 	addRoute := func(r *route, path string) {
-		add(r, path, typed{takes: object{}, gives: object{}})
-		for _, t := range own {
-			if r.path == t.path && (r.takes == anyValue{} || r.gives == anyValue{}) {
+		add(r, path, typedResource{request: object{}, response: object{}})
+		for _, t := range resources {
+			if r.path == t.path && (r.request == anyValue{} || r.response == anyValue{}) {
 				add(r, strings.Replace(path, "{name}", url.PathEscape(t.name), 1), t)
 			}
 		}
@@ -84,7 +85,7 @@ func (s *site) document(own []typed) object {
 	for _, r := range s.routes {
 		addRoute(r, r.path)
 	}
-	for _, r := range s.routes { // These come last, so that they never take the id of an operation above.
+	for _, r := range s.routes { // Added last, so that they never take the ID of an operation above.
 		if path := r.queryKeyPath(); path != "" {
 			addRoute(r, path)
 		}
@@ -99,16 +100,17 @@ func (s *site) document(own []typed) object {
 		},
 		"servers": []object{{"url": ".."}}, "paths": paths, "components": components,
 	}
-	if s.options.token != nil {
+	if s.options.tokenHash != nil {
 		components["securitySchemes"] = object{"token": object{"type": "http", "scheme": "bearer"}}
 		out["security"] = []object{{"token": []string{}}}
 	}
 	return out
 }
 
-// operationID returns an id that is not among those taken, and adds it. Names such as get-user and get_user have the same words.
+// operationID returns an ID that is not yet in taken, and adds it. A numeric suffix distinguishes names such as
+// get-user and get_user.
 func operationID(method, path string, taken map[string]bool) string {
-	words := strings.ToLower(method) + "_" + strings.Join(strings.FieldsFunc(path, func(x rune) bool { return !isWord(x) }), "_")
+	words := strings.ToLower(method) + "_" + strings.Join(strings.FieldsFunc(path, func(x rune) bool { return !isAlphanumeric(x) }), "_")
 	id := words
 	for n := 2; taken[id]; n++ {
 		id = words + "_" + strconv.Itoa(n)
@@ -117,8 +119,8 @@ func operationID(method, path string, taken map[string]bool) string {
 	return id
 }
 
-// operation describes a route at a path.
-func (r *route) operation(id, path string, t typed, schemas *schema.Set) object {
+// operation returns the OpenAPI operation object for r at path.
+func (r *route) operation(id, path string, t typedResource, schemas *schema.Set) object {
 	params := []object{}
 	for part := range strings.SplitSeq(path, "/") {
 		if name, ok := strings.CutPrefix(part, "{"); ok {
@@ -127,56 +129,56 @@ func (r *route) operation(id, path string, t typed, schemas *schema.Set) object 
 	}
 	keyInPath := strings.Contains(path, keySegment)
 	if !keyInPath && slices.Contains(r.segments, keySegment) {
-		params = append(params, object{"name": keyParam, "in": "query", "required": true, "schema": text.schema(),
-			"description": "The key: text if the keys of the collection are strings, and JSON otherwise."})
+		params = append(params, object{"name": keyParam, "in": "query", "required": true, "schema": stringParam.schema(),
+			"description": "The key: unquoted if the collection has string keys, and JSON otherwise."})
 	}
 	for _, p := range r.params {
-		params = append(params, object{"name": p.name, "in": "query", "description": p.does, "schema": p.kind.schema()})
+		params = append(params, object{"name": p.name, "in": "query", "description": p.description, "schema": p.kind.schema()})
 	}
 	if r.conditional {
 		params = append(params,
-			object{"name": "If-Match", "in": "header", "description": "Write only if the value has this ETag, or if there is one: *.", "schema": object{"type": "string"}},
-			object{"name": "If-None-Match", "in": "header", "description": "Write only if there is no value: *.", "schema": object{"type": "string"}})
+			object{"name": "If-Match", "in": "header", "description": "Write only if the value has this ETag. With *, write only if a value exists.", "schema": object{"type": "string"}},
+			object{"name": "If-None-Match", "in": "header", "description": "With *, write only if no value exists.", "schema": object{"type": "string"}})
 	}
-	if !safe(r.method) && !t.several {
+	if !isSafeMethod(r.method) && !t.streaming {
 		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
-			"description": "A new random text for each request, and the same one when it is repeated: it has its effect once."})
+			"description": "A random string that is unique to the request and reused for its retries, so that the request takes effect at most once."})
 		params = append(params, object{"name": serverHeader, "in": "header", "schema": object{"type": "string"},
-			"description": "The value from an earlier response. Send the same value with every attempt of a request: any other server refuses the request with 409."})
+			"description": "The value from an earlier response. Send the same value with every attempt of a request: any other server rejects the request with 409."})
 	}
-	out := object{"operationId": id, "summary": r.does, "parameters": params}
+	out := object{"operationId": id, "summary": r.summary, "parameters": params}
 	if keyInPath {
 		out["deprecated"] = true
 		out["description"] = "Use " + r.method + " /" + r.queryKeyPath() + " with the query parameter key. " +
 			"Behind a proxy that decodes paths, a key in the path that contains ../ addresses another collection."
 	}
-	switch r.takes {
+	switch r.request {
 	case nil:
 	case anyValue{}:
-		out["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": t.takes}}}
+		out["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": t.request}}}
 	default:
 		out["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "number"}}}}
 	}
-	given, kind := t.gives, "application/json"
-	switch r.gives {
+	body, contentType := t.response, "application/json"
+	switch r.response {
 	case anyValue{}:
-		if t.several {
-			kind = "application/jsonl"
+		if t.streaming {
+			contentType = "application/jsonl"
 		}
-	case lines{}:
-		given, kind = object{"type": "string"}, "text/event-stream"
+	case eventStreamBody{}:
+		body, contentType = object{"type": "string"}, "text/event-stream"
 	default:
-		given = schemas.Of(r.gives)
+		body = schemas.Of(r.response)
 	}
 	headers := headerRefs(serverHeader)
-	done := object{"description": "Done", "headers": headers, "content": object{kind: object{"schema": given}}}
-	if r.method == http.MethodGet && r.gives == (anyValue{}) {
-		done["headers"] = headerRefs(serverHeader, "ETag")
+	success := object{"description": "Success", "headers": headers, "content": object{contentType: object{"schema": body}}}
+	if r.method == http.MethodGet && r.response == (anyValue{}) {
+		success["headers"] = headerRefs(serverHeader, "ETag")
 	}
-	problems := object{"description": "An error", "headers": headers, "content": object{"application/json": object{"schema": schemas.Of(problem{})}}}
-	responses := object{"200": done, "default": problems}
-	if r.empty != "" {
-		responses["204"] = object{"description": r.empty, "headers": headers}
+	failure := object{"description": "Error", "headers": headers, "content": object{"application/json": object{"schema": schemas.Of(problem{})}}}
+	responses := object{"200": success, "default": failure}
+	if r.noContent != "" {
+		responses["204"] = object{"description": r.noContent, "headers": headers}
 	}
 	out["responses"] = responses
 	return out
@@ -184,8 +186,8 @@ func (r *route) operation(id, path string, t typed, schemas *schema.Set) object 
 
 // responseHeaders describes the headers that [headerRefs] refers to.
 var responseHeaders = object{
-	"ETag":       object{"description": "Identifies the value. Send it as If-Match to write only if the value has not changed.", "schema": text.schema()},
-	serverHeader: object{"description": "Identifies the server process. It changes when the server restarts.", "schema": text.schema()},
+	"ETag":       object{"description": "Identifies the value. Send it as If-Match to write only if the value has not changed.", "schema": stringParam.schema()},
+	serverHeader: object{"description": "Identifies the server process. It changes when the server restarts.", "schema": stringParam.schema()},
 }
 
 // headerRefs returns the headers object of a response.
@@ -197,44 +199,45 @@ func headerRefs(names ...string) object {
 	return refs
 }
 
-func isWord(x rune) bool {
+func isAlphanumeric(x rune) bool {
 	return x >= 'a' && x <= 'z' || x >= 'A' && x <= 'Z' || x >= '0' && x <= '9'
 }
 
 // schema returns the JSON Schema of a parameter.
 func (k paramKind) schema() object {
 	switch k {
-	case texts:
+	case stringsParam:
 		return object{"type": "array", "items": object{"type": "string"}}
-	case number:
+	case intParam:
 		return object{"type": "integer", "minimum": 0}
-	case span:
+	case durationParam:
 		return object{"type": "string", "examples": []string{"30s"}}
-	case flag:
+	case boolParam:
 		return object{"type": "boolean"}
 	default:
 		return object{"type": "string"}
 	}
 }
 
-// describe asks for the types of what the network has. What does not answer in time is left out.
-func (c *call) describe(ctx context.Context) []typed {
+// collectTypes fetches the types of the network's functions, streams and collections. It omits resources whose types do
+// not arrive in time.
+func (c *call) collectTypes(ctx context.Context) []typedResource {
 	var (
-		asking sync.WaitGroup
-		mu     sync.Mutex
-		out    []typed
-		left   = describeMost
+		wg        sync.WaitGroup
+		mu        sync.Mutex
+		out       []typedResource
+		remaining = maxTypedResources
 	)
-	slots := make(chan struct{}, describeAtOnce)
-	each := func(names []string, ask func(name string) (typed, bool)) {
+	slots := make(chan struct{}, describeConcurrency)
+	each := func(names []string, fetch func(name string) (typedResource, bool)) {
 		for _, name := range names {
-			if left--; left < 0 || ctx.Err() != nil {
+			if remaining--; remaining < 0 || ctx.Err() != nil {
 				return
 			}
 			slots <- struct{}{}
-			asking.Go(func() {
+			wg.Go(func() {
 				defer func() { <-slots }()
-				if t, ok := ask(name); ok {
+				if t, ok := fetch(name); ok {
 					t.name = name
 					mu.Lock()
 					defer mu.Unlock()
@@ -243,14 +246,14 @@ func (c *call) describe(ctx context.Context) []typed {
 			})
 		}
 	}
-	each(c.offered(functionsOf), func(name string) (typed, bool) {
+	each(c.advertised(functionsOf), func(name string) (typedResource, bool) {
 		s, err := c.schemas.get(ctx, c, name)
-		return typed{path: "api/functions/{name}", takes: schemaOf(s.RequestCodec, s.Request), gives: schemaOf(s.AnswerCodec, s.Answer), several: s.Stream}, err == nil
+		return typedResource{path: "api/functions/{name}", request: schemaOf(s.RequestCodec, s.Request), response: schemaOf(s.AnswerCodec, s.Answer), streaming: s.Stream}, err == nil
 	})
-	producers := c.producersOf()
-	each(c.offered(streamsOf), func(name string) (typed, bool) {
+	producers := c.producersByStream()
+	each(c.advertised(streamsOf), func(name string) (typedResource, bool) {
 		codecName, description, err := streams.SchemaOf(ctx, c.net, producers[name], name)
-		return typed{path: "api/streams/{name}", takes: schemaOf(codecName, description)}, err == nil
+		return typedResource{path: "api/streams/{name}", request: schemaOf(codecName, description)}, err == nil
 	})
 	for _, k := range kinds {
 		if k == lockKind {
@@ -262,50 +265,51 @@ func (c *call) describe(ctx context.Context) []typed {
 		} else if k == listKind {
 			path += "/{position}"
 		}
-		names := k.groups(c.net.Discovery().Catalog().Local()) // the node has copies of these
-		if get(c, "all", false) {
-			names = c.offered(k.groups)
+		names := k.namesAt(c.net.Discovery().Catalog().Local()) // already replicated on this node
+		if queryParam(c, "all", false) {
+			names = c.advertised(k.namesAt)
 		}
-		each(names, func(name string) (typed, bool) {
+		each(names, func(name string) (typedResource, bool) {
 			ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 			defer cancel()
-			o, err := c.shelf.take(ctx, k, name)
+			o, err := c.handles.get(ctx, k, name)
 			if err != nil {
-				return typed{}, false
+				return typedResource{}, false
 			}
-			defer c.shelf.leave(o)
-			_ = o.When().Online(ctx) // an offline one may have types, too
+			defer c.handles.put(o)
+			_ = o.When().Online(ctx) // An offline replica may still know its types.
 			s := o.Status()
 			if s.Values == nil {
-				return typed{}, false
+				return typedResource{}, false
 			}
 			codecName, description, _ := strings.Cut(s.Values[len(s.Values)-1], " ")
 			value := schemaOf(codecName, description)
-			return typed{path: path, takes: value, gives: value}, true
+			return typedResource{path: path, request: value, response: value}, true
 		})
 	}
-	asking.Wait()
-	slices.SortFunc(out, func(a, b typed) int { return strings.Compare(a.name, b.name) }) // so that ids are the same each time
+	wg.Wait()
+	// Keep operation IDs stable.
+	slices.SortFunc(out, func(a, b typedResource) int { return strings.Compare(a.name, b.name) })
 	return out
 }
 
-// producersOf returns a producer for the name of each stream.
-func (c *call) producersOf() map[string]discovery.PeerID {
+// producersByStream maps each stream name to one of its producers, preferring the local node.
+func (c *call) producersByStream() map[string]discovery.PeerID {
 	out := make(map[string]discovery.PeerID)
-	note := func(p discovery.PeerInfo) {
+	add := func(p discovery.PeerInfo) {
 		for _, name := range streamsOf(p) {
 			out[name] = p.ID()
 		}
 	}
 	catalog := c.net.Discovery().Catalog()
 	for p := range catalog.Peers() {
-		note(p)
+		add(p)
 	}
-	note(catalog.Local())
+	add(catalog.Local())
 	return out
 }
 
-// schemaOf returns the JSON Schema of a type, or that of any value.
+// schemaOf returns the JSON Schema of a type. If it cannot be derived, the schema accepts any value.
 func schemaOf(name, description string) any {
 	if text, err := codec.JSONSchema(name, description); err == nil {
 		return text

@@ -14,17 +14,18 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// The OpenAPI document has all routes and the types that the network has now. With the environment variable OPENAPI_OUT the
-// test writes it to that file, for validators in other languages.
+// The OpenAPI document contains all routes and the network's current types. If OPENAPI_OUT is set, the test writes the
+// document to that file for external validators.
 func TestOpenAPI(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	for _, name := range []string{"ask", "get-user", "get_user"} {
 		must[*functions.Handler](t)(functions.Serve(program, name, func(context.Context, question) (int, error) { return 0, nil }))
 	}
 	must[*functions.Handler](t)(functions.ServeStream(program, "count it", func(context.Context, int, func(int) error) error { return nil }))
 	must[*streams.Producer[price]](t)(streams.Produce[price](program, streams.Named("prices")))
-	stock := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](own, "stock")) // beside the handler
+	// on the handler's node
+	stock := must[*collections.Map[string, price]](t)(collections.NewMap[string, price](gateway, "stock"))
 	if _, err := stock.Put(t.Context(), "a", price{}); err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +33,7 @@ func TestOpenAPI(t *testing.T) {
 	if _, err := sold.Put(t.Context(), "a", price{}); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `"ok":true`, "PUT", "api/maps/stock/a", `{"Amount":1}`)
 	if text := c.want(200, "", "GET", "api/openapi.json", ""); strings.Contains(text, "/api/maps/sold") {
 		t.Error("the node has opened a collection of another node without a request for it")
@@ -72,14 +73,14 @@ func TestOpenAPI(t *testing.T) {
 		if r.conditional {
 			params += 2
 		}
-		if !safe(r.method) {
+		if !isSafeMethod(r.method) {
 			params += 2 // Idempotency-Key and Mosaik-Server
 		}
 		if !ok || len(o.Parameters) != params {
 			t.Errorf("%s %s: got %+v", r.method, r.path, o)
 		}
-		if r.does == "" || r.gives == nil {
-			t.Errorf("%s %s does not say what it does and gives", r.method, r.path)
+		if r.summary == "" || r.response == nil {
+			t.Errorf("%s %s has no summary or no response type", r.method, r.path)
 		}
 	}
 	for path, field := range map[string]string{
@@ -88,21 +89,21 @@ func TestOpenAPI(t *testing.T) {
 	} {
 		method, at, _ := strings.Cut(path, " ")
 		if got := doc.Paths[at][method].RequestBody.Content["application/json"].Schema; !strings.Contains(string(got), field) {
-			t.Errorf("%s takes %s, want %s in it", path, got, field)
+			t.Errorf("%s: got request schema %s, want it to contain %s", path, got, field)
 		}
 	}
 	for ref := range strings.SplitSeq(text, `"$ref":"#/components/schemas/`) {
 		if name, _, ok := strings.Cut(ref, `"`); ok && !strings.HasPrefix(ref, "{") && doc.Components.Schemas[name] == nil {
-			t.Errorf("there is no schema %s", name)
+			t.Errorf("schema %s is missing", name)
 		}
 	}
 }
 
-// The document prefers keys in the query, and describes the headers that conditional and repeated writes need.
+// The document prefers keys in the query, and describes the headers for conditional writes and retries.
 func TestOpenAPIKeysAndHeaders(t *testing.T) {
 	t.Parallel()
-	s := newSite(nil)
-	text, err := json.Marshal(s.document([]typed{{path: "api/maps/{name}/{key}", name: "stock"}}))
+	s := newServer(nil)
+	text, err := json.Marshal(s.openAPIDocument([]typedResource{{path: "api/maps/{name}/{key}", name: "stock"}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,9 +139,9 @@ func TestOpenAPIKeysAndHeaders(t *testing.T) {
 				continue
 			}
 			withKey--
-			r, parts, err := s.find(strings.ToUpper(method), path[1:], url.Values{"key": {"../k"}})
+			r, parts, err := s.findRoute(strings.ToUpper(method), path[1:], url.Values{"key": {"../k"}})
 			if err != nil || parts["key"] != "../k" || !strings.Contains(r.path, "{key}") {
-				t.Errorf("%s %s: the server does not take the key: %v, %v", method, path, parts, err)
+				t.Errorf("%s %s: the server does not accept the key: %v, %v", method, path, parts, err)
 			}
 		}
 	}

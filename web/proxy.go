@@ -18,7 +18,7 @@ var proxyHeaders = []string{
 // originalURIHeader is the header in which a proxy can pass the request target that it received.
 const originalURIHeader = "X-Original-URI"
 
-// proxyEvidence describes what shows that a request came through a proxy. An empty result does not prove that the request
+// proxyEvidence describes the sign that a request came through a proxy. An empty result does not prove that the request
 // is direct: a proxy that uses HTTP/1.1 and adds no header, or that forwards TCP connections, cannot be detected.
 func proxyEvidence(r *http.Request) string {
 	for _, name := range proxyHeaders {
@@ -34,9 +34,9 @@ func proxyEvidence(r *http.Request) string {
 	return ""
 }
 
-// checkOriginalPath returns an error if the proxy reports a path whose encoded slashes it has decoded, or whose dot
-// segments it has resolved. The request would then address another key or collection than the client meant. Other
-// rewrites, such as a removed prefix, are allowed.
+// checkOriginalPath returns an error if the proxy reports a path in which it has decoded slashes or resolved dot
+// segments. The request would then address a different key or collection than the client intended. Other rewrites, such
+// as a removed prefix, are allowed.
 func checkOriginalPath(r *http.Request) error {
 	original, _, _ := strings.Cut(r.Header.Get(originalURIHeader), "?")
 	if original == "" {
@@ -46,7 +46,7 @@ func checkOriginalPath(r *http.Request) error {
 	if sent <= received {
 		return nil
 	}
-	return wrongf(originalURIHeader, "a proxy has changed the meaning of the path %.80q: pass the key in the query parameter key, "+
+	return invalidf(originalURIHeader, "a proxy has changed the meaning of the path %.80q: pass the key in the query parameter key, "+
 		"or configure the proxy to forward the path without decoding it", original)
 }
 
@@ -60,9 +60,9 @@ func ambiguousSegments(escaped string) (n int) {
 	return n
 }
 
-// warnOfKeyInPath logs one warning per handler if a request has its key in the path and came through a proxy that does not
-// report the original path. The server cannot tell whether that proxy has changed the path.
-func (c *call) warnOfKeyInPath(query url.Values) {
+// warnKeyInPath logs one warning per handler if a request has its key in the path and came through a proxy that does
+// not report the original path. The server cannot tell whether that proxy has changed the path.
+func (c *call) warnKeyInPath(query url.Values) {
 	if !slices.Contains(c.route.segments, keySegment) || query.Has(keyParam) || c.http.Header.Get(originalURIHeader) != "" {
 		return
 	}

@@ -34,12 +34,12 @@ func wantResponse(t *testing.T, h http.Handler, r *http.Request, status int, par
 	}
 }
 
-// Without a token, requests that show a proxy are refused. Direct HTTP/1.0 clients are not.
+// Without a token, requests that show signs of a proxy are rejected. Direct HTTP/1.0 clients are accepted.
 func TestProxyDetection(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
+	gateway := testnet.Loopback(t, 1).Node(0)
 	const token = "correct horse battery"
-	open, closed := Handler(own), Handler(own, Token(token))
+	open, closed := Handler(gateway), Handler(gateway, Token(token))
 	for _, c := range []struct {
 		minor, status int
 		header, value string
@@ -88,9 +88,9 @@ func TestKeysBehindProxy(t *testing.T) {
 func testKeysBehindProxy(t *testing.T) {
 	var log logBuffer
 	nodes := testnet.Simulated(t, 0)
-	own := nodes.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	roles := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](own, "roles"))
-	h := Handler(own, Authorize(func(*http.Request) error { return nil }))
+	gateway := nodes.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	roles := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, "roles"))
+	h := Handler(gateway, Authorize(func(*http.Request) error { return nil }))
 	for _, c := range []struct {
 		original, received string
 		status             int
@@ -106,7 +106,7 @@ func testKeysBehindProxy(t *testing.T) {
 		wantResponse(t, h, localRequest("PUT", c.received, "admin", "X-Original-URI", c.original), c.status, "")
 	}
 	if role, ok := roles.Get("ann"); ok {
-		t.Errorf("a refused request has stored %q", role)
+		t.Errorf("a rejected request has stored %q", role)
 	}
 	wantResponse(t, h, localRequest("GET", "/api/maps/roles/get?key=..%2Fb&strong", "", "Via", "1.1 proxy"), 200, "admin")
 	wantResponse(t, h, localRequest("GET", "/api/maps/roles/get", ""), 404, `has no \"get\"`)

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// queued is an entry of a queue, see collections.JobInfo.
+// queued is an entry of a queue. See [collections.JobInfo].
 type queued struct {
 	Priority json.RawMessage `json:"priority"`
 	Key      json.RawMessage `json:"key"`
@@ -25,32 +25,32 @@ type queued struct {
 	Until    time.Time       `json:"until,omitzero"`
 }
 
-// jobs is a part of a queue.
+// jobs is one page of a queue.
 type jobs struct {
 	Entries []queued            `json:"entries"`
-	Next    string              `json:"next,omitempty"` // for the parameter after, if there are more
+	Next    string              `json:"next,omitempty"` // value for the after parameter; empty on the last page
 	Version collections.Version `json:"version"`
 }
 
-// job is an entry that a client has taken.
+// job is an entry that a client has claimed.
 type job struct {
-	ID string `json:"id"` // for the requests that end the job
+	ID string `json:"id"` // identifies the job in done, return and extend requests
 	queued
 	Attempt int   `json:"attempt"`
-	Lease   int64 `json:"lease_ms"` // in milliseconds; it began between the request and this response
+	Lease   int64 `json:"lease_ms"` // milliseconds; the lease started between request and response
 }
 
 var (
-	priorityParam = param{"priority", text, "Entries with a higher one are taken first. 0 if it is not given."}
-	delayParam    = param{"delay", span, "Have workers get the entry after this time."}
-	leaseParam    = param{"lease", span, "How long the client has it, unless it extends that: 30s if it is not given, 1h at most."}
-	waitParam     = param{"wait", span, "How long to wait for it: not at all if it is not given, 5m at most."}
+	priorityParam = param{"priority", stringParam, "Entries with a higher priority are dequeued first. The default is 0."}
+	delayParam    = param{"delay", durationParam, "Delay before the entry becomes ready."}
+	leaseParam    = param{"lease", durationParam, "Duration of the lease. The default is 30s and the maximum is 1h."}
+	waitParam     = param{"wait", durationParam, "How long to wait for a job or for the lock. The default is not to wait, and the maximum is 5m."}
 )
 
 const (
-	leaseLeast = 100 * time.Millisecond // as collections have it
-	leaseUsual = 30 * time.Second
-	leaseMost  = time.Hour
+	minLease     = 100 * time.Millisecond // the minimum that package collections accepts
+	defaultLease = 30 * time.Second
+	maxLease     = time.Hour
 )
 
 var jobStates = []string{collections.JobReady.String(), collections.JobDelayed.String(), collections.JobTaken.String(), collections.JobFailed.String()}
@@ -59,40 +59,40 @@ func queueRoutes() []*route {
 	wait := []param{timeoutParam}
 	push := []param{priorityParam, delayParam, timeoutParam}
 	return []*route{
-		queueKind.list(),
-		{method: "GET", path: "api/queues/{name}", does: "List entries in the order in which workers get them", serve: listQueue, gives: jobs{},
-			params: []param{{"after", number, "Leave out so many entries: next of the answer before."}, {"state", text, "Only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}", does: "Add the body as an entry with a new random key, which must be text", serve: pushNew, takes: anyValue{}, gives: pushed{}, params: push},
-		{method: "GET", path: "api/queues/{name}/{key}", does: "Read the value of a key", serve: getQueued, gives: anyValue{}, params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/queues/{name}/{key}", does: "Add an entry, or replace that of its key", serve: pushEntry, takes: anyValue{}, gives: outcome{}, conditional: true, params: push},
-		{method: "DELETE", path: "api/queues/{name}/{key}", does: "Remove an entry", serve: removeQueued, gives: outcome{}, conditional: true, params: wait},
-		{method: "POST", path: "api/queues/{name}/clear", does: "Remove all entries", serve: clearOf[*jsonQueue](queueKind), gives: outcome{}, params: wait},
-		{method: "POST", path: "api/queues/{name}/take", does: "Take the first entry that is ready as a job: 204 if there is none", serve: takeJob, gives: job{}, empty: "No entry is ready", claims: true,
+		queueKind.listRoute(),
+		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
+			params: []param{{"after", intParam, "Number of entries to skip. Pass the next field of the previous page."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, request: anyValue{}, response: pushed{}, params: push},
+		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getQueued, response: anyValue{}, params: []param{strongParam, timeoutParam}},
+		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, request: anyValue{}, response: outcome{}, conditional: true, params: push},
+		{method: "DELETE", path: "api/queues/{name}/{key}", summary: "Remove an entry", serve: removeQueued, response: outcome{}, conditional: true, params: wait},
+		{method: "POST", path: "api/queues/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonQueue](queueKind), response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/take", summary: "Claim the first ready entry as a job; responds with 204 if none is ready", serve: takeJob, response: job{}, noContent: "No entry is ready", claims: true,
 			params: []param{leaseParam, waitParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", does: "Remove a job that is done", serve: doneJob, gives: outcome{}, params: wait},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", does: "Give a job back, which others may take then", serve: returnJob, gives: outcome{}, params: []param{delayParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", does: "Keep a job for longer", serve: extendJob, gives: outcome{}, params: []param{leaseParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}/{key}/retry", does: "Make an entry ready that was set aside or has a delay", serve: retryQueued, gives: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: []param{delayParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/{key}/retry", summary: "Make a failed (dead-letter) or delayed entry ready", serve: retryQueued, response: outcome{}, params: wait},
 	}
 }
 
-func listQueue(ctx context.Context, c *call) (answer, error) {
-	q, err := open[*jsonQueue](ctx, c, queueKind)
+func listQueue(ctx context.Context, c *call) (response, error) {
+	q, err := openCollection[*jsonQueue](ctx, c, queueKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	out, skip := jobs{Entries: []queued{}, Version: q.Version()}, get(c, "after", 0)
-	most := min(get(c, "limit", limitUsual), limitMost)
-	state := get(c, "state", "")
+	out, skip := jobs{Entries: []queued{}, Version: q.Version()}, queryParam(c, "after", 0)
+	limit := min(queryParam(c, "limit", defaultLimit), maxLimit)
+	state := queryParam(c, "state", "")
 	if state != "" && !slices.Contains(jobStates, state) {
-		return answer{}, wrongf("state", "there is no state %.40q, but %s", state, strings.Join(jobStates, ", "))
+		return response{}, invalidf("state", "unknown state %.40q; use one of %s", state, strings.Join(jobStates, ", "))
 	}
 	size, n := 0, 0
 	for j := range q.Jobs() {
 		if n++; n <= skip || state != "" && j.State.String() != state {
 			continue
 		}
-		if len(out.Entries) >= most || size > partMost {
+		if len(out.Entries) >= limit || size > maxPageBytes {
 			out.Next = strconv.Itoa(n - 1)
 			break
 		}
@@ -101,101 +101,101 @@ func listQueue(ctx context.Context, c *call) (answer, error) {
 		out.Entries = append(out.Entries, e)
 		size += len(e.Key) + len(e.Value)
 	}
-	return answer{value: out}, nil
+	return response{value: out}, nil
 }
 
 func queuedOf(e jsonEntry) queued {
-	return queued{Priority: raw(e.Priority), Key: raw(e.Key), Value: raw(e.Value)}
+	return queued{Priority: rawJSON(e.Priority), Key: rawJSON(e.Key), Value: rawJSON(e.Value)}
 }
 
 // getFromQueue implements kind.get.
 func getFromQueue(h handle, key collections.JSON) (version collections.Version, value collections.JSON) {
 	q := h.(*jsonQueue)
-	version = steady(h, func() {
+	version = readAtVersion(h, func() {
 		value = ""
 		if v, ok := q.Get(key); ok {
 			if p, ok := q.Priority(key); ok {
-				value = queuedText(p, v)
+				value = queueEventValue(p, v)
 			}
 		}
 	})
 	return version, value
 }
 
-// queuedText returns the value of an entry in events.
-func queuedText(priority, value collections.JSON) collections.JSON {
+// queueEventValue encodes the priority and value of an entry for an event.
+func queueEventValue(priority, value collections.JSON) collections.JSON {
 	return `{"priority":` + priority + `,"value":` + value + `}`
 }
 
-func getQueued(ctx context.Context, c *call) (answer, error) {
-	q, err := open[*jsonQueue](ctx, c, queueKind)
+func getQueued(ctx context.Context, c *call) (response, error) {
+	q, err := openCollection[*jsonQueue](ctx, c, queueKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	v, ok := q.Get(key)
 	if !ok {
-		return answer{}, c.noKey(key)
+		return response{}, c.keyNotFound(key)
 	}
-	return answer{value: raw(v), etag: etagOf(v)}, nil
+	return response{value: rawJSON(v), etag: etagOf(v)}, nil
 }
 
-func pushNew(ctx context.Context, c *call) (answer, error) {
-	c.parts[keyParam] = rand.Text()
+func pushNew(ctx context.Context, c *call) (response, error) {
+	c.pathParams[keyParam] = rand.Text()
 	a, err := pushEntry(ctx, c)
 	if err == nil {
-		a.value = pushed{a.value.(outcome), c.parts[keyParam]}
+		a.value = pushed{a.value.(outcome), c.pathParams[keyParam]}
 	}
 	return a, err
 }
 
-// pushed is the answer to an entry with a new key.
+// pushed is the response to a push with a generated key.
 type pushed struct {
 	outcome
 	Key string `json:"key"`
 }
 
-func pushEntry(ctx context.Context, c *call) (answer, error) {
-	q, err := open[*jsonQueue](ctx, c, queueKind)
+func pushEntry(ctx context.Context, c *call) (response, error) {
+	q, err := openCollection[*jsonQueue](ctx, c, queueKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, value, err := c.keyAndValue(ctx)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	priority, err := fromPath(c.schema().Priorities, get(c, "priority", "0"))
+	priority, err := parseKey(c.schema().Priorities, queryParam(c, "priority", "0"))
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.changeQueued(ctx, q, key, func(ctx context.Context, q *jsonQueue) (written, error) {
-		if delay := get(c, "delay", time.Duration(0)); delay > 0 {
+	return c.writeQueueEntry(ctx, q, key, func(ctx context.Context, q *jsonQueue) (writeResult, error) {
+		if delay := queryParam(c, "delay", time.Duration(0)); delay > 0 {
 			return q.PushAfter(ctx, delay, priority, key, value)
 		}
 		return q.Push(ctx, priority, key, value)
 	})
 }
 
-func removeQueued(ctx context.Context, c *call) (answer, error) {
-	q, err := open[*jsonQueue](ctx, c, queueKind)
+func removeQueued(ctx context.Context, c *call) (response, error) {
+	q, err := openCollection[*jsonQueue](ctx, c, queueKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.changeQueued(ctx, q, key, func(ctx context.Context, q *jsonQueue) (written, error) { return q.Remove(ctx, key) })
+	return c.writeQueueEntry(ctx, q, key, func(ctx context.Context, q *jsonQueue) (writeResult, error) { return q.Remove(ctx, key) })
 }
 
-// changeQueued does a write to an entry of a queue.
-func (c *call) changeQueued(ctx context.Context, q *jsonQueue, key collections.JSON, change func(context.Context, *jsonQueue) (written, error)) (answer, error) {
-	within := func(holds func(collections.JSON, bool) bool) (o written, err error) {
+// writeQueueEntry applies change to the entry for key, subject to the request's preconditions.
+func (c *call) writeQueueEntry(ctx context.Context, q *jsonQueue, key collections.JSON, change func(context.Context, *jsonQueue) (writeResult, error)) (response, error) {
+	writeIf := func(holds func(collections.JSON, bool) bool) (o writeResult, err error) {
 		version, err := q.Tx(ctx, func(ctx context.Context, q *jsonQueue) error {
-			if o = (written{}); !holds(q.Get(key)) {
+			if o = (writeResult{}); !holds(q.Get(key)) {
 				return nil
 			}
 			if o, err = change(ctx, q); err == nil {
@@ -206,70 +206,72 @@ func (c *call) changeQueued(ctx context.Context, q *jsonQueue, key collections.J
 		o.Version = version
 		return o, err
 	}
-	w := &write{
-		at: key, now: func() (collections.JSON, bool) { return q.Get(key) },
-		any:   func() (written, error) { return change(ctx, q) },
-		after: func(old collections.JSON) (written, error) { return within(is(old)) },
+	w := &writeOp{
+		key: key, load: func() (collections.JSON, bool) { return q.Get(key) },
+		always:  func() (writeResult, error) { return change(ctx, q) },
+		ifEqual: func(old collections.JSON) (writeResult, error) { return writeIf(equals(old)) },
 	}
 	if c.http.Method != http.MethodDelete {
-		w.first = func() (written, error) { return within(func(_ collections.JSON, there bool) bool { return !there }) }
+		w.ifAbsent = func() (writeResult, error) {
+			return writeIf(func(_ collections.JSON, exists bool) bool { return !exists })
+		}
 	}
-	return c.write(ctx, q, w)
+	return c.conditionalWrite(ctx, q, w)
 }
 
-func retryQueued(ctx context.Context, c *call) (answer, error) {
-	q, err := open[*jsonQueue](ctx, c, queueKind)
+func retryQueued(ctx context.Context, c *call) (response, error) {
+	q, err := openCollection[*jsonQueue](ctx, c, queueKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	key, err := c.key()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return outcomeOf(q.Retry(ctx, key))
+	return writeResponse(q.Retry(ctx, key))
 }
 
-// lease returns how long the client wants to have something.
-func (c *call) lease() time.Duration { return min(get(c, "lease", leaseUsual), leaseMost) }
+// lease returns the lease duration that the client requested.
+func (c *call) lease() time.Duration { return min(queryParam(c, "lease", defaultLease), maxLease) }
 
-// jobGrace is how long after its lease a client can still say that a job is done, if no other worker has taken it.
+// jobGrace is how long after its lease expires a client can still complete a job that no other worker has claimed.
 const jobGrace = time.Minute
 
-// takeLeast is for the group to hand out a job that is ready, however short the client's wait is.
-const takeLeast = 2 * time.Second
+// minTakeWait is the time allowed for claiming a ready job, even if the client asked for a shorter wait.
+const minTakeWait = 2 * time.Second
 
-func takeJob(ctx context.Context, c *call) (answer, error) {
-	q, err := open[*jsonQueue](ctx, c, queueKind)
+func takeJob(ctx context.Context, c *call) (response, error) {
+	q, err := openCollection[*jsonQueue](ctx, c, queueKind)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	wait := c.wait()
-	end := time.Now().Add(wait)
-	if wait < takeLeast {
-		if err := q.Strong(ctx); err != nil { // an entry that was just added is there
-			return answer{}, err
+	deadline := time.Now().Add(wait)
+	if wait < minTakeWait {
+		if err := q.Strong(ctx); err != nil { // Make recently added entries visible.
+			return response{}, err
 		}
 		if hasReady(q) {
-			end = time.Now().Add(takeLeast)
-		} else if time.Until(end) <= 0 {
-			return answer{}, nil
+			deadline = time.Now().Add(minTakeWait)
+		} else if time.Until(deadline) <= 0 {
+			return response{}, nil
 		}
 	}
-	waiting, cancel := context.WithDeadline(ctx, end)
+	waiting, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	j, err := q.Take(waiting, c.lease())
 	if err != nil {
 		if waiting.Err() != nil && ctx.Err() == nil && q.Status().Online {
-			return answer{}, nil
+			return response{}, nil
 		}
-		return answer{}, err
+		return response{}, err
 	}
-	x := &claim{job: j, grace: jobGrace, end: func(ctx context.Context) error { return j.Return(ctx, 0) }}
-	id, err := c.claims.add(ctx, c, x)
+	cl := &claim{job: j, grace: jobGrace, release: func(ctx context.Context) error { return j.Return(ctx, 0) }}
+	id, err := c.claims.add(ctx, c, cl)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return answer{value: job{ID: id, queued: queuedOf(j.Entry()), Attempt: j.Attempt(), Lease: c.lease().Milliseconds()}}, nil
+	return response{value: job{ID: id, queued: queuedOf(j.Entry()), Attempt: j.Attempt(), Lease: c.lease().Milliseconds()}}, nil
 }
 
 func hasReady(q *jsonQueue) bool {
@@ -281,45 +283,45 @@ func hasReady(q *jsonQueue) bool {
 	return false
 }
 
-// claimed returns the job in the path.
-func (c *call) claimed() (*claim, error) {
-	x := c.claims.get(c.parts["id"])
-	if x == nil || x.job == nil {
-		return nil, c.lostJob()
+// jobClaim returns the claim for the job ID in the path.
+func (c *call) jobClaim() (*claim, error) {
+	cl := c.claims.get(c.pathParams["id"])
+	if cl == nil || cl.job == nil {
+		return nil, c.errJobLost()
 	}
-	return x, nil
+	return cl, nil
 }
 
-func (c *call) lostJob() error {
-	return failf(functions.Aborted, "there is no job %.40q: its lease has ended, it was done or returned, or another server has it", c.parts["id"])
+func (c *call) errJobLost() error {
+	return errorf(functions.Aborted, "unknown job %.40q: its lease has expired, it was completed or returned, or it belongs to another server", c.pathParams["id"])
 }
 
-func doneJob(ctx context.Context, c *call) (answer, error) {
-	x, err := c.claimed()
+func doneJob(ctx context.Context, c *call) (response, error) {
+	cl, err := c.jobClaim()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.claims.endWith(x, x.job.Done(ctx))
+	return c.claims.finish(cl, cl.job.Done(ctx))
 }
 
-func returnJob(ctx context.Context, c *call) (answer, error) {
-	x, err := c.claimed()
+func returnJob(ctx context.Context, c *call) (response, error) {
+	cl, err := c.jobClaim()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	return c.claims.endWith(x, x.job.Return(ctx, get(c, "delay", time.Duration(0))))
+	return c.claims.finish(cl, cl.job.Return(ctx, queryParam(c, "delay", time.Duration(0))))
 }
 
-func extendJob(ctx context.Context, c *call) (answer, error) {
-	x, err := c.claimed()
+func extendJob(ctx context.Context, c *call) (response, error) {
+	cl, err := c.jobClaim()
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	if err := x.job.Extend(ctx, c.lease()); err != nil {
-		return answer{}, err
+	if err := cl.job.Extend(ctx, c.lease()); err != nil {
+		return response{}, err
 	}
-	if !c.claims.extend(x, c.lease()) {
-		return answer{}, c.lostJob()
+	if !c.claims.extend(cl, c.lease()) {
+		return response{}, c.errJobLost()
 	}
-	return answer{value: outcome{OK: true}}, nil
+	return response{value: outcome{OK: true}}, nil
 }

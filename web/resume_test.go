@@ -30,8 +30,8 @@ func (p pipeResponse) Header() http.Header { return p.header }
 func (pipeResponse) WriteHeader(int)       {}
 func (pipeResponse) Flush()                {}
 
-// eventStream serves a request without a socket, and returns a listener for the response.
-func eventStream(t *testing.T, h http.Handler, r *http.Request) *listener {
+// eventStream serves a request without a socket, and returns a reader for its events.
+func eventStream(t *testing.T, h http.Handler, r *http.Request) *eventReader {
 	in, out := io.Pipe()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	context.AfterFunc(ctx, func() { in.Close() })
@@ -46,14 +46,14 @@ func eventStream(t *testing.T, h http.Handler, r *http.Request) *listener {
 		<-served
 	}
 	t.Cleanup(stop)
-	return &listener{t: t, lines: bufio.NewScanner(in), stop: stop}
+	return &eventReader{t: t, lines: bufio.NewScanner(in), stop: stop}
 }
 
-func subscribe(t *testing.T, h http.Handler, query, id string) *listener {
+func subscribe(t *testing.T, h http.Handler, query, id string) *eventReader {
 	return eventStream(t, h, localRequest("GET", "/api/follow?"+query, "", "Last-Event-ID", id))
 }
 
-// receivedEvent is an event with its id.
+// receivedEvent is an event with its ID.
 type receivedEvent struct {
 	id        string
 	Kind, Key string
@@ -61,7 +61,7 @@ type receivedEvent struct {
 }
 
 // readUntil returns the events up to and including the first one that contains last.
-func (l *listener) readUntil(last string) (events []receivedEvent) {
+func (l *eventReader) readUntil(last string) (events []receivedEvent) {
 	l.t.Helper()
 	for text := ""; !strings.Contains(text, last); {
 		text = l.next()
@@ -90,8 +90,8 @@ func copyOf(events []receivedEvent) (entries map[string]int, list []int) {
 	return entries, list
 }
 
-// checked returns a function that fails the test if a write has failed.
-func checked[T any](t *testing.T) func(T, error) {
+// mustSucceed returns a function that fails the test if a write has failed.
+func mustSucceed[T any](t *testing.T) func(T, error) {
 	return func(_ T, err error) {
 		t.Helper()
 		if err != nil {
@@ -108,7 +108,7 @@ func TestDisconnectDuringReset(t *testing.T) {
 		nodes := testnet.Simulated(t, 2)
 		nodes.DiscoverAll(t.Context())
 		m := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](nodes.Node(0), "m", collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4}))))
-		check := checked[collections.Outcome[int]](t)
+		check := mustSucceed[collections.Outcome[int]](t)
 		for i := range 4 {
 			check(m.Put(t.Context(), fmt.Sprint(i), 1))
 		}
@@ -150,17 +150,17 @@ func TestDisconnectDuringReset(t *testing.T) {
 func TestDisconnectDuringListWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		own := testnet.Simulated(t, 1).Node(0)
-		v := must[*collections.Vec[int]](t)(collections.NewVec[int](own, "v"))
-		check := checked[collections.Outcome[int]](t)
+		gateway := testnet.Simulated(t, 1).Node(0)
+		v := must[*collections.Vec[int]](t)(collections.NewVec[int](gateway, "v"))
+		check := mustSucceed[collections.Outcome[int]](t)
 		check(v.Extend(t.Context(), 1))
-		h := Handler(own)
+		h := Handler(gateway)
 		live := subscribe(t, h, "of=lists/v", "")
 		initial := live.readUntil(`"ready"`)
 		replay := live.id
 		check(v.Extend(t.Context(), 2, 3, 4))
 		check(v.Extend(t.Context(), 5))
-		for _, l := range []*listener{live, subscribe(t, h, "of=lists/v", replay)} {
+		for _, l := range []*eventReader{live, subscribe(t, h, "of=lists/v", replay)} {
 			changes := l.readUntil(`"new":5`)
 			for n := 1; n < len(changes); n++ {
 				rest := subscribe(t, h, "of=lists/v", changes[n-1].id).readUntil(`"new":5`)
@@ -179,8 +179,8 @@ func TestDisconnectDuringListWrite(t *testing.T) {
 func TestFunctionHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		own := testnet.Simulated(t, 1).Node(0)
-		must[*functions.Handler](t)(functions.ServeStream(own, "slow", func(_ context.Context, _ int, send func(int) error) error {
+		gateway := testnet.Simulated(t, 1).Node(0)
+		must[*functions.Handler](t)(functions.ServeStream(gateway, "slow", func(_ context.Context, _ int, send func(int) error) error {
 			time.Sleep(40 * time.Second)
 			if err := send(1); err != nil {
 				return err
@@ -193,7 +193,7 @@ func TestFunctionHeartbeats(t *testing.T) {
 			"text/event-stream": ": still here||data: 1||: still here||: still here||event: error|data: " + problem + "|",
 			"*/*":               "1|" + problem,
 		} {
-			l := eventStream(t, Handler(own), localRequest("POST", "/api/functions/slow", "0", "Accept", accept))
+			l := eventStream(t, Handler(gateway), localRequest("POST", "/api/functions/slow", "0", "Accept", accept))
 			var lines []string
 			for l.lines.Scan() {
 				lines = append(lines, l.lines.Text())

@@ -12,40 +12,45 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// route is a kind of request to the interface.
+// route is one operation of the API. The OpenAPI document is generated from the routes.
 type route struct {
-	method string
-	path   string // below the prefix, such as "api/maps/{name}/{key}"
-	does   string // for the OpenAPI document, as all that is not a function
-	params []param
-	takes  any    // a value of the type of the body; nil: there is none
-	gives  any    // a value of the type of the answer
-	empty  string // when there is no answer; empty: there is always one
-	serve  func(context.Context, *call) (answer, error)
-	stream func(http.ResponseWriter, *call) error // in place of serve: it writes the answer itself
-	usual  time.Duration                          // the timeout, if it is not the usual one
+	method    string
+	path      string // relative to the prefix, such as "api/maps/{name}/{key}"
+	summary   string // for the OpenAPI document
+	params    []param
+	request   any    // a value of the request body's type; nil if there is no body
+	response  any    // a value of the response body's type
+	noContent string // description of the 204 response; empty if the route has none
+	serve     func(context.Context, *call) (response, error)
+	// stream is set instead of serve by routes that write the response themselves.
+	stream func(http.ResponseWriter, *call) error
+	// timeout is the default timeout of the route. Zero means defaultTimeout.
+	timeout time.Duration
 
-	conditional bool // it takes the headers If-Match and If-None-Match
-	claims      bool // it takes a job or a lock, so it ends when the client disconnects, also with an Idempotency-Key
+	// conditional is set if the route supports If-Match and If-None-Match.
+	conditional bool
+	// claims is set if the route claims a job or a lock. Such a request is canceled when its client disconnects, even
+	// if it has an Idempotency-Key.
+	claims bool
 
-	segments []string // of path
+	segments []string // path, split at slashes
 }
 
-// param is a parameter in the query of a request.
+// param describes a query parameter.
 type param struct {
-	name string
-	kind paramKind
-	does string
+	name        string
+	kind        paramKind
+	description string
 }
 
 type paramKind string
 
 const (
-	text   paramKind = "text"
-	texts  paramKind = "texts" // may be given several times
-	number paramKind = "number"
-	span   paramKind = "span" // a time.Duration
-	flag   paramKind = "flag"
+	stringParam   paramKind = "text"
+	stringsParam  paramKind = "texts" // may be repeated
+	intParam      paramKind = "number"
+	durationParam paramKind = "span" // parsed by time.ParseDuration
+	boolParam     paramKind = "flag"
 )
 
 const (
@@ -54,8 +59,8 @@ const (
 	keyParam   = "key"
 	keySegment = "{" + keyParam + "}"
 
-	// getSegment may end the path of a read that has keyParam. It gives the read a path of its own in the OpenAPI document,
-	// which cannot tell it from the listing by a query parameter.
+	// getSegment may end the path of a read that has keyParam. It gives the read a distinct path in the OpenAPI
+	// document, which cannot distinguish operations by their query parameters.
 	getSegment = "get"
 )
 
@@ -72,13 +77,13 @@ func (r *route) queryKeyPath() string {
 	}
 }
 
-// find returns the route for a request, and the parts of the path that stand for the names in it.
-func (s *site) find(method, path string, query url.Values) (*route, map[string]string, error) {
+// findRoute returns the route that matches a request, and the values of its path parameters.
+func (s *server) findRoute(method, path string, query url.Values) (*route, map[string]string, error) {
 	segments := strings.Split(path, "/")
 	for i, part := range segments {
 		var err error
 		if segments[i], err = url.PathUnescape(part); err != nil {
-			return nil, nil, wrongf("", "the path cannot be read: %v", err)
+			return nil, nil, invalidf("", "invalid path: %v", err)
 		}
 	}
 	if method == http.MethodHead {
@@ -95,15 +100,16 @@ func (s *site) find(method, path string, query url.Values) (*route, map[string]s
 		}
 	}
 	if allowed != nil {
-		return nil, nil, failf(functions.Unimplemented, "%s is not possible here, but %s", method, strings.Join(allowed, ", ")).with(http.StatusMethodNotAllowed)
+		return nil, nil, errorf(functions.Unimplemented, "method %s not allowed; use one of %s", method, strings.Join(allowed, ", ")).withStatus(http.StatusMethodNotAllowed)
 	}
 	if len(segments) > 1 && strings.TrimSuffix(segments[1], "s") == listKind.name {
-		return nil, nil, failf(functions.NotFound, "there is nothing at %.80q: a vec is a list here, at api/lists/NAME", path)
+		return nil, nil, errorf(functions.NotFound, "unknown path %.80q: the path of a vec is api/lists/NAME", path)
 	}
-	return nil, nil, failf(functions.NotFound, "there is nothing at %.80q: api/openapi.json has all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)
+	return nil, nil, errorf(functions.NotFound, "unknown path %.80q: api/openapi.json lists all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)
 }
 
-// match reports whether a path is one of the route. If the query has a key, the path has none.
+// match reports whether the path segments match r, and returns the path parameters. If the query contains a key, the
+// path must omit the key segment.
 func (r *route) match(segments []string, query url.Values) (map[string]string, bool) {
 	parts, rest := make(map[string]string), segments
 	given := false
@@ -128,35 +134,36 @@ func (r *route) match(segments []string, query url.Values) (map[string]string, b
 	return parts, len(rest) == 0 && given == query.Has(keyParam)
 }
 
-// call is a request to the interface, as its route handles it.
+// call holds the state of one API request.
 type call struct {
-	*site
-	http   *http.Request
-	out    http.ResponseWriter // nil if the client may be gone
-	sent   bool                // the route has written the answer itself
-	route  *route
-	parts  map[string]string // of the path
-	params map[string]any    // of the query, by their kinds
-	body   []byte
-	plain  bool    // the body is text of whatever type is wanted, not JSON
-	binary bool    // the body is bytes
-	opened *opened // the collection that the call is about
+	*server
+	http       *http.Request
+	w          http.ResponseWriter // nil if the call may outlive the HTTP request
+	sent       bool                // the route has written the response itself
+	route      *route
+	pathParams map[string]string // by name, unescaped
+	params     map[string]any    // parsed query parameters; read them with queryParam
+	body       []byte
+	plain      bool              // the Content-Type is neither JSON nor binary
+	binary     bool              // the Content-Type is application/octet-stream
+	collection *cachedCollection // set by openCollection, cleared by release
 }
 
-// timeoutParam is what all requests have that may wait.
-var timeoutParam = param{"timeout", span, "How long the request may wait, 10s if it is not given, and 5m at most."}
+// timeoutParam is accepted by every route that can block.
+var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s and the maximum is 5m."}
 
 const (
-	timeoutUsual = 10 * time.Second
-	timeoutMost  = 5 * time.Minute
+	defaultTimeout = 10 * time.Second
+	maxTimeout     = 5 * time.Minute
 )
 
-// parse reads the parameters of the query. It refuses those that the route does not have.
-func (c *call) parse(query url.Values) error {
+// parseQuery parses and validates the query parameters. It rejects parameters that the route does not declare.
+func (c *call) parseQuery(query url.Values) error {
 	c.params = make(map[string]any)
 	params := c.route.params
 	if query.Has(keyParam) {
-		params = append(slices.Clip(params), param{name: keyParam, kind: text}) // match has taken it
+		// already consumed by route.match
+		params = append(slices.Clip(params), param{name: keyParam, kind: stringParam})
 	}
 	for name, values := range query {
 		at := slices.IndexFunc(params, func(p param) bool { return p.name == name })
@@ -166,13 +173,13 @@ func (c *call) parse(query url.Values) error {
 				names = append(names, p.name)
 			}
 			if names == nil {
-				return wrongf(name, "there is no parameter %.40q", name)
+				return invalidf(name, "unknown parameter %.40q", name)
 			}
-			return wrongf(name, "there is no parameter %.40q, but %s", name, strings.Join(names, ", "))
+			return invalidf(name, "unknown parameter %.40q; valid parameters: %s", name, strings.Join(names, ", "))
 		}
 		kind := params[at].kind
-		if len(values) > 1 && kind != texts {
-			return wrongf(name, "%s is given %d times", name, len(values))
+		if len(values) > 1 && kind != stringsParam {
+			return invalidf(name, "parameter %s is repeated %d times", name, len(values))
 		}
 		v, err := kind.parse(name, values)
 		if err != nil {
@@ -180,11 +187,11 @@ func (c *call) parse(query url.Values) error {
 		}
 		c.params[name] = v
 	}
-	if get(c, "limit", limitUsual) == 0 {
-		return wrongf("limit", "limit is 0, want at least 1")
+	if queryParam(c, "limit", defaultLimit) == 0 {
+		return invalidf("limit", "limit must be at least 1")
 	}
-	if lease := get(c, "lease", leaseUsual); lease < leaseLeast {
-		return wrongf("lease", "a lease of %v is shorter than %v", lease, leaseLeast)
+	if lease := queryParam(c, "lease", defaultLease); lease < minLease {
+		return invalidf("lease", "lease %v is shorter than the minimum of %v", lease, minLease)
 	}
 	return nil
 }
@@ -192,27 +199,27 @@ func (c *call) parse(query url.Values) error {
 func (k paramKind) parse(name string, values []string) (any, error) {
 	v := values[0]
 	switch k {
-	case texts:
+	case stringsParam:
 		return values, nil
-	case number:
+	case intParam:
 		n, err := strconv.ParseUint(v, 10, 31)
 		if err != nil {
-			return nil, wrongf(name, "%s is %.40q, and must be a whole number from 0 on", name, v)
+			return nil, invalidf(name, "%s must be a non-negative integer, not %.40q", name, v)
 		}
 		return int(n), nil
-	case span:
+	case durationParam:
 		d, err := time.ParseDuration(v)
 		if err != nil || d < 0 {
-			return nil, wrongf(name, "%s is %.40q, and must be a time such as 30s, 1500ms or 5m", name, v)
+			return nil, invalidf(name, "%s must be a duration such as 30s, 1500ms or 5m, not %.40q", name, v)
 		}
 		return d, nil
-	case flag:
+	case boolParam:
 		if v == "" {
 			return true, nil
 		}
 		b, err := strconv.ParseBool(v)
 		if err != nil {
-			return nil, wrongf(name, "%s is %.40q, and must be true or false", name, v)
+			return nil, invalidf(name, "%s must be true or false, not %.40q", name, v)
 		}
 		return b, nil
 	default:
@@ -220,10 +227,10 @@ func (k paramKind) parse(name string, values []string) (any, error) {
 	}
 }
 
-// get returns a parameter of the query, or what it is if it is not given.
-func get[T any](c *call, name string, otherwise T) T {
+// queryParam returns the value of a parsed query parameter, or def if the request does not have it.
+func queryParam[T any](c *call, name string, def T) T {
 	if v, ok := c.params[name].(T); ok {
 		return v
 	}
-	return otherwise
+	return def
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// routes returns all routes. Of two that fit a path, the first counts.
+// routes returns all routes. If several match a request, the first is used.
 func routes() []*route {
 	all := slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), lockRoutes(), functionRoutes(), streamRoutes())
 	for _, r := range all {

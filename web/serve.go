@@ -18,110 +18,111 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// answer is what a route returns.
-type answer struct {
-	value any    // as JSON; nil: nothing
-	etag  string // of the value, with quotes; empty: none
+// response is the result of a route handler.
+type response struct {
+	value any    // encoded as JSON; nil means 204 No Content
+	etag  string // quoted ETag of the value; empty if there is none
 }
 
 // ServeHTTP implements http.Handler.
-func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.setDeadlines(w, r)()
-	harden(w.Header())
-	w.Header().Set(serverHeader, s.run)
+	setSecurityHeaders(w.Header())
+	w.Header().Set(serverHeader, s.id)
 	full := escapedPath(r.URL)
 	if !strings.HasPrefix(full, "/") {
-		full = "/" + full // http.StripPrefix("/mosaik/", …) takes the first slash, too
+		full = "/" + full // http.StripPrefix("/mosaik/", …) also removes the leading slash.
 	}
-	at, ok := strings.CutPrefix(full, s.options.prefix)
+	relPath, ok := strings.CutPrefix(full, s.options.prefix)
 	switch {
 	case !ok && full+"/" == s.options.prefix:
-		to := path.Base(s.options.prefix) + "/" // the page has addresses relative to its own
+		location := path.Base(s.options.prefix) + "/" // The page uses relative URLs, which need the trailing slash.
 		if r.URL.RawQuery != "" {
-			to += "?" + r.URL.RawQuery
+			location += "?" + r.URL.RawQuery
 		}
-		w.Header().Set("Location", to)
+		w.Header().Set("Location", location)
 		w.WriteHeader(http.StatusMovedPermanently)
 		return
 	case !ok:
 		http.NotFound(w, r)
 		return
-	case s.share(w, r):
+	case s.handleCORS(w, r):
 		return
-	case safe(r.Method) && at != "" && files[at] != nil:
-		files[at].serve(w, r)
+	case isSafeMethod(r.Method) && relPath != "" && files[relPath] != nil:
+		files[relPath].serve(w, r)
 		return
-	case safe(r.Method) && at == "" && s.signIn(w, r):
+	case isSafeMethod(r.Method) && relPath == "" && s.signIn(w, r):
 		return
 	}
-	err := s.enter(r, at)
-	if at != "" {
+	err := s.admit(r, relPath)
+	if relPath != "" {
 		if err == nil {
-			err = s.handle(w, r, at)
+			err = s.serveAPI(w, r, relPath)
 		}
 		if err != nil {
-			refuse(w, s.problemOf(r, err))
+			writeError(w, s.errorResponse(r, err))
 		}
 		return
 	}
 	switch p := (*problem)(nil); {
 	case err == nil:
 		files[""].serve(w, r)
-	case errors.As(err, &p) && p.httpStatus() == http.StatusUnauthorized && s.options.token != nil:
-		w.Header().Set("Content-Type", kindsOfFiles[".html"])
+	case errors.As(err, &p) && p.httpStatus() == http.StatusUnauthorized && s.options.tokenHash != nil:
+		w.Header().Set("Content-Type", contentTypes[".html"])
 		w.WriteHeader(http.StatusUnauthorized)
-		_, _ = io.WriteString(w, askToken)
+		_, _ = io.WriteString(w, loginPage)
 	default:
-		http.Error(w, err.Error(), explain(err).httpStatus())
+		http.Error(w, err.Error(), toProblem(err).httpStatus())
 	}
 }
 
-// setDeadlines limits how long the client may take for its body, which the server reads to the end before it answers, and to
-// read the answer. Routes that take longer set others. The function that it returns gives the client time for what the server
-// still has in its buffers at the end.
-func (s *site) setDeadlines(w http.ResponseWriter, r *http.Request) (end func()) {
-	control := http.NewResponseController(w) // where it has no deadlines, the server has others
+// setDeadlines sets the default deadlines for reading the request body, which net/http drains before it responds, and
+// for writing the response. Long-running routes extend them. The returned function sets a final write deadline for the
+// data that is still buffered when the handler returns.
+func (s *server) setDeadlines(w http.ResponseWriter, r *http.Request) (end func()) {
+	control := http.NewResponseController(w) // If deadlines are unsupported, the server's timeouts apply.
 	if r.ContentLength != 0 {
-		_ = control.SetReadDeadline(time.Now().Add(s.limits.upload)) // the server removes it when it has the body
+		// net/http clears it at the end of the body.
+		_ = control.SetReadDeadline(time.Now().Add(s.limits.uploadTimeout))
 	}
-	_ = control.SetWriteDeadline(time.Now().Add(s.limits.upload + s.limits.stall))
-	return func() { _ = control.SetWriteDeadline(time.Now().Add(s.limits.stall)) }
+	_ = control.SetWriteDeadline(time.Now().Add(s.limits.uploadTimeout + s.limits.writeTimeout))
+	return func() { _ = control.SetWriteDeadline(time.Now().Add(s.limits.writeTimeout)) }
 }
 
-// enter returns an error if the request may not be made, or not now.
-func (s *site) enter(r *http.Request, at string) error {
+// admit applies the rate limit and access control to a request, and starts the server on first use.
+func (s *server) admit(r *http.Request, relPath string) error {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	rate := s.rates.of(from.Addr(), &s.limits)
-	if at == followPath { // browsers do not try again after an error
-		ctx, cancel := context.WithTimeout(r.Context(), s.limits.upload)
+	limiter := s.rateLimiters.get(from.Addr(), &s.limits)
+	if relPath == followPath { // Wait instead of rejecting, because EventSource does not retry after an error status.
+		ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout)
 		defer cancel()
-		if rate.Wait(ctx) == nil {
-			rate = nil
+		if limiter.Wait(ctx) == nil {
+			limiter = nil
 		}
 	}
-	if rate != nil && !rate.Allow() {
-		return failf(functions.ResourceExhausted, "too many requests from this address: more than %v a second", s.limits.perSecond)
+	if limiter != nil && !limiter.Allow() {
+		return errorf(functions.ResourceExhausted, "rate limit exceeded: more than %v requests per second from this address", s.limits.perSecond)
 	}
-	if err := s.admit(r); err != nil {
+	if err := s.authorize(r); err != nil {
 		return err
 	}
 	return s.start()
 }
 
-// problemOf returns the response to a request that has failed. A write that names another server is never told to retry:
-// its client would conclude that no earlier attempt was applied.
-func (s *site) problemOf(r *http.Request, err error) *problem {
-	p := explain(err)
+// errorResponse returns the response to a failed request. A write addressed to another server never gets a retryable
+// status, because its client would conclude that no earlier attempt was applied.
+func (s *server) errorResponse(r *http.Request, err error) *problem {
+	p := toProblem(err)
 	if status := p.httpStatus(); status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
 		if other := s.checkServer(r); other != nil {
-			return explain(other)
+			return toProblem(other)
 		}
 	}
 	return p
 }
 
-// refuse answers with a problem.
-func refuse(w http.ResponseWriter, p *problem) {
+// writeError writes p as the response.
+func writeError(w http.ResponseWriter, p *problem) {
 	h := w.Header()
 	switch status := p.httpStatus(); status {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
@@ -129,11 +130,11 @@ func refuse(w http.ResponseWriter, p *problem) {
 	case http.StatusUnauthorized:
 		h.Set("WWW-Authenticate", "Bearer")
 	}
-	send(w, p.httpStatus(), answer{value: p})
+	writeJSON(w, p.httpStatus(), response{value: p})
 }
 
-// send writes an answer.
-func send(w http.ResponseWriter, status int, a answer) {
+// writeJSON writes a response with a JSON body, or 204 if it has no value.
+func writeJSON(w http.ResponseWriter, status int, a response) {
 	h := w.Header()
 	h.Set("Cache-Control", "private, no-cache")
 	if a.etag != "" {
@@ -149,195 +150,200 @@ func send(w http.ResponseWriter, status int, a answer) {
 	if err := out.Encode(a.value); err != nil {
 		b.Reset()
 		status = http.StatusInternalServerError
-		_ = out.Encode(&problem{Code: codeName(functions.Internal), Message: "the answer has no JSON: " + err.Error(), Effect: unknown})
+		_ = out.Encode(&problem{Code: codeName(functions.Internal), Message: "cannot encode the response as JSON: " + err.Error(), Effect: effectUnknown})
 	}
 	h.Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_, _ = w.Write(b.Bytes()) // the client is gone
+	_, _ = w.Write(b.Bytes()) // An error means that the client has disconnected.
 }
 
-// offer answers with the methods that a path has for this client: the page offers no changes where none are allowed.
-func (s *site) offer(w http.ResponseWriter, at string, query url.Values) error {
+// serveOptions responds to OPTIONS with the methods allowed for a path. The page uses it to hide its editing controls
+// when the API is read-only.
+func (s *server) serveOptions(w http.ResponseWriter, relPath string, query url.Values) error {
 	var allow []string
-	var missing error
+	var notFound error
 	exists := false
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
-		if _, _, err := s.find(method, at, query); err != nil {
-			missing = err
+		if _, _, err := s.findRoute(method, relPath, query); err != nil {
+			notFound = err
 			continue
 		}
 		exists = true
-		if safe(method) || !s.options.readOnly {
+		if isSafeMethod(method) || !s.options.readOnly {
 			allow = append(allow, method)
 		}
 	}
 	if !exists {
-		return missing
+		return notFound
 	}
 	w.Header().Set("Allow", strings.Join(append(allow, http.MethodOptions), ", "))
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }
 
-// handle has a request to the interface done by its route.
-func (s *site) handle(w http.ResponseWriter, r *http.Request, at string) error {
+// serveAPI dispatches an API request to its route. If it returns an error, the caller writes the response.
+func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string) error {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return wrongf("", "the query cannot be read: %v", err)
+		return invalidf("", "invalid query: %v", err)
 	}
 	if err := checkOriginalPath(r); err != nil {
 		return err
 	}
 	if r.Method == http.MethodOptions {
-		return s.offer(w, at, query)
+		return s.serveOptions(w, relPath, query)
 	}
-	route, parts, err := s.find(r.Method, at, query)
+	route, parts, err := s.findRoute(r.Method, relPath, query)
 	if err != nil {
 		return err
 	}
-	c := &call{site: s, http: r, out: w, route: route, parts: parts}
-	c.warnOfKeyInPath(query)
-	if err := c.parse(query); err != nil {
+	c := &call{server: s, http: r, w: w, route: route, pathParams: parts}
+	c.warnKeyInPath(query)
+	if err := c.parseQuery(query); err != nil {
 		return err
 	}
-	if err := c.conditions(); err != nil {
+	if err := c.checkConditionsSupported(); err != nil {
 		return err
 	}
 	if route.stream != nil {
 		return route.stream(w, c)
 	}
-	free, err := c.enter()
+	free, err := c.acquireSlots()
 	if err != nil {
 		return err
 	}
-	c.allowTime()
-	var a answer
-	if err := s.checkServer(r); err != nil { // after the body was read, so that a client that is still sending gets the response
+	c.extendWriteDeadline()
+	var res response
+	// Checked after reading the body, so that a client that is still sending gets the response.
+	if err := s.checkServer(r); err != nil {
 		free()
 		return err
 	}
-	if key := r.Header.Get("Idempotency-Key"); key != "" && !safe(r.Method) {
-		a, err = s.once.do(r.Context(), c, key, free)
+	if key := r.Header.Get("Idempotency-Key"); key != "" && !isSafeMethod(r.Method) {
+		res, err = s.idempotency.do(r.Context(), c, key, free)
 	} else {
 		defer free()
-		a, err = c.run(r.Context())
+		res, err = c.run(r.Context())
 	}
 	switch {
 	case err != nil:
 		return err
 	case c.sent:
-	case safe(r.Method) && a.etag != "" && r.Header.Get("If-None-Match") == a.etag:
-		w.Header().Set("ETag", a.etag)
+	case isSafeMethod(r.Method) && res.etag != "" && r.Header.Get("If-None-Match") == res.etag:
+		w.Header().Set("ETag", res.etag)
 		w.WriteHeader(http.StatusNotModified)
 	default:
-		send(w, http.StatusOK, a)
+		writeJSON(w, http.StatusOK, res)
 	}
 	return nil
 }
 
-// enter waits for nothing: it takes a place among the requests that are handled, and reads the body. The function that it
-// returns gives back the place, and that of a large body.
-func (c *call) enter() (free func(), err error) {
+// acquireSlots takes a request slot, or fails immediately if none is free, and reads the request body. The returned
+// function releases the slot and any large-body slot.
+func (c *call) acquireSlots() (free func(), err error) {
 	select {
-	case c.busy <- struct{}{}:
+	case c.requestSlots <- struct{}{}:
 	default:
-		return nil, failf(functions.ResourceExhausted, "%d requests are under way, which is the limit", c.limits.requests)
+		return nil, errorf(functions.ResourceExhausted, "too many requests in flight: the limit is %d", c.limits.requests)
 	}
-	leave := func() { <-c.busy }
-	if safe(c.http.Method) {
-		return leave, nil
+	releaseSlot := func() { <-c.requestSlots }
+	if isSafeMethod(c.http.Method) {
+		return releaseSlot, nil
 	}
-	drop, err := c.read(c.out)
+	releaseBody, err := c.readBody(c.w)
 	if err != nil {
-		leave()
+		releaseSlot()
 		return nil, err
 	}
 	return func() {
-		drop()
-		leave()
+		releaseBody()
+		releaseSlot()
 	}, nil
 }
 
-// allowTime moves the write deadline, so that the request has its whole timeout from now on.
-func (c *call) allowTime() {
-	_ = http.NewResponseController(c.out).SetWriteDeadline(time.Now().Add(c.limits.upload + c.timeout() + c.limits.stall))
+// extendWriteDeadline moves the write deadline so that the request has its full timeout from this moment.
+func (c *call) extendWriteDeadline() {
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(c.limits.uploadTimeout + c.timeout() + c.limits.writeTimeout))
 }
 
-// timeout returns how long the request may take.
+// timeout returns the total time allowed for the request, including the wait parameter.
 func (c *call) timeout() time.Duration {
-	usual := timeoutUsual
-	if c.route.usual != 0 {
-		usual = c.route.usual
+	def := defaultTimeout
+	if c.route.timeout != 0 {
+		def = c.route.timeout
 	}
-	return min(get(c, "timeout", usual), timeoutMost) + c.wait()
+	return min(queryParam(c, "timeout", def), maxTimeout) + c.wait()
 }
 
 // wait returns how long the client wants to wait for a job or a lock.
-func (c *call) wait() time.Duration { return min(get(c, "wait", time.Duration(0)), timeoutMost) }
+func (c *call) wait() time.Duration { return min(queryParam(c, "wait", time.Duration(0)), maxTimeout) }
 
-// run calls the route. Its context ends with the site, too.
-func (c *call) run(ctx context.Context) (answer, error) {
+// run calls the route handler with the request's timeout. If the call fails because the cached handle has an outdated
+// schema, run retries once with a new handle.
+func (c *call) run(ctx context.Context) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout())
 	defer cancel()
-	ctx, end := c.within(ctx)
-	defer end()
+	ctx, stop := c.requestContext(ctx)
+	defer stop()
 	defer c.release()
 	a, err := c.route.serve(ctx, c)
-	if err != nil && c.outgrown(err) {
-		c.shelf.retire(c.opened)
+	if err != nil && c.hasStaleSchema(err) {
+		c.handles.retire(c.collection)
 		c.release()
 		a, err = c.route.serve(ctx, c)
 	}
 	if err != nil {
-		err = c.why(err)
+		err = c.annotate(err)
 	}
 	return a, err
 }
 
-// within returns a context that ends with the site, too.
-func (s *site) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, end := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(s.life, func() { end(context.Cause(s.life)) })
+// requestContext returns a child of ctx that is also canceled when the server closes.
+func (s *server) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(s.baseCtx, func() { cancel(context.Cause(s.baseCtx)) })
 	return ctx, func() {
 		stop()
-		end(nil)
+		cancel(nil)
 	}
 }
 
-// lasting returns a context for a request that may take as long as the client waits, unless it says how long.
-func (c *call) lasting() (context.Context, context.CancelFunc) {
-	ctx, end := c.within(c.http.Context())
-	most, given := c.params["timeout"].(time.Duration)
+// streamContext returns the context for a streaming response. It has a deadline only if the request has a timeout
+// parameter.
+func (c *call) streamContext() (context.Context, context.CancelFunc) {
+	ctx, stop := c.requestContext(c.http.Context())
+	timeout, given := c.params["timeout"].(time.Duration)
 	if !given {
-		return ctx, end
+		return ctx, stop
 	}
-	ctx, cancel := context.WithTimeout(ctx, most)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	return ctx, func() {
 		cancel()
-		end()
+		stop()
 	}
 }
 
-// read reads the body. The function that it returns frees the place of a large one.
-func (c *call) read(w http.ResponseWriter) (free func(), err error) {
+// readBody reads the request body into c.body. A large body first waits for a slot, which the returned function
+// releases.
+func (c *call) readBody(w http.ResponseWriter) (free func(), err error) {
 	free = func() {}
 	header := c.http.Header.Get("Content-Type")
 	kind, _, err := mime.ParseMediaType(header)
 	if header != "" && err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) {
-		return nil, wrongf("Content-Type", "the header Content-Type is %.80q, want one type, such as application/json", header)
+		return nil, invalidf("Content-Type", "invalid Content-Type %.80q; send a single type, such as application/json", header)
 	}
 	c.binary = kind == "application/octet-stream"
 	c.plain = !c.binary && kind != "application/json" && !strings.HasSuffix(kind, "+json")
 	in := http.MaxBytesReader(w, c.http.Body, c.limits.body)
-	c.body, err = io.ReadAll(io.LimitReader(in, c.limits.small))
-	if err == nil && int64(len(c.body)) == c.limits.small {
-		wait := time.NewTimer(c.limits.upload / 2) // the other half is for the rest of the body
+	c.body, err = io.ReadAll(io.LimitReader(in, c.limits.smallBody))
+	if err == nil && int64(len(c.body)) == c.limits.smallBody {
+		wait := time.NewTimer(c.limits.uploadTimeout / 2) // Leave half of the time for the rest of the body.
 		defer wait.Stop()
 		select {
-		case c.large <- struct{}{}:
-			free = func() { <-c.large }
+		case c.largeBodySlots <- struct{}{}:
+			free = func() { <-c.largeBodySlots }
 		case <-wait.C:
-			return nil, failf(functions.ResourceExhausted, "%d requests with large bodies are under way, which is the limit", c.limits.large)
+			return nil, errorf(functions.ResourceExhausted, "too many requests with large bodies in flight: the limit is %d", c.limits.largeBodies)
 		case <-c.http.Context().Done():
 			return nil, context.Cause(c.http.Context())
 		}
@@ -350,10 +356,10 @@ func (c *call) read(w http.ResponseWriter) (free func(), err error) {
 	}
 	free()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, failf(functions.DeadlineExceeded, "the body did not arrive within %v", c.limits.upload).with(http.StatusRequestTimeout)
+		return nil, errorf(functions.DeadlineExceeded, "the body did not arrive within %v", c.limits.uploadTimeout).withStatus(http.StatusRequestTimeout)
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, failf(functions.ResourceExhausted, "the body is longer than %d bytes", c.limits.body).with(http.StatusRequestEntityTooLarge)
+		return nil, errorf(functions.ResourceExhausted, "the body is larger than %d bytes", c.limits.body).withStatus(http.StatusRequestEntityTooLarge)
 	}
-	return nil, failf(functions.InvalidArgument, "the body cannot be read: %v", err)
+	return nil, errorf(functions.InvalidArgument, "cannot read the body: %v", err)
 }

@@ -9,78 +9,78 @@ import (
 	"github.com/mosaik-go/mosaik/internal/monitor"
 )
 
-// watcher has the state of the network. It begins to watch when the state is first asked for.
-type watcher struct {
+// lazyWatcher holds the watcher of the network's status, which is started by the first request that needs it.
+type lazyWatcher struct {
 	mu   sync.Mutex
 	live *monitor.Watcher
 }
 
-// watched returns the watcher of the site, or nil if the site has ended.
-func (s *site) watched() *monitor.Watcher {
-	s.watcher.mu.Lock()
-	defer s.watcher.mu.Unlock()
-	if s.watcher.live == nil && s.life.Err() == nil {
+// liveWatcher returns the status watcher, starting it if necessary. It returns nil if the server closed before that.
+func (s *server) liveWatcher() *monitor.Watcher {
+	s.statusWatcher.mu.Lock()
+	defer s.statusWatcher.mu.Unlock()
+	if s.statusWatcher.live == nil && s.baseCtx.Err() == nil {
 		w := monitor.Start(s.net)
-		if !s.background(func() {
-			<-s.life.Done()
+		if !s.spawn(func() {
+			<-s.baseCtx.Done()
 			w.Close()
 		}) {
 			w.Close()
 			return nil
 		}
-		s.watcher.live = w
+		s.statusWatcher.live = w
 	}
-	return s.watcher.live
+	return s.statusWatcher.live
 }
 
-var briefParam = param{"brief", flag, fmt.Sprintf("With the status: only the latest %d events, instead of all that the server remembers.", monitor.EventsBrief)}
+var briefParam = param{"brief", boolParam, fmt.Sprintf("Include only the latest %d events in the status, instead of all that the server has stored.", monitor.EventsBrief)}
 
 func statusRoutes() []*route {
 	return []*route{
-		{method: "GET", path: "api/status", does: "Show the nodes, groups, streams and functions of the network, what is wrong and what has happened", serve: getStatus, gives: monitor.State{},
+		{method: "GET", path: "api/status", summary: "Show the nodes, groups, streams and functions of the network, with current problems and recent events", serve: getStatus, response: monitor.State{},
 			params: []param{briefParam}},
 	}
 }
 
-func getStatus(ctx context.Context, c *call) (answer, error) {
+func getStatus(ctx context.Context, c *call) (response, error) {
 	for {
-		w := c.watched()
+		w := c.liveWatcher()
 		if w == nil {
-			return answer{}, context.Cause(c.life)
+			return response{}, context.Cause(c.baseCtx)
 		}
-		state, changed := w.State(get(c, "brief", false))
+		state, changed := w.State(queryParam(c, "brief", false))
 		if state != nil {
-			return answer{value: json.RawMessage(state)}, nil
+			return response{value: json.RawMessage(state)}, nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return answer{}, context.Cause(ctx)
+			return response{}, context.Cause(ctx)
 		}
 	}
 }
 
-// followStatus follows the state of the network. Only the latest one counts.
-func (w *follower) followStatus() (*following, error) {
-	name, brief := "status", get(w.call, "brief", false)
+// subscribeStatus subscribes to the status of the network. A slow subscriber skips to the latest status.
+func (s *subscriber) subscribeStatus() (*subscription, error) {
+	name, brief := "status", queryParam(s.call, "brief", false)
 	if brief {
 		name = "status, brief"
 	}
-	source, err := w.hub.use(name, func(s *source) error {
-		s.feed.keep = 1
-		watched := w.watched()
-		if watched == nil {
-			return context.Cause(w.life)
+	source, err := s.hub.open(name, func(src *source) error {
+		src.feed.maxEvents = 1
+		watcher := s.liveWatcher()
+		if watcher == nil {
+			return context.Cause(s.baseCtx)
 		}
-		w.hub.background(s, func() {
-			for s.life.Err() == nil {
-				state, changed := watched.State(brief)
+		s.hub.spawn(src, func() {
+			for src.ctx.Err() == nil {
+				state, changed := watcher.State(brief)
 				if state != nil {
-					s.feed.publish(note{body: `"kind":"status","value":` + string(state) + `}`})
+					src.feed.publish(event{body: `"kind":"status","value":` + string(state) + `}`})
 				}
 				select {
 				case <-changed:
-				case <-s.life.Done():
+				case <-src.ctx.Done():
 				}
 			}
 		})
@@ -89,8 +89,8 @@ func (w *follower) followStatus() (*following, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &following{source: source, feed: source.feed, at: "-", recover: func(f *following, lost uint64, _ bool) error {
-		f.next += lost
+	return &subscription{source: source, feed: source.feed, position: "-", catchUp: func(sub *subscription, lost uint64, _ bool) error {
+		sub.next += lost
 		return nil
 	}}, nil
 }

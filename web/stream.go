@@ -20,25 +20,25 @@ import (
 
 func streamRoutes() []*route {
 	return []*route{
-		{method: "GET", path: "api/streams", does: "List the streams that nodes produce", serve: listStreams, gives: names{}},
-		{method: "POST", path: "api/streams/{name}", does: "Publish the body as an item, once there is a consumer", serve: publish, takes: anyValue{}, gives: outcome{},
+		{method: "GET", path: "api/streams", summary: "List the streams that nodes produce", serve: listStreams, response: names{}},
+		{method: "POST", path: "api/streams/{name}", summary: "Publish the request body as an item; waits for a consumer", serve: publish, request: anyValue{}, response: outcome{},
 			params: []param{timeoutParam}},
 	}
 }
 
-func listStreams(_ context.Context, c *call) (answer, error) {
-	return answer{value: names{c.offered(streamsOf)}}, nil
+func listStreams(_ context.Context, c *call) (response, error) {
+	return response{value: names{c.advertised(streamsOf)}}, nil
 }
 
-func publish(ctx context.Context, c *call) (answer, error) {
-	name := input.Text(c.parts["name"])
-	p, err := c.producers.take(name)
+func publish(ctx context.Context, c *call) (response, error) {
+	name := input.Text(c.pathParams["name"])
+	p, err := c.producers.get(name)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
-	defer c.producers.leave(p, name)
+	defer c.producers.put(p)
 	if err := c.awaitStream(ctx, p, name); err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	switch {
 	case c.plain:
@@ -53,241 +53,201 @@ func publish(ctx context.Context, c *call) (answer, error) {
 	}
 	if err != nil {
 		if s := p.Status(); ctx.Err() != nil && s.Reason != "" {
-			if unknown := c.unknown(p, name); unknown != nil {
+			if unknown := c.checkStreamExists(p, name); unknown != nil {
 				s.Reason = unknown.Error()
 			}
 			err = fmt.Errorf("%w: %s", streams.ErrOffline, s.Reason)
 		}
-		return answer{}, err
+		return response{}, err
 	}
-	return answer{value: outcome{OK: true}}, nil
+	return response{value: outcome{OK: true}}, nil
 }
 
-// firstConsumer is how long a new producer has to find a consumer before its stream's name is said to be wrong.
-const firstConsumer = 2 * time.Second
+// firstConsumerTimeout is how long a new producer waits for a consumer before its stream is reported as unknown.
+const firstConsumerTimeout = 2 * time.Second
 
-// awaitStream waits until another node has the stream of a producer, and returns an error if none has after a short
-// time. So a name with a mistake in it is refused soon, and leaves no stream behind. For a consumer that comes later a
-// client has to set a timeout.
+// awaitStream waits briefly for a consumer, and returns an error if no other node has the stream. A mistyped name
+// therefore fails quickly and leaves no producer behind. A client that expects a consumer to start later skips this check
+// by setting the timeout parameter.
 func (c *call) awaitStream(ctx context.Context, p *producer, name string) error {
-	if _, patient := c.params["timeout"]; patient || p.used() {
+	if _, hasTimeout := c.params["timeout"]; hasTimeout || p.wanted() {
 		return nil
 	}
-	young := looksFor - time.Since(c.net.Discovery().Catalog().Local().StartedAt())
-	first, cancel := context.WithTimeout(ctx, max(firstConsumer, young))
+	waitCtx, cancel := context.WithTimeout(ctx, max(firstConsumerTimeout, c.remainingDiscovery()))
 	defer cancel()
-	_ = p.When().Subscribed(first)
+	_ = p.When().Subscribed(waitCtx)
 	if ctx.Err() != nil {
-		return nil // Send says why
+		return nil // Send reports the error.
 	}
-	return c.unknown(p, name)
+	return c.checkStreamExists(p, name)
 }
 
-// unknown returns an error if no other node has the stream of a producer.
-func (c *call) unknown(p *producer, name string) error {
-	if p.used() {
+// checkStreamExists returns an error if nothing but p uses the stream.
+func (c *call) checkStreamExists(p *producer, name string) error {
+	if p.wanted() {
 		return nil
 	}
 	for range c.net.Discovery().Catalog().WithStream(id.Of(name)) {
 		return nil
 	}
-	others := slices.DeleteFunc(c.offered(streamsOf), func(other string) bool { return other == name })
-	return missing("stream", name, others)
+	others := slices.DeleteFunc(c.advertised(streamsOf), func(other string) bool { return other == name })
+	return unknownName("stream", name, others)
 }
 
-// producers are the producers of streams to which clients publish. Requests share them.
-type producers struct {
-	site *site
-	mu   sync.Mutex
-	open map[string]*producer
+// producerCache holds the producers through which clients publish. All requests for a stream share one producer.
+type producerCache struct {
+	refCache[string, *producer]
+	server *server
 }
 
+// producer is a cached stream producer.
 type producer struct {
+	refCount[string]
 	*streams.JSONProducer
-	known atomic.Bool // see used
-	users int
-	since time.Time // when there were no users any more
+	everWanted atomic.Bool // caches a true result of wanted
 }
 
-// used reports whether the program or a consumer has the stream, too, or had it once.
-func (p *producer) used() bool {
-	if !p.known.Load() {
+// close waits for slow consumers. It ignores the error, because each publisher has already received the result of its send.
+func (p *producer) close() { p.Close() }
+
+// wanted reports whether a consumer has ever tried to subscribe, or the local program also produces the stream. A producer
+// that is not wanted closes with its last user.
+func (p *producer) wanted() bool {
+	if !p.everWanted.Load() {
 		if s := p.Status(); len(s.Channels)+len(s.Refused) > 0 {
-			p.known.Store(true)
+			p.everWanted.Store(true)
 		}
 	}
-	return p.known.Load()
+	return p.everWanted.Load()
 }
 
-// take returns the producer of a stream. It must be given back with leave.
-func (f *producers) take(name string) (*producer, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	p := f.open[name]
-	if p == nil {
-		if most := f.site.limits.streams; len(f.open) >= most && !f.dropLocked() {
-			return nil, failf(functions.ResourceExhausted, "clients publish to %d streams, which is the limit", most)
+// get returns the producer of a stream, creating it if necessary. The caller must pass it to put when it is done. If the
+// cache is full, get evicts the least recently used idle producer.
+func (pc *producerCache) get(name string) (*producer, error) {
+	return pc.acquire(name, func() (*producer, error) {
+		if limit := pc.server.limits.streams; len(pc.entries) >= limit {
+			oldest, ok := pc.evictLocked()
+			if !ok {
+				return nil, errorf(functions.ResourceExhausted, "clients are publishing to too many streams: the limit is %d", limit)
+			}
+			pc.server.spawn(oldest.close)
 		}
-		known := f.site.net.Discovery().Me().HasStream(id.Of(name)) // by the program
-		in, err := streams.ProduceJSON(f.site.net, name)
+		producedLocally := pc.server.net.Discovery().Me().HasStream(id.Of(name))
+		inner, err := streams.ProduceJSON(pc.server.net, name)
 		if err != nil {
 			return nil, err
 		}
-		p = &producer{JSONProducer: in}
-		if p.known.Store(known); f.open == nil {
-			f.open = make(map[string]*producer)
-		}
-		f.open[name] = p
-	}
-	p.users++
-	return p, nil
+		p := &producer{JSONProducer: inner}
+		p.everWanted.Store(producedLocally)
+		return p, nil
+	})
 }
 
-// dropLocked closes the producer that was not used for the longest time. It returns false if all are in use.
-func (f *producers) dropLocked() bool {
-	var oldest string
-	for name, p := range f.open {
-		if p.users == 0 && (oldest == "" || p.since.Before(f.open[oldest].since)) {
-			oldest = name
-		}
-	}
-	p := f.open[oldest]
-	if p == nil {
-		return false
-	}
-	delete(f.open, oldest)
-	f.site.background(func() { p.Close() })
-	return true
-}
-
-// leave gives a producer back. One that no consumer has found ends with its last user.
-func (f *producers) leave(p *producer, name string) {
-	f.mu.Lock()
-	p.users--
-	p.since = time.Now()
-	over := p.users == 0 && !p.used() && f.open[name] == p
-	if over {
-		delete(f.open, name)
-	}
-	f.mu.Unlock()
-	if over {
-		p.Close()
+// put releases a producer after get.
+func (pc *producerCache) put(p *producer) {
+	if pc.release(p) {
+		p.close()
 	}
 }
 
-// sweep closes producers that are not used any more, or all.
-func (f *producers) sweep(all bool) {
-	var unused []*producer
-	f.mu.Lock()
-	for name, p := range f.open {
-		if all || p.users == 0 && time.Since(p.since) > idleMost {
-			unused = append(unused, p)
-			delete(f.open, name)
-		}
-	}
-	f.mu.Unlock()
-	var closing sync.WaitGroup
-	for _, p := range unused {
-		closing.Go(func() { p.Close() }) // it waits for slow consumers; those who publish know what was not sent
-	}
-	closing.Wait()
-}
+// streamWatch runs one consumer of a stream and publishes the items to all of its subscribers.
+type streamWatch struct {
+	source   *source
+	consumer *streams.Consumer[json.RawMessage]
+	epoch    string // random prefix that distinguishes the positions of this watch from all others
 
-// heard is a stream that clients follow.
-type heard struct {
-	source *source
-	in     *streams.Consumer[json.RawMessage]
-	run    string // tells the numbers of its notes from those of others
-
-	mu      sync.Mutex // makes numbers and positions agree; guards the following fields
+	mu      sync.Mutex // guards the following fields, and keeps next equal to the feed's next sequence number
 	next    uint64
-	offline string // why there is no producer; empty: there is one, or it is not known yet
+	offline string // why there is no producer; empty if there is one or it is not known yet
 }
 
-// followStream follows a stream. What comes while a client reconnects is kept for it.
-func (w *follower) followStream(name, at string) (*following, error) {
-	source, err := w.hub.use("streams/"+input.Text(name), func(s *source) error {
-		x := &heard{source: s, run: strings.ToLower(rand.Text()[:8])}
-		in, err := streams.ConsumeJSON(w.net, name, streams.OnGap(x.gap), streams.OnlineWhen(streams.AtLeast(1)))
+// subscribeStream subscribes to a stream. The feed buffers the items that arrive while a client reconnects.
+func (s *subscriber) subscribeStream(name, at string) (*subscription, error) {
+	source, err := s.hub.open("streams/"+input.Text(name), func(src *source) error {
+		w := &streamWatch{source: src, epoch: strings.ToLower(rand.Text()[:8])}
+		consumer, err := streams.ConsumeJSON(s.net, name, streams.OnGap(w.gap), streams.OnlineWhen(streams.AtLeast(1)))
 		if err != nil {
 			return err
 		}
-		x.in, s.more = in, x
-		w.hub.background(s, func() {
-			defer in.Close()
-			x.receive(w.site)
+		w.consumer, src.impl = consumer, w
+		s.hub.spawn(src, func() {
+			defer consumer.Close()
+			w.receive(s.server)
 		})
-		w.site.background(func() { x.tellOffline(w.site, input.Text(name)) })
+		s.server.spawn(func() { w.reportOffline(s.server, input.Text(name)) })
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &following{source: source, feed: source.feed, at: at, recover: source.more.(*heard).recover}, nil
+	return &subscription{source: source, feed: source.feed, position: at, catchUp: source.impl.(*streamWatch).catchUp}, nil
 }
 
-func (x *heard) publish(body string) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.next++
-	x.source.feed.publish(note{body: body, at: x.at(x.next)})
+func (w *streamWatch) publish(body string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.next++
+	w.source.feed.publish(event{body: body, position: w.position(w.next)})
 }
 
-func (x *heard) at(next uint64) string { return x.run + "." + strconv.FormatUint(next, 36) }
+// position encodes the position of a subscriber whose next event has the sequence number next.
+func (w *streamWatch) position(next uint64) string {
+	return w.epoch + "." + strconv.FormatUint(next, 36)
+}
 
-// receive publishes the items until the source closes.
-func (x *heard) receive(s *site) {
+// receive publishes the stream's items until the source closes.
+func (w *streamWatch) receive(s *server) {
 	for {
-		item, from, err := x.in.RecvFrom(x.source.life)
+		item, from, err := w.consumer.RecvFrom(w.source.ctx)
 		if err != nil {
 			return
 		}
-		name, _ := quoted(s.net.Discovery().Describe(from))
-		x.publish(`"kind":"item","value":` + string(compact(item)) + `,"from":` + string(name) + `}`)
+		name, _ := jsonString(s.net.Discovery().Describe(from))
+		w.publish(`"kind":"item","value":` + string(compact(item)) + `,"from":` + string(name) + `}`)
 	}
 }
 
-func (x *heard) gap(g streams.Gap) { x.publish(gapBody(g.Lost, g.Cause.String())) }
+func (w *streamWatch) gap(g streams.Gap) { w.publish(gapBody(g.Lost, g.Cause.String())) }
 
-// gapBody says that something is missing. lost is zero if it is not known how much.
+// gapBody returns the body of an event that reports lost items. lost is zero if their number is unknown.
 func gapBody(lost uint64, why string) string {
-	text, _ := quoted(why)
+	text, _ := jsonString(why)
 	if lost == 0 {
 		return `"kind":"gap","why":` + string(text) + `}`
 	}
 	return `"kind":"gap","lost":` + strconv.FormatUint(lost, 10) + `,"why":` + string(text) + `}`
 }
 
-// firstProducer is how long a new consumer has to find a producer before its followers are told that there is none.
-const firstProducer = 2 * time.Second
+// firstProducerTimeout is how long a new consumer waits for a producer before its stream is reported as offline.
+const firstProducerTimeout = 2 * time.Second
 
-// tellOffline tells the followers when there is no producer, and when there is one again.
-func (x *heard) tellOffline(s *site, name string) {
-	when := x.in.When()
-	first, cancel := context.WithTimeout(x.source.life, firstProducer)
-	_ = when.Online(first)
+// reportOffline notifies the subscribers whenever the stream loses its last producer or has a producer again.
+func (w *streamWatch) reportOffline(s *server, name string) {
+	when := w.consumer.When()
+	ctx, cancel := context.WithTimeout(w.source.ctx, firstProducerTimeout)
+	_ = when.Online(ctx)
 	cancel()
-	for when.Offline(x.source.life) == nil {
-		x.setOffline(reasonOf(x.in.Status(), name, s.offered(streamsOf)))
-		if when.Online(x.source.life) != nil {
+	for when.Offline(w.source.ctx) == nil {
+		w.setOffline(offlineReason(w.consumer.Status(), name, s.advertised(streamsOf)))
+		if when.Online(w.source.ctx) != nil {
 			return
 		}
-		x.setOffline("")
+		w.setOffline("")
 	}
 }
 
-func (x *heard) setOffline(why string) {
-	x.mu.Lock()
-	x.offline = why
-	x.mu.Unlock()
-	x.publish(offlineNote(why).body)
+func (w *streamWatch) setOffline(why string) {
+	w.mu.Lock()
+	w.offline = why
+	w.mu.Unlock()
+	w.publish(offlineEvent(why).body)
 }
 
-// reasonOf says why a consumer has no producer. There are streams of these names.
-func reasonOf(s streams.Status, name string, names []string) string {
+// offlineReason explains why a consumer with the status s has no producer. names lists the streams of the network.
+func offlineReason(s streams.Status, name string, names []string) string {
 	switch {
 	case !slices.Contains(names, name):
-		return missing("stream", name, names).Error()
+		return unknownName("stream", name, names).Error()
 	case len(s.Refused) > 0:
 		return fmt.Sprint(s.Refused[0])
 	case s.Reason != "":
@@ -299,30 +259,30 @@ func reasonOf(s streams.Status, name string, names []string) string {
 	}
 }
 
-// recover implements following.recover.
-func (x *heard) recover(f *following, lost uint64, fresh bool) error {
+// catchUp implements subscription.catchUp. Lost items cannot be fetched again, so the subscriber receives a gap event.
+func (w *streamWatch) catchUp(sub *subscription, lost uint64, fresh bool) error {
 	if !fresh {
-		f.next += lost
-		return f.write(note{body: gapBody(lost, "the client was too slow"), at: x.at(f.next)})
+		sub.next += lost
+		return sub.write(event{body: gapBody(lost, "the client was too slow"), position: w.position(sub.next)})
 	}
-	next := f.feed.next()
-	run, number, _ := strings.Cut(f.at, ".")
-	if n, err := strconv.ParseUint(number, 36, 64); err == nil && run == x.run && n <= next {
-		f.next = n
+	next := sub.feed.next()
+	epoch, number, _ := strings.Cut(sub.position, ".")
+	if n, err := strconv.ParseUint(number, 36, 64); err == nil && epoch == w.epoch && n <= next {
+		sub.next = n
 		return nil
 	}
-	missed := f.at != ""
-	f.next = next
-	if f.at = x.at(next); missed {
-		if err := f.write(note{body: gapBody(0, "the events since then are not kept here")}); err != nil {
+	missed := sub.position != ""
+	sub.next = next
+	if sub.position = w.position(next); missed {
+		if err := sub.write(event{body: gapBody(0, "this server does not have the events after the given ID")}); err != nil {
 			return err
 		}
 	}
-	x.mu.Lock()
-	why := x.offline
-	x.mu.Unlock()
-	if err := f.write(note{body: `"kind":"ready"}`}); err != nil || why == "" {
+	w.mu.Lock()
+	why := w.offline
+	w.mu.Unlock()
+	if err := sub.write(event{body: `"kind":"ready"}`}); err != nil || why == "" {
 		return err
 	}
-	return f.write(offlineNote(why))
+	return sub.write(offlineEvent(why))
 }

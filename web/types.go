@@ -9,116 +9,84 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// Times for collections that no program has given types yet.
-const (
-	declares   = time.Second // that a program with Go types may take to declare them once it is there
-	lookForAny = 20 * time.Millisecond
-)
+// declareTimeout is how long a first write waits for a Go program to declare the types of a collection.
+const declareTimeout = time.Second
 
-// typed is schema for a write. A collection that no program has given types gets those of firstTypes.
-func (c *call) typed(ctx context.Context) (*collections.Status, error) {
-	if s, err := c.declared(ctx, declares); s != nil || err != nil {
+// ensureTypes returns the types of the call's collection for a write. If no program declares them within
+// declareTimeout, it declares the types that inferTypes chooses.
+func (c *call) ensureTypes(ctx context.Context) (*collections.Status, error) {
+	if s, err := c.awaitTypes(ctx, declareTimeout); s != nil || err != nil {
 		return s, err
 	}
-	declare, err := c.firstTypes()
+	declare, err := c.inferTypes()
 	if err != nil {
 		return nil, err
 	}
-	opts := append([]collections.Option{collections.Observer()}, c.options.own[c.opened.place]...)
-	h, err := declare(c.net, c.opened.place.name, opts...)
+	opts := append([]collections.Option{collections.Observer()}, c.options.collections[c.collection.key]...)
+	h, err := declare(c.net, c.collection.key.name, opts...)
 	if err != nil {
 		return nil, err
 	}
 	defer h.Close()
-	return c.declared(ctx, timeoutMost)
+	return c.awaitTypes(ctx, maxTimeout)
 }
 
-// declared waits until the collection has types. It returns nil if it has none after a time.
-func (c *call) declared(ctx context.Context, wait time.Duration) (*collections.Status, error) {
-	for end := time.Now().Add(wait); ; {
-		if s := c.schema(); s.Values != nil {
-			return s, nil
-		}
-		if time.Now().After(end) {
-			return nil, nil
-		}
-		select {
-		case <-time.After(lookForAny):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
+// awaitTypes waits for the collection's types to be declared. It returns nil and no error if wait elapses first.
+func (c *call) awaitTypes(ctx context.Context, wait time.Duration) (*collections.Status, error) {
+	if c.schema().Values == nil && !jsoncollection.AwaitTypes(ctx, c.collection.handle, wait) {
+		return nil, context.Cause(ctx)
 	}
+	return c.schema(), nil
 }
 
-// opener opens a collection.
-type opener func(*mosaik.Network, string, ...collections.Option) (handle, error)
-
-// firstTypes returns an opener with the types that the call, as the first write, gives to its collection. The values are
-// numbers if the body is one and is declared as JSON or is to be added. Otherwise they are text.
-func (c *call) firstTypes() (opener, error) {
-	kind, body := c.opened.place.kind, c.bodyText()
+// inferTypes returns an opener that declares the types implied by the first write to a collection. The values are
+// numbers if the body is a number and is either sent as JSON or an increment. Otherwise they are strings.
+func (c *call) inferTypes() (jsoncollection.Opener, error) {
+	kind, body := c.collection.key.kind, c.trimmedBody()
 	adds := strings.HasSuffix(c.route.path, "/add")
 	if kind == setKind.name || !adds && (c.plain || c.binary || isString(body)) {
-		return withValues[string](kind), nil
+		return jsoncollection.Typed[string](kind), nil
 	}
 	if json.Valid(body) {
 		if _, err := strconv.ParseInt(string(body), 10, 64); err == nil {
-			return withValues[int64](kind), nil
+			return jsoncollection.Typed[int64](kind), nil
 		}
 		if _, err := strconv.ParseFloat(string(body), 64); err == nil {
-			return withValues[float64](kind), nil
+			return jsoncollection.Typed[float64](kind), nil
 		}
 	}
 	if adds {
-		return nil, wrongf("", "the amount is to be a number, not %.40q", body)
+		return nil, invalidf("", "the amount must be a number, not %.40q", body)
 	}
-	return nil, wrongf("", "the %s %q has no types yet, and a first write must be text or a number: only a Go program can declare other types. "+
-		"To store an object without one, send its JSON as a string", kind, c.opened.place.name)
+	return nil, invalidf("", "the %s %q has no types yet, so the first write must be a string or a number: only a Go program can declare other types. "+
+		"To store an object without a Go program, send its JSON as a string", kind, c.collection.key.name)
 }
 
-// withValues returns an opener for a kind with values of the type V, text as keys and whole numbers as priorities.
-func withValues[V any](kind string) opener {
-	switch kind {
-	case mapKind.name:
-		return opening(collections.NewMap[string, V])
-	case listKind.name:
-		return opening(collections.NewVec[V])
-	case cellKind.name:
-		return opening(collections.NewCell[V])
-	case onceKind.name:
-		return opening(collections.NewOnce[V])
-	case queueKind.name:
-		return opening(collections.NewPriorityQueue[int, string, V])
-	default:
-		return opening(collections.NewSet[string])
-	}
-}
-
-// bodyText returns the body without a byte-order mark and white space around it.
-func (c *call) bodyText() []byte { return bytes.TrimSpace(input.WithoutMark(c.body)) }
+// trimmedBody returns the request body without a byte-order mark and surrounding white space.
+func (c *call) trimmedBody() []byte { return bytes.TrimSpace(input.WithoutMark(c.body)) }
 
 func isString(text []byte) bool { return json.Valid(text) && text[0] == '"' }
 
-// textAdvice is added to the errors that needsOtherThanText reports.
-const textAdvice = ". The type was set by the first write or by a Go program, and cannot be changed. " +
-	"For numbers use a new collection, and write a number first, as application/json. Send an object as a string with its JSON"
+// stringTypeAdvice is appended to the errors that rejectedByStringType detects.
+const stringTypeAdvice = ". The type was set by the first write or by a Go program, and cannot be changed. " +
+	"For numbers, use a new collection and write a number first, as application/json. To store an object, send its JSON as a string"
 
-// needsOtherThanText reports whether a write has failed because the values of its collection are text.
-func (c *call) needsOtherThanText(err error) bool {
-	if c.opened == nil {
+// rejectedByStringType reports whether a write failed because the collection's values are strings.
+func (c *call) rejectedByStringType(err error) bool {
+	if c.collection == nil {
 		return false
 	}
-	body := c.bodyText()
+	body := c.trimmedBody()
 	other := errors.Is(err, codec.ErrValue) && !c.plain && !c.binary && json.Valid(body) && !isString(body)
 	if !other && !errors.Is(err, collections.ErrNotNumbers) {
 		return false
 	}
 	values := c.schema().Values
-	return len(values) > 0 && description(values[0]) == "string"
+	return len(values) > 0 && jsoncollection.TypeDescription(values[0]) == "string"
 }

@@ -7,20 +7,20 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// The first write to a collection without types sets them: text or numbers.
+// The first write to an untyped collection declares its values as strings or numbers.
 func TestFirstWriteSetsTypes(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	type text = collections.JSON
 	for _, name := range []string{"stock", "hits", "prices", "notes"} {
 		must[*collections.Map[text, text]](t)(collections.NewMap[text, text](program, name, collections.Voter()))
 	}
 	must[*collections.Cell[text]](t)(collections.NewCell[text](program, "count", collections.Voter()))
-	c := serve(t, own)
+	c := serve(t, gateway)
 	asJSON := []string{"Content-Type", "application/json"}
-	var all sync.WaitGroup // each first write waits a second for a Go program
+	var all sync.WaitGroup // Each first write waits a second for a Go program, so run them concurrently.
 	all.Go(func() {
-		c.want(400, "only a Go program", "PUT", "api/maps/stock/a", `{"n":1}`, asJSON...) // it sets no types
+		c.want(400, "only a Go program", "PUT", "api/maps/stock/a", `{"n":1}`, asJSON...) // declares no types
 		c.want(200, `"ok":false`, "PUT", "api/maps/stock/a", "12", asJSON...)
 		c.want(200, `{"value":13,`, "POST", "api/maps/stock/a/add", "")
 		c.want(400, "int64", "PUT", "api/maps/stock/a", "1.5", asJSON...)
@@ -40,11 +40,11 @@ func TestFirstWriteSetsTypes(t *testing.T) {
 	all.Wait()
 }
 
-// The command and the page say "vec" where the paths have "lists".
+// The command and the page use "vec" where the API has "lists", so errors point to the correct path.
 func TestVecsAreLists(t *testing.T) {
 	t.Parallel()
-	_, own := pair(t)
-	c := serve(t, own)
+	_, gateway := twoNodes(t)
+	c := serve(t, gateway)
 	c.want(404, "api/lists", "GET", "api/vecs/messages", "")
 	c.want(404, "api/lists", "GET", "api/vec", "")
 	c.want(400, "lists", "GET", "api/follow?of=vecs/messages", "")

@@ -10,58 +10,55 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// raw is a JSON text within an answer.
-func raw(text collections.JSON) json.RawMessage {
-	if text == "" { // there is no value
+// rawJSON embeds a JSON value in a response. The empty value is encoded as null.
+func rawJSON(text collections.JSON) json.RawMessage {
+	if text == "" {
 		return nil
 	}
 	return json.RawMessage(text)
 }
 
-// etagOf returns what tells a value from others.
+// etagOf returns the quoted ETag of a value.
 func etagOf(text collections.JSON) string {
 	sum := sha256.Sum256([]byte(text))
 	return `"` + hex.EncodeToString(sum[:8]) + `"`
 }
 
-// description returns that of a type as a collection has it, such as "string" for "postcard/1 string".
-func description(typ string) string {
-	_, d, _ := strings.Cut(typ, " ")
-	return d
-}
-
-// fromPath returns a key or an element in a path as JSON: text as it is where the type is a string.
-func fromPath(typ, part string) (collections.JSON, error) {
-	if description(typ) != "string" && json.Valid([]byte(part)) {
+// parseKey converts a key, element or priority from a URL to JSON. It quotes the input if typ is a string type or the
+// input is not valid JSON.
+func parseKey(typ, part string) (collections.JSON, error) {
+	if jsoncollection.TypeDescription(typ) != "string" && json.Valid([]byte(part)) {
 		return collections.JSON(part), nil
 	}
-	return quoted(part)
+	return jsonString(part)
 }
 
-// value returns the body as JSON of a type. Text that is not declared as JSON is taken as it is where the type is a string or
-// bytes, and where it is no JSON, such as a time. Only bytes keep a byte-order mark.
-func (c *call) value(typ string) (collections.JSON, error) {
-	kind := description(typ)
+// bodyAs converts the request body to JSON for the type typ. A body that is not declared as JSON is used literally if
+// typ is a string or bytes, or if it is not valid JSON, such as a timestamp. A byte-order mark is removed unless the
+// body is treated as raw bytes.
+func (c *call) bodyAs(typ string) (collections.JSON, error) {
+	kind := jsoncollection.TypeDescription(typ)
 	switch {
 	case kind == "[]u8" && (c.plain || c.binary):
 		b, err := json.Marshal(c.body) // Base64
 		return collections.JSON(b), err
 	case kind == "string" && c.binary:
-		return quoted(string(c.body))
+		return jsonString(string(c.body))
 	}
 	text := input.WithoutMark(c.body)
 	if c.plain && (kind == "string" || !json.Valid(text)) {
-		return quoted(string(text))
+		return jsonString(string(text))
 	}
 	return collections.JSON(text), nil
 }
 
-// canonical returns a key in a path as the collection of the call writes it.
-func (c *call) canonical(part string) (collections.JSON, error) {
+// canonicalKey converts a key from a URL to the exact JSON that the collection uses for it in changes.
+func (c *call) canonicalKey(part string) (collections.JSON, error) {
 	keys := c.schema().Keys
-	key, err := fromPath(keys, part)
+	key, err := parseKey(keys, part)
 	if err != nil || keys == "" {
 		return key, err
 	}
@@ -78,7 +75,7 @@ func (c *call) canonical(part string) (collections.JSON, error) {
 	return collections.JSON(text), err
 }
 
-// compact returns a JSON text without white space between its parts, so that it is on one line.
+// compact returns text on a single line, removing insignificant white space if necessary.
 func compact(text json.RawMessage) json.RawMessage {
 	if bytes.IndexByte(text, '\n') < 0 && bytes.IndexByte(text, '\r') < 0 {
 		return text
@@ -90,10 +87,10 @@ func compact(text json.RawMessage) json.RawMessage {
 	return b.Bytes()
 }
 
-// quoted returns text as a JSON string.
-func quoted(s string) (collections.JSON, error) {
+// jsonString encodes s as a JSON string. It fails if s is not valid UTF-8.
+func jsonString(s string) (collections.JSON, error) {
 	if err := input.CheckUTF8([]byte(s)); err != nil {
-		return "", wrongf("", "%v", err)
+		return "", invalidf("", "%v", err)
 	}
 	b, err := json.Marshal(s)
 	return collections.JSON(b), err

@@ -9,53 +9,54 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// watch reads the changes of a collection for all its followers.
-type watch struct {
-	kind   *kind
-	opened *opened
-	source *source
+// collectionWatch runs one Watch on a collection and publishes the changes to all of its subscribers.
+type collectionWatch struct {
+	kind       *kind
+	collection *cachedCollection
+	source     *source
 
 	mu      sync.Mutex
-	keys    map[collections.JSON]*keyFeed // of followers of one key
-	offline string                        // why it takes no writes; empty: it does
+	keys    map[collections.JSON]*keyFeed // feeds for subscribers of a single key
+	offline string                        // why the collection is offline; empty while it is online
 }
 
-// keyFeed has the changes of one key.
+// keyFeed is the feed of changes to one key. Its users count is guarded by collectionWatch.mu.
 type keyFeed struct {
 	*feed
 	users int
 }
 
-const keyKeep = 64 // notes of one key
+const maxKeyEvents = 64 // size of a keyFeed
 
-// noPosition is a position that no collection has: Watch answers with a Reset and all elements.
+// noPosition is a position that no collection has. Watch responds to it with a Reset and all elements.
 const noPosition = ^collections.Version(0)
 
-// position returns the place of a follower in a collection, for the id of events.
-func position(resume, version collections.Version) string {
+// formatPosition encodes a subscriber's position in a collection for an event ID.
+func formatPosition(resume, version collections.Version) string {
 	return strconv.FormatUint(uint64(resume), 36) + "." + strconv.FormatUint(uint64(version), 36)
 }
 
 // resetPosition is the position of a subscriber whose copy is incomplete. It does not parse, so every server of every
-// release responds to it with a reset. An empty position would mean "from now on" with the parameter changes.
+// release responds to it with a reset. With the changes parameter, an empty position would skip the current contents.
 const resetPosition = "reset"
 
-// resetNote starts a reset. Its position applies until the subscriber has received "ready".
-var resetNote = note{body: `"kind":"reset"}`, at: resetPosition}
+// resetEvent starts a reset. Its position applies until the subscriber has received "ready".
+var resetEvent = event{body: `"kind":"reset"}`, position: resetPosition}
 
-// positionAfter returns the position of a subscriber that has received c. previous is the resume of the change before c.
+// positionAfter returns the position of a subscriber that has received c. previous is the resume position of the
+// preceding change.
 //
-// A subscriber that reconnects in the middle of a write gets all changes of that write again. That would corrupt the copy
-// of a list, whose changes are not idempotent, so such a subscriber gets a reset.
-func (x *watch) positionAfter(c *change, previous collections.Version) string {
-	if x.kind == listKind && c.resume == previous {
+// A subscriber that reconnects in the middle of a write gets all changes of that write again. That would corrupt the
+// copy of a list, whose changes are not idempotent, so such a subscriber gets a reset.
+func (w *collectionWatch) positionAfter(c *change, previous collections.Version) string {
+	if w.kind == listKind && c.resume == previous {
 		return resetPosition
 	}
-	return position(c.resume, c.version)
+	return formatPosition(c.resume, c.version)
 }
 
-// parsePosition is the opposite of position. What is no position is that of a new follower, and so is a plain version: it does
-// not say of which history it is.
+// parsePosition is the inverse of formatPosition. It returns noPosition for malformed input, and also for a plain
+// version, which does not identify a history.
 func parsePosition(at string) (resume, version collections.Version) {
 	a, b, _ := strings.Cut(at, ".")
 	r, err1 := strconv.ParseUint(a, 36, 64)
@@ -66,252 +67,254 @@ func parsePosition(at string) (resume, version collections.Version) {
 	return collections.Version(r), collections.Version(v)
 }
 
-// followCollection follows a collection, or one key of it.
-func (w *follower) followCollection(ctx context.Context, k *kind, parts []string, at string) (*following, error) {
-	defer w.release()
-	if _, err := open[handle](ctx, w.named(parts[0]), k); err != nil {
-		return nil, w.why(err)
+// subscribeCollection subscribes to the collection named parts[0] or, if parts[1] exists, to that key in it.
+func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []string, at string) (*subscription, error) {
+	defer s.release()
+	if _, err := openCollection[handle](ctx, s.withName(parts[0]), k); err != nil {
+		return nil, s.annotate(err)
 	}
-	o := w.opened
-	source, err := w.hub.use(k.path+"/"+o.place.name, func(s *source) error {
-		w.shelf.hold(o) // for the time that the source is open
-		x := &watch{kind: k, opened: o, source: s}
-		s.more = x
+	o := s.collection
+	source, err := s.hub.open(k.path+"/"+o.key.name, func(src *source) error {
+		s.handles.retain(o) // released when the source closes
+		w := &collectionWatch{kind: k, collection: o, source: src}
+		src.impl = w
 		from := o.Resume()
-		w.hub.background(s, func() {
-			defer w.shelf.leave(o)
-			x.run(from)
+		s.hub.spawn(src, func() {
+			defer s.handles.put(o)
+			w.run(from)
 		})
-		w.site.background(x.tellOffline)
+		s.server.spawn(w.reportOffline)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	x := source.more.(*watch)
-	f := &following{source: source, feed: source.feed, at: at, recover: x.catchUp}
+	w := source.impl.(*collectionWatch)
+	sub := &subscription{source: source, feed: source.feed, position: at, catchUp: w.catchUp}
 	if len(parts) == 1 {
-		return f, nil
+		return sub, nil
 	}
-	key, err := w.canonical(parts[1])
+	key, err := s.canonicalKey(parts[1])
 	if err != nil {
-		w.hub.leave(source)
+		s.hub.release(source)
 		return nil, err
 	}
-	own := x.key(key)
-	f.feed, f.leave = own.feed, func() { x.leaveKey(key) }
-	f.recover = func(f *following, _ uint64, fresh bool) error { return x.catchUpKey(f, key, fresh) }
-	return f, nil
+	kf := w.acquireKey(key)
+	sub.feed, sub.cleanup = kf.feed, func() { w.releaseKey(key) }
+	sub.catchUp = func(sub *subscription, _ uint64, fresh bool) error { return w.catchUpKey(sub, key, fresh) }
+	return sub, nil
 }
 
-// named sets which collection the call is about.
-func (w *follower) named(name string) *call {
-	w.parts = map[string]string{"name": name}
-	return w.call
+// withName sets the name of the collection that the call addresses, and returns the call.
+func (s *subscriber) withName(name string) *call {
+	s.pathParams = map[string]string{"name": name}
+	return s.call
 }
 
-// run publishes the changes after a position.
-func (x *watch) run(from collections.Version) {
+// run publishes the changes after the position from until the source closes.
+func (w *collectionWatch) run(from collections.Version) {
 	lost := false
-	for c := range x.kind.watch(x.source.life, x.opened.handle, from) {
+	for c := range w.kind.watch(w.source.ctx, w.collection.handle, from) {
 		previous := from
 		from = c.resume
 		if c.kind == collections.Reset {
-			lost = true // each follower reads the elements at its own pace
+			lost = true // Do not publish the elements; each subscriber reads them at its own pace.
 		}
 		if lost {
 			if c.resume != noPosition {
 				lost = false
-				x.each(func(_ collections.JSON, f *feed) { f.lose() })
+				w.eachFeed(func(_ collections.JSON, f *feed) { f.invalidate() })
 			}
 			continue
 		}
-		n := note{body: c.body(), at: x.positionAfter(&c, previous), version: c.version}
-		x.source.feed.publish(n)
-		x.mu.Lock()
+		n := event{body: c.eventBody(), position: w.positionAfter(&c, previous), version: c.version}
+		w.source.feed.publish(n)
+		w.mu.Lock()
 		if c.kind == collections.Cleared {
-			for _, f := range x.keys {
+			for _, f := range w.keys {
 				f.publish(n)
 			}
-		} else if f := x.keys[c.key]; f != nil {
+		} else if f := w.keys[c.key]; f != nil {
 			f.publish(n)
 		}
-		x.mu.Unlock()
+		w.mu.Unlock()
 	}
-	x.each(func(_ collections.JSON, f *feed) { f.end() })
+	w.eachFeed(func(_ collections.JSON, f *feed) { f.close() })
 }
 
-// each calls do with all feeds. The key is empty for that of the whole collection.
-func (x *watch) each(do func(collections.JSON, *feed)) {
-	do("", x.source.feed)
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for key, f := range x.keys {
+// eachFeed calls do for the collection's feed, with an empty key, and for every key feed.
+func (w *collectionWatch) eachFeed(do func(collections.JSON, *feed)) {
+	do("", w.source.feed)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for key, f := range w.keys {
 		do(key, f.feed)
 	}
 }
 
-// tellOffline tells the followers when the collection takes no writes any more, and when it does again.
-func (x *watch) tellOffline() {
-	ctx, when := x.source.life, x.opened.When()
+// reportOffline notifies the subscribers whenever the collection goes offline or comes back online.
+func (w *collectionWatch) reportOffline() {
+	ctx, when := w.source.ctx, w.collection.When()
 	for when.Offline(ctx) == nil {
-		x.setOffline(x.opened.Status().Reason)
+		w.setOffline(w.collection.Status().Reason)
 		if when.Online(ctx) != nil {
 			return
 		}
-		x.setOffline("")
+		w.setOffline("")
 	}
 }
 
-func (x *watch) setOffline(why string) {
-	x.mu.Lock()
-	x.offline = why
-	x.mu.Unlock()
-	x.each(func(_ collections.JSON, f *feed) { f.publish(offlineNote(why)) })
+func (w *collectionWatch) setOffline(why string) {
+	w.mu.Lock()
+	w.offline = why
+	w.mu.Unlock()
+	w.eachFeed(func(_ collections.JSON, f *feed) { f.publish(offlineEvent(why)) })
 }
 
-// offlineNote says whether something is offline, and why.
-func offlineNote(why string) note {
+// offlineEvent returns an offline event with the reason why, or an online event if why is empty.
+func offlineEvent(why string) event {
 	if why == "" {
-		return note{body: `"kind":"online"}`}
+		return event{body: `"kind":"online"}`}
 	}
-	text, _ := quoted(strings.ToValidUTF8(why, "?"))
-	return note{body: `"kind":"offline","why":` + string(text) + `}`}
+	text, _ := jsonString(strings.ToValidUTF8(why, "?"))
+	return event{body: `"kind":"offline","why":` + string(text) + `}`}
 }
 
-// key returns the feed of a key.
-func (x *watch) key(key collections.JSON) *keyFeed {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	f := x.keys[key]
+// acquireKey returns the feed of a key, creating it if necessary. The caller must call releaseKey.
+func (w *collectionWatch) acquireKey(key collections.JSON) *keyFeed {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f := w.keys[key]
 	if f == nil {
-		f = &keyFeed{feed: newFeed(x.source.feed.waker, keyKeep, feedSize)}
-		if x.keys == nil {
-			x.keys = make(map[collections.JSON]*keyFeed)
+		f = &keyFeed{feed: newFeed(w.source.feed.waker, maxKeyEvents, maxFeedBytes)}
+		if w.keys == nil {
+			w.keys = make(map[collections.JSON]*keyFeed)
 		}
-		x.keys[key] = f
+		w.keys[key] = f
 	}
 	f.users++
 	return f
 }
 
-func (x *watch) leaveKey(key collections.JSON) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if f := x.keys[key]; f != nil {
+func (w *collectionWatch) releaseKey(key collections.JSON) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if f := w.keys[key]; f != nil {
 		if f.users--; f.users == 0 {
-			delete(x.keys, key)
+			delete(w.keys, key)
 		}
 	}
 }
 
-// done is a context that has ended. With it Watch returns what there is and does not wait.
-var done = func() context.Context {
+// canceledContext makes Watch return the available changes without waiting for more.
+var canceledContext = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// now returns where a follower that joins now is. The position is taken first: a follower that returns with it may get a
-// change again, and misses none.
-func (x *watch) now() (resume, version collections.Version) {
-	return x.opened.Resume(), x.opened.Version()
+// currentPosition returns the position of a new subscriber. It reads the resume position before the version, so a
+// subscriber that reconnects may receive a change twice but never misses one.
+func (w *collectionWatch) currentPosition() (resume, version collections.Version) {
+	return w.collection.Resume(), w.collection.Version()
 }
 
-// catchUp sends what a follower has missed: the changes since its position, which this node has kept, or all elements.
-func (x *watch) catchUp(f *following, _ uint64, fresh bool) error {
-	f.next = f.feed.next()
-	resume, now := x.now()
-	if fresh && f.at == "" && get(f.client.call, "changes", false) {
-		f.seen = now
-		return x.ready(f, position(resume, now))
+// catchUp implements subscription.catchUp for a whole collection. It sends the changes since the subscriber's position
+// if the node still has them, and otherwise all elements.
+func (w *collectionWatch) catchUp(sub *subscription, _ uint64, fresh bool) error {
+	sub.next = sub.feed.next()
+	resume, now := w.currentPosition()
+	if fresh && sub.position == "" && queryParam(sub.client.call, "changes", false) {
+		sub.seen = now
+		return w.sendReady(sub, formatPosition(resume, now))
 	}
-	return x.resume(f, fresh, now, func(c *change) bool { return true }, nil)
+	return w.resume(sub, fresh, now, func(c *change) bool { return true }, nil)
 }
 
-// catchUpKey is catchUp for the followers of one key.
-func (x *watch) catchUpKey(f *following, key collections.JSON, fresh bool) error {
-	f.next = f.feed.next()
-	resume, now := x.now()
+// catchUpKey implements subscription.catchUp for a single key.
+func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON, fresh bool) error {
+	sub.next = sub.feed.next()
+	resume, now := w.currentPosition()
 	current := func() error {
-		version, value := x.kind.get(x.opened.handle, key)
-		f.seen = version
-		if err := f.write(resetNote); err != nil {
+		version, value := w.kind.get(w.collection.handle, key)
+		sub.seen = version
+		if err := sub.write(resetEvent); err != nil {
 			return err
 		}
 		if value != "" {
 			c := change{kind: collections.Put, key: key, new: value}
-			if err := f.write(note{body: c.body()}); err != nil {
+			if err := sub.write(event{body: c.eventBody()}); err != nil {
 				return err
 			}
 		}
-		return x.ready(f, position(resume, version))
+		return w.sendReady(sub, formatPosition(resume, version))
 	}
-	if f.at == "" {
-		if get(f.client.call, "changes", false) {
-			f.seen = now
-			return x.ready(f, position(resume, now))
+	if sub.position == "" {
+		if queryParam(sub.client.call, "changes", false) {
+			sub.seen = now
+			return w.sendReady(sub, formatPosition(resume, now))
 		}
 		return current()
 	}
-	return x.resume(f, fresh, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
+	return w.resume(sub, fresh, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
 }
 
-// resume sends the changes since the position of a follower that concern it. If this node does not have them any more, it
-// sends all elements, or calls reset instead, if that is not nil. now is a version that this node had reached before.
-func (x *watch) resume(f *following, fresh bool, now collections.Version, concerns func(*change) bool, reset func() error) error {
-	from, seen := parsePosition(f.at)
-	f.seen = 0 // what follows is sent in any case
-	seen, all := max(seen, now), false
+// resume sends the changes since the subscriber's position for which matches returns true. If the node no longer has
+// those changes, resume calls reset or, if reset is nil, sends all elements. now is a version that the replica had
+// reached before the call.
+func (w *collectionWatch) resume(sub *subscription, fresh bool, now collections.Version, matches func(*change) bool, reset func() error) error {
+	from, seen := parsePosition(sub.position)
+	sub.seen = 0 // Disable duplicate suppression for the events below.
+	seen, isReset := max(seen, now), false
 	at := ""
-	for c := range x.kind.watch(done, x.opened.handle, from) {
+	for c := range w.kind.watch(canceledContext, w.collection.handle, from) {
 		if c.kind == collections.Reset {
-			if all = true; reset != nil {
+			if isReset = true; reset != nil {
 				return reset()
 			}
-			seen = c.version // perhaps in another history, which has fewer
+			seen = c.version // The reset may come from another history with lower versions.
 		}
 		seen = max(seen, c.version)
-		n := note{body: c.body()}
+		n := event{body: c.eventBody()}
 		switch {
-		case all:
-			n.at, at = resetPosition, position(c.resume, c.version)
+		case isReset:
+			n.position, at = resetPosition, formatPosition(c.resume, c.version)
 		case c.resume != noPosition:
-			at = x.positionAfter(&c, from)
-			n.at = at
+			at = w.positionAfter(&c, from)
+			n.position = at
 		}
 		from = c.resume
-		if concerns(&c) {
-			if err := f.write(n); err != nil {
+		if matches(&c) {
+			if err := sub.write(n); err != nil {
 				return err
 			}
 		}
 	}
-	f.seen = seen
-	if all {
-		return x.ready(f, at)
+	sub.seen = seen
+	if isReset {
+		return w.sendReady(sub, at)
 	}
 	if at != "" {
-		f.at = at
+		sub.position = at
 	}
-	return x.state(f)
+	return w.sendOnlineState(sub)
 }
 
-// ready tells a follower that it has everything up to a position.
-func (x *watch) ready(f *following, at string) error {
-	if err := f.write(note{body: `"kind":"ready"}`, at: at}); err != nil {
+// sendReady notifies a subscriber that it is up to date at the position at.
+func (w *collectionWatch) sendReady(sub *subscription, at string) error {
+	if err := sub.write(event{body: `"kind":"ready"}`, position: at}); err != nil {
 		return err
 	}
-	return x.state(f)
+	return w.sendOnlineState(sub)
 }
 
-// state tells a follower that the collection is offline, or online again, unless it knows.
-func (x *watch) state(f *following) error {
-	x.mu.Lock()
-	why := x.offline
-	x.mu.Unlock()
-	if f.off == (why != "") {
+// sendOnlineState sends an offline or online event if the state differs from the last state sent.
+func (w *collectionWatch) sendOnlineState(sub *subscription) error {
+	w.mu.Lock()
+	why := w.offline
+	w.mu.Unlock()
+	if sub.offline == (why != "") {
 		return nil
 	}
-	return f.write(offlineNote(why))
+	return sub.write(offlineEvent(why))
 }

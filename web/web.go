@@ -20,29 +20,30 @@ import (
 type Option func(*options) error
 
 type options struct {
-	prefix    string // begins and ends with a slash
-	token     []byte // digest of the token; nil: there is none
-	readOnly  bool
-	authorize func(*http.Request) error
-	origins   []string
-	cross     *http.CrossOriginProtection
-	own       map[place][]collections.Option // of collections that need some
+	prefix      string // starts and ends with a slash
+	tokenHash   []byte // SHA-256 of the token; nil if no token is required
+	readOnly    bool
+	authorize   func(*http.Request) error
+	origins     []string
+	crossOrigin *http.CrossOriginProtection
+	collections map[collectionKey][]collections.Option // set by Collection
 }
 
-// Handler returns a handler for the page and the interface of a network. Make one and keep it: it shares what it opens
-// between requests. It opens collections when they are asked for, and closes them when they were not used for five
-// minutes. It ends with the network, and answers 503 from then on.
+// Handler returns an HTTP handler that serves the dashboard and the API of a network. Create it once and reuse it,
+// because its requests share collection handles. It opens a collection on first use and closes it after five idle
+// minutes. After the network is closed, the handler responds with 503.
 //
-// If an option is invalid, the handler answers all requests with 500 and the reason, and the log of the node has it.
+// If an option is invalid, Handler logs the error to the node's logger and returns a handler that responds to every
+// request with 500 and that error.
 func Handler(net *mosaik.Network, opts ...Option) http.Handler {
-	s := newSite(net)
+	s := newServer(net)
 	for i, opt := range opts {
 		err := fmt.Errorf("web: option %d is nil", i)
 		if opt != nil {
 			err = opt(&s.options)
 		}
 		if err != nil {
-			node.Of(net).Logger.Error("the web interface is off: an option is invalid", "err", err)
+			node.Of(net).Logger.Error("web handler disabled: invalid option", "err", err)
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 			})
@@ -55,33 +56,36 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 func Prefix(path string) Option {
 	return func(o *options) error {
 		if !strings.HasPrefix(path, "/") {
-			return fmt.Errorf("web: Prefix: %q does not begin with a slash", path)
+			return fmt.Errorf("web: Prefix: %q does not start with a slash", path)
 		}
 		o.prefix = strings.TrimRight((&url.URL{Path: path}).EscapedPath(), "/") + "/"
 		return nil
 	}
 }
 
-// MinTokenLength is the minimum length of a [Token], in bytes. Random ones of this length cannot be guessed.
+// MinTokenLength is the minimum length of a [Token], in bytes. A random token of this length cannot be guessed.
 const MinTokenLength = 16
 
-// Token requires a token from all clients, and lets them be on other machines. Programs send it in the header
-// "Authorization: Bearer TOKEN". A browser gets a cookie from the address of the page with "?token=TOKEN" behind it. The
-// token has at least [MinTokenLength] characters. Serve with TLS where others can read the traffic.
+// Token requires every client to present token, and allows clients on other hosts. Programs send the header
+// "Authorization: Bearer TOKEN". A browser opens the page once with "?token=TOKEN" and receives a cookie. The token
+// must have at least [MinTokenLength] bytes. Use TLS on untrusted networks.
 func Token(token string) Option {
 	return func(o *options) error {
 		if token = input.Setting(token); len(token) < MinTokenLength {
 			return fmt.Errorf("web: Token: the token has %d characters, want at least %d", len(token), MinTokenLength)
 		}
 		sum := sha256.Sum256([]byte(token))
-		o.token = sum[:]
+		o.tokenHash = sum[:]
 		return nil
 	}
 }
 
-// Authorize lets the application decide who may use the handler, for instance by its own login. accept is called for each
-// request, also concurrently, and takes the place of [Token]: requests that it returns nil for are allowed from any machine.
-// Others are answered with 403 and the text of the error, or with the status of its code if it is a [functions.Error].
+// Authorize delegates access control to the application, for example to its login. It takes precedence over [Token].
+// accept is called for each request except those for static assets and CORS preflights, and must be safe for concurrent
+// use.
+//
+// If accept returns nil, the request is allowed from any host. Otherwise the response has the error's message and the
+// status 403 or, for a [functions.Error], the status that corresponds to its code.
 func Authorize(accept func(*http.Request) error) Option {
 	return func(o *options) error {
 		if accept == nil {
@@ -92,7 +96,7 @@ func Authorize(accept func(*http.Request) error) Option {
 	}
 }
 
-// ReadOnly refuses all requests that may change something, calls of functions included.
+// ReadOnly rejects all requests that can have side effects, including function calls.
 func ReadOnly() Option {
 	return func(o *options) error {
 		o.readOnly = true
@@ -100,22 +104,22 @@ func ReadOnly() Option {
 	}
 }
 
-// Origins lets pages of other web sites use the interface in the browsers of their visitors. An origin is what a browser
-// shows before the path, such as "https://shop.example" or "http://localhost:3000". The visitors still need what [Token] or
-// [Authorize] ask for.
+// Origins allows cross-origin (CORS) requests from pages of the given origins, such as "https://shop.example" or
+// "http://localhost:3000". These requests must still satisfy [Token] or [Authorize].
 func Origins(origins ...string) Option {
 	return func(o *options) error {
 		for _, origin := range origins {
 			origin = strings.ToLower(strings.TrimSuffix(input.Text(origin), "/"))
-			for scheme, port := range map[string]string{"http:": ":80", "https:": ":443"} { // browsers leave these out
+			// Browsers omit default ports.
+			for scheme, port := range map[string]string{"http:": ":80", "https:": ":443"} {
 				if strings.HasPrefix(origin, scheme) {
 					origin = strings.TrimSuffix(origin, port)
 				}
 			}
 			if strings.ContainsFunc(origin, func(r rune) bool { return r > unicode.MaxASCII }) {
-				return fmt.Errorf("web: Origins: %q is not ASCII: write its name as browsers send it, with xn--", origin)
+				return fmt.Errorf("web: Origins: %q is not ASCII: use the Punycode form of the name, with xn--", origin)
 			}
-			if err := o.cross.AddTrustedOrigin(origin); err != nil {
+			if err := o.crossOrigin.AddTrustedOrigin(origin); err != nil {
 				return fmt.Errorf("web: Origins: %w", err)
 			}
 			if !slices.Contains(o.origins, origin) {
@@ -126,19 +130,19 @@ func Origins(origins ...string) Option {
 	}
 }
 
-// Collection sets options for a collection that the handler opens, such as its secret. The kind is that of
-// collections.Status: "map", "set", "vec", "cell", "once", "queue" or "lock". With [collections.Voter] the node of the handler
-// keeps the collection, and creates it if there is none.
+// Collection sets the options with which the handler opens a collection, such as its secret. kind is "map", "set",
+// "vec", "cell", "once", "queue" or "lock", as in [collections.Status]. With [collections.Voter], the handler's node is
+// a voting member and creates the collection if it does not exist.
 func Collection(kind, name string, opts ...collections.Option) Option {
 	return func(o *options) error {
 		if name = input.Text(name); name == "" {
 			return errors.New("web: Collection: the name is empty")
 		}
 		if !isKind(kind) {
-			return fmt.Errorf("web: Collection: there is no kind %q", kind)
+			return fmt.Errorf("web: Collection: unknown kind %q", kind)
 		}
-		at := place{kind, name}
-		o.own[at] = append(o.own[at], opts...)
+		at := collectionKey{kind, name}
+		o.collections[at] = append(o.collections[at], opts...)
 		return nil
 	}
 }

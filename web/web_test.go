@@ -17,18 +17,18 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if at := os.Getenv(followEnv); at != "" {
-		followMany(at)
+	if at := os.Getenv(subscribeEnv); at != "" {
+		runSubscribers(at)
 		return
 	}
 	parallel.Tests(32)
 	os.Exit(leak.Check(m.Run()))
 }
 
-// client asks one handler.
+// client sends requests to one handler.
 type client struct {
 	t    *testing.T
-	base string // with a slash at the end
+	base string // URL with a trailing slash
 	http *http.Client
 }
 
@@ -43,7 +43,7 @@ func serveHandler(t *testing.T, net *mosaik.Network, h http.Handler) *client {
 	server := httptest.NewServer(h)
 	t.Cleanup(func() {
 		server.Close()
-		net.Close() // before the program leaves its collections, which would wait for this node
+		net.Close() // Close first, or the program would wait for this node when it leaves its collections.
 	})
 	c := &client{t, server.URL + "/", server.Client()}
 	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -75,7 +75,7 @@ func (c *client) do(method, path, body string, headers ...string) (*http.Respons
 	return res, strings.TrimSpace(string(text))
 }
 
-// want checks the status of an answer and a part of its body, and returns the body.
+// want checks the status of a response and a substring of its body, and returns the body.
 func (c *client) want(status int, part, method, path, body string, headers ...string) string {
 	c.t.Helper()
 	res, text := c.do(method, path, body, headers...)
@@ -85,14 +85,14 @@ func (c *client) want(status int, part, method, path, body string, headers ...st
 	if status >= 400 && strings.HasPrefix(path, "api") {
 		var p problem
 		if err := json.Unmarshal([]byte(text), &p); err != nil || p.Code == "" || p.Message == "" || p.Effect == "" {
-			c.t.Errorf("%s %s: the error has not all of its fields: %s", method, path, text)
+			c.t.Errorf("%s %s: the error lacks a required field: %s", method, path, text)
 		}
 	}
 	return text
 }
 
-// pair returns two nodes that know each other: a program with collections, and the node of a handler.
-func pair(t *testing.T) (program, own *mosaik.Network) {
+// twoNodes returns two connected nodes: program opens the collections, and gateway serves the handler.
+func twoNodes(t *testing.T) (program, gateway *mosaik.Network) {
 	t.Helper()
 	net := testnet.Loopback(t, 2)
 	net.DiscoverAll(t.Context())
@@ -106,7 +106,7 @@ type price struct {
 
 func TestMaps(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	stock := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "stock"))
 	prices := must[*collections.Map[int, price]](t)(collections.NewMap[int, price](program, "prices"))
 	if _, err := stock.Put(t.Context(), "apples", 3); err != nil {
@@ -115,10 +115,10 @@ func TestMaps(t *testing.T) {
 	if _, err := prices.Put(t.Context(), 10, price{5, "EUR"}); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	c.want(200, `3`, "GET", "api/maps/stock/apples?strong", "")
 	c.want(404, `"code":"not_found"`, "GET", "api/maps/stock/pears", "")
-	c.want(404, `there is \"prices\", \"stock\"`, "GET", "api/maps/stok/pears", "")
+	c.want(404, `available: \"prices\", \"stock\"`, "GET", "api/maps/stok/pears", "")
 	c.want(200, `{"value":null,"ok":false,"version":`, "PUT", "api/maps/stock/pears", "4")
 	c.want(200, `{"value":6,"ok":true,`, "POST", "api/maps/stock/pears/add", "2")
 	c.want(200, `{"value":7,"ok":true,`, "POST", "api/maps/stock/pears/add", "")
@@ -135,21 +135,21 @@ func TestMaps(t *testing.T) {
 	c.want(400, `there is no field \"Currencey\"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currencey":"EUR"}`)
 }
 
-// Writes that depend on the present value.
-func TestConditions(t *testing.T) {
+// Writes honor If-Match and If-None-Match, and reads honor If-None-Match.
+func TestConditionalWrites(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m"))
 	if _, err := m.Put(t.Context(), "a", "1"); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
-	c.want(412, "there is a value already", "PUT", "api/maps/m/a", "x", "If-None-Match", "*")
+	c := serve(t, gateway)
+	c.want(412, "a value already exists", "PUT", "api/maps/m/a", "x", "If-None-Match", "*")
 	c.want(200, `"ok":true`, "PUT", "api/maps/m/b", "x", "If-None-Match", "*")
 	res, _ := c.do("GET", "api/maps/m/a", "")
 	tag := res.Header.Get("ETag")
 	c.want(304, "", "GET", "api/maps/m/a", "", "If-None-Match", tag)
-	if _, err := m.Put(t.Context(), "a", "2"); err != nil { // the copy of the handler may lag behind
+	if _, err := m.Put(t.Context(), "a", "2"); err != nil { // The handler's replica may lag behind this write.
 		t.Fatal(err)
 	}
 	c.want(412, "failed_precondition", "PUT", "api/maps/m/a", "3", "If-Match", tag)
@@ -163,10 +163,10 @@ func TestConditions(t *testing.T) {
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
-	c := serve(t, own)
+	program, gateway := twoNodes(t)
+	c := serve(t, gateway)
 	text := c.want(200, program.ID().String(), "GET", "api/status", "")
-	if !strings.Contains(text, own.ID().String()) {
+	if !strings.Contains(text, gateway.ID().String()) {
 		t.Errorf("the node of the handler is not in %s", text)
 	}
 	c.want(200, "<!doctype html>", "GET", "", "")

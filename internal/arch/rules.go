@@ -90,6 +90,7 @@ var layers = []layer{
 	{66, "streams/...", "streams and groups stand side by side and do not know each other"},
 	{66, "functions/...", "functions, streams and groups stand side by side and do not know each other"},
 	{70, "collections/...", "collections are state machines in groups"},
+	{72, "internal/jsoncollection", "collections as JSON, for the HTTP API and the command"},
 	{75, "web/...", "a face over all that a network has"},
 	{80, "testnet", "networks for tests of what stands below"},
 	{80, "internal/arch", "reads the graph and imports nothing"},

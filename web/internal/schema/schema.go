@@ -1,5 +1,5 @@
-// Package schema describes the JSON form of Go types as JSON Schema, for the OpenAPI document. It knows what the answers of
-// the interface use.
+// Package schema derives JSON Schemas from Go types for the OpenAPI document. It supports only the types that API
+// responses use.
 package schema
 
 import (
@@ -10,27 +10,27 @@ import (
 	"time"
 )
 
-// Set has the schemas of structs, which refer to each other.
+// Set collects the schemas of struct types, which can refer to each other by name.
 type Set struct {
-	at   string // of the schemas in the document
-	all  map[string]any
-	from map[string]reflect.Type
+	refPrefix string // prepended to a schema's name in $ref
+	schemas   map[string]any
+	types     map[string]reflect.Type
 }
 
-// New returns an empty set whose schemas will be at this place of a document, such as "#/components/schemas/".
-func New(at string) *Set {
-	return &Set{at: at, all: make(map[string]any), from: make(map[string]reflect.Type)}
+// New returns an empty set. refPrefix is the location of its schemas in the document, such as "#/components/schemas/".
+func New(refPrefix string) *Set {
+	return &Set{refPrefix: refPrefix, schemas: make(map[string]any), types: make(map[string]reflect.Type)}
 }
 
 // All returns the schemas of all structs, by name.
-func (s *Set) All() map[string]any { return s.all }
+func (s *Set) All() map[string]any { return s.schemas }
 
-// Of returns the schema of the type of a value. Nil is any value.
+// Of returns the schema of v's type. If v is nil, the schema accepts any value.
 func (s *Set) Of(v any) map[string]any {
 	if v == nil {
 		return object{}
 	}
-	return s.typ(reflect.TypeOf(v))
+	return s.typeSchema(reflect.TypeOf(v))
 }
 
 type object = map[string]any
@@ -41,7 +41,7 @@ var (
 	textType = reflect.TypeFor[encoding.TextMarshaler]()
 )
 
-func (s *Set) typ(t reflect.Type) object {
+func (s *Set) typeSchema(t reflect.Type) object {
 	switch {
 	case t == rawType:
 		return object{}
@@ -62,28 +62,28 @@ func (s *Set) typ(t reflect.Type) object {
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return object{"type": "integer"}
 	case reflect.Pointer:
-		return s.typ(t.Elem())
+		return s.typeSchema(t.Elem())
 	case reflect.Slice:
-		return object{"type": "array", "items": s.typ(t.Elem())}
+		return object{"type": "array", "items": s.typeSchema(t.Elem())}
 	case reflect.Map:
-		return object{"type": "object", "additionalProperties": s.typ(t.Elem())}
+		return object{"type": "object", "additionalProperties": s.typeSchema(t.Elem())}
 	case reflect.Struct:
-		return s.structure(t)
+		return s.structRef(t)
 	default:
 		return object{}
 	}
 }
 
-// structure returns a reference to the schema of a struct.
-func (s *Set) structure(t reflect.Type) object {
+// structRef adds the schema of a struct type to the set and returns a reference to it.
+func (s *Set) structRef(t reflect.Type) object {
 	name := strings.ToUpper(t.Name()[:1]) + t.Name()[1:]
-	for s.from[name] != nil && s.from[name] != t { // of another package
+	for s.types[name] != nil && s.types[name] != t { // A type from another package has the same name.
 		name += "_"
 	}
-	if s.from[name] == nil {
-		s.from[name] = t
+	if s.types[name] == nil {
+		s.types[name] = t
 		properties, required := object{}, []string{}
-		for _, f := range reflect.VisibleFields(t) { // those of embedded structs count as its own
+		for _, f := range reflect.VisibleFields(t) { // includes promoted fields
 			tag, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if f.Anonymous || !f.IsExported() || tag == "" || tag == "-" || properties[tag] != nil && len(f.Index) > 1 {
 				continue
@@ -91,9 +91,9 @@ func (s *Set) structure(t reflect.Type) object {
 			if properties[tag] == nil && !strings.Contains(options, "omit") {
 				required = append(required, tag)
 			}
-			properties[tag] = s.typ(f.Type)
+			properties[tag] = s.typeSchema(f.Type)
 		}
-		s.all[name] = object{"type": "object", "properties": properties, "required": required}
+		s.schemas[name] = object{"type": "object", "properties": properties, "required": required}
 	}
-	return object{"$ref": s.at + name}
+	return object{"$ref": s.refPrefix + name}
 }

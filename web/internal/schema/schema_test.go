@@ -13,7 +13,7 @@ type inner struct {
 
 type outer struct {
 	inner
-	B    []inner         `json:"b"` // in place of the embedded one
+	B    []inner         `json:"b"` // shadows the embedded field
 	Next *outer          `json:"next,omitempty"`
 	At   time.Time       `json:"at,omitzero"`
 	Raw  json.RawMessage `json:"raw"`
@@ -21,7 +21,7 @@ type outer struct {
 	none int
 }
 
-func TestOf(t *testing.T) {
+func TestSchemaOfStruct(t *testing.T) {
 	t.Parallel()
 	s := New("#/x/")
 	ref, err := json.Marshal(s.Of(outer{none: 1}))

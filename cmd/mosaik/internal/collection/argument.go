@@ -7,10 +7,11 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// arguments returns the arguments of a verb as JSON, by the types that the collection has. use names them, as in a usage
-// line. Positions stay as they are.
+// parseArgs converts the arguments of a subcommand to JSON according to the collection's types. use names the arguments
+// as in a usage line. List positions are returned unchanged.
 func arguments(s collections.Status, use string, args []string) (out []string, err error) {
 	names := strings.Fields(use)
 	for i, arg := range args {
@@ -35,9 +36,9 @@ func arguments(s collections.Status, use string, args []string) (out []string, e
 	return out, nil
 }
 
-// argument returns an argument as JSON. Where the collection has strings or bytes, text without quotes is taken as it is.
+// parseArg converts one argument to JSON. If typ is a string or bytes, an unquoted argument is used literally.
 func argument(typ, arg string) (text, error) {
-	_, typ, _ = strings.Cut(typ, " ")
+	typ = jsoncollection.TypeDescription(typ)
 	isJSON := json.Valid([]byte(arg))
 	var value any
 	switch {

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// What is typed is what is there: text needs no quotes, whatever it looks like.
+// Arguments for strings and bytes are used literally and need no quotes, even if they look like other JSON values.
 func TestArgument(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ typ, arg, want string }{
@@ -18,7 +18,7 @@ func TestArgument(t *testing.T) {
 		{"string", "null", `"null"`},
 		{"string", `say "hi"`, `"say \"hi\""`},
 		{"string", `"quoted"`, `"quoted"`},
-		{"string", "cafe\u0301 ", "\"cafe\u0301 \""}, // data is not cleaned
+		{"string", "cafe\u0301 ", "\"cafe\u0301 \""}, // data is not normalized
 		{"[]u8", "test", `"dGVzdA=="`},
 		{"[]u8", "1234", `"MTIzNA=="`},
 		{"[]u8", "[1,2]", `"WzEsMl0="`},

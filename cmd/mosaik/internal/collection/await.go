@@ -11,20 +11,19 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-const (
-	soon      = time.Second // after which the catalog of a node lists what there is
-	namesMost = 10          // that are listed
-)
+// checkInterval is how often await inspects the catalog. It is long enough for a new node to discover its peers.
+const checkInterval = time.Second
 
-// offer is what the other nodes of a network have.
+// survey summarizes which collections the other nodes of a network advertise.
 type offer struct {
 	nodes int
-	here  bool     // the collection that is looked for
+	here  bool     // a node has a collection with the requested kind and name
 	same  bool     // a node has it with the same secret and validators
-	other string   // the kind of another one with its name
-	names []string // of all collections of its kind, quoted
+	other string   // kind of a different collection with the requested name; empty if none
+	names []string // all collections of the requested kind, sorted
 }
 
 func (k *Kind) offered(net *mosaik.Network, name string, group id.ID) (o offer) {
@@ -36,7 +35,7 @@ func (k *Kind) offered(net *mosaik.Network, name string, group id.ID) (o offer) 
 			switch {
 			case kind == k.Name:
 				o.here = o.here || called == name
-				o.names = append(o.names, fmt.Sprintf("%q", called))
+				o.names = append(o.names, called)
 			case called == name && slices.ContainsFunc(Kinds, func(other *Kind) bool { return other.Name == kind }):
 				o.other = kind
 			}
@@ -47,24 +46,20 @@ func (k *Kind) offered(net *mosaik.Network, name string, group id.ID) (o offer) 
 	return o
 }
 
-// instead says which collections there are when the one that is looked for is not among them.
+// alternatives describes the existing collections, for a message that the requested collection was not found.
 func (o offer) instead(kind string) string {
-	switch more := len(o.names) - namesMost; {
-	case len(o.names) == 0:
+	if len(o.names) == 0 {
 		return "it has no " + kind
-	case more > 0:
-		return "it has " + strings.Join(o.names[:namesMost], ", ") + " and " + humanize.Number(more) + " more"
-	default:
-		return "it has " + strings.Join(o.names, ", ")
 	}
+	return "it has " + jsoncollection.ListNames(o.names)
 }
 
-// await waits until the collection is online. If no node has it, perhaps because its name is mistyped, await soon prints
-// which collections there are, and continues to wait, since programs may be about to start.
+// await waits up to c.Wait for the collection to come online. If no node has the collection, the name may be mistyped,
+// so await logs the existing names once. It keeps waiting, because the programs may still be starting.
 func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handle) error {
 	end, told := time.Now().Add(c.Wait), false
 	for {
-		err := online(ctx, h, min(time.Until(end), soon))
+		err := online(ctx, h, min(time.Until(end), checkInterval))
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -73,7 +68,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handl
 		case o.other != "" && !o.here:
 			return fmt.Errorf("%q is a %s: use \"mosaik %s\"", c.Name, o.other, o.other)
 		case over && o.here && !o.same:
-			return fmt.Errorf("the %s %q is offline: its programs open it with another secret or other ticket validators than this command; "+
+			return fmt.Errorf("the %s %q is offline: its programs open it with a different secret or different ticket validators than this command; "+
 				"give their secret in $MOSAIK_COLLECTION_SECRET (after a change also the original one, in $MOSAIK_COLLECTION_FIRST_SECRET), "+
 				"their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
 		case over && o.here:

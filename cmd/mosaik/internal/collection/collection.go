@@ -1,5 +1,5 @@
-// Package collection is the command's verbs for collections. It reads and writes them as JSON, without the Go types of
-// the programs that have them.
+// Package collection implements the subcommands of "mosaik map", "set", "vec", "cell" and "queue". It reads and writes
+// collections as JSON, so it does not need the Go types of the programs that use them.
 package collection
 
 import (
@@ -15,44 +15,43 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// Config is what the verbs work with.
+// Config holds the settings that all subcommands share.
 type Config struct {
 	Network string
 	Name    string
 	Options []mosaik.Option
-	Access  []collections.Option // the ticket validators of the collection
-	Wait    time.Duration        // for the programs that have the collection
+	Access  []collections.Option // secret and ticket validators of the collection
+	Wait    time.Duration        // how long to wait for the collection's members
 	In      io.Reader
 	Out     io.Writer
-	Log     io.Writer // what it waits for, and warnings
+	Log     io.Writer // receives progress messages and warnings
 }
 
-// text is a key or a value.
+// text is a key or a value encoded as JSON.
 type text = collections.JSON
 
-// handle is a collection of any kind.
-type handle interface {
-	When() *collections.When
-	Status() collections.Status
-	Strong(ctx context.Context) error
+// handle is an open collection of any kind.
+type handle = jsoncollection.Handle
+
+// exportable is implemented by the handles of all [Kinds].
+type exportable interface {
 	Export(ctx context.Context, w io.Writer) error
 	Import(ctx context.Context, r io.Reader) (collections.Outcome[int], error)
-	Close() error
 }
 
-// Kind is a kind of collection as the command knows it. What get, put and delete take and do depends on it.
+// Kind describes the subcommands for one kind of collection.
 type Kind struct {
 	Name       string
-	GetArgs    string // after the name of the collection, as in a usage line
+	GetArgs    string // arguments after the collection name, as in a usage line
 	PutArgs    string
-	PutDoes    string // for the help
-	ImportDoes string // for the help
-	ImportMet  string // what has become of elements that were there before an import
-	Delete     string // what the verb takes; empty: there is none
-	open       opener // of a handle without the Go types
-	openText   opener // of one that declares text as the types, and whole numbers as priorities
+	PutDoes    string // one-line help of put
+	ImportDoes string // one-line help of import
+	ImportMet  string // what import reports about elements that already existed
+	Delete     string // empty if the kind has no delete subcommand
+	open       jsoncollection.Opener
 	get        func(out *printer, h handle, args []string) error
 	put        func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error
 	remove     func(ctx context.Context, out *printer, h handle, args []string) error
@@ -60,14 +59,11 @@ type Kind struct {
 	CanExpire  bool
 }
 
-// opener opens a collection.
-type opener func(net *mosaik.Network, name string, opts ...collections.Option) (handle, error)
-
-// Kinds are all kinds.
+// Kinds lists the kinds of collections that have subcommands.
 var Kinds = []*Kind{mapKind, setKind, vecKind, cellKind, queueKind}
 
-// with opens the collection, waits until it is online, and closes it behind what is done with it. A collection without
-// types gets them if something is to be written.
+// withHandle starts a node, opens the collection, waits until it is online, and calls do. If writes is set and the
+// collection has no types, it declares them first.
 func (k *Kind) with(ctx context.Context, c Config, writes bool, do func(h handle) error) error {
 	c.Name = input.Text(c.Name)
 	net, err := mosaik.New(ctx, c.Network, c.Options...)
@@ -99,7 +95,7 @@ func online(ctx context.Context, h handle, wait time.Duration) error {
 	return h.When().Online(ctx)
 }
 
-// Get prints one element or all.
+// Get prints the element selected by args, or all elements.
 func (k *Kind) Get(ctx context.Context, c Config, args []string) error {
 	return k.with(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
@@ -115,7 +111,7 @@ func (k *Kind) Get(ctx context.Context, c Config, args []string) error {
 	})
 }
 
-// Put writes an element.
+// Put writes an element. A positive ttl sets its time to live.
 func (k *Kind) Put(ctx context.Context, c Config, args []string, expire time.Duration) error {
 	var opts []collections.PutOption
 	if expire > 0 {
@@ -137,17 +133,15 @@ func (k *Kind) Put(ctx context.Context, c Config, args []string, expire time.Dur
 // such a queue is meant to keep only the highest priorities.
 var errEvicted = errors.New("the queue is full and did not keep the entry, because no waiting entry has a lower priority")
 
-// typeError returns an error without where it comes from if it says that an argument does not have the type of the collection.
+// typeError reduces an error about an argument of the wrong type to the codec's description of the mismatch.
 func typeError(err error) error {
-	if errors.Is(err, codec.ErrValue) {
-		if _, why, ok := strings.Cut(err.Error(), codec.ErrValue.Error()+": "); ok {
-			return errors.New(why)
-		}
+	if e, ok := errors.AsType[*codec.FieldError](err); ok {
+		return e
 	}
 	return err
 }
 
-// Remove removes an element.
+// Remove removes an element and prints it.
 func (k *Kind) Remove(ctx context.Context, c Config, args []string) error {
 	return k.with(ctx, c, false, func(h handle) error {
 		args, err := arguments(h.Status(), k.Delete, args)
@@ -160,7 +154,7 @@ func (k *Kind) Remove(ctx context.Context, c Config, args []string) error {
 	})
 }
 
-// Watch prints the elements, and then each change, until ctx ends.
+// Watch prints all elements and then each change until ctx is done.
 func (k *Kind) Watch(ctx context.Context, c Config) error {
 	return k.with(ctx, c, false, func(h handle) error {
 		return printing(ctx, c.Out, func(ctx context.Context, out *printer) error {
@@ -170,15 +164,15 @@ func (k *Kind) Watch(ctx context.Context, c Config) error {
 	})
 }
 
-// printer prints one JSON text in a line, until writing fails.
+// printer prints lines of tab-separated JSON values. It stops after the first write error.
 type printer struct {
 	to   io.Writer
-	err  error // why writing has failed
+	err  error // first write error
 	stop context.CancelCauseFunc
 }
 
-// printing runs do with a printer, and returns its error or else that of the printer. If writing fails, the context of do
-// ends.
+// withPrinter calls do with a printer and returns the error of do or, if that is nil, the printer's error. A write
+// error cancels the context passed to do.
 func printing(ctx context.Context, to io.Writer, do func(ctx context.Context, out *printer) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -202,11 +196,11 @@ func (p *printer) line(parts ...text) {
 	}
 }
 
-// errNone is the error of a get or delete that found nothing.
+// errNotFound is returned by a get or delete that finds nothing.
 var errNone = errors.New("there is no value")
 
-// named names what was not found, as the collection has it, so that a carriage return at its end is seen. use is from the
-// usage line.
+// describeNotFound replaces errNotFound with an error that names the missing key. The key is shown as JSON, which
+// reveals invisible characters such as a trailing carriage return. use names the argument as in a usage line.
 func named(use string, args []string, err error) error {
 	if err != errNone || len(args) == 0 {
 		return err
@@ -214,7 +208,7 @@ func named(use string, args []string, err error) error {
 	return fmt.Errorf("there is no %s %s", strings.ToLower(strings.Trim(use, "[]")), args[0])
 }
 
-// found prints a value, or says that there is none.
+// found prints v if ok is set, and otherwise returns errNotFound.
 func (p *printer) found(v text, ok bool) error {
 	if !ok {
 		return errNone
@@ -223,7 +217,7 @@ func (p *printer) found(v text, ok bool) error {
 	return nil
 }
 
-// removed prints what a delete has removed.
+// removed prints the value that a delete has removed.
 func (p *printer) removed(o collections.Outcome[text], err error) error {
 	if err != nil {
 		return err
@@ -234,7 +228,7 @@ func (p *printer) removed(o collections.Outcome[text], err error) error {
 func position(arg string) (int, error) {
 	i, err := strconv.Atoi(arg)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no position: it is a number from 0 on", arg)
+		return 0, fmt.Errorf("invalid position %q: want a zero-based index", arg)
 	}
 	return i, nil
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A put that a full queue does not keep succeeds with a warning.
+// A put whose entry a full queue evicts immediately succeeds with a warning.
 func TestPutToFullQueue(t *testing.T) {
 	tier.Need(t, tier.CI, "it starts nodes in real time")
 	t.Parallel()

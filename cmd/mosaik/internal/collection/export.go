@@ -10,18 +10,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// Export prints all elements as lines that Import reads. The states of a queue's jobs are printed only if jobStates is
-// set, because scripts and v0.3 expect lines without them; otherwise a warning counts the omitted states.
+// Export prints all elements in the format that Import reads. It includes the states of a queue's jobs only if
+// jobStates is set, because scripts and v0.3 expect lines without them. Otherwise it logs a warning with the number of
+// omitted states.
 func (k *Kind) Export(ctx context.Context, c Config, jobStates bool) error {
 	return k.with(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
 			return err
 		}
 		if jobStates || k.Name != queueKind.Name {
-			return h.Export(ctx, c.Out)
+			return h.(exportable).Export(ctx, c.Out)
 		}
 		filter := &stateFilter{out: c.Out}
-		err := h.Export(ctx, filter)
+		err := h.(exportable).Export(ctx, filter)
 		if filter.omitted > 0 {
 			fmt.Fprintf(c.Log, "warning: the export omits the state of %s (delayed, taken or failed), which an import makes ready; use --job-states\n",
 				humanize.Count(filter.omitted, "job"))
@@ -30,10 +31,10 @@ func (k *Kind) Export(ctx context.Context, c Config, jobStates bool) error {
 	})
 }
 
-// jobState matches the last members of an exported job that is not ready.
+// jobState matches the trailing JSON members of an exported job that is not ready.
 var jobState = regexp.MustCompile(`,"state":"[a-z]+"(,"until":"[^"]+")?}\n$`)
 
-// stateFilter removes the job states from an export, which it expects to end with a newline.
+// stateFilter removes the job states from an export. The export must end with a newline.
 type stateFilter struct {
 	out     io.Writer
 	pending []byte // an incomplete line
@@ -46,7 +47,7 @@ func (f *stateFilter) Write(b []byte) (int, error) {
 		if f.pending = append(f.pending, part...); part[len(part)-1] != '\n' {
 			break
 		}
-		tail := max(0, len(f.pending)-100) // The members are shorter than that.
+		tail := max(0, len(f.pending)-100) // The members take fewer than 100 bytes.
 		if at := jobState.FindIndex(f.pending[tail:]); at != nil {
 			f.pending = append(f.pending[:tail+at[0]], "}\n"...)
 			f.omitted++

@@ -7,7 +7,7 @@ import (
 	"testing/iotest"
 )
 
-// The filter removes the states of jobs, and leaves values alone that look like them.
+// The filter removes job states but not values that look like job states.
 func TestStateFilter(t *testing.T) {
 	t.Parallel()
 	const values = `{"key":"c","value":{"a":1,"state":"failed"}}` + "\n" + `{"key":"d","value":",\"state\":\"failed"}` + "\n"

@@ -10,15 +10,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// Import writes the elements that the input has. It returns how many were new, and how many were there already: those of a
-// map, a queue or a cell have the imported value now. After an error only the first is known.
+// Import writes the elements of an export that it reads from c.In. It returns how many elements were added and how many
+// already existed. In a map, a queue or a cell, imported values replace existing values. If err is not nil, only added
+// is valid.
 func (k *Kind) Import(ctx context.Context, c Config) (added, known int, err error) {
 	err = k.with(ctx, c, true, func(h handle) error {
 		lines, err := io.ReadAll(input.Reader(c.In))
 		if err != nil {
 			return err
 		}
-		o, err := h.Import(ctx, bytes.NewReader(lines))
+		o, err := h.(exportable).Import(ctx, bytes.NewReader(lines))
 		if added = o.Value; err == nil {
 			known = max(0, elements(lines, time.Now())-added)
 		}
@@ -27,12 +28,12 @@ func (k *Kind) Import(ctx context.Context, c Config) (added, known int, err erro
 	return added, known, err
 }
 
-// elements returns how many elements an export has that have not expired.
+// countElements returns the number of elements in an export that have not expired at now.
 func elements(lines []byte, now time.Time) (n int) {
 	for line := range bytes.Lines(lines) {
 		var l struct {
-			Collection string // of the first line
-			Elements   *int   // of the last one
+			Collection string // set in the header line
+			Elements   *int   // set in the trailer line
 			Expires    time.Time
 		}
 		if json.Unmarshal(line, &l) == nil && l.Collection == "" && l.Elements == nil && (l.Expires.IsZero() || l.Expires.After(now)) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Only elements count: neither the first and last line of an export, nor what has expired since.
+// The count excludes the header, the trailer and expired elements.
 func TestElements(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
@@ -17,6 +17,6 @@ func TestElements(t *testing.T) {
 
 `
 	if n := elements([]byte(export), now); n != 2 {
-		t.Errorf("%d elements", n)
+		t.Errorf("got %d elements, want 2", n)
 	}
 }

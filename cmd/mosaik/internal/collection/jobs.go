@@ -8,9 +8,10 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// Jobs prints the entries of a queue with what has become of them as jobs, in the order in which workers get them.
+// Jobs prints the entries of a queue with their job states, in dequeue order.
 func Jobs(ctx context.Context, c Config) error {
 	return queueKind.with(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
@@ -18,7 +19,7 @@ func Jobs(ctx context.Context, c Config) error {
 		}
 		t := table.Table{AlignLeft: true}
 		t.Row("PRIORITY", "KEY", "STATE", "ATTEMPTS", "WORKER", "UNTIL")
-		for j := range h.(*jsonQueue).Jobs() {
+		for j := range h.(*jsoncollection.Queue).Jobs() {
 			until := ""
 			if !j.Until.IsZero() {
 				until = "in " + humanize.Span(time.Until(j.Until))
@@ -30,16 +31,16 @@ func Jobs(ctx context.Context, c Config) error {
 	})
 }
 
-// Retry makes a job ready that was set aside or has a delay.
+// Retry makes a failed (dead-letter) or delayed job ready.
 func Retry(ctx context.Context, c Config, name string) error {
 	return queueKind.with(ctx, c, false, func(h handle) error {
 		key, err := argument(h.Status().Keys, name)
 		if err != nil {
 			return fmt.Errorf("KEY: %w", err)
 		}
-		o, err := h.(*jsonQueue).Retry(ctx, key)
+		o, err := h.(*jsoncollection.Queue).Retry(ctx, key)
 		if err == nil && !o.OK {
-			err = fmt.Errorf("no job %s was set aside or has a delay", key)
+			err = fmt.Errorf("no failed or delayed job has the key %s", key)
 		}
 		return err
 	})

@@ -3,23 +3,23 @@ package collection
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// KeeperTag is on the entries of nodes that keep collections without knowing their types.
+// KeeperTag marks the peer entries of storage nodes, which replicate collections without knowing their types.
 const KeeperTag = "mosaik-node"
 
-// Kept is a collection that this process keeps for others.
+// Kept is a collection that this process replicates for other programs.
 type Kept interface {
 	When() *collections.When
 	Status() collections.Status
 	Close() error
 }
 
-// Keep makes a node a member of a collection, whatever types it has.
+// Keep makes the node a voting member of a collection, regardless of the collection's types.
 func (k *Kind) Keep(net *mosaik.Network, name string, opts ...collections.Option) (Kept, error) {
 	h, err := k.open(net, name, append([]collections.Option{collections.Voter()}, opts...)...)
 	if err != nil {
@@ -28,45 +28,46 @@ func (k *Kind) Keep(net *mosaik.Network, name string, opts ...collections.Option
 	return h, nil
 }
 
-// typed returns a handle to a collection that has types, or to one that is empty and is only read. A program with Go
-// types declares them as soon as it is online. Where only keepers are, which have none, a write makes it a collection of
-// text.
+// ensureTypes waits until the collection has types, and returns the handle to use instead of h, which it may close. A
+// Go program declares its types as soon as it is online. If all members are storage nodes, no program will do so: a
+// read then sees an empty collection, and a write declares strings as the types.
 func (k *Kind) typed(ctx context.Context, net *mosaik.Network, c Config, h handle, writes bool) (handle, error) {
 	wait := c.Wait
 	if onlyKept(net, h.Status()) {
 		wait = 0
-		if err := h.Strong(ctx); err != nil { // what others have declared meanwhile
+		if err := h.Strong(ctx); err != nil { // Catch up on recent declarations.
 			return h, err
 		}
 	}
 	switch {
-	case described(ctx, h, wait) || wait == 0 && !writes:
+	case jsoncollection.AwaitTypes(ctx, h, wait) || wait == 0 && !writes:
 		return h, nil
 	case ctx.Err() != nil:
 		return h, context.Cause(ctx)
 	case !writes:
-		return h, fmt.Errorf("the %s %q is there, but no program has said yet what it has", k.Name, c.Name)
+		return h, fmt.Errorf("the %s %q exists, but no program has declared its types yet", k.Name, c.Name)
 	}
-	h.Close() // a node has handles of one type only
-	h, err := k.openText(net, c.Name, append([]collections.Option{collections.Observer()}, c.Access...)...)
+	h.Close() // Close the JSON handle before opening the typed handle.
+	h, err := jsoncollection.Typed[string](k.Name)(net, c.Name, append([]collections.Option{collections.Observer()}, c.Access...)...)
 	if err != nil {
 		return h, err
 	}
-	ok := described(ctx, h, c.Wait)
+	ok := jsoncollection.AwaitTypes(ctx, h, c.Wait)
 	h.Close()
 	if h, err = k.open(net, c.Name, c.Access...); err != nil {
 		return h, err
 	}
-	if !ok || !described(ctx, h, c.Wait) {
+	if !ok || !jsoncollection.AwaitTypes(ctx, h, c.Wait) {
 		if ctx.Err() != nil {
 			return h, context.Cause(ctx)
 		}
-		return h, fmt.Errorf("the %s %q has no types yet, and text could not be declared: %s", k.Name, c.Name, h.Status().Reason)
+		return h, fmt.Errorf("the %s %q has no types yet, and declaring string types failed: %s", k.Name, c.Name, h.Status().Reason)
 	}
 	return h, online(ctx, h, c.Wait)
 }
 
-// onlyKept reports whether all other members of a collection are keepers.
+// onlyStorageNodes reports whether the network has a storage node and all other members of the collection are storage
+// nodes.
 func onlyKept(net *mosaik.Network, s collections.Status) bool {
 	keepers := make(map[mosaik.PeerID]bool)
 	for p := range net.Discovery().Catalog().Tagged(KeeperTag) {
@@ -78,19 +79,4 @@ func onlyKept(net *mosaik.Network, s collections.Status) bool {
 		}
 	}
 	return len(keepers) > 0
-}
-
-// described waits until the collection has its types. It reports false if they do not come in time.
-func described(ctx context.Context, h handle, wait time.Duration) bool {
-	for end := time.Now().Add(wait); h.Status().Values == nil; {
-		if !time.Now().Before(end) {
-			return false
-		}
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
 }

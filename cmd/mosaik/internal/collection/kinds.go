@@ -4,35 +4,16 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
-
-type (
-	jsonMap   = collections.Map[text, text]
-	jsonSet   = collections.Set[text]
-	jsonVec   = collections.Vec[text]
-	jsonCell  = collections.Cell[text]
-	jsonQueue = collections.PriorityQueue[text, text, text]
-)
-
-// opening makes a constructor one of handles.
-func opening[H handle](open func(*mosaik.Network, string, ...collections.Option) (H, error)) opener {
-	return func(net *mosaik.Network, name string, opts ...collections.Option) (handle, error) {
-		h, err := open(net, name, opts...)
-		if err != nil {
-			return nil, err
-		}
-		return h, nil
-	}
-}
 
 var mapKind = &Kind{
 	Name: "map", GetArgs: "[KEY]", PutArgs: "KEY VALUE", PutDoes: "Set the value of a key", Delete: "KEY", CanExpire: true,
-	ImportDoes: "Add the elements of an export from standard input; replace those with the same key", ImportMet: "replaced",
-	open: opening(collections.NewMap[text, text]), openText: opening(collections.NewMap[string, string]),
+	ImportDoes: "Import elements from standard input, replacing existing keys", ImportMet: "replaced",
+	open: jsoncollection.OpenMap,
 	get: func(out *printer, h handle, args []string) error {
-		m := h.(*jsonMap)
+		m := h.(*jsoncollection.Map)
 		if len(args) == 1 {
 			return out.found(m.Get(text(args[0])))
 		}
@@ -42,14 +23,14 @@ var mapKind = &Kind{
 		return nil
 	},
 	put: func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error {
-		_, err := h.(*jsonMap).Put(ctx, text(args[0]), text(args[1]), opts...)
+		_, err := h.(*jsoncollection.Map).Put(ctx, text(args[0]), text(args[1]), opts...)
 		return err
 	},
 	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		return out.removed(h.(*jsonMap).Delete(ctx, text(args[0])))
+		return out.removed(h.(*jsoncollection.Map).Delete(ctx, text(args[0])))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsonMap).Watch(ctx, 0) {
+		for c := range h.(*jsoncollection.Map).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.Key, c.New)
 		}
 	},
@@ -57,10 +38,10 @@ var mapKind = &Kind{
 
 var setKind = &Kind{
 	Name: "set", GetArgs: "[ELEMENT]", PutArgs: "ELEMENT", PutDoes: "Add an element", Delete: "ELEMENT", CanExpire: true,
-	ImportDoes: "Add the elements of an export from standard input", ImportMet: "there already",
-	open: opening(collections.NewSet[text]), openText: opening(collections.NewSet[string]),
+	ImportDoes: "Import elements from standard input", ImportMet: "already present",
+	open: jsoncollection.OpenSet,
 	get: func(out *printer, h handle, args []string) error {
-		s := h.(*jsonSet)
+		s := h.(*jsoncollection.Set)
 		if len(args) == 1 {
 			return out.found(text(args[0]), s.Has(text(args[0])))
 		}
@@ -70,25 +51,25 @@ var setKind = &Kind{
 		return nil
 	},
 	put: func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error {
-		_, err := h.(*jsonSet).Add(ctx, text(args[0]), opts...)
+		_, err := h.(*jsoncollection.Set).Add(ctx, text(args[0]), opts...)
 		return err
 	},
 	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		return out.removed(h.(*jsonSet).Remove(ctx, text(args[0])))
+		return out.removed(h.(*jsoncollection.Set).Remove(ctx, text(args[0])))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsonSet).Watch(ctx, 0) {
+		for c := range h.(*jsoncollection.Set).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.Key)
 		}
 	},
 }
 
 var vecKind = &Kind{
-	Name: "vec", GetArgs: "[POSITION]", PutArgs: "VALUE", PutDoes: "Add an element at the end", Delete: "POSITION",
-	ImportDoes: "Add the elements of an export from standard input at the end",
-	open:       opening(collections.NewVec[text]), openText: opening(collections.NewVec[string]),
+	Name: "vec", GetArgs: "[POSITION]", PutArgs: "VALUE", PutDoes: "Append an element", Delete: "POSITION",
+	ImportDoes: "Import elements from standard input and append them",
+	open:       jsoncollection.OpenVec,
 	get: func(out *printer, h handle, args []string) error {
-		v := h.(*jsonVec)
+		v := h.(*jsoncollection.Vec)
 		if len(args) == 1 {
 			i, err := position(args[0])
 			if err != nil {
@@ -102,7 +83,7 @@ var vecKind = &Kind{
 		return nil
 	},
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		_, err := h.(*jsonVec).PushBack(ctx, text(args[0]))
+		_, err := h.(*jsoncollection.Vec).PushBack(ctx, text(args[0]))
 		return err
 	},
 	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
@@ -110,10 +91,10 @@ var vecKind = &Kind{
 		if err != nil {
 			return err
 		}
-		return out.removed(h.(*jsonVec).Remove(ctx, i))
+		return out.removed(h.(*jsoncollection.Vec).Remove(ctx, i))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsonVec).Watch(ctx, 0) {
+		for c := range h.(*jsoncollection.Vec).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), text(strconv.Itoa(c.At)), c.New)
 		}
 	},
@@ -121,26 +102,26 @@ var vecKind = &Kind{
 
 var cellKind = &Kind{
 	Name: "cell", PutArgs: "VALUE", PutDoes: "Set the value",
-	ImportDoes: "Set the value to that of an export from standard input", ImportMet: "replaced",
-	open: opening(collections.NewCell[text]), openText: opening(collections.NewCell[string]),
-	get: func(out *printer, h handle, _ []string) error { return out.found(h.(*jsonCell).Load()) },
+	ImportDoes: "Import the value from standard input", ImportMet: "replaced",
+	open: jsoncollection.OpenCell,
+	get:  func(out *printer, h handle, _ []string) error { return out.found(h.(*jsoncollection.Cell).Load()) },
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		_, err := h.(*jsonCell).Store(ctx, text(args[0]))
+		_, err := h.(*jsoncollection.Cell).Store(ctx, text(args[0]))
 		return err
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsonCell).Watch(ctx, 0) {
+		for c := range h.(*jsoncollection.Cell).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.New)
 		}
 	},
 }
 
 var queueKind = &Kind{
-	Name: "queue", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutDoes: "Add an entry, or replace that of its key", Delete: "KEY",
-	ImportDoes: "Add the entries of an export from standard input; replace those with the same key", ImportMet: "replaced",
-	open: opening(collections.NewPriorityQueue[text, text, text]), openText: opening(collections.NewPriorityQueue[int, string, string]),
+	Name: "queue", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutDoes: "Add or replace the entry for a key", Delete: "KEY",
+	ImportDoes: "Import entries from standard input, replacing existing keys", ImportMet: "replaced",
+	open: jsoncollection.OpenQueue,
 	get: func(out *printer, h handle, args []string) error {
-		q := h.(*jsonQueue)
+		q := h.(*jsoncollection.Queue)
 		if len(args) == 1 {
 			return out.found(q.Get(text(args[0])))
 		}
@@ -150,17 +131,17 @@ var queueKind = &Kind{
 		return nil
 	},
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		o, err := h.(*jsonQueue).Push(ctx, text(args[0]), text(args[1]), text(args[2]))
+		o, err := h.(*jsoncollection.Queue).Push(ctx, text(args[0]), text(args[1]), text(args[2]))
 		if err == nil && o.Evicted {
 			return errEvicted
 		}
 		return err
 	},
 	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		return out.removed(h.(*jsonQueue).Remove(ctx, text(args[0])))
+		return out.removed(h.(*jsoncollection.Queue).Remove(ctx, text(args[0])))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsonQueue).Watch(ctx, 0) {
+		for c := range h.(*jsoncollection.Queue).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.New.Priority, c.Key, c.New.Value)
 		}
 	},

@@ -15,59 +15,58 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// problem is the body of an answer that reports an error.
+// problem is an error that the API reports to a client, and the JSON body of that response.
 type problem struct {
-	Code    string `json:"code"`    // as gRPC and Connect have them, see functions.Code
-	Message string `json:"message"` // for people
+	Code    string `json:"code"`    // gRPC and Connect error code; see functions.Code
+	Message string `json:"message"` // for people; programs must not parse it
 	Effect  effect `json:"effect"`
-	Field   string `json:"field,omitempty"` // which part of the request is wrong
+	Field   string `json:"field,omitempty"` // the parameter, header or field of the body that caused the error
 
-	status int // of HTTP; zero: that of the code
+	status int // HTTP status; zero means the default for Code
 }
 
-// effect says whether a request that failed has changed something.
+// effect reports whether a failed request has changed anything.
 type effect string
 
 const (
-	none    effect = "none"    // it has not, and will not
-	applied effect = "applied" // it has: a function has run and returned the error
-	unknown effect = "unknown" // it may have, or may still do so
+	effectNone    effect = "none"    // The request had no effect and never will.
+	effectApplied effect = "applied" // A function ran and returned the error.
+	effectUnknown effect = "unknown" // The request may have taken effect, or may still do so.
 )
 
 // Error implements error.
 func (p *problem) Error() string { return p.Message }
 
-// failf returns a problem of a request that had no effect.
-func failf(code functions.Code, format string, args ...any) *problem {
-	return &problem{Code: codeName(code), Message: fmt.Sprintf(format, args...), Effect: none}
+// errorf returns the error for a request that had no effect.
+func errorf(code functions.Code, format string, args ...any) *problem {
+	return &problem{Code: codeName(code), Message: fmt.Sprintf(format, args...), Effect: effectNone}
 }
 
-// wrongf returns the problem of a part of the request that is invalid.
-func wrongf(field, format string, args ...any) *problem {
-	p := failf(functions.InvalidArgument, format, args...)
+// invalidf returns the error for an invalid parameter, header or field.
+func invalidf(field, format string, args ...any) *problem {
+	p := errorf(functions.InvalidArgument, format, args...)
 	p.Field = field
 	return p
 }
 
-// noneAt returns the problem of an element that a collection does not have. The field tells it from that of a collection that is
-// not there.
-func noneAt(field, format string, args ...any) *problem {
-	p := failf(functions.NotFound, format, args...)
+// notFoundf returns the error for a missing element. Clients use Field to distinguish it from a missing collection.
+func notFoundf(field, format string, args ...any) *problem {
+	p := errorf(functions.NotFound, format, args...)
 	p.Field = field
 	return p
 }
 
-// with sets the HTTP status.
-func (p *problem) with(status int) *problem {
+// withStatus overrides the HTTP status.
+func (p *problem) withStatus(status int) *problem {
 	p.status = status
 	return p
 }
 
 func codeName(c functions.Code) string { return strings.ReplaceAll(c.String(), " ", "_") }
 
-// httpStatus is the status for each code, as Connect has them.
+// httpStatus maps error codes to HTTP statuses, as the Connect protocol does.
 var httpStatus = map[string]int{
-	codeName(functions.Canceled):           499, // the client is gone
+	codeName(functions.Canceled):           499, // client closed request, as in nginx
 	codeName(functions.Unknown):            http.StatusInternalServerError,
 	codeName(functions.InvalidArgument):    http.StatusBadRequest,
 	codeName(functions.DeadlineExceeded):   http.StatusGatewayTimeout,
@@ -92,31 +91,31 @@ func (p *problem) httpStatus() int {
 	return httpStatus[p.Code]
 }
 
-// explain makes a problem of an error of the packages that do the work.
-func explain(err error) *problem {
+// toProblem converts an error to a problem. It classifies the error by type and identity, never by its message.
+func toProblem(err error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
 	}
 	if e, ok := errors.AsType[*functions.Error](err); ok {
-		return &problem{Code: codeName(e.Code), Message: plainly(e.Message), Effect: applied}
+		return &problem{Code: codeName(e.Code), Message: e.Message, Effect: effectApplied}
 	}
-	p := &problem{Code: codeName(functions.Unknown), Message: plainly(err.Error()), Effect: none}
+	p := &problem{Code: codeName(functions.Unknown), Message: err.Error(), Effect: effectNone}
 	if errors.Is(err, groups.ErrOutcomeUnknown) || errors.Is(err, functions.ErrOutcomeUnknown) {
-		p.Effect = unknown
+		p.Effect = effectUnknown
 	}
 	if e, ok := errors.AsType[*codec.FieldError](err); ok {
 		p.Message, p.Field = e.Error(), e.Field
 	}
 	if errors.Is(err, groups.ErrTooLarge) || errors.Is(err, streams.ErrTooLarge) || errors.Is(err, functions.ErrTooLarge) {
 		p.Code = codeName(functions.ResourceExhausted)
-		return p.with(http.StatusRequestEntityTooLarge) // clients repeat requests after the status of that code
+		return p.withStatus(http.StatusRequestEntityTooLarge) // Clients would retry after the default status, 429.
 	}
 	if errors.Is(err, collections.ErrQuotaExceeded) {
 		p.Code = codeName(functions.ResourceExhausted)
-		return p.with(http.StatusInsufficientStorage)
+		return p.withStatus(http.StatusInsufficientStorage)
 	}
-	for _, c := range causes {
-		if errors.Is(err, c.is) {
+	for _, c := range errorCodes {
+		if errors.Is(err, c.err) {
 			p.Code = codeName(c.code)
 			break
 		}
@@ -124,20 +123,9 @@ func explain(err error) *problem {
 	return p
 }
 
-// plainly returns the text of an error without what the other fields of a problem say, and names of packages.
-func plainly(text string) string {
-	for before := ""; text != before; {
-		before = text
-		for _, said := range []string{"collections: ", "functions: ", "groups: ", "streams: ", "codec: ", "not applied: ", "not begun: ", "value has no encoding: "} {
-			text = strings.TrimPrefix(text, said)
-		}
-	}
-	return text
-}
-
-// causes are the codes of errors, the most telling first.
-var causes = []struct {
-	is   error
+// errorCodes maps sentinel errors to codes. The first match applies, so more specific errors come first.
+var errorCodes = []struct {
+	err  error
 	code functions.Code
 }{
 	{codec.ErrValue, functions.InvalidArgument},

@@ -6,8 +6,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The page asks what it may do with a collection.
-func TestMethodsOfAPath(t *testing.T) {
+// The page uses OPTIONS to find out whether it may edit a collection.
+func TestOptionsListsAllowedMethods(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1).Node(0)
 	all, reader := serve(t, net), serve(t, net, ReadOnly())
@@ -24,6 +24,6 @@ func TestMethodsOfAPath(t *testing.T) {
 		}
 	}
 	if res, _ := all.do("OPTIONS", "api/nothing", ""); res.StatusCode != 404 {
-		t.Errorf("a path that is not there: %d", res.StatusCode)
+		t.Errorf("unknown path: got %d, want 404", res.StatusCode)
 	}
 }

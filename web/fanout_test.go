@@ -22,14 +22,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-var followersFlag = flags.Int("followers", 200, "`number` of clients that follow a map in TestManyFollowers")
+var subscribersFlag = flags.Int("subscribers", 200, "`number` of subscribers in TestManySubscribers")
 
-// followEnv has the address that a process of the test follows, and how many connections it makes.
-const followEnv = "MOSAIK_TEST_FOLLOW"
+// subscribeEnv passes the server address and the number of connections to the child process.
+const subscribeEnv = "MOSAIK_TEST_FOLLOW"
 
-// followMany opens connections that follow the map m, until standard input ends. It prints how many events they have received
-// together, whenever that has changed.
-func followMany(at string) {
+// runSubscribers subscribes to the map m on many connections until standard input is closed. It prints the total number
+// of received events whenever it changes.
+func runSubscribers(at string) {
 	address, number, _ := strings.Cut(at, " ")
 	n, _ := strconv.Atoi(number)
 	var events atomic.Int64
@@ -67,48 +67,48 @@ func followMany(at string) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// Many clients follow a map, each change reaches all of them, and other clients keep their latency. With -v the test prints
-// what a follower costs:
+// Each change reaches all of many subscribers, while other clients are still served. With -v the test prints the cost
+// of a subscriber and the latency of other requests:
 //
-//	MOSAIK_TIER=ci go test ./web -run ManyFollowers -v -followers 10000
-func TestManyFollowers(t *testing.T) {
+//	MOSAIK_TIER=ci go test ./web -run ManySubscribers -v -subscribers 10000
+func TestManySubscribers(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "m"))
 	if _, err := m.Put(t.Context(), "n", 0); err != nil {
 		t.Fatal(err)
 	}
-	h := Handler(own).(*site)
+	h := Handler(gateway).(*server)
 	h.limits.perSecond, h.limits.burst = 1e6, 1e6
-	c := serveHandler(t, own, h)
+	c := serveHandler(t, gateway, h)
 	c.want(200, "0", "GET", "api/maps/m/n", "")
-	number := *followersFlag
+	number := *subscribersFlag
 	alone := latency(t, c)
 	before, beforeRSS := memory()
 
-	subscribers := proctest.Start(t, proctest.Self(fmt.Sprintf("%s=%s %d", followEnv, strings.Trim(strings.TrimPrefix(c.base, "http://"), "/"), number)))
+	subscribers := proctest.Start(t, proctest.Self(fmt.Sprintf("%s=%s %d", subscribeEnv, strings.Trim(strings.TrimPrefix(c.base, "http://"), "/"), number)))
 	defer subscribers.Kill()
-	reach := func(total int) {
+	awaitEvents := func(total int) {
 		t.Helper()
 		for n := -1; n < total; {
 			n, _ = strconv.Atoi(subscribers.Next())
 		}
 	}
-	begin := time.Now()
-	reach(number) // the first element
-	joined := time.Since(begin)
+	start := time.Now()
+	awaitEvents(number) // the initial entry
+	joined := time.Since(start)
 	after, afterRSS := memory()
 	idle := latency(t, c)
 
 	const changes = 20
 	var slowest time.Duration
 	for i := range changes {
-		begin := time.Now()
+		start := time.Now()
 		if _, err := m.Put(t.Context(), "n", i+1); err != nil {
 			t.Fatal(err)
 		}
-		reach(number * (i + 2))
-		slowest = max(slowest, time.Since(begin))
+		awaitEvents(number * (i + 2))
+		slowest = max(slowest, time.Since(start))
 	}
 	var busy []time.Duration
 	var measuring sync.WaitGroup
@@ -132,22 +132,22 @@ func TestManyFollowers(t *testing.T) {
 		break
 	}
 	measuring.Wait()
-	reach(number * (sent + 1))
-	t.Logf("%d followers: %d bytes of heap and stacks each, %d of the process; joined in %v; a change reaches all within %v",
+	awaitEvents(number * (sent + 1))
+	t.Logf("%d subscribers: %d bytes of heap and stacks each, %d resident; joined in %v; a change reaches all within %v",
 		number, (after-before)/uint64(number), (afterRSS-beforeRSS)/int64(number), joined, slowest)
 	for _, l := range []struct {
 		when  string
 		times []time.Duration
-	}{{"no followers", alone}, {"followers that get nothing", idle}, {"followers that get a change a second", busy}} {
+	}{{"no subscribers", alone}, {"idle subscribers", idle}, {"subscribers that receive one change per second", busy}} {
 		t.Logf("latency of other requests with %s: median %v, 99%% below %v", l.when, l.times[len(l.times)/2], l.times[len(l.times)*99/100])
 	}
 }
 
-// latency returns the times of reads, one each 5 ms, sorted.
+// latency sends a read every 5 ms and returns the sorted latencies.
 func latency(t *testing.T, c *client) (times []time.Duration) {
 	t.Helper()
-	for range min(max(*followersFlag/10, 100), 400) {
-		begin := time.Now()
+	for range min(max(*subscribersFlag/10, 100), 400) {
+		start := time.Now()
 		res, err := c.http.Get(c.base + "api/maps/m/n")
 		if err != nil {
 			t.Error(err)
@@ -157,14 +157,14 @@ func latency(t *testing.T, c *client) (times []time.Duration) {
 		if res.Body.Close(); res.StatusCode != http.StatusOK {
 			t.Errorf("got %s", res.Status)
 		}
-		times = append(times, time.Since(begin))
+		times = append(times, time.Since(start))
 		time.Sleep(5 * time.Millisecond)
 	}
 	slices.Sort(times)
 	return times
 }
 
-// memory returns the bytes of heap and stacks in use, and those that the process has in all.
+// memory returns the bytes of heap and stacks in use, and the resident set size.
 func memory() (inUse uint64, resident int64) {
 	runtime.GC()
 	var m runtime.MemStats

@@ -17,16 +17,17 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// listener follows something.
-type listener struct {
+// eventReader reads server-sent events.
+type eventReader struct {
 	t     *testing.T
 	lines *bufio.Scanner
 	stop  context.CancelFunc
-	id    string // of the latest event
+	id    string // ID of the latest event
 }
 
-// follow follows what the paths stand for. What begins with & is another parameter.
-func (c *client) follow(after string, paths ...string) *listener {
+// follow subscribes to paths, resuming after the given event ID. A path that starts with & is passed as a query
+// parameter instead.
+func (c *client) follow(after string, paths ...string) *eventReader {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 2*time.Minute)
 	c.t.Cleanup(cancel)
@@ -53,11 +54,11 @@ func (c *client) follow(after string, paths ...string) *listener {
 	}
 	lines := bufio.NewScanner(res.Body)
 	lines.Buffer(nil, 16<<20)
-	return &listener{t: c.t, lines: lines, stop: cancel}
+	return &eventReader{t: c.t, lines: lines, stop: cancel}
 }
 
 // next returns the data of the next event.
-func (l *listener) next() string {
+func (l *eventReader) next() string {
 	l.t.Helper()
 	data := ""
 	for l.lines.Scan() {
@@ -73,12 +74,12 @@ func (l *listener) next() string {
 			l.id = line[len("id: "):]
 		}
 	}
-	l.t.Fatalf("the events have ended: %v", l.lines.Err())
+	l.t.Fatalf("the event stream is closed: %v", l.lines.Err())
 	return ""
 }
 
 // expect checks the next events.
-func (l *listener) expect(want ...string) {
+func (l *eventReader) expect(want ...string) {
 	l.t.Helper()
 	for _, w := range want {
 		if got := l.next(); !strings.Contains(got, w) {
@@ -87,9 +88,9 @@ func (l *listener) expect(want ...string) {
 	}
 }
 
-func TestFollow(t *testing.T) {
+func TestSubscribeToCollections(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	visits := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "visits"))
 	songs := must[*collections.Vec[string]](t)(collections.NewVec[string](program, "songs"))
 	put := func(key string, n int) {
@@ -103,7 +104,7 @@ func TestFollow(t *testing.T) {
 	if _, err := songs.PushBack(t.Context(), "x"); err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, own)
+	c := serve(t, gateway)
 	all := c.follow("", "maps/visits", "lists/songs")
 	all.expect(`{"of":"maps/visits","kind":"reset"}`, `"kind":"put","key":"a/b","new":2}`, `"kind":"put","key":"home","new":1}`, `"kind":"ready"}`,
 		`{"of":"lists/songs","kind":"reset"}`, `"kind":"inserted","at":0,"new":"x"}`, `{"of":"lists/songs","kind":"ready"}`)
@@ -116,7 +117,7 @@ func TestFollow(t *testing.T) {
 	all.expect(`{"of":"maps/visits","kind":"put","key":"home","new":3,"old":1}`)
 	home.expect(`{"of":"maps/visits/home","kind":"put","key":"home","new":3,"old":1}`)
 
-	// What a client has missed is sent when it returns, and nothing else.
+	// A client that reconnects receives exactly the events that it missed.
 	all.stop()
 	home.stop()
 	put("other", 4)
@@ -131,20 +132,20 @@ func TestFollow(t *testing.T) {
 	home = c.follow(home.id, "maps/visits/home")
 	home.expect(`"key":"home","new":5,"old":3}`)
 
-	// Or only what comes from now on.
+	// With the changes parameter, the current contents are skipped.
 	c.want(200, "5", "GET", "api/maps/visits/home?strong", "")
-	news, one := c.follow("", "maps/visits", "&changes"), c.follow("", "maps/visits/other", "&changes=true")
-	news.expect(`"kind":"ready"}`)
+	changes, one := c.follow("", "maps/visits", "&changes"), c.follow("", "maps/visits/other", "&changes=true")
+	changes.expect(`"kind":"ready"}`)
 	one.expect(`"kind":"ready"}`)
 	put("other", 6)
-	news.expect(`"key":"other","new":6,"old":4}`)
+	changes.expect(`"key":"other","new":6,"old":4}`)
 	one.expect(`"key":"other","new":6,"old":4}`)
 	all.expect(`"key":"other","new":6,"old":4}`)
 	again := c.follow("", "maps/visits/other", "&after="+one.id)
 	put("other", 7)
 	again.expect(`"new":7,"old":6}`)
 	all.expect(`"new":7,"old":6}`)
-	news.expect(`"new":7,"old":6}`)
+	changes.expect(`"new":7,"old":6}`)
 
 	if _, err := visits.Clear(t.Context()); err != nil {
 		t.Fatal(err)
@@ -161,10 +162,10 @@ func TestFollow(t *testing.T) {
 	c.want(400, `"field":"after"`, "GET", "api/follow?of=status&after=1%0Adata:+2", "")
 }
 
-func TestFollowStatus(t *testing.T) {
+func TestSubscribeToStatus(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
-	l := serve(t, own).follow("", "status")
+	program, gateway := twoNodes(t)
+	l := serve(t, gateway).follow("", "status")
 	for text := ""; !strings.Contains(text, program.ID().String()); {
 		if text = l.next(); !strings.HasPrefix(text, `{"of":"status","kind":"status","value":{`) {
 			t.Fatalf("got %.200s", text)
@@ -172,21 +173,21 @@ func TestFollowStatus(t *testing.T) {
 	}
 }
 
-// Quiet followers stay, over HTTP/2, too, whatever the timeouts of the server.
-func TestQuietFollower(t *testing.T) {
+// Idle subscribers stay connected over HTTP/1.1 and HTTP/2, regardless of the server's timeouts.
+func TestIdleSubscriberStaysConnected(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	m := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](program, "m"))
 	if err := m.When().Online(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h := Handler(own).(*site)
-	h.limits.stall = 200 * time.Millisecond
-	for _, two := range []bool{false, true} {
+	h := Handler(gateway).(*server)
+	h.limits.writeTimeout = 200 * time.Millisecond
+	for _, http2 := range []bool{false, true} {
 		server := httptest.NewUnstartedServer(h)
 		server.Config.WriteTimeout, server.Config.ReadTimeout = 300*time.Millisecond, 300*time.Millisecond
-		if server.EnableHTTP2 = two; two {
+		if server.EnableHTTP2 = http2; http2 {
 			server.StartTLS()
 		} else {
 			server.Start()
@@ -195,7 +196,7 @@ func TestQuietFollower(t *testing.T) {
 		c := &client{t, server.URL + "/", server.Client()}
 		l := c.follow("", "maps/m/n")
 		l.expect("reset", "ready")
-		time.Sleep(500 * time.Millisecond) // longer than all of them
+		time.Sleep(500 * time.Millisecond) // longer than every timeout
 		if _, err := m.Add(t.Context(), "n", 1); err != nil {
 			t.Fatal(err)
 		}
@@ -210,10 +211,10 @@ func TestQuietFollower(t *testing.T) {
 
 func TestStreams(t *testing.T) {
 	t.Parallel()
-	program, own := pair(t)
+	program, gateway := twoNodes(t)
 	prices := must[*streams.Producer[price]](t)(streams.Produce[price](program, streams.Named("prices")))
 	orders := must[*streams.Consumer[price]](t)(streams.Consume[price](program, streams.Named("orders")))
-	c := serve(t, own)
+	c := serve(t, gateway)
 	wrong := c.follow("", "streams/price")
 	l := c.follow("", "streams/prices")
 	l.expect(`{"of":"streams/prices","kind":"ready"}`)
@@ -241,7 +242,7 @@ func TestStreams(t *testing.T) {
 	l = c.follow(l.id, "streams/prices")
 	item(`"Amount":2,`)
 	l.stop()
-	l = c.follow("abcdefgh.5", "streams/prices") // of another server
+	l = c.follow("abcdefgh.5", "streams/prices") // an event ID from another server
 	l.expect(`"kind":"gap","why":"`, `"kind":"ready"`)
 
 	c.want(200, `"ok":true`, "POST", "api/streams/orders", `{"Amount":7,"Currency":"EUR"}`)
@@ -249,46 +250,47 @@ func TestStreams(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	c.want(400, `"field":"Amount"`, "POST", "api/streams/orders", `{"Amount":"7"}`)
-	text := c.want(503, `no node has a stream \"unknown\": there is \"orders\", \"prices\"`, "POST", "api/streams/unknown?timeout=300ms", `1`)
+	text := c.want(503, `no node has a stream \"unknown\"; available: \"orders\", \"prices\"`, "POST", "api/streams/unknown?timeout=300ms", `1`)
 	if !strings.Contains(text, `"effect":"none"`) {
 		t.Errorf("got %s", text)
 	}
-	c.want(404, `no node has a stream \"order\": there is \"orders\", \"prices\"`, "POST", "api/streams/order", `1`)
-	for text := ""; text != `{"names":["orders","prices"]}`; { // nothing is left of the wrong names
+	c.want(404, `no node has a stream \"order\"; available: \"orders\", \"prices\"`, "POST", "api/streams/order", `1`)
+	for text := ""; text != `{"names":["orders","prices"]}`; { // The mistyped names leave no streams behind.
 		text = c.want(200, `"prices"`, "GET", "api/streams", "")
 	}
-	wrong.expect(`"kind":"ready"`, `"kind":"offline","why":"no node has a stream \"price\": there is `)
+	wrong.expect(`"kind":"ready"`, `"kind":"offline","why":"no node has a stream \"price\"; available: `)
 }
 
-// Clients that publish to many streams leave places in the entry of the node.
-func TestManyStreams(t *testing.T) {
+// The number of producers is limited, so that clients cannot fill the node's peer entry.
+func TestProducerLimit(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
-	h := Handler(own).(*site)
+	gateway := testnet.Loopback(t, 1).Node(0)
+	h := Handler(gateway).(*server)
 	h.limits.streams = 2
-	c := serveHandler(t, own, h)
+	c := serveHandler(t, gateway, h)
 	for _, name := range []string{"a", "b", "a", "c", "d"} {
-		must[*streams.Consumer[json.RawMessage]](t)(streams.ConsumeJSON(own, name))
+		must[*streams.Consumer[json.RawMessage]](t)(streams.ConsumeJSON(gateway, name))
 		c.want(200, `"ok":true`, "POST", "api/streams/"+name, "1")
 	}
 	for text := ""; text != `{"names":["c","d"]}`; {
 		text = c.want(200, `"d"`, "GET", "api/streams", "")
 	}
-	if _, err := h.producers.take("c"); err != nil {
+	if _, err := h.producers.get("c"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := h.producers.take("d"); err != nil {
+	if _, err := h.producers.get("d"); err != nil {
 		t.Fatal(err)
 	}
-	c.want(429, "which is the limit", "POST", "api/streams/e", "1")
+	c.want(429, "too many streams", "POST", "api/streams/e", "1")
 }
 
-// A follower that returns to a collection that has begun again gets a reset and all later changes, however far it had come.
-func TestFollowerOfAnotherHistory(t *testing.T) {
+// A subscriber that resumes in another history of a collection gets a reset and all later changes, regardless of its
+// position.
+func TestResumeInAnotherHistoryResets(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	begin := func(value string, writes int) (*client, func(string)) {
-		program, own := pair(t)
+	newHistory := func(value string, writes int) (*client, func(string)) {
+		program, gateway := twoNodes(t)
 		m := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](program, "m"))
 		put := func(value string) {
 			if _, err := m.Put(t.Context(), "k", value); err != nil {
@@ -298,13 +300,13 @@ func TestFollowerOfAnotherHistory(t *testing.T) {
 		for range writes {
 			put(value)
 		}
-		c := serve(t, own)
+		c := serve(t, gateway)
 		c.want(200, value, "GET", "api/maps/m/k?strong", "")
 		return c, put
 	}
-	before, _ := begin("old", 50)
-	after, put := begin("new", 2)
-	var returned []*listener
+	before, _ := newHistory("old", 50)
+	after, put := newHistory("new", 2)
+	var returned []*eventReader
 	for _, of := range [][]string{{"maps/m"}, {"maps/m/k"}, {"maps/m", "&changes"}, {"maps/m/k", "&changes"}} {
 		l := before.follow("", of...)
 		for !strings.Contains(l.next(), `"kind":"ready"`) {

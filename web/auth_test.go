@@ -11,13 +11,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Who is answered without a token, with one, and when the application decides.
-func TestAdmission(t *testing.T) {
+// Access is controlled correctly without a token, with a token, and with Authorize.
+func TestAccessControl(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
+	gateway := testnet.Loopback(t, 1).Node(0)
 	const token = "correct horse battery"
-	open, closed := serve(t, own), serve(t, own, Token(token))
-	app := serve(t, own, Authorize(func(r *http.Request) error {
+	open, closed := serve(t, gateway), serve(t, gateway, Token(token))
+	app := serve(t, gateway, Authorize(func(r *http.Request) error {
 		switch r.Header.Get("User") {
 		case "ann":
 			return nil
@@ -26,15 +26,15 @@ func TestAdmission(t *testing.T) {
 		}
 		return errors.New("not you")
 	}))
-	shop := serve(t, own, Origins("https://Shop.example:443/"), Token(token))
-	reader := serve(t, own, ReadOnly())
+	shop := serve(t, gateway, Origins("https://Shop.example:443/"), Token(token))
+	reader := serve(t, gateway, ReadOnly())
 	for _, c := range []struct {
 		name    string
 		client  *client
 		status  int
 		method  string
 		path    string
-		headers string // pairs, between | and =
+		headers string // name=value pairs separated by |
 	}{
 		{"program", open, 200, "GET", "api/maps", ""},
 		{"localhost", open, 200, "GET", "api/maps", "Host=localhost:7070"},
@@ -51,15 +51,15 @@ func TestAdmission(t *testing.T) {
 		{"link from another site", open, 200, "GET", "", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=navigate"},
 		{"no token", closed, 401, "GET", "api/maps", ""},
 		{"token", closed, 200, "GET", "api/maps", "Authorization=Bearer " + token},
-		{"token by another name", closed, 200, "GET", "api/maps", "Host=shop.example|Authorization=bearer " + token},
+		{"token with another host name", closed, 200, "GET", "api/maps", "Host=shop.example|Authorization=bearer " + token},
 		{"wrong token", closed, 401, "GET", "api/maps", "Authorization=Bearer correct horse"},
 		{"files need no token", closed, 200, "GET", "page/style.css", ""},
 		{"user", app, 200, "GET", "api/maps", "User=ann|Host=shop.example"},
 		{"unknown user", app, 401, "GET", "api/maps", ""},
 		{"other user", app, 403, "GET", "api/maps", "User=bob"},
-		{"site that may", shop, 200, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
-		{"site that may, without token", shop, 401, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site"},
-		{"site that may not", shop, 403, "GET", "api/maps", "Origin=https://evil.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
+		{"allowed origin", shop, 200, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
+		{"allowed origin without token", shop, 401, "GET", "api/maps", "Origin=https://shop.example|Sec-Fetch-Site=cross-site"},
+		{"other origin", shop, 403, "GET", "api/maps", "Origin=https://evil.example|Sec-Fetch-Site=cross-site|Authorization=Bearer " + token},
 		{"read-only", reader, 200, "GET", "api/maps", ""},
 		{"read-only write", reader, 403, "PUT", "api/maps/m/a", ""},
 		{"read-only call", reader, 403, "POST", "api/functions/f", ""},
@@ -76,16 +76,16 @@ func TestAdmission(t *testing.T) {
 		}
 		for _, header := range []string{"Content-Security-Policy", "X-Frame-Options", "X-Content-Type-Options"} {
 			if res.Header.Get(header) == "" {
-				t.Errorf("%s: the answer has no %s", c.name, header)
+				t.Errorf("%s: the response has no %s", c.name, header)
 			}
 		}
 	}
 
-	r := httptest.NewRequest("GET", "http://127.0.0.1/api/maps", nil) // from another machine
+	r := httptest.NewRequest("GET", "http://127.0.0.1/api/maps", nil) // from another host
 	w := httptest.NewRecorder()
-	Handler(own).ServeHTTP(w, r)
+	Handler(gateway).ServeHTTP(w, r)
 	if w.Code != 403 {
-		t.Errorf("another machine: got %d %s", w.Code, w.Body)
+		t.Errorf("another host: got %d %s", w.Code, w.Body)
 	}
 
 	res, _ := shop.do("OPTIONS", "api/maps/m/a", "", "Origin", "https://shop.example", "Access-Control-Request-Method", "PUT")
@@ -97,12 +97,12 @@ func TestAdmission(t *testing.T) {
 	}
 }
 
-// A browser gets a cookie for the token in the address of the page.
+// A browser that opens the page with the token in the URL receives a cookie.
 func TestSignIn(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
+	gateway := testnet.Loopback(t, 1).Node(0)
 	const token = "correct+horse battery"
-	c := serve(t, own, Token(token), Prefix("/ops"))
+	c := serve(t, gateway, Token(token), Prefix("/ops"))
 	c.want(401, `<form>`, "GET", "ops/", "")
 	c.want(401, `<form>`, "GET", "ops/?token=wrong", "")
 	if res, _ := c.do("GET", "ops?token=x", ""); res.StatusCode != 301 || res.Header.Get("Location") != "ops/?token=x" {
@@ -119,38 +119,38 @@ func TestSignIn(t *testing.T) {
 	c.want(401, ``, "GET", "ops/api/maps", "", "Cookie", cookie+"0")
 	c.want(404, ``, "GET", "elsewhere/api/maps", "", "Cookie", cookie)
 	if strings.Contains(cookie, token) {
-		t.Error("the cookie has the token")
+		t.Error("the cookie contains the token")
 	}
-	serve(t, own, Token("abcdefgh+ijklmnop/qr==")).want(303, "", "GET", "?token=abcdefgh+ijklmnop/qr==", "")
+	serve(t, gateway, Token("abcdefgh+ijklmnop/qr==")).want(303, "", "GET", "?token=abcdefgh+ijklmnop/qr==", "")
 }
 
-// Programs take a prefix away with its last slash or without it.
+// The handler works behind http.StripPrefix with and without a trailing slash.
 func TestStripPrefix(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
+	gateway := testnet.Loopback(t, 1).Node(0)
 	for _, prefix := range []string{"/ops", "/ops/"} {
-		c := serveHandler(t, own, http.StripPrefix(prefix, Handler(own)))
+		c := serveHandler(t, gateway, http.StripPrefix(prefix, Handler(gateway)))
 		c.want(200, `<!doctype html>`, "GET", "ops/", "")
 		c.want(200, `{"names":[]}`, "GET", "ops/api/maps", "")
 	}
 }
 
-// A handler with an invalid option refuses all requests.
+// A handler with an invalid option rejects all requests.
 func TestInvalidOptions(t *testing.T) {
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
+	gateway := testnet.Loopback(t, 1).Node(0)
 	for want, o := range map[string]Option{
 		"the token has 0 characters":    Token(" "),
 		"the token has 5 characters":    Token("short"),
-		"does not begin with a slash":   Prefix("ops"),
+		"does not start with a slash":   Prefix("ops"),
 		"web: Origins: ":                Origins("shop.example"),
 		"with xn--":                     Origins("https://bücher.example"),
-		`there is no kind "maps"`:       Collection("maps", "m"),
+		`unknown kind "maps"`:           Collection("maps", "m"),
 		"the name is empty":             Collection("map", ""),
 		"the function is nil":           Authorize(nil),
 		"option 0 is nil":               nil,
 		"web: Origins: invalid origin ": Origins("*"),
 	} {
-		serve(t, own, o).want(500, want, "GET", "", "")
+		serve(t, gateway, o).want(500, want, "GET", "", "")
 	}
 }

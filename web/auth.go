@@ -1,0 +1,191 @@
+package web
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/hex"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/functions"
+)
+
+// contentSecurityPolicy restricts the page to resources from its own origin and forbids embedding it in a frame.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; " +
+	"manifest-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+
+// setSecurityHeaders sets the browser security headers that every response carries.
+func setSecurityHeaders(h http.Header) {
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("X-Frame-Options", "DENY")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+}
+
+// authorize returns an error if the client is not allowed to make the request.
+func (s *server) authorize(r *http.Request) error {
+	if err := s.checkOrigin(r); err != nil {
+		return err
+	}
+	switch o := &s.options; {
+	case o.authorize != nil:
+		if err := o.authorize(r); err != nil {
+			p := toProblem(err)
+			if p.Code == codeName(functions.Unknown) {
+				p.Code = codeName(functions.PermissionDenied)
+			}
+			p.Effect = effectNone
+			return p
+		}
+	case o.tokenHash != nil:
+		if !s.hasToken(r) {
+			if r.Header.Get("Authorization") != "" {
+				return errorf(functions.Unauthenticated, `invalid token: send the header "Authorization: Bearer TOKEN"`)
+			}
+			return errorf(functions.Unauthenticated, `token required: send the header "Authorization: Bearer TOKEN", or open the page with ?token=TOKEN`)
+		}
+	default:
+		if err := checkLocal(r); err != nil {
+			return err
+		}
+	}
+	if s.options.readOnly && !isSafeMethod(r.Method) && r.Method != http.MethodOptions {
+		return errorf(functions.PermissionDenied, "this API is read-only")
+	}
+	return nil
+}
+
+func isSafeMethod(method string) bool { return method == http.MethodGet || method == http.MethodHead }
+
+// checkOrigin rejects cross-origin browser requests unless [Origins] allows them. Browsers already hide the response
+// from the calling page, but the request itself may be expensive or have side effects.
+func (s *server) checkOrigin(r *http.Request) error {
+	if s.originAllowed(r.Header.Get("Origin")) {
+		return nil
+	}
+	crossOrigin := s.options.crossOrigin.Check(r) != nil
+	if isSafeMethod(r.Method) {
+		switch r.Header.Get("Sec-Fetch-Site") {
+		case "cross-site", "same-site":
+			crossOrigin = r.Header.Get("Sec-Fetch-Mode") != "navigate" // Allow links to the page.
+		case "":
+			if origin := r.Header.Get("Origin"); origin != "" { // Older browsers do not send Sec-Fetch-Site.
+				u, err := url.Parse(origin)
+				crossOrigin = err != nil || u.Host != r.Host
+			}
+		}
+	}
+	if crossOrigin {
+		return errorf(functions.PermissionDenied, "cross-origin request rejected; allow the origin with web.Origins or --origin")
+	}
+	return nil
+}
+
+// originAllowed reports whether origin was passed to [Origins].
+func (s *server) originAllowed(origin string) bool {
+	return origin != "" && slices.Contains(s.options.origins, strings.ToLower(origin))
+}
+
+// handleCORS sets the CORS headers for allowed origins. It reports whether r was a preflight request, in which case the
+// response is complete.
+func (s *server) handleCORS(w http.ResponseWriter, r *http.Request) bool {
+	h := w.Header()
+	if len(s.options.origins) > 0 {
+		h.Add("Vary", "Origin")
+	}
+	origin := r.Header.Get("Origin")
+	if !s.originAllowed(origin) {
+		return false
+	}
+	h.Set("Access-Control-Allow-Origin", origin)
+	h.Set("Access-Control-Allow-Credentials", "true")
+	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, "+serverHeader)
+	h.Set("Cross-Origin-Resource-Policy", "cross-origin")
+	if r.Method != http.MethodOptions || r.Header.Get("Access-Control-Request-Method") == "" {
+		return false
+	}
+	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, DELETE")
+	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, "+serverHeader+
+		", traceparent, tracestate, baggage")
+	h.Set("Access-Control-Allow-Private-Network", "true")
+	h.Set("Access-Control-Max-Age", "600")
+	w.WriteHeader(http.StatusNoContent)
+	return true
+}
+
+// checkLocal accepts only direct requests from this host. It checks the Host header to prevent DNS rebinding, in which
+// another site makes its own name resolve to the loopback address.
+func checkLocal(r *http.Request) error {
+	const allow = "to allow the request, use web.Token or web.Authorize, or give \"mosaik web\" a token"
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil || !from.Addr().Unmap().IsLoopback() {
+		return errorf(functions.PermissionDenied, "only clients on the same host are allowed; "+allow)
+	}
+	if evidence := proxyEvidence(r); evidence != "" {
+		return errorf(functions.PermissionDenied, "requests through a proxy are rejected because they may come from other hosts (detected %s); "+allow, evidence)
+	}
+	host := hostOf(r.Host)
+	if _, err := netip.ParseAddr(host); err != nil && !strings.EqualFold(host, "localhost") {
+		return errorf(functions.PermissionDenied, "the Host header must be an IP address or localhost, not %.80q; "+allow, r.Host)
+	}
+	return nil
+}
+
+// hostOf strips the port and IPv6 brackets from a Host header.
+func hostOf(host string) string {
+	if end := strings.LastIndexByte(host, ']'); strings.HasPrefix(host, "[") && end > 0 {
+		return host[1:end]
+	}
+	name, _, _ := strings.Cut(host, ":")
+	return name
+}
+
+// hasToken reports whether r carries the bearer token or the login cookie.
+func (s *server) hasToken(r *http.Request) bool {
+	if scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " "); ok && strings.EqualFold(scheme, "Bearer") {
+		return s.isToken(strings.TrimSpace(token))
+	}
+	name, value := s.cookie()
+	for _, c := range r.CookiesNamed(name) {
+		if subtle.ConstantTimeCompare([]byte(c.Value), []byte(value)) == 1 {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *server) isToken(token string) bool {
+	sum := sha256.Sum256([]byte(token))
+	return subtle.ConstantTimeCompare(sum[:], s.options.tokenHash) == 1
+}
+
+// cookie returns the name and value of the login cookie. Both derive from a hash of the token and do not reveal it. The
+// name depends on the token because browsers share cookies between all ports of a host.
+func (s *server) cookie() (name, value string) {
+	sum := sha256.Sum256(append([]byte("mosaik web cookie "), s.options.tokenHash...))
+	return "mosaik-web-" + hex.EncodeToString(sum[:4]), hex.EncodeToString(sum[4:])
+}
+
+// signIn handles a page request with a valid token parameter. It sets the login cookie and redirects to the URL without
+// the token, which keeps the token out of the browser history. It reports whether it wrote a response.
+func (s *server) signIn(w http.ResponseWriter, r *http.Request) bool {
+	token := r.URL.Query().Get("token")
+	pasted := strings.ReplaceAll(token, " ", "+") // An unescaped "+" in a Base64 token decodes as a space.
+	if s.options.tokenHash == nil || !s.isToken(token) && !s.isToken(pasted) {
+		return false
+	}
+	name, value := s.cookie()
+	// Path is unset so that the browser uses the path it sees, which a proxy may have rewritten.
+	http.SetCookie(w, &http.Cookie{
+		Name: name, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
+	})
+	w.Header().Set("Location", "./")
+	w.WriteHeader(http.StatusSeeOther)
+	return true
+}

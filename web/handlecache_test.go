@@ -1,0 +1,58 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// A collection that fails to open is not cached, and a canceled request does not wait for an open in progress.
+func TestFailedOpenIsRetried(t *testing.T) {
+	t.Parallel()
+	gateway := testnet.Loopback(t, 1).Node(0)
+	h := Handler(gateway, Collection("map", "m", collections.Voter())).(*server)
+	failure := errors.New("open failed")
+	k := &kind{name: "map", open: func(*mosaik.Network, string, ...collections.Option) (handle, error) {
+		time.Sleep(100 * time.Millisecond)
+		return nil, failure
+	}}
+	first := make(chan error)
+	go func() {
+		_, err := h.handles.get(t.Context(), k, "m")
+		first <- err
+	}()
+	time.Sleep(50 * time.Millisecond) // The next request usually arrives while the open is in progress.
+	if _, err := h.handles.get(canceledContext, k, "m"); !errors.Is(err, context.Canceled) && !errors.Is(err, failure) {
+		t.Errorf("canceled request: got %v", err)
+	}
+	if err := <-first; !errors.Is(err, failure) {
+		t.Errorf("got %v", err)
+	}
+	if len(h.handles.entries) != 0 {
+		t.Error("the failed open is still cached")
+	}
+}
+
+// If there are many names, the error lists the most similar names first.
+func TestUnknownNameListsSimilarNames(t *testing.T) {
+	t.Parallel()
+	var names []string
+	for c := 'a'; c <= 'z'; c++ {
+		names = append(names, string(c)+" values")
+	}
+	names = append(names, "orders", "prices", "prices of yesterday")
+	for wrong, meant := range map[string]string{"pricse": "prices", "price": "prices", "Prices": "prices", "oders": "orders", "prices of": "prices"} {
+		if err := unknownName("stream", wrong, names); !strings.Contains(err.Error(), "available: \""+meant+"\", ") || !strings.HasSuffix(err.Error(), " and 19 more") {
+			t.Errorf("%s: %v", wrong, err)
+		}
+	}
+	if names[0] != "a values" {
+		t.Errorf("the caller's list has changed: %v", names)
+	}
+}

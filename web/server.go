@@ -1,0 +1,130 @@
+package web
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// server implements the handler and holds the state that its requests share. It starts its goroutines on the first
+// admitted request and closes with the node.
+type server struct {
+	net            *mosaik.Network
+	options        options
+	limits         limits
+	routes         []*route
+	id             string // random value of the Mosaik-Server header; differs after a restart
+	rateLimiters   rateLimiters
+	requestSlots   chan struct{} // semaphore for requests in flight, excluding subscribers
+	largeBodySlots chan struct{} // semaphore for large request bodies
+
+	startOnce sync.Once
+	startErr  error           // set by startOnce
+	baseCtx   context.Context // canceled when the node closes
+	cancel    context.CancelCauseFunc
+	mu        sync.Mutex // guards closed, and prevents wg.Go after Kill
+	closed    bool
+	wg        sync.WaitGroup
+
+	handles       handleCache
+	producers     producerCache
+	claims        claimTable
+	idempotency   idempotencyCache
+	schemas       schemaCache
+	hub           hub
+	statusWatcher lazyWatcher
+	subscribers   atomic.Int64 // number of connected subscribers
+
+	keyInPathWarning sync.Once
+}
+
+func newServer(net *mosaik.Network) *server {
+	s := &server{
+		net: net, limits: defaultLimits, routes: routes(), id: rand.Text(),
+		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
+	}
+	s.requestSlots, s.largeBodySlots = make(chan struct{}, s.limits.requests), make(chan struct{}, s.limits.largeBodies)
+	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
+	s.handles.server, s.producers.server, s.hub.server, s.claims.server, s.idempotency.server = s, s, s, s, s
+	s.handles.idleTimeout, s.producers.idleTimeout, s.hub.idleTimeout = handleIdleTimeout, handleIdleTimeout, sourceIdleTimeout
+	s.producers.keepIdle = (*producer).wanted
+	s.hub.waker.ready = make(chan struct{}, 1)
+	return s
+}
+
+// serverCount counts the servers started in this process, to give each a unique service name.
+var serverCount atomic.Uint64
+
+// start attaches the server to the node on first use, so that both close together. It returns an error if the node is
+// closed.
+func (s *server) start() error {
+	s.startOnce.Do(func() {
+		name := fmt.Sprintf("web %d", serverCount.Add(1))
+		_, s.startErr = node.Attach(node.Of(s.net), name, func(*node.Node) (*server, error) { return s, nil })
+		if s.startErr == nil {
+			s.spawn(s.sweepLoop)
+			s.spawn(func() { s.hub.waker.run(s.baseCtx.Done()) })
+		}
+	})
+	if s.startErr == nil {
+		return context.Cause(s.baseCtx)
+	}
+	return s.startErr
+}
+
+const sweepInterval = 10 * time.Second
+
+// sweepLoop periodically closes idle resources. When the server closes, it closes all of them and returns.
+func (s *server) sweepLoop() {
+	tick := time.NewTicker(sweepInterval)
+	defer tick.Stop()
+	for closed := false; !closed; {
+		select {
+		case <-tick.C:
+		case <-s.baseCtx.Done():
+			closed = true
+		}
+		s.hub.sweep(closed)
+		s.idempotency.sweep()
+		s.producers.sweep(closed)
+		s.claims.sweep(closed)
+		s.handles.sweep(closed)
+	}
+}
+
+// spawn runs f in a goroutine that Kill waits for. If the server is closed, spawn returns false and does not run f.
+func (s *server) spawn(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.wg.Go(f)
+	}
+	return !s.closed
+}
+
+// Describe implements node.Service. The server adds nothing to the node's status.
+func (s *server) Describe(*status.Node) {}
+
+// Close implements node.Service. Pending requests fail and subscribers are disconnected.
+func (s *server) Close(context.Context) error {
+	s.Kill()
+	return nil
+}
+
+// Kill implements node.Service.
+func (s *server) Kill() {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.cancel(node.ErrClosed)
+	s.wg.Wait()
+}

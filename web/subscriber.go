@@ -1,0 +1,287 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+)
+
+const followPath = "api/follow"
+
+func followRoutes() []*route {
+	return []*route{
+		{method: "GET", path: followPath, summary: "Subscribe to collections, single keys, streams or the status as server-sent events", stream: serveEvents, response: eventStreamBody{},
+			params: []param{
+				{"of", stringsParam, "A path below api/ to subscribe to, such as maps/visits, maps/visits/home, streams/prices or status. May be repeated."},
+				{"after", stringParam, "The ID of the last event received. An alternative to the Last-Event-ID header."},
+				{"changes", boolParam, "Skip the current contents and send only changes."},
+				briefParam,
+			}},
+	}
+}
+
+// subscriber is a client connection that receives server-sent events for one or more subscriptions. Only the request's
+// goroutine uses it, except for the wake method.
+type subscriber struct {
+	*call
+	ctx           context.Context
+	out           http.ResponseWriter
+	control       *http.ResponseController
+	wakeup        chan struct{} // signals that a feed has new events; capacity 1
+	subscriptions []*subscription
+	pending       *[]byte // output that has not been flushed; nil if there is none
+}
+
+// subscription is a subscriber's cursor in one feed.
+type subscription struct {
+	client   *subscriber
+	source   *source
+	feed     *feed
+	prefix   string              // start of each event's JSON object, including the "of" member
+	next     uint64              // sequence number of the next event to read
+	seen     collections.Version // events up to this version were already sent
+	position string              // this subscription's part of the event ID
+	offline  bool                // the last state sent to the client was offline
+
+	// catchUp brings the client up to date. It is called once with fresh set when the subscription starts, and again
+	// whenever the feed has dropped unread events.
+	catchUp func(f *subscription, lost uint64, fresh bool) error
+	cleanup func()
+}
+
+const (
+	maxSubscriptions = 100 // per subscriber
+	// flushThreshold is the number of buffered bytes that triggers a flush.
+	flushThreshold = 32 << 10
+	readBatch      = 32 // events copied from a feed at a time
+)
+
+// heartbeatComment keeps clients and proxies from closing an idle event stream.
+const heartbeatComment = ": still here\n\n"
+
+// wake signals the subscriber to read its feeds. It never blocks and may be called from any goroutine.
+func (s *subscriber) wake() {
+	select {
+	case s.wakeup <- struct{}{}:
+	default:
+	}
+}
+
+func serveEvents(out http.ResponseWriter, c *call) error {
+	if n := c.subscribers.Add(1); n > int64(c.limits.subscribers) {
+		c.subscribers.Add(-1)
+		return errorf(functions.ResourceExhausted, "too many subscribers: the limit is %d", c.limits.subscribers)
+	}
+	defer c.subscribers.Add(-1)
+	s := &subscriber{call: c, out: out, control: http.NewResponseController(out), wakeup: make(chan struct{}, 1)}
+	ctx, cancel := context.WithCancel(c.http.Context())
+	defer cancel()
+	defer context.AfterFunc(c.baseCtx, cancel)()
+	s.ctx = ctx
+	defer s.unsubscribeAll()
+	if err := s.subscribeAll(); err != nil {
+		return err
+	}
+	h := out.Header()
+	h.Set("Content-Type", "text/event-stream")
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // Disable response buffering in nginx.
+	if c.http.Method == http.MethodHead {
+		return nil
+	}
+	s.buffer("retry: 1000\n\n")
+	_ = s.run() // The status was already sent, so an error cannot be reported.
+	return nil
+}
+
+// subscribeAll creates a subscription for each "of" parameter of the request.
+func (s *subscriber) subscribeAll() error {
+	names := queryParam(s.call, "of", []string(nil))
+	if len(names) == 0 || len(names) > maxSubscriptions {
+		return invalidf("of", "got %d of parameters, want 1 to %d, such as of=maps/visits", len(names), maxSubscriptions)
+	}
+	after := s.http.Header.Get("Last-Event-ID")
+	if after == "" {
+		after = queryParam(s.call, "after", "")
+	}
+	at := make([]string, len(names))
+	if after != "" {
+		if at = strings.Split(after, ","); len(at) != len(names) || strings.ContainsAny(after, "\r\n") {
+			return invalidf("after", "%.80q is not a valid event ID for %d subscriptions", after, len(names))
+		}
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, defaultTimeout)
+	defer cancel()
+	for i, name := range names {
+		sub, err := s.subscribe(ctx, name, at[i])
+		if err != nil {
+			return err
+		}
+		quoted, err := json.Marshal(name)
+		if err != nil {
+			return err
+		}
+		sub.client, sub.prefix = s, `{"of":`+string(quoted)+","
+		s.subscriptions = append(s.subscriptions, sub)
+		sub.feed.subscribe(s)
+	}
+	return nil
+}
+
+// subscribe creates the subscription for a path below api/, resuming at the position at.
+func (s *subscriber) subscribe(ctx context.Context, path, at string) (*subscription, error) {
+	parts := strings.Split(path, "/")
+	for i, p := range parts {
+		var err error
+		if parts[i], err = url.PathUnescape(p); err != nil {
+			return nil, invalidf("of", "invalid path %.80q: %v", path, err)
+		}
+	}
+	switch {
+	case path == "status":
+		return s.subscribeStatus()
+	case len(parts) == 2 && parts[0] == "streams" && parts[1] != "":
+		return s.subscribeStream(parts[1], at)
+	}
+	for _, k := range kinds {
+		if parts[0] == k.path && (len(parts) == 2 || len(parts) == 3 && k.get != nil) && parts[1] != "" {
+			return s.subscribeCollection(ctx, k, parts[1:], at)
+		}
+	}
+	return nil, invalidf("of", "cannot subscribe to %.80q; use status, streams/NAME, maps/NAME, maps/NAME/KEY, lists/NAME for a vec, or the path of another collection", path)
+}
+
+func (s *subscriber) unsubscribeAll() {
+	for _, sub := range s.subscriptions {
+		sub.feed.unsubscribe(s)
+		if sub.cleanup != nil {
+			sub.cleanup()
+		}
+		s.hub.release(sub.source)
+	}
+}
+
+// run sends events until the client disconnects or one of the feeds closes.
+func (s *subscriber) run() error {
+	for _, sub := range s.subscriptions {
+		if err := sub.catchUp(sub, 0, true); err != nil {
+			return err
+		}
+	}
+	heartbeat := time.NewTimer(s.limits.heartbeat)
+	defer heartbeat.Stop()
+	for {
+		closed, err := s.drain()
+		if err == nil {
+			err = s.flush()
+		}
+		if err != nil || closed {
+			return err
+		}
+		heartbeat.Reset(s.limits.heartbeat)
+		select {
+		case <-s.wakeup:
+		case <-heartbeat.C:
+			s.buffer(heartbeatComment)
+		case <-s.ctx.Done():
+			return context.Cause(s.ctx)
+		}
+	}
+}
+
+// drain writes the unread events of all subscriptions. closed reports whether any feed has closed.
+func (s *subscriber) drain() (closed bool, err error) {
+	var events [readBatch]event
+	for _, sub := range s.subscriptions {
+		for {
+			n, lost, feedClosed := sub.feed.read(sub.next, events[:])
+			closed = closed || feedClosed
+			if lost > 0 {
+				if err := sub.catchUp(sub, lost, false); err != nil {
+					return closed, err
+				}
+				continue
+			}
+			sub.next += uint64(n)
+			for _, e := range events[:n] {
+				if err := sub.write(e); err != nil {
+					return closed, err
+				}
+			}
+			if n < len(events) {
+				break
+			}
+		}
+	}
+	return closed, nil
+}
+
+// write buffers an event unless it is a duplicate, and flushes the buffer when it is full. The event ID is the
+// comma-separated list of the positions of all of the client's subscriptions.
+func (sub *subscription) write(e event) error {
+	switch {
+	case e.version != 0 && e.version <= sub.seen:
+		return nil
+	case strings.HasPrefix(e.body, `"kind":"offline"`):
+		if sub.offline {
+			return nil
+		}
+		sub.offline = true
+	case strings.HasPrefix(e.body, `"kind":"online"`):
+		sub.offline = false
+	}
+	if e.position != "" {
+		sub.position = e.position
+	}
+	s := sub.client
+	s.buffer("id: ")
+	for i, other := range s.subscriptions {
+		if i > 0 {
+			s.buffer(",")
+		}
+		s.buffer(other.position)
+	}
+	s.buffer("\ndata: ")
+	s.buffer(sub.prefix)
+	s.buffer(e.body)
+	s.buffer("\n\n")
+	if len(*s.pending) < flushThreshold {
+		return nil
+	}
+	return s.flush()
+}
+
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+func (s *subscriber) buffer(text string) {
+	if s.pending == nil {
+		s.pending = buffers.Get().(*[]byte)
+	}
+	*s.pending = append(*s.pending, text...)
+}
+
+// flush sends the buffered output. It fails if the client does not read it within the write timeout.
+func (s *subscriber) flush() error {
+	if s.pending == nil {
+		return nil
+	}
+	// If deadlines are unsupported, the server's timeouts apply.
+	_ = s.control.SetWriteDeadline(time.Now().Add(s.limits.writeTimeout))
+	_, err := s.out.Write(*s.pending)
+	if cap(*s.pending) <= 2*flushThreshold {
+		*s.pending = (*s.pending)[:0]
+		buffers.Put(s.pending)
+	}
+	if s.pending = nil; err == nil {
+		err = s.control.Flush()
+	}
+	_ = s.control.SetWriteDeadline(time.Time{}) // HTTP/2 resets a stream at its deadline even if no write is pending.
+	return err
+}
