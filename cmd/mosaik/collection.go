@@ -62,15 +62,15 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 		return k.Get(cmd.Context(), c, args)
 	})
 	var ttl time.Duration
-	put := verb(joined("put", name, k.PutArgs), k.PutDoes, func(cmd *cobra.Command, c collection.Config, args []string) error {
+	put := verb(joined("put", name, k.PutArgs), k.PutHelp, func(cmd *cobra.Command, c collection.Config, args []string) error {
 		return k.Put(cmd.Context(), c, args, ttl)
 	})
 	if k.CanExpire {
 		put.Flags().DurationVar(&ttl, "ttl", 0, "time to live of the element; by default it does not expire")
 		put.Flags().DurationVar(&ttl, "expire", 0, "deprecated: use --ttl")
 	}
-	if k.Delete != "" {
-		verb(joined("delete", name, k.Delete), "Remove an element, and print it", func(cmd *cobra.Command, c collection.Config, args []string) error {
+	if k.DeleteArgs != "" {
+		verb(joined("delete", name, k.DeleteArgs), "Remove an element, and print it", func(cmd *cobra.Command, c collection.Config, args []string) error {
 			return k.Remove(cmd.Context(), c, args)
 		})
 	}
@@ -92,12 +92,12 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 	if k.Name == "queue" {
 		export.Flags().BoolVar(&jobStates, "job-states", false, "include which jobs are delayed, taken or failed, so that an import keeps that")
 	}
-	verb(joined("import", name), k.ImportDoes, func(cmd *cobra.Command, c collection.Config, _ []string) error {
+	verb(joined("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		added, known, err := k.Import(cmd.Context(), c)
 		if err == nil || added > 0 {
 			text := humanize.Count(added, "element") + " added"
 			if known > 0 {
-				text += fmt.Sprintf(", %s %s", humanize.Number(known), k.ImportMet)
+				text += fmt.Sprintf(", %s %s", humanize.Number(known), k.ImportExisting)
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
 		}

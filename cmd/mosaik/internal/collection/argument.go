@@ -12,7 +12,7 @@ import (
 
 // parseArgs converts the arguments of a subcommand to JSON according to the collection's types. use names the arguments
 // as in a usage line. List positions are returned unchanged.
-func arguments(s collections.Status, use string, args []string) (out []string, err error) {
+func parseArgs(s collections.Status, use string, args []string) (out []string, err error) {
 	names := strings.Fields(use)
 	for i, arg := range args {
 		name, typ := strings.Trim(names[i], "[]"), ""
@@ -27,7 +27,7 @@ func arguments(s collections.Status, use string, args []string) (out []string, e
 			out = append(out, arg)
 			continue
 		}
-		t, err := argument(typ, arg)
+		t, err := parseArg(typ, arg)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
@@ -37,7 +37,7 @@ func arguments(s collections.Status, use string, args []string) (out []string, e
 }
 
 // parseArg converts one argument to JSON. If typ is a string or bytes, an unquoted argument is used literally.
-func argument(typ, arg string) (text, error) {
+func parseArg(typ, arg string) (text, error) {
 	typ = jsoncollection.TypeDescription(typ)
 	isJSON := json.Valid([]byte(arg))
 	var value any

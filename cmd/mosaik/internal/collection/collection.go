@@ -44,19 +44,19 @@ type exportable interface {
 
 // Kind describes the subcommands for one kind of collection.
 type Kind struct {
-	Name       string
-	GetArgs    string // arguments after the collection name, as in a usage line
-	PutArgs    string
-	PutDoes    string // one-line help of put
-	ImportDoes string // one-line help of import
-	ImportMet  string // what import reports about elements that already existed
-	Delete     string // empty if the kind has no delete subcommand
-	open       jsoncollection.Opener
-	get        func(out *printer, h handle, args []string) error
-	put        func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error
-	remove     func(ctx context.Context, out *printer, h handle, args []string) error
-	watch      func(ctx context.Context, out *printer, h handle)
-	CanExpire  bool
+	Name           string
+	GetArgs        string // arguments after the collection name, as in a usage line
+	PutArgs        string
+	PutHelp        string // one-line help of put
+	ImportHelp     string // one-line help of import
+	ImportExisting string // what import reports about elements that already existed
+	DeleteArgs     string // empty if the kind has no delete subcommand
+	open           jsoncollection.Opener
+	get            func(out *printer, h handle, args []string) error
+	put            func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error
+	remove         func(ctx context.Context, out *printer, h handle, args []string) error
+	watch          func(ctx context.Context, out *printer, h handle)
+	CanExpire      bool
 }
 
 // Kinds lists the kinds of collections that have subcommands.
@@ -64,7 +64,7 @@ var Kinds = []*Kind{mapKind, setKind, vecKind, cellKind, queueKind}
 
 // withHandle starts a node, opens the collection, waits until it is online, and calls do. If writes is set and the
 // collection has no types, it declares them first.
-func (k *Kind) with(ctx context.Context, c Config, writes bool, do func(h handle) error) error {
+func (k *Kind) withHandle(ctx context.Context, c Config, writes bool, do func(h handle) error) error {
 	c.Name = input.Text(c.Name)
 	net, err := mosaik.New(ctx, c.Network, c.Options...)
 	if err != nil {
@@ -83,13 +83,13 @@ func (k *Kind) with(ctx context.Context, c Config, writes bool, do func(h handle
 	if err := k.await(ctx, net, c, h); err != nil {
 		return err
 	}
-	if h, err = k.typed(ctx, net, c, h, writes); err != nil {
+	if h, err = k.ensureTypes(ctx, net, c, h, writes); err != nil {
 		return err
 	}
 	return do(h)
 }
 
-func online(ctx context.Context, h handle, wait time.Duration) error {
+func awaitOnline(ctx context.Context, h handle, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	return h.When().Online(ctx)
@@ -97,28 +97,28 @@ func online(ctx context.Context, h handle, wait time.Duration) error {
 
 // Get prints the element selected by args, or all elements.
 func (k *Kind) Get(ctx context.Context, c Config, args []string) error {
-	return k.with(ctx, c, false, func(h handle) error {
+	return k.withHandle(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
 			return err
 		}
-		args, err := arguments(h.Status(), k.GetArgs, args)
+		args, err := parseArgs(h.Status(), k.GetArgs, args)
 		if err != nil {
 			return err
 		}
-		return printing(ctx, c.Out, func(_ context.Context, out *printer) error {
-			return named(k.GetArgs, args, k.get(out, h, args))
+		return withPrinter(ctx, c.Out, func(_ context.Context, out *printer) error {
+			return describeNotFound(k.GetArgs, args, k.get(out, h, args))
 		})
 	})
 }
 
 // Put writes an element. A positive ttl sets its time to live.
-func (k *Kind) Put(ctx context.Context, c Config, args []string, expire time.Duration) error {
+func (k *Kind) Put(ctx context.Context, c Config, args []string, ttl time.Duration) error {
 	var opts []collections.PutOption
-	if expire > 0 {
-		opts = append(opts, collections.Expire(expire))
+	if ttl > 0 {
+		opts = append(opts, collections.Expire(ttl))
 	}
-	return k.with(ctx, c, true, func(h handle) error {
-		args, err := arguments(h.Status(), k.PutArgs, args)
+	return k.withHandle(ctx, c, true, func(h handle) error {
+		args, err := parseArgs(h.Status(), k.PutArgs, args)
 		if err != nil {
 			return err
 		}
@@ -143,21 +143,21 @@ func typeError(err error) error {
 
 // Remove removes an element and prints it.
 func (k *Kind) Remove(ctx context.Context, c Config, args []string) error {
-	return k.with(ctx, c, false, func(h handle) error {
-		args, err := arguments(h.Status(), k.Delete, args)
+	return k.withHandle(ctx, c, false, func(h handle) error {
+		args, err := parseArgs(h.Status(), k.DeleteArgs, args)
 		if err != nil {
 			return err
 		}
-		return printing(ctx, c.Out, func(ctx context.Context, out *printer) error {
-			return named(k.Delete, args, k.remove(ctx, out, h, args))
+		return withPrinter(ctx, c.Out, func(ctx context.Context, out *printer) error {
+			return describeNotFound(k.DeleteArgs, args, k.remove(ctx, out, h, args))
 		})
 	})
 }
 
 // Watch prints all elements and then each change until ctx is done.
 func (k *Kind) Watch(ctx context.Context, c Config) error {
-	return k.with(ctx, c, false, func(h handle) error {
-		return printing(ctx, c.Out, func(ctx context.Context, out *printer) error {
+	return k.withHandle(ctx, c, false, func(h handle) error {
+		return withPrinter(ctx, c.Out, func(ctx context.Context, out *printer) error {
 			k.watch(ctx, out, h)
 			return context.Cause(ctx)
 		})
@@ -173,7 +173,7 @@ type printer struct {
 
 // withPrinter calls do with a printer and returns the error of do or, if that is nil, the printer's error. A write
 // error cancels the context passed to do.
-func printing(ctx context.Context, to io.Writer, do func(ctx context.Context, out *printer) error) error {
+func withPrinter(ctx context.Context, to io.Writer, do func(ctx context.Context, out *printer) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	p := &printer{to: to, stop: stop}
@@ -197,12 +197,12 @@ func (p *printer) line(parts ...text) {
 }
 
 // errNotFound is returned by a get or delete that finds nothing.
-var errNone = errors.New("there is no value")
+var errNotFound = errors.New("there is no value")
 
 // describeNotFound replaces errNotFound with an error that names the missing key. The key is shown as JSON, which
 // reveals invisible characters such as a trailing carriage return. use names the argument as in a usage line.
-func named(use string, args []string, err error) error {
-	if err != errNone || len(args) == 0 {
+func describeNotFound(use string, args []string, err error) error {
+	if err != errNotFound || len(args) == 0 {
 		return err
 	}
 	return fmt.Errorf("there is no %s %s", strings.ToLower(strings.Trim(use, "[]")), args[0])
@@ -211,7 +211,7 @@ func named(use string, args []string, err error) error {
 // found prints v if ok is set, and otherwise returns errNotFound.
 func (p *printer) found(v text, ok bool) error {
 	if !ok {
-		return errNone
+		return errNotFound
 	}
 	p.line(v)
 	return nil
@@ -225,7 +225,7 @@ func (p *printer) removed(o collections.Outcome[text], err error) error {
 	return p.found(o.Value, o.OK)
 }
 
-func position(arg string) (int, error) {
+func parsePosition(arg string) (int, error) {
 	i, err := strconv.Atoi(arg)
 	if err != nil {
 		return 0, fmt.Errorf("invalid position %q: want a zero-based index", arg)

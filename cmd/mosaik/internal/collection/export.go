@@ -14,7 +14,7 @@ import (
 // jobStates is set, because scripts and v0.3 expect lines without them. Otherwise it logs a warning with the number of
 // omitted states.
 func (k *Kind) Export(ctx context.Context, c Config, jobStates bool) error {
-	return k.with(ctx, c, false, func(h handle) error {
+	return k.withHandle(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
 			return err
 		}

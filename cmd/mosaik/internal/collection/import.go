@@ -13,23 +13,23 @@ import (
 // Import writes the elements of an export that it reads from c.In. It returns how many elements were added and how many
 // already existed. In a map, a queue or a cell, imported values replace existing values. If err is not nil, only added
 // is valid.
-func (k *Kind) Import(ctx context.Context, c Config) (added, known int, err error) {
-	err = k.with(ctx, c, true, func(h handle) error {
+func (k *Kind) Import(ctx context.Context, c Config) (added, existing int, err error) {
+	err = k.withHandle(ctx, c, true, func(h handle) error {
 		lines, err := io.ReadAll(input.Reader(c.In))
 		if err != nil {
 			return err
 		}
 		o, err := h.(exportable).Import(ctx, bytes.NewReader(lines))
 		if added = o.Value; err == nil {
-			known = max(0, elements(lines, time.Now())-added)
+			existing = max(0, countElements(lines, time.Now())-added)
 		}
 		return err
 	})
-	return added, known, err
+	return added, existing, err
 }
 
 // countElements returns the number of elements in an export that have not expired at now.
-func elements(lines []byte, now time.Time) (n int) {
+func countElements(lines []byte, now time.Time) (n int) {
 	for line := range bytes.Lines(lines) {
 		var l struct {
 			Collection string // set in the header line

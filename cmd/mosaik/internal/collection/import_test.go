@@ -6,7 +6,7 @@ import (
 )
 
 // The count excludes the header, the trailer and expired elements.
-func TestElements(t *testing.T) {
+func TestCountElements(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
 	const export = `{"collection":"map","name":"stock","keys":"string","values":"string"}
@@ -16,7 +16,7 @@ func TestElements(t *testing.T) {
 {"elements":3}
 
 `
-	if n := elements([]byte(export), now); n != 2 {
+	if n := countElements([]byte(export), now); n != 2 {
 		t.Errorf("got %d elements, want 2", n)
 	}
 }

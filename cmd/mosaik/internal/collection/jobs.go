@@ -13,7 +13,7 @@ import (
 
 // Jobs prints the entries of a queue with their job states, in dequeue order.
 func Jobs(ctx context.Context, c Config) error {
-	return queueKind.with(ctx, c, false, func(h handle) error {
+	return queueKind.withHandle(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
 			return err
 		}
@@ -33,8 +33,8 @@ func Jobs(ctx context.Context, c Config) error {
 
 // Retry makes a failed (dead-letter) or delayed job ready.
 func Retry(ctx context.Context, c Config, name string) error {
-	return queueKind.with(ctx, c, false, func(h handle) error {
-		key, err := argument(h.Status().Keys, name)
+	return queueKind.withHandle(ctx, c, false, func(h handle) error {
+		key, err := parseArg(h.Status().Keys, name)
 		if err != nil {
 			return fmt.Errorf("KEY: %w", err)
 		}

@@ -31,9 +31,9 @@ func (k *Kind) Keep(net *mosaik.Network, name string, opts ...collections.Option
 // ensureTypes waits until the collection has types, and returns the handle to use instead of h, which it may close. A
 // Go program declares its types as soon as it is online. If all members are storage nodes, no program will do so: a
 // read then sees an empty collection, and a write declares strings as the types.
-func (k *Kind) typed(ctx context.Context, net *mosaik.Network, c Config, h handle, writes bool) (handle, error) {
+func (k *Kind) ensureTypes(ctx context.Context, net *mosaik.Network, c Config, h handle, writes bool) (handle, error) {
 	wait := c.Wait
-	if onlyKept(net, h.Status()) {
+	if onlyStorageNodes(net, h.Status()) {
 		wait = 0
 		if err := h.Strong(ctx); err != nil { // Catch up on recent declarations.
 			return h, err
@@ -63,12 +63,12 @@ func (k *Kind) typed(ctx context.Context, net *mosaik.Network, c Config, h handl
 		}
 		return h, fmt.Errorf("the %s %q has no types yet, and declaring string types failed: %s", k.Name, c.Name, h.Status().Reason)
 	}
-	return h, online(ctx, h, c.Wait)
+	return h, awaitOnline(ctx, h, c.Wait)
 }
 
 // onlyStorageNodes reports whether the network has a storage node and all other members of the collection are storage
 // nodes.
-func onlyKept(net *mosaik.Network, s collections.Status) bool {
+func onlyStorageNodes(net *mosaik.Network, s collections.Status) bool {
 	keepers := make(map[mosaik.PeerID]bool)
 	for p := range net.Discovery().Catalog().Tagged(KeeperTag) {
 		keepers[p.ID()] = true

@@ -9,8 +9,8 @@ import (
 )
 
 var mapKind = &Kind{
-	Name: "map", GetArgs: "[KEY]", PutArgs: "KEY VALUE", PutDoes: "Set the value of a key", Delete: "KEY", CanExpire: true,
-	ImportDoes: "Import elements from standard input, replacing existing keys", ImportMet: "replaced",
+	Name: "map", GetArgs: "[KEY]", PutArgs: "KEY VALUE", PutHelp: "Set the value of a key", DeleteArgs: "KEY", CanExpire: true,
+	ImportHelp: "Import elements from standard input, replacing existing keys", ImportExisting: "replaced",
 	open: jsoncollection.OpenMap,
 	get: func(out *printer, h handle, args []string) error {
 		m := h.(*jsoncollection.Map)
@@ -37,8 +37,8 @@ var mapKind = &Kind{
 }
 
 var setKind = &Kind{
-	Name: "set", GetArgs: "[ELEMENT]", PutArgs: "ELEMENT", PutDoes: "Add an element", Delete: "ELEMENT", CanExpire: true,
-	ImportDoes: "Import elements from standard input", ImportMet: "already present",
+	Name: "set", GetArgs: "[ELEMENT]", PutArgs: "ELEMENT", PutHelp: "Add an element", DeleteArgs: "ELEMENT", CanExpire: true,
+	ImportHelp: "Import elements from standard input", ImportExisting: "already present",
 	open: jsoncollection.OpenSet,
 	get: func(out *printer, h handle, args []string) error {
 		s := h.(*jsoncollection.Set)
@@ -65,13 +65,13 @@ var setKind = &Kind{
 }
 
 var vecKind = &Kind{
-	Name: "vec", GetArgs: "[POSITION]", PutArgs: "VALUE", PutDoes: "Append an element", Delete: "POSITION",
-	ImportDoes: "Import elements from standard input and append them",
+	Name: "vec", GetArgs: "[POSITION]", PutArgs: "VALUE", PutHelp: "Append an element", DeleteArgs: "POSITION",
+	ImportHelp: "Import elements from standard input and append them",
 	open:       jsoncollection.OpenVec,
 	get: func(out *printer, h handle, args []string) error {
 		v := h.(*jsoncollection.Vec)
 		if len(args) == 1 {
-			i, err := position(args[0])
+			i, err := parsePosition(args[0])
 			if err != nil {
 				return err
 			}
@@ -87,7 +87,7 @@ var vecKind = &Kind{
 		return err
 	},
 	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		i, err := position(args[0])
+		i, err := parsePosition(args[0])
 		if err != nil {
 			return err
 		}
@@ -101,8 +101,8 @@ var vecKind = &Kind{
 }
 
 var cellKind = &Kind{
-	Name: "cell", PutArgs: "VALUE", PutDoes: "Set the value",
-	ImportDoes: "Import the value from standard input", ImportMet: "replaced",
+	Name: "cell", PutArgs: "VALUE", PutHelp: "Set the value",
+	ImportHelp: "Import the value from standard input", ImportExisting: "replaced",
 	open: jsoncollection.OpenCell,
 	get:  func(out *printer, h handle, _ []string) error { return out.found(h.(*jsoncollection.Cell).Load()) },
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
@@ -117,8 +117,8 @@ var cellKind = &Kind{
 }
 
 var queueKind = &Kind{
-	Name: "queue", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutDoes: "Add or replace the entry for a key", Delete: "KEY",
-	ImportDoes: "Import entries from standard input, replacing existing keys", ImportMet: "replaced",
+	Name: "queue", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutHelp: "Add or replace the entry for a key", DeleteArgs: "KEY",
+	ImportHelp: "Import entries from standard input, replacing existing keys", ImportExisting: "replaced",
 	open: jsoncollection.OpenQueue,
 	get: func(out *printer, h handle, args []string) error {
 		q := h.(*jsoncollection.Queue)
