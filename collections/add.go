@@ -9,25 +9,24 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// ErrOverflow reports a sum that the type of the values cannot hold. It wraps [ErrNotApplied].
-var ErrOverflow = fmt.Errorf("%w: the sum does not fit the type of the values", ErrNotApplied)
+// ErrOverflow reports that a sum does not fit the value type. It wraps [ErrNotApplied].
+var ErrOverflow = fmt.Errorf("%w: the sum does not fit the value type", ErrNotApplied)
 
-// ErrNotNumbers reports an Add to values that are of another type than numbers. It wraps [ErrNotApplied]. A repetition
-// fails as well.
+// ErrNotNumbers reports an Add on a collection whose values are not numbers. It wraps [ErrNotApplied]. Retrying does
+// not help.
 var ErrNotNumbers = fmt.Errorf("%w: the values are not numbers", ErrNotApplied)
 
-// Add adds n to the value of a key, which counts as zero if the map does not have the key:
+// Add atomically adds n to the value of a key. A missing key counts as zero:
 //
 //	_, err := visits.Add(ctx, "home", 1)
 //
-// It is one write, however many nodes add at the same time, so prefer it to [Map.Update] for counters. The outcome has
-// the sum, and OK reports whether the map had the key. An existing entry keeps its expiry; [Expire] sets that of an
-// entry that Add creates.
+// Add is a single write and never conflicts with concurrent calls, so prefer it to [Map.Update] for counters.
+// Outcome.Value is the sum, and OK reports whether the key existed. An existing entry keeps its expiry; [TTL] applies
+// only to an entry that Add creates.
 //
-// The values must be of an integer or float type, such as int, time.Duration or float64. With others Add always fails
-// with [ErrNotNumbers]. It is a method all the same, so that it stands beside Put and works with [JSON] values. If the
-// sum does not fit the type, Add changes nothing and fails with [ErrOverflow]; so it does if a float sum is infinite or
-// NaN.
+// The value type must be an integer or float type, such as int, time.Duration or float64; otherwise Add fails with
+// [ErrNotNumbers]. The type is checked at run time so that Add can be a method and works with [JSON] values. If the sum
+// does not fit the type, or is infinite or NaN, Add changes nothing and fails with [ErrOverflow].
 func (m *Map[K, V]) Add(ctx context.Context, key K, n V, opts ...PutOption) (Outcome[V], error) {
 	return write[V](ctx, m.handle, request{act: replica.Add, key: &key, value: &n, ttl: ttlOf(opts)})
 }
@@ -37,8 +36,8 @@ func (c *Cell[T]) Add(ctx context.Context, n T) (Outcome[T], error) {
 	return write[T](ctx, c.handle, request{act: replica.Add, value: &n})
 }
 
-// add executes an Add, and reads the sum into value. While the program of some member does not know that operation, it
-// updates the row instead.
+// add executes an Add and decodes the sum into value. While some member does not support that operation, add falls back
+// to a read-modify-write.
 func (c *collection) add(ctx context.Context, op replica.Op, value any) (had bool, version Version, err error) {
 	if err := c.declare(ctx); err != nil {
 		return false, 0, err

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// one is the key type of collections without keys. A cell is a table with a single row.
+// empty is the key type of collections without keys, and the value type of sets. A cell is a table with a single row.
 type one = struct{}
 
 // CellReader is a read-only handle to a replicated value, see [MapReader].
@@ -36,7 +36,7 @@ func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*Ce
 	return &CellReader[T]{c}, nil
 }
 
-// Load returns the value. The result is false if the cell is empty.
+// Load returns the value. It returns false if the cell is empty.
 func (r *CellReader[T]) Load() (T, bool) { return get[one, T](r.handle, one{}) }
 
 // Watch returns the changes after a version, see [MapReader.Watch]. They have no Key.
@@ -44,25 +44,25 @@ func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[
 	return watch[one, T](ctx, r.handle, from)
 }
 
-// Store sets the value. The outcome has the previous value, and OK reports whether there was one.
+// Store sets the value. Outcome.Value is the previous value, and OK reports whether the cell had a value.
 func (c *Cell[T]) Store(ctx context.Context, v T) (Outcome[T], error) {
 	return write[T](ctx, c.handle, request{act: replica.Put, value: &v})
 }
 
-// StoreIfEmpty sets the value if the cell is empty. OK reports whether it did; if not, the outcome has the
-// existing value.
+// StoreIfEmpty sets the value if the cell is empty. OK reports whether it did; if not, Outcome.Value is the existing
+// value.
 func (c *Cell[T]) StoreIfEmpty(ctx context.Context, v T) (Outcome[T], error) {
 	return writeIf(ctx, c.handle, nil, request{act: replica.Put, value: &v}, v)
 }
 
-// CompareAndSwap replaces the value if it equals old. OK reports whether it did; if not, the outcome has the
-// existing value, or the zero value if the cell is empty. Two values are equal if their encodings are.
+// CompareAndSwap replaces the value if it equals old. OK reports whether it did; if not, Outcome.Value is the existing
+// value, or the zero value if the cell is empty. Values are compared by their encodings.
 func (c *Cell[T]) CompareAndSwap(ctx context.Context, old, new T) (Outcome[T], error) {
 	return writeIf(ctx, c.handle, &old, request{act: replica.Edit, value: &new}, new)
 }
 
-// CompareAndClear removes the value if it equals old. OK reports whether it did; if not, the outcome has the
-// existing value, or the zero value if the cell is empty.
+// CompareAndClear removes the value if it equals old. OK reports whether it did; if not, Outcome.Value is the existing
+// value, or the zero value if the cell is empty.
 func (c *Cell[T]) CompareAndClear(ctx context.Context, old T) (Outcome[T], error) {
 	return writeIf(ctx, c.handle, &old, request{act: replica.Delete}, old)
 }
@@ -72,7 +72,7 @@ func (c *Cell[T]) Update(ctx context.Context, change func(value T, ok bool) (T, 
 	return update(ctx, c.handle, nil, change)
 }
 
-// Clear removes the value. The outcome has the removed value, and OK reports whether there was one.
+// Clear removes the value. Outcome.Value is the removed value, and OK reports whether the cell had a value.
 func (c *Cell[T]) Clear(ctx context.Context) (Outcome[T], error) {
 	return write[T](ctx, c.handle, request{act: replica.Delete})
 }
@@ -106,7 +106,7 @@ func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*On
 	return &OnceReader[T]{c}, nil
 }
 
-// Load returns the value. The result is false if it is not set.
+// Load returns the value. It returns false if the value is not set.
 func (r *OnceReader[T]) Load() (T, bool) { return get[one, T](r.handle, one{}) }
 
 // Watch returns the changes after a version, see [MapReader.Watch]. They have no Key.
@@ -114,7 +114,7 @@ func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[
 	return watch[one, T](ctx, r.handle, from)
 }
 
-// Wait waits until the value is set, and returns it. It fails when ctx ends or the handle is closed.
+// Wait blocks until the value is set and returns it. It fails if ctx is done or the handle is closed.
 func (r *OnceReader[T]) Wait(ctx context.Context) (T, error) {
 	for {
 		committed := r.When().group.Committed()
@@ -128,7 +128,8 @@ func (r *OnceReader[T]) Wait(ctx context.Context) (T, error) {
 	}
 }
 
-// Store sets the value if it is not set. OK reports whether it did. The outcome has the value that is set.
+// Store sets the value unless it is already set. OK reports whether it did. Outcome.Value is the stored value in either
+// case.
 func (o *Once[T]) Store(ctx context.Context, v T) (Outcome[T], error) {
 	return writeIf(ctx, o.handle, nil, request{act: replica.Put, value: &v}, v)
 }

@@ -4,15 +4,17 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// pair is the Go types of keys and values. It is a pairOf[K, V]: equal pairs have the same types.
+// typePair identifies the Go types of keys and values. Its only implementation is typePairOf[K, V], so two pairs are
+// equal if their types are.
 type pair interface {
 	keys() (coder, error)
 	values() (coder, error)
 
-	// bound appends the ordered form of a value that need not be a key, see codec.AppendBound. c is that of keys.
+	// appendBound appends the ordered encoding of a range bound, which need not be a valid key; see codec.AppendBound.
+	// c is the key coder.
 	bound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error)
 
-	// table returns an empty table with room for n values, and a slot for it.
+	// newIndexMap returns an empty index map with capacity for n entries, and a slot of the same types.
 	table(n int) (values, slot)
 }
 
@@ -29,7 +31,7 @@ func (pairOf[K, V]) table(n int) (values, slot) {
 	return &valuesOf[K, V]{all: make(map[K]V, n)}, new(slotOf[K, V])
 }
 
-// coder is a codec for values that it gets as pointers. It is a coderOf[T].
+// coder is a codec without type parameters: it receives values as pointers. Its only implementation is coderOf[T].
 type coder interface {
 	// description returns the name and the description of the codec.
 	description() (name, text string)
@@ -37,10 +39,10 @@ type coder interface {
 	append(dst []byte, v any) ([]byte, error)
 	decode(src []byte, v any) error
 
-	// resolve returns what decodes values of another version of the type, see codec.Resolve.
+	// resolve returns a decoder for values written with another version of the type; see codec.Resolve.
 	resolve(description string) (decode func(src []byte, v any) error, err error)
 
-	// fresh returns a pointer to a zero value.
+	// newValue returns a pointer to a new zero value.
 	fresh() any
 }
 

@@ -17,54 +17,65 @@ import (
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
-// Version is a point in the history of a collection. Every write increases it, including writes without an
-// effect.
+// Version is a position in the history of a collection. Every write increases it, including writes that change nothing.
 type Version = groups.Index
 
-// Outcome is the result of a write. The meaning of Value and OK depends on the write. Reads show the write
-// from Version on, see [When.Reaches].
+// Outcome is the result of a write. Each write method documents the meaning of Value and OK. Reads reflect the write
+// from Version on; see [When.Reaches].
 type Outcome[T any] struct {
 	Value   T
 	OK      bool
 	Version Version
 
-	// Evicted reports that a full [Bounded] queue did not keep an entry that the write has pushed.
+	// Evicted reports that a full [Bounded] queue did not keep an entry that the write pushed.
 	Evicted bool
 }
 
-// collection is a handle to a collection of any kind. The handles of programs add their Go types, see core.
+// collection is the untyped handle behind collections of all kinds. The exported handles wrap it and add Go types; see
+// core. Fields without a note on synchronization are constant after openCollection.
 type collection struct {
-	name     string
-	kind     kind
-	reader   bool
-	bound    uint64 // requested capacity, for queues and lists
-	types    *types
-	ranks    *types // of the priorities, as keys; nil except for queues
+	name   string
+	kind   kind
+	reader bool
+	// capacity is the limit requested with Bounded. Zero means that the option was not given.
+	bound uint64
+	types *types
+	// priorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
+	ranks    *types
 	instance *instance
 	service  *service
 	group    *groups.Group[replica.Command, question, *wrote]
-	txn      *txn // not nil: the handle is that of a transaction
-	tracer   *tracing.Tracer
+	// txn is the transaction that this handle belongs to. It is nil for ordinary handles.
+	txn    *txn
+	tracer *tracing.Tracer
 
-	ready  atomic.Bool     // the schema has the types of this program
-	life   context.Context // ends with Close
+	// declared is set once the schema is known to contain the types of this handle.
+	ready atomic.Bool
+	// lifetime is canceled by close, with the cause ErrClosed.
+	life   context.Context
 	cancel context.CancelFunc
-	mu     sync.Mutex // guards closed, and work against a Go after Close
+	// mu guards closed, and prevents calls of wg.Go after close.
+	mu     sync.Mutex
 	closed bool
-	work   sync.WaitGroup // goroutines of the handle
-	turns  turns
-	races  races
+	// wg tracks the background goroutines of the handle.
+	work  sync.WaitGroup
+	turns turns
+	races races
 
-	taker    *taker // of writers of queues, else nil
-	attempts uint64 // see MaxAttempts
+	// claimer claims jobs. It is nil unless the handle is a queue writer.
+	taker *taker
+	// maxAttempts is the value of MaxAttempts. Zero means no limit.
+	attempts uint64
 
-	newQuota atomic.Pointer[int64] // the value of the option Quota, until it is stored in the collection
+	// pendingQuota is the value of the Quota option until it is stored in the collection, and nil afterwards.
+	newQuota atomic.Pointer[int64]
 
-	current atomic.Bool // a strong read has confirmed the length of a list, see keepOverfull
+	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
+	current atomic.Bool
 }
 
-// join joins the group of a collection and starts the handle's background work. It does not wait for other
-// nodes. ranks has the types of the priorities as keys; it is nil except for queues.
+// openCollection joins the group of a collection and starts the handle's background work. It does not wait for other
+// nodes. The key type of priorityPair is the priority type of a queue; priorityPair is nil for other kinds.
 func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair, opts []Option) (*collection, error) {
 	o, err := collect(name, opts)
 	if err != nil {
@@ -73,7 +84,7 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	given := name
 	name = o.name
 	var priorities *types
-	ranked := "" // type of the priorities
+	ranked := ""
 	if ranks != nil {
 		if priorities, err = typesOf(ranks, ""); err != nil {
 			return nil, err
@@ -105,7 +116,7 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	input.Tell(node.Of(net).Logger, k.name, given, name)
 	c := &collection{name: name, kind: k, reader: reader, bound: o.bound, types: t, ranks: priorities, instance: own, group: g, attempts: o.attempts, tracer: node.Of(net).Tracer}
 	c.see(func(m *machine) {
-		c.instance = m.instance // that of the first handle
+		c.instance = m.instance // all handles share the instance of the first handle
 		if c.types, err = c.instance.enter(c, t); err == nil {
 			c.types.learn(m.data.Schema())
 		}
@@ -119,7 +130,7 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	}
 	c.service.opened(c.instance, g.ID())
 	if p := groups.PreferenceOf(o.groups...); votes && p != groups.Observer && c.instance.observes.CompareAndSwap(true, false) {
-		_ = g.SetPreference(p) // fails only when the group is over here, as all else does then
+		_ = g.SetPreference(p) // fails only if the group has stopped, which later calls report
 	}
 	c.turns.handle = rand.Uint64()
 	life, cancel := context.WithCancelCause(context.Background())
@@ -137,8 +148,8 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 			tellFormer(net, g.ID(), k.name+" "+name, logger)
 		}
 		if errors.Is(err, ErrTypeMismatch) {
-			logger.Warn("this program cannot use a collection", "err", err)
-			_ = c.tell(c.life) // lets the other nodes know
+			logger.Warn("this program cannot use the collection", "err", err)
+			_ = c.tell(c.life) // makes the other nodes log the mismatch
 		} else if !reader && (t.known.Load() != nil || o.votes) {
 			c.keep(c.life, logger)
 		}
@@ -146,7 +157,8 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 	return c, nil
 }
 
-// see calls f with the machine of this node. f must only read it. If the handle is closed, f is not called.
+// inspect calls f with the local state machine. f must not modify it. If the handle is closed, f is not called. In a
+// transaction, f receives the transaction's copy, and the transaction then depends on the whole collection.
 func (c *collection) see(f func(*machine)) {
 	if t := c.txn; t != nil {
 		t.whole = true
@@ -156,13 +168,13 @@ func (c *collection) see(f func(*machine)) {
 	_ = c.ask(context.Background(), look(f), groups.Weak)
 }
 
-// ask puts a question to the machine of this node.
+// runQuery runs a query on the local state machine.
 func (c *collection) ask(ctx context.Context, q question, consistency groups.Consistency) error {
 	_, err := c.group.Query(ctx, q, consistency)
 	return err
 }
 
-// now returns the group's time in nanoseconds since 1970.
+// now returns the group's time in Unix nanoseconds.
 func (c *collection) now() int64 { return c.group.Time().UnixNano() }
 
 func (c *collection) length() (n int) {
@@ -217,7 +229,8 @@ func (c *collection) background(f func()) bool {
 	return !c.closed
 }
 
-// apply executes a command, on the copy of a transaction if the handle is that of one. The result is never nil.
+// apply executes a command in the group, or on the transaction's copy if the handle belongs to a transaction. The
+// result is never nil.
 func (c *collection) apply(ctx context.Context, cmd replica.Command) (*wrote, Version, error) {
 	if c.txn != nil {
 		w, err := c.txn.apply(&cmd, c.now())
@@ -233,8 +246,8 @@ func (c *collection) apply(ctx context.Context, cmd replica.Command) (*wrote, Ve
 	return w, version, err
 }
 
-// execute executes a command in the group. It declares the types of this program first if the collection does not have
-// them.
+// execute executes a command in the group. It first declares the handle's types if the schema does not contain them. It
+// downgrades the command if some member does not support it.
 func (c *collection) execute(ctx context.Context, cmd replica.Command) (*wrote, Version, error) {
 	if t := c.within(ctx); t != nil {
 		t.fail(errOther)
@@ -276,17 +289,17 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*wrote, 
 		default:
 			return w, res.Index, nil
 		}
-		if err := c.tell(ctx); err != nil { // the group has changed to a history without the types
+		if err := c.tell(ctx); err != nil { // the group switched to a history that lacks the types
 			return new(wrote), 0, err
 		}
 	}
 }
 
-// errUnfit is the error of a write that would remove a value and lose it.
+// errUndecodable rejects a write that would remove a value that the caller cannot decode, and so lose it.
 var errUnfit = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
 
-// declare adds the types of this program to the schema of the collection, unless it has them. It fails if they do
-// not fit the schema.
+// ensureDeclared adds the handle's types to the schema unless it already contains them. It fails if they are
+// incompatible with the schema.
 func (c *collection) declare(ctx context.Context) error {
 	if c.ready.Load() {
 		return nil
@@ -306,8 +319,8 @@ func (c *collection) declare(ctx context.Context) error {
 	return nil
 }
 
-// tell sends a Declare with the types of this program. If they do not fit the schema, it fails, and the other nodes
-// log that.
+// sendDeclare executes a Declare with the handle's types. If they are incompatible with the schema, it fails and the
+// other nodes log the mismatch.
 func (c *collection) tell(ctx context.Context) error {
 	own := c.types.known.Load()
 	if own == nil {
@@ -316,7 +329,7 @@ func (c *collection) tell(ctx context.Context) error {
 	op := replica.Op{Act: replica.Declare, Key: replica.Text(own.row.Key), To: replica.Text(own.row.Rank), Value: replica.Text(own.row.Value), At: c.bound}
 	cmd := replica.Command{Do: []replica.Op{op}}
 	res, err := c.group.Execute(c.named(ctx, &cmd), cmd)
-	if err != nil && !errors.Is(err, ErrNotApplied) { // only the declaration may have been applied, not the caller's write
+	if err != nil && !errors.Is(err, ErrNotApplied) { // the caller's write has not been sent
 		err = fmt.Errorf("%w: declaring the type: %s", ErrNotApplied, err)
 	}
 	if err != nil {

@@ -11,12 +11,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// The compiler makes the code of a generic type anew for each pair of type arguments, and in each package of a program
-// that uses it, together with all generic types that its fields and signatures lead to. So the generic code of this
-// package only turns keys and values into pointers to them. The rest is the work of a *collection, which it knows as a
-// core.
+// The compiler instantiates a generic type for each combination of type arguments and in each package that uses it,
+// together with all generic types reachable from its fields and signatures. To keep compile time and binaries small,
+// the generic code of this package only converts keys and values to pointers. A *collection does all other work, and
+// the generic code sees it only through the core interface.
 
-// core is a *collection. Arguments of type any are pointers to keys, priorities and values of the program.
+// core is the untyped interface of a *collection. Arguments of type any are pointers to the caller's keys, priorities
+// and values.
 type core interface {
 	length() int
 	version() Version
@@ -33,7 +34,7 @@ type core interface {
 	merge(context.Context, string) error
 	removeMember(context.Context, mosaik.PeerID) error
 
-	// get reads the value of the key in a slot into the slot. The result is false if there is none.
+	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
 	get(*ask) bool
 
 	// scan calls yield with the rows of a table in a range, in the order of their keys, until yield returns false.
@@ -42,52 +43,55 @@ type core interface {
 	// watch calls yield with the changes after a version, in order, until yield returns false.
 	watch(ctx context.Context, from Version, yield func(*event) bool)
 
-	// write executes an operation, and reads the value of its answer into value, unless that is nil. ok is that of the
-	// answer.
+	// write executes an operation and decodes the value of its result into value, unless value is nil. ok is the OK
+	// field of the result.
 	write(ctx context.Context, r request, value any) (ok bool, v Version, err error)
 
-	// writeIf executes an operation if the row of its key has the value old, or if there is no such row in case that
-	// old is nil. If not, ok is false and value gets the existing value.
+	// writeIf executes an operation if its row has the value old or, if old is nil, does not exist. Otherwise ok is
+	// false and value receives the existing value.
 	writeIf(ctx context.Context, old any, r request, value any) (ok bool, v Version, err error)
 
-	// writeMany executes operations in batches. The outcome has the number of rows that were added, or removed.
+	// writeMany executes operations in batches. Outcome.Value is the number of added or removed rows.
 	writeMany(context.Context, iter.Seq[request]) (Outcome[int], error)
 
-	// count executes an operation. The outcome has the number of rows that it has changed.
+	// count executes an operation. Outcome.Value is the number of changed rows.
 	count(context.Context, request) (Outcome[int], error)
 
-	// update executes an edit of the row with a key. keep reports whether there is a row then.
+	// update performs a read-modify-write on the row with a key. keep reports whether the row exists afterwards.
 	update(ctx context.Context, key any, e edit) (keep bool, v Version, err error)
 
-	// transact calls do with a copy of the collection until its writes can take effect on the collection.
+	// transact runs do on a copy of the collection, and retries until its writes commit without a conflict.
 	transact(ctx context.Context, do func(context.Context, core) error) (Version, error)
 
-	// put executes an operation of a transaction, which does not depend on what was there.
+	// put adds a write to a transaction without making the transaction depend on the row.
 	put(request)
 
-	// Lists. The position of the last element is replica.Last.
-	at(i uint64) *row // nil: out of range
+	// The following methods read lists. The index replica.Last selects the last element.
+	at(i uint64) *row // returns nil if i is out of range
 	list(yield func(int, *row) bool)
 	position(value any) (int, bool)
 
-	// Queues.
-	entry(key any) *row    // nil: there is none
-	end(highest bool) *row // nil: the queue is empty
+	// The following methods are for queues.
+	entry(key any) *row    // returns nil if the key is missing
+	end(highest bool) *row // returns nil if the queue is empty
 	queue(descending bool, yield func(*row) bool)
 	jobs(yield func(*row, replica.Job) bool)
-	pop(context.Context, replica.Action) (*row, Version, error) // nil: the queue is empty
+	pop(context.Context, replica.Action) (*row, Version, error) // returns nil if no entry is ready
 	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
-	push(ctx context.Context, r request, value any) (Outcome[one], error) // reads the replaced value into value
+	push(ctx context.Context, r request, value any) (Outcome[one], error) // decodes the replaced value into value
 	take(ctx context.Context, lease time.Duration) (*job, error)
 	doJob(ctx context.Context, j *job, do func(context.Context) error)
 }
 
-// request is an operation of a program.
+// request is an operation whose key, priority and value are not yet encoded.
 type request struct {
-	act              replica.Action
-	key, rank, value any // pointers; nil: the operation has none
-	at, with         uint64
-	ttl              int64
+	act replica.Action
+	// key, priority and value point to the caller's arguments. They are nil if the action does not use them.
+	key, rank, value any
+	// index is a list index, or the new length for Truncate. otherIndex is the second index of a Swap.
+	at, with uint64
+	// ttl is the TTL of an entry or the delay of a job, in nanoseconds. Zero means none.
+	ttl int64
 }
 
 // open joins the group of a collection. It does not wait for other nodes.
@@ -95,7 +99,7 @@ func open[K comparable, V any](net *mosaik.Network, k kind, name string, reader 
 	return openHandle(net, k, name, reader, pairOf[K, V]{}, nil, opts)
 }
 
-// slotWith returns a slot with a key. Clear it and put it back after use.
+// slotWith returns a pooled slot that holds key. The caller must clear the slot and return it to the pool.
 func slotWith[K comparable, V any](h handle, key K) *slotOf[K, V] {
 	s, _ := h.slots.Get().(*slotOf[K, V])
 	if s == nil {
@@ -106,7 +110,7 @@ func slotWith[K comparable, V any](h handle, key K) *slotOf[K, V] {
 	return s
 }
 
-// get returns the value of a key that has not expired.
+// get returns the value of a key, unless the key is missing or has expired.
 func get[K comparable, V any](h handle, key K) (v V, ok bool) {
 	s := slotWith[K, V](h, key)
 	if ok = h.core.get(&s.ask); ok {
@@ -117,8 +121,8 @@ func get[K comparable, V any](h handle, key K) (v V, ok bool) {
 	return v, ok
 }
 
-// scan returns the rows of a table in a range, in the order of their keys. It skips those that do not fit the types of
-// the program. As watch it is not inlined, since each method that calls it would have a copy.
+// scan returns the rows of a table in a range, in key order. It skips rows that K and V cannot decode. Like watch, it
+// is not inlined, because each calling method would contain a copy of it.
 //
 //go:noinline
 func scan[K comparable, V any](h handle, keys keyRange) iter.Seq2[K, V] {
@@ -147,14 +151,14 @@ func watch[K comparable, V any](ctx context.Context, h handle, from Version) ite
 	}
 }
 
-// write executes an operation. The outcome has the value of the answer.
+// write executes an operation and decodes the value of its result into Outcome.Value.
 func write[V any](ctx context.Context, h handle, r request) (out Outcome[V], err error) {
 	out.OK, out.Version, err = h.core.write(ctx, r, &out.Value)
 	return out, err
 }
 
-// writeIf executes an operation if a condition holds, see core. The outcome then has OK and the value now; otherwise it
-// has the existing value.
+// writeIf executes an operation if a condition holds; see core. On success, Outcome.Value is written; otherwise it is
+// the existing value.
 func writeIf[V any](ctx context.Context, h handle, old any, r request, now V) (out Outcome[V], err error) {
 	if out.OK, out.Version, err = h.core.writeIf(ctx, old, r, &out.Value); out.OK {
 		out.Value = now
@@ -162,7 +166,7 @@ func writeIf[V any](ctx context.Context, h handle, old any, r request, now V) (o
 	return out, err
 }
 
-// deleteMany removes the rows of keys.
+// deleteMany removes the rows with the given keys.
 func deleteMany[K any](ctx context.Context, h handle, keys []K) (Outcome[int], error) {
 	return h.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range keys {
@@ -173,13 +177,15 @@ func deleteMany[K any](ctx context.Context, h handle, keys []K) (Outcome[int], e
 	})
 }
 
-// edit is a change of the value of a row by a function of the program.
+// updateFunc is the untyped form of the function passed to Update.
 type edit struct {
-	was, now any                 // pointers to the value that the function gets, and to its result
-	change   func(had bool) bool // whether there is a row before, and after
+	// oldValue points to the function's argument, and newValue to its result.
+	was, now any
+	// call runs the function. had reports whether the row exists, and the result whether it should exist afterwards.
+	change func(had bool) bool
 }
 
-// update replaces the value of the row with a key by the result of a function.
+// update replaces the value of a row with the result of change.
 func update[V any](ctx context.Context, h handle, key any, change func(V, bool) (V, bool)) (out Outcome[V], err error) {
 	var was, now V
 	out.OK, out.Version, err = h.core.update(ctx, key, edit{&was, &now, func(had bool) (keep bool) {
@@ -192,7 +198,7 @@ func update[V any](ctx context.Context, h handle, key any, change func(V, bool) 
 	return out, err
 }
 
-// firsts returns the first values of pairs.
+// keysOf returns the first element of each pair.
 func firsts[K, V any](pairs iter.Seq2[K, V]) iter.Seq[K] {
 	return func(yield func(K) bool) {
 		for k := range pairs {

@@ -6,14 +6,12 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// definition is the declaration of a collection, usually in a package variable. It can be opened on any
-// network:
+// definition holds the name and options of a collection. It is usually stored in a package variable and can be opened
+// on any network:
 //
 //	var Prices = collections.DefineMap[string, int]("prices", collections.ExpectMembers(3))
 //	...
 //	prices, err := Prices.Writer(net)
-//
-// Invalid options are reported when it is opened.
 type definition struct {
 	name string
 	opts []Option
@@ -22,8 +20,8 @@ type definition struct {
 // MapDef is the declaration of a [Map].
 type MapDef[K comparable, V any] struct{ definition }
 
-// DefineMap declares a [Map] with a name and the options for all its handles. Invalid options are reported
-// when it is opened.
+// DefineMap declares a [Map] with a name and the options for all its handles. Invalid options are reported when the map
+// is opened.
 func DefineMap[K comparable, V any](name string, opts ...Option) MapDef[K, V] {
 	return MapDef[K, V]{definition{name, opts}}
 }

@@ -5,16 +5,16 @@ import (
 	"sync"
 )
 
-// departures is what a node does before it leaves its groups when the network is closed. It frees what handles hold that
-// the program has not closed, such as locks.
+// shutdownHooks holds the functions that run when the network is closed, before the node leaves its groups. They
+// release the locks and jobs of handles that are still open. It is safe for concurrent use.
 type departures struct {
 	mu   sync.Mutex
 	next int
 	all  map[int]func(context.Context)
 }
 
-// onDeparture has f called when the network is closed, concurrently with others and before the groups are. f must return
-// soon after its context has ended. The result takes f back.
+// onShutdown registers f to run when the network is closed, concurrently with the other hooks. f must return promptly
+// once its context is done. The returned function unregisters f.
 func (d *departures) onDeparture(f func(context.Context)) (takeBack func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,22 +1,23 @@
-// Package collections provides replicated data structures. Each node that opens a collection has a full copy
-// of it: reads are local, and writes are replicated to all nodes.
+// Package collections provides replicated data structures. Each node that opens a collection holds a full replica:
+// reads are local, and writes are replicated to all nodes.
 //
 //	prices, err := collections.NewMap[string, int](net, "prices")
 //	...
 //	defer prices.Close()
-//	_, err = prices.Put(ctx, "BTC", 64000) // returns once a majority has stored the write and this node has applied it
-//	price, ok := prices.Get("BTC")         // local, in nanoseconds
+//	_, err = prices.Put(ctx, "BTC", 64000) // returns once a quorum has stored the write and this node has applied it
+//	price, ok := prices.Get("BTC")         // reads the local replica
 //
-// [Map], [Set], [Vec], [Cell], [Once] and [PriorityQueue] have a type for writers and one for readers. A
-// [Lock] is held by one node at a time.
+// [Map], [Set], [Vec], [Cell], [Once] and [PriorityQueue] each have a writer type and a read-only type. A PriorityQueue
+// also serves as a job queue with at-least-once delivery. [Lock] is a distributed lock with leases and fencing tokens.
 //
-// Each collection is a group of package groups and has its guarantees. An acknowledged write survives while a
-// majority of the writers does. It is applied exactly once, at one point of a history that all nodes share.
-// The error of a failed write wraps [ErrNotApplied] or [ErrOutcomeUnknown].
+// Each collection is a Raft group (see package groups) and has the guarantees of a group. An acknowledged write is
+// preserved as long as a quorum of the voters survives. By default up to five writers vote; readers and observers do
+// not. Each write is applied exactly once, in the same order on all nodes. The error of a failed write wraps
+// [ErrNotApplied] or [ErrOutcomeUnknown].
 //
-// Reads return what this node has applied: all its own writes, and the writes of other nodes with a delay.
-// After Strong, reads return every write that was committed before the call. All readers on a node share the
-// returned values: do not modify their slices, maps and pointers.
+// Reads reflect the writes that this node has applied. They include all of the node's own writes, but may lag behind
+// the writes of other nodes. After Strong returns, reads reflect every write that was committed before the call. All
+// readers on a node share the returned values, so do not modify their slices, maps or pointers.
 //
-// The manual is docs/collections.md, and docs/locks.md for locks.
+// See docs/collections.md, docs/jobs.md and docs/locks.md for the manual.
 package collections

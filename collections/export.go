@@ -16,15 +16,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// header is the first line of an export, and trailer the last one.
+// exportHeader is the first line of an export, and exportTrailer is the last line.
 type (
 	header struct {
-		Collection string `json:"collection"` // its kind, see kind.name
+		Collection string `json:"collection"` // kind.name
 		Name       string `json:"name"`
-		Keys       string `json:"keys,omitempty"` // type, for human readers
+		Keys       string `json:"keys,omitempty"` // key type; informational only
 		Values     string `json:"values,omitempty"`
 
-		// More has the later versions of Values. Import reads values of all these types.
+		// More lists the later versions of the value type. Import accepts values of all these types.
 		More []string `json:"more,omitempty"`
 	}
 	trailer struct {
@@ -32,16 +32,17 @@ type (
 	}
 )
 
-// element is one line of an export. The kind of the collection decides which members it has.
+// exportElement is one line of an export. The kind of the collection determines which fields are present.
 type element struct {
 	Priority json.RawMessage `json:"priority,omitempty"`
 	Key      json.RawMessage `json:"key,omitempty"`
 	Value    json.RawMessage `json:"value,omitempty"`
-	Expires  *time.Time      `json:"expires,omitempty"` // by the group's time
+	Expires  *time.Time      `json:"expires,omitempty"` // on the group's clock
 
-	// Jobs that are not ready have a state, see JobState.String.
-	State string     `json:"state,omitempty"`
-	Until *time.Time `json:"until,omitempty"` // when a delayed job is due or a lease ends, by the group's time
+	// State is the JobState of a queue entry. It is empty for ready jobs.
+	State string `json:"state,omitempty"`
+	// Until is when a delayed job is due or a lease expires, on the group's clock.
+	Until *time.Time `json:"until,omitempty"`
 }
 
 func (c *collection) export(ctx context.Context, w io.Writer) error {
@@ -86,7 +87,7 @@ func (c *collection) export(ctx context.Context, w io.Writer) error {
 	return out.Flush()
 }
 
-// setJob adds the state of a job that is not ready.
+// setJob records the state of a job that is not ready.
 func (e *element) setJob(j replica.Job) {
 	if j.State != replica.JobReady {
 		e.State = JobState(j.State).String()
@@ -96,15 +97,15 @@ func (e *element) setJob(j replica.Job) {
 	}
 }
 
-// restoreJob makes the Push of an element restore its state as a job, given the group's time.
+// restoreJob adjusts the Push of an imported element so that it restores the job state. now is the group's time.
 func (e *element) restoreJob(op *replica.Op, now time.Time) error {
 	timed := e.State == JobDelayed.String() || e.State == JobTaken.String()
 	switch {
 	case e.State == "" && e.Until == nil:
 	case op.Act != replica.Push:
-		return errors.New(`only the elements of a queue have "state" and "until"`)
+		return errors.New(`"state" and "until" are allowed only in a queue`)
 	case !timed && e.State != "" && e.State != JobReady.String() && e.State != JobFailed.String():
-		return fmt.Errorf("the state %q is not ready, delayed, taken or failed", e.State)
+		return fmt.Errorf("invalid state %q; use ready, delayed, taken or failed", e.State)
 	case timed != (e.Until != nil):
 		return errors.New(`"until" is required for the states delayed and taken, and not allowed for others`)
 	case e.State == JobFailed.String():
@@ -136,7 +137,7 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 	own := c.types.own()
 	text := newTexts(&replica.Schema{Key: own.row.Key, Rank: own.row.Rank, Types: []string{own.row.Value}})
 	lines := bufio.NewScanner(input.Reader(r))
-	lines.Buffer(nil, math.MaxInt) // names of fields can make the JSON much longer than the element
+	lines.Buffer(nil, math.MaxInt) // field names can make a line much larger than the encoded element
 	whole, ended, elements := false, false, 0
 	for n := 1; lines.Scan(); n++ {
 		line := bytes.TrimSpace(lines.Bytes())
@@ -149,18 +150,18 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 		case len(line) == 0:
 			continue
 		case line[0] == '[' || string(line) == "{":
-			return nil, fmt.Errorf("line %d: there must be one element in each line, not a list or one over several lines; jq -c writes such lines", n)
+			return nil, fmt.Errorf("line %d: expected one element per line, not an array or a multi-line object; use jq -c", n)
 		case ended:
-			return nil, fmt.Errorf("line %d: there is more behind the end", n)
+			return nil, fmt.Errorf("line %d: unexpected data after the trailer", n)
 		case !whole && elements == 0 && json.Unmarshal(line, &h) == nil && h.Collection != "":
 			if h.Collection != c.kind.name {
-				return nil, fmt.Errorf("it is of a %s", h.Collection)
+				return nil, fmt.Errorf("the input is an export of a %s", h.Collection)
 			}
 			whole, text.others = true, append(h.More, h.Values)
 			continue
 		case whole && json.Unmarshal(line, &t) == nil && t.Elements != nil:
 			if *t.Elements != elements {
-				return nil, fmt.Errorf("it has %d elements, not %d", elements, *t.Elements)
+				return nil, fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
 			}
 			ended = true
 			continue
@@ -172,7 +173,7 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
 		if dec.InputOffset() != int64(len(line)) {
-			return nil, fmt.Errorf("line %d: there is more behind the element, which needs a line of its own", n)
+			return nil, fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
 		}
 		elements++
 		op, err := text.op(c.kind, &e)
@@ -197,16 +198,18 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 		return nil, err
 	}
 	if whole && !ended {
-		return nil, errors.New("it is cut off: the last line is missing")
+		return nil, errors.New("the input is truncated: the trailer is missing")
 	}
 	return ops, nil
 }
 
-// texts converts elements to and from JSON, given the type descriptions of a schema.
+// jsonConverter converts elements to and from JSON, using the type descriptions of a schema.
 type texts struct {
 	schema *replica.Schema
 	codecs map[string]codec.Codec[json.RawMessage]
-	others []string // types that the values of an import may have instead
+	// otherTypes lists the value types from the header of an import. They are tried if a value does not match the
+	// schema.
+	others []string
 }
 
 func newTexts(s *replica.Schema) *texts {
@@ -252,7 +255,7 @@ func (t *texts) element(k kind, x *replica.Change) (e element, err error) {
 	return e, nil
 }
 
-// key decodes a key or a priority.
+// decodeKey converts the ordered encoding of a key or a priority to JSON.
 func (t *texts) key(typ, ordered string) (out json.RawMessage, err error) {
 	c, err := t.codec(typ)
 	if err != nil {
@@ -284,7 +287,7 @@ func (t *texts) op(k kind, e *element) (op replica.Op, err error) {
 		{"value", e.Value, k.valued, t.schema.Types[0], &op.Value, false},
 	} {
 		if part.want != (part.text != nil) {
-			return op, fmt.Errorf("%q is missing, or too much", part.name)
+			return op, fmt.Errorf("%q is missing, or not allowed in this kind of collection", part.name)
 		}
 		if part.want {
 			*part.into, err = t.encode(part.typ, part.text, part.key)
@@ -307,8 +310,8 @@ func (t *texts) op(k kind, e *element) (op replica.Op, err error) {
 	return op, nil
 }
 
-// convert encodes a value that another version of the type has written. If there is none, it returns the error why typ
-// itself cannot encode it.
+// convert encodes a value that was exported with another version of the value type. If no version matches, it returns
+// cause, the error from encoding the value as typ.
 func (t *texts) convert(text json.RawMessage, typ string, why error) (replica.Text, error) {
 	for _, other := range t.others {
 		b, err := t.encode(other, text, false)

@@ -8,14 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// tellFormer warns if nodes of v0.2 have a collection of the same name apart from this one. They take its
-// name and its secret as they were given, and so make another id of them.
+// warnLegacyName logs a warning if a v0.2 node has a separate collection with the same name. v0.2 does not normalize
+// names and secrets, so it can derive a different group id from them.
 func tellFormer(net *mosaik.Network, group id.ID, name string, logger *slog.Logger) {
 	for p := range net.Discovery().Catalog().Peers() {
 		for _, g := range p.Groups() {
 			if g != group && input.Text(p.NameOf(g)) == name {
-				logger.Warn("a node of an earlier version has another collection of this name, whose elements are not here: "+
-					"it takes the name or the secret with the white space, quotes or accents that it was given with", "peer", p.ID())
+				logger.Warn("a node of an earlier version has a separate collection with this name, and its elements are not visible here: "+
+					"that version does not normalize white space, quotes or accents in names and secrets", "peer", p.ID())
 				return
 			}
 		}

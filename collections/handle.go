@@ -9,15 +9,16 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// handle has the methods that the handles of all kinds have in common.
+// handle provides the methods that are common to all kinds of collections.
 type handle struct {
-	core  core
-	slots *sync.Pool // *slotOf[K, V] of earlier reads by key
+	core core
+	// slots pools *slotOf[K, V] values, so that reads by key do not allocate.
+	slots *sync.Pool
 }
 
 func handleOf(c core) handle { return handle{c, new(sync.Pool)} }
 
-// openHandle is join for handles with Go types.
+// openHandle opens a collection and wraps it in a handle.
 func openHandle(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair, opts []Option) (handle, error) {
 	c, err := join(net, k, name, reader, of, ranks, opts)
 	if err != nil {
@@ -26,59 +27,58 @@ func openHandle(net *mosaik.Network, k kind, name string, reader bool, of, ranks
 	return handleOf(c), nil
 }
 
-// Len returns the number of elements in this node's copy.
+// Len returns the number of elements in the local replica.
 func (h handle) Len() (n int) { return h.core.length() }
 
-// Version returns the version that reads show now.
+// Version returns the version of the local replica.
 func (h handle) Version() Version { return h.core.version() }
 
-// Resume returns the position from which Watch continues with the changes that reads do not show yet, see
-// [Change.Resume]. Unlike a version it names the collection's history, so Watch answers with a [Reset] if the collection
-// has begun again since.
+// Resume returns the position from which Watch delivers the changes that reads do not yet reflect; see [Change.Resume].
+// Unlike a version, the position identifies the collection's history, so Watch delivers a [Reset] if the collection has
+// since been bootstrapped again.
 func (h handle) Resume() Version { return h.core.resume() }
 
-// Strong waits until this node has applied every write that was committed on any node before the call. Later
-// reads show them. It fails as a strong query of a group does.
+// Strong waits until this node has applied every write that was committed before the call, which makes the following
+// reads linearizable. It returns the errors of a strong query on a group.
 func (h handle) Strong(ctx context.Context) error { return h.core.strong(ctx) }
 
-// When returns the conditions of the collection.
+// When returns methods that wait for conditions of the collection.
 func (h handle) When() *When { return h.core.when() }
 
 // Status returns the state of the collection on this node.
 func (h handle) Status() Status { return h.core.status() }
 
-// Close closes the handle: its writes fail with [ErrClosed], and its reads return nothing. Closing the last
-// handle of a node leaves the collection; see Close of [groups.Group] for what it waits for. Close is
-// idempotent.
+// Close closes the handle. Afterwards, writes fail with [ErrClosed] and reads return nothing. When a node closes its
+// last handle, it leaves the collection's group; see [groups.Group.Close] for what that waits for. Close is idempotent.
 func (h handle) Close() error { return h.core.close() }
 
-// Export writes the elements of this node's copy as JSON, one per line, as of one version; see
-// [MapReader.Strong]. A header line describes the collection, and a trailer line has the number of elements,
-// so that Import detects truncated files. codec.JSON documents the JSON form of Go values.
+// Export writes a consistent snapshot of the local replica as JSON, one element per line. Call Strong first to include
+// all committed writes. A header line describes the collection, and a trailer line holds the number of elements so that
+// Import can detect truncation. codec.JSON documents the JSON form of Go values.
 func (h handle) Export(ctx context.Context, w io.Writer) error { return h.core.export(ctx, w) }
 
-// Backup writes the whole collection to w while writes continue, and returns the version that it has, see Backup of
-// [groups.Group]. A collection that does not exist yet begins with a backup if it is opened with
-// WithGroup(groups.StartFrom(...)), or after the command "mosaik store restore". For single elements see Export.
+// Backup writes the whole collection to w without blocking writes, and returns the version of the backup; see
+// [groups.Group.Backup]. To bootstrap a new collection from a backup, open it with WithGroup(groups.StartFrom(...)) or
+// run "mosaik store restore". Use Export to process individual elements.
 func (h handle) Backup(ctx context.Context, w io.Writer) (Version, error) {
 	return h.core.backup(ctx, w)
 }
 
-// RecoveryPlan asks all nodes that can be reached what they have, and says what Recover would do. It changes nothing.
+// RecoveryPlan queries the state of all reachable nodes and returns what Recover would do. It changes nothing.
 func (h handle) RecoveryPlan(ctx context.Context) (groups.Plan, error) {
 	return h.core.recoveryPlan(ctx)
 }
 
-// Recover has the nodes of a plan continue without those that are missing, when most writers are lost for good. What
-// only the missing ones had is lost. See Recover of [groups.Group].
+// Recover resumes the collection on the nodes of a plan after a permanent quorum loss. Writes that only the missing
+// nodes had are lost. See [groups.Group.Recover].
 func (h handle) Recover(ctx context.Context, p groups.Plan) error { return h.core.recover(ctx, p) }
 
 // Merge merges the collection with a conflicting history that was bootstrapped separately. history is one of the names
 // in Status().Group.Conflicts. See Merge of [groups.Group].
 func (h handle) Merge(ctx context.Context, history string) error { return h.core.merge(ctx, history) }
 
-// RemoveMember takes a node out of the collection that will not come back, so that the next failure does not count
-// double. See RemoveMember of [groups.Group].
+// RemoveMember removes a node that will not return, so that the collection can tolerate another failure. See
+// [groups.Group.RemoveMember].
 func (h handle) RemoveMember(ctx context.Context, peer mosaik.PeerID) error {
 	return h.core.removeMember(ctx, peer)
 }

@@ -10,31 +10,41 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// job is a [Job] without Go types.
+// job is the untyped part of a [Job]: a queue entry that this process has claimed. A worker settles a job by completing
+// it (Done) or by releasing it (Return).
 type job struct {
-	of      core
-	row     *row // as it was when it was taken
+	of core
+	// row is the entry at the time of the claim.
+	row     *row
 	attempt int
 	token   uint64
-	lease   time.Duration // for which Work renews it
+	// lease is the duration for which Work renews the lease.
+	lease time.Duration
 
-	extending chan struct{} // semaphore: the responses to concurrent extensions would not show their order
+	// extendSem serializes calls of Extend, because concurrent responses would not show which extension was applied
+	// last.
+	extending chan struct{}
 
-	mu        sync.Mutex
-	until     time.Duration // reading of the taker's clock until which no other worker can get the job
-	shortened chan struct{} // closed and replaced when until decreases
-	ended     *settled      // the command that ends the job, if it was sent
-	act       replica.Action
+	// mu guards the following fields.
+	mu sync.Mutex
+	// deadline is the reading of the claimer's clock until which no other worker can claim the job.
+	until time.Duration
+	// shortened is closed and replaced when deadline decreases.
+	shortened chan struct{}
+	// settlement is the result of the command that settles the job, and settleAct is its action. settlement is nil
+	// until such a command is sent, and again after it has failed with an error other than ErrLost.
+	ended *settled
+	act   replica.Action
 }
 
 const (
 	minLease = 100 * time.Millisecond
-	maxLease = 100 * 365 * 24 * time.Hour // longer leases are reduced to this, so that their end does not overflow
+	maxLease = 100 * 365 * 24 * time.Hour // longer leases are capped, so that the deadline cannot overflow
 )
 
 var errTaking = errors.New("a job cannot be taken within a transaction")
 
-// take implements core.
+// claim implements core.
 func (c *collection) take(ctx context.Context, lease time.Duration) (*job, error) {
 	if c.txn != nil || c.within(ctx) != nil {
 		return nil, c.refuse(errTaking)
@@ -59,8 +69,8 @@ func (c *collection) take(ctx context.Context, lease time.Duration) (*job, error
 	}
 }
 
-// confirm renews the lease if the response to the Take was so late that less than half of the lease is left. If a renewal
-// is also that slow, confirm doubles the lease.
+// ensureLease renews the lease if the claim's response arrived so late that less than half of the lease remains. If a
+// renewal is also that slow, ensureLease doubles the lease.
 func (j *job) confirm(ctx context.Context) error {
 	for renewed := false; ; renewed = true {
 		if left, _ := j.left(); left >= j.lease/2 {
@@ -78,7 +88,7 @@ func (j *job) confirm(ctx context.Context) error {
 // undecodableDelay is how long a job is delayed after a worker's decoder has rejected it.
 const undecodableDelay = 10 * time.Second
 
-// skip gives back a job that this program cannot decode. The attempt does not count.
+// skip releases a job that this program cannot decode. The attempt does not count.
 func (j *job) skip() {
 	t := j.taker()
 	t.warnUnreadable()
@@ -87,7 +97,8 @@ func (j *job) skip() {
 
 func (j *job) taker() *taker { return j.of.(*collection).taker }
 
-// left returns how long no other worker can get the job, and a channel that is closed if an extension shortens that time.
+// remaining returns how long the job stays exclusive to this worker, and a channel that is closed if Extend shortens
+// that time.
 func (j *job) left() (time.Duration, <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -102,32 +113,36 @@ func checkLease(lease time.Duration) error {
 	return nil
 }
 
-// Attempt returns how often the job was taken, this time included: 1 for a new one.
+// Attempt returns the number of the current attempt, starting at 1.
 func (j *job) Attempt() int { return j.attempt }
 
-// Done removes the job from the queue. If the error wraps [ErrLost], the lease had ended and another worker has the job
-// or has done it, or the entry was replaced or removed; otherwise a job may be done even after its lease.
+// Done completes the job and removes it from the queue. It succeeds even after the lease has expired, unless another
+// worker has claimed or completed the job, or the entry was replaced or removed. In those cases the error wraps
+// [ErrLost].
 //
-// If ctx ends first, the error wraps [ErrOutcomeUnknown], and the node keeps trying for some seconds; another call
-// waits for the result of the first. Within a transaction on the queue, with the context that its function gets, Done
-// is a part of the transaction: the job ends if and only if the other writes take effect.
+// If ctx is done first, the error wraps [ErrOutcomeUnknown] and the node keeps trying for a few seconds. A second call
+// waits for the result of the first.
+//
+// If ctx is the context of a transaction on the queue, Done becomes part of the transaction: the job is completed if
+// and only if the transaction commits.
 func (j *job) Done(ctx context.Context) error {
 	return j.end(ctx, replica.Op{Act: replica.Finish})
 }
 
-// Return gives the job back: it is ready again after the pause, or at once if that is zero, and keeps its place among
-// those of its priority. A job that has reached [MaxAttempts] is set aside. The errors are those of Done.
+// Return releases the job. It becomes ready again after the delay, or immediately if the delay is zero, and keeps its
+// position among the jobs of its priority. A job that has reached [MaxAttempts] moves to the failed (dead-letter) state
+// instead. Return reports the same errors as Done.
 func (j *job) Return(ctx context.Context, after time.Duration) error {
 	return j.end(ctx, replica.Op{Act: replica.Return, TTL: int64(max(after, 0))})
 }
 
-// giveBack returns a job that was not tried: the attempt does not count.
+// releaseUntried releases the job without counting the attempt.
 func (j *job) giveBack(ctx context.Context) error {
 	return j.end(ctx, replica.Op{Act: replica.Return, At: 1})
 }
 
-// Extend sets the lease: it ends after this time from now, unless it is extended again. If the error wraps [ErrLost],
-// another worker has the job or has done it: stop.
+// Extend makes the lease expire after the given duration from now, unless it is extended again. If the error wraps
+// [ErrLost], the worker no longer holds the job and should stop working on it.
 func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	if err := checkLease(lease); err != nil {
 		return err
@@ -142,7 +157,7 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	asked, _ := j.taker().clock.Read()
 	until := leaseEnd(asked, lease)
 	j.mu.Lock()
-	if until < j.until { // the command can be applied although its response is lost
+	if until < j.until { // the command may be applied even if its response is lost
 		close(j.shortened)
 		j.until, j.shortened = until, make(chan struct{})
 	}
@@ -162,7 +177,8 @@ func (j *job) op(op replica.Op) replica.Op {
 	return op
 }
 
-// end sends the command that ends the job, once, and waits for its result.
+// settle sends the command that completes or releases the job and waits for its result. Repeated calls share one
+// command.
 func (j *job) end(ctx context.Context, op replica.Op) error {
 	op = j.op(op)
 	c := j.of.(*collection)
@@ -176,7 +192,7 @@ func (j *job) end(ctx context.Context, op replica.Op) error {
 	ended, same := j.ended, j.act == op.Act
 	j.mu.Unlock()
 	if !same {
-		return refused(errors.New("the job was ended before in another way"))
+		return refused(errors.New("cannot call both Done and Return on a job"))
 	}
 	select {
 	case <-ended.done:
@@ -187,7 +203,7 @@ func (j *job) end(ctx context.Context, op replica.Op) error {
 			return fmt.Errorf("collections: %w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 		}
 	}
-	if ended.err != nil && !errors.Is(ended.err, ErrLost) { // it may be tried again
+	if ended.err != nil && !errors.Is(ended.err, ErrLost) { // allow a retry
 		j.mu.Lock()
 		if j.ended == ended {
 			j.ended = nil
@@ -197,7 +213,7 @@ func (j *job) end(ctx context.Context, op replica.Op) error {
 	return ended.err
 }
 
-// endWithin makes the end of a job a part of a transaction.
+// settleInTxn settles a job as part of a transaction.
 func (c *collection) endWithin(t *txn, j *job, op replica.Op) error {
 	cmd := c.command(op)
 	a, err := t.apply(&cmd, c.now())
@@ -216,14 +232,14 @@ func (c *collection) endWithin(t *txn, j *job, op replica.Op) error {
 	return err
 }
 
-// isEnded reports whether Done or Return were called.
+// settleStarted reports whether Done or Return has been called.
 func (j *job) isEnded() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.ended != nil
 }
 
-// ending reports whether a Done or Return is in flight, and whether one has succeeded.
+// settleStatus reports whether a Done or Return is in flight, and whether such a call has succeeded.
 func (j *job) ending() (inFlight, succeeded bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

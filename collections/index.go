@@ -9,17 +9,20 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// index holds the decoded values of a table by key. Reads from it cost little more than those of a Go map. It is made in
-// the background when a program reads by key again and again: nodes that only write or watch have none.
+// index caches the decoded values of a table by key, which makes reads almost as fast as reads of a Go map. It is built
+// in the background after repeated reads by key, so nodes that only write or watch have no index.
 type index struct {
-	types  *types
-	whole  atomic.Bool      // it has all rows
-	behind []replica.Change // until then: what has changed since the copy of the rows of which it is made
+	types *types
+	// complete is set once the index contains all rows.
+	whole atomic.Bool
+	// backlog collects the changes that are applied while the index is being built.
+	behind []replica.Change
 	values values
-	next   slot // room for the row that is added
+	// scratch holds the row that is being decoded.
+	next slot
 }
 
-// indexes returns the indexes of a machine.
+// indexes returns all indexes, including those that are being built.
 func (m *machine) indexes() []*index {
 	if all := m.indexed.Load(); all != nil {
 		return *all
@@ -27,7 +30,7 @@ func (m *machine) indexes() []*index {
 	return nil
 }
 
-// setIndexes sets the indexes of a machine to what change makes of them, and has reads use those that have all rows.
+// setIndexes replaces the indexes with the result of change, and publishes the complete indexes to readers.
 func (m *machine) setIndexes(change func([]*index) []*index) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -46,7 +49,7 @@ func (m *machine) dropIndex(is func(*index) bool) {
 	m.setIndexes(func(all []*index) []*index { return slices.DeleteFunc(all, is) })
 }
 
-// note applies a change to the indexes.
+// updateIndexes applies a change to all indexes.
 func (m *machine) note(c *replica.Change) {
 	for _, x := range m.indexes() {
 		if x.whole.Load() {
@@ -57,7 +60,8 @@ func (m *machine) note(c *replica.Change) {
 	}
 }
 
-// apply skips keys and values that cannot be decoded: they are of another type, which the handles of this node report.
+// apply applies a change to the index. It skips keys and values that cannot be decoded; the handles report the type
+// mismatch.
 func (x *index) apply(s *replica.Schema, c *replica.Change) {
 	if c.What == replica.WasCleared {
 		x.values.clear()
@@ -74,14 +78,14 @@ func (x *index) apply(s *replica.Schema, c *replica.Change) {
 	x.next.clear()
 }
 
-// find answers a question from the rows.
+// lookupRow serves a lookup from the encoded rows, without an index.
 func (t *tables) find(a *ask) {
 	m := t.machine.(*machine)
 	a.has, a.expires = m.find(a.of.(*collection).types, a.in.(slot))
 	a.rows = m.data.Len()
 }
 
-// find reads the value of the key in a slot from the rows.
+// lookupRow finds the row for the key in a slot and decodes its value into the slot.
 func (m *machine) find(t *types, s slot) (has bool, expires int64) {
 	key, value := s.pointers()
 	k, err := t.keyText(key)
@@ -105,11 +109,11 @@ func (c *collection) get(a *ask) bool {
 	return a.has && (a.expires == 0 || a.expires > c.now())
 }
 
-// indexPart is the part of the rows that is read by key before there is an index, one in so many.
+// indexMissRatio determines when an index is built: after more than rows/indexMissRatio reads without an index.
 const indexPart = 16
 
-// missed notes a read by key that had to use the rows, and has an index made if there are many. There is none for [JSON],
-// where different texts can stand for the same key.
+// recordIndexMiss counts a read by key that found no index, and starts building the index after enough misses. [JSON]
+// handles have no index, because different JSON strings can denote the same key.
 func (c *collection) missed(rows int) {
 	t := c.types
 	if t.json || t.misses.Add(1) <= int64(rows/indexPart) || !t.indexing.CompareAndSwap(false, true) {
@@ -120,7 +124,7 @@ func (c *collection) missed(rows int) {
 	}
 }
 
-// makeIndex makes the index from a copy of the rows, while writes and reads continue.
+// buildIndex builds the index from a snapshot of the rows, while reads and writes continue.
 func (c *collection) makeIndex() {
 	defer c.types.indexing.Store(false)
 	c.types.misses.Store(0)
@@ -147,7 +151,7 @@ func (c *collection) makeIndex() {
 		x.apply(rows.Schema(), &replica.Change{What: replica.WasPut, Key: row.Key, New: row.Value, Expires: row.Expires})
 	}
 	c.see(func(m *machine) {
-		if m != of { // this node has fetched a new copy
+		if m != of { // a snapshot has replaced the state machine
 			return
 		}
 		for i := range x.behind {

@@ -9,34 +9,42 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// instance is the node's part in a collection, shared by all handles to it. The machine is replaced when the node fetches
-// a new copy; the instance stays.
+// instance is the state that all handles of one collection share on a node. It outlives the state machine, which is
+// replaced when the node installs a snapshot.
 type instance struct {
-	kind     kind
-	name     string
-	secret   bool        // it has one, see [WithSecret]
-	tickets  bool        // see [RequireTicket]
-	observes atomic.Bool // no handle so far is one that votes: the node has no vote, and cannot create the collection
+	kind kind
+	name string
+	// secret reports whether the collection was opened with a secret.
+	secret bool
+	// tickets reports whether the collection was opened with [RequireTicket].
+	tickets bool
+	// observer is set until a voting handle is opened. An observer has no vote and cannot bootstrap the collection.
+	observes atomic.Bool
 
-	token   atomic.Uint64 // the highest fencing token that this node knows of, in any history of the collection
+	// token is the highest fencing token that this node has seen in any history of the collection.
+	token   atomic.Uint64
 	numbers numbers
 	usage   usage
 	memory  memoryWatch
-	pushing atomic.Int64  // rows that this node is pushing to a queue
-	taking  chan struct{} // semaphore of the handles' takers, see taker.execute
+	// pushesInFlight is the number of rows that this node is pushing to a queue.
+	pushing atomic.Int64
+	// claimSem serializes the claims of all handles; see claimer.execute.
+	taking chan struct{}
 
-	mu    sync.Mutex               // guards changes of views, types.handles and open
-	views atomic.Pointer[[]*types] // with which the open handles use the collection; nil: none was opened yet
+	// mu guards open, types.handles and writes to handleTypes.
+	mu sync.Mutex
+	// handleTypes holds the distinct types of the open handles. It is nil until the first handle is opened.
+	views atomic.Pointer[[]*types]
 	open  map[*collection]struct{}
 }
 
-// saw notes a fencing token.
+// observeToken raises the highest known fencing token to token.
 func (i *instance) saw(token uint64) {
 	for known := i.token.Load(); token > known && !i.token.CompareAndSwap(known, token); known = i.token.Load() {
 	}
 }
 
-// viewsOf returns the views that instance.views holds.
+// typesOrNil dereferences a value of instance.handleTypes.
 func viewsOf(p *[]*types) []*types {
 	if p == nil {
 		return nil
@@ -44,8 +52,8 @@ func viewsOf(p *[]*types) []*types {
 	return *p
 }
 
-// enter adds a handle. The result is the types that it uses: handles with the same Go types share them, and their index. It
-// fails if handles of this node have types that do not fit.
+// addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
+// value and one index. addHandle fails if another handle on this node has incompatible types.
 func (i *instance) enter(handle *collection, t *types) (*types, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -72,7 +80,8 @@ func (i *instance) enter(handle *collection, t *types) (*types, error) {
 	return use, nil
 }
 
-// leave removes a handle. It reports whether it was the last with its types, and whether it was the last of all.
+// removeHandle unregisters a handle. It reports whether the handle was the last user of its types, and whether it was
+// the last handle.
 func (i *instance) leave(handle *collection, t *types) (unused, last bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -91,7 +100,7 @@ func (i *instance) inUse() bool {
 	return len(i.open) > 0
 }
 
-// teach tells the views what they have to know of the state.
+// publish copies the schema, fencing token and sizes from the replica to the instance and its handles.
 func (m *machine) teach() {
 	for _, v := range viewsOf(m.instance.views.Load()) {
 		v.learn(m.data.Schema())

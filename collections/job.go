@@ -10,9 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// MaxAttempts limits how often a job of a [PriorityQueue] is taken: one that was taken n times without [Job.Done] is set
-// aside with the state [JobFailed], until [PriorityQueue.Retry]. By default a job is tried for as long as it takes. The
-// limit of the handle that took the job last applies.
+// MaxAttempts limits how often a job of a [PriorityQueue] can be claimed. After n attempts without [Job.Done], the job
+// becomes a dead letter: it stays in the state [JobFailed] until [PriorityQueue.Retry] is called. By default there is
+// no limit. The limit of the handle that last claimed the job applies.
 func MaxAttempts(n int) Option {
 	return func(o *options) error {
 		if n < 1 {
@@ -23,28 +23,29 @@ func MaxAttempts(n int) Option {
 	}
 }
 
-// Job is an entry of a [PriorityQueue] that this process has taken, see [PriorityQueue.Take]. Its methods are safe for
-// concurrent use.
+// Job is an entry of a [PriorityQueue] that this process has claimed with [PriorityQueue.Take]. Its methods are safe
+// for concurrent use.
 type Job[P cmp.Ordered, K comparable, V any] struct {
 	*job
 	entry Entry[P, K, V]
 }
 
-// Take waits for the first job that is ready, from the highest priority to the lowest, and hides it from other workers
-// for the lease, which is at least 100 ms. Call [Job.Done] when it is done. If the lease ends first, because the worker
-// has died or is too slow, the job is ready again: each job is done at least once. [PriorityQueue.Work] does all that in a
-// loop.
+// Take claims the ready job with the highest priority, and waits if no job is ready. The job is hidden from other
+// workers for the duration of the lease, which must be at least 100 ms. Call [Job.Done] to complete it. If the lease
+// expires first, because the worker has crashed or is too slow, the job becomes ready again, so each job is processed
+// at least once. [PriorityQueue.Work] runs these steps in a loop.
 //
-// Waiting calls of one node are served in their order. If ctx ends first, the error wraps [ErrNotApplied], and no job is
-// taken. Take waits while the queue is offline. It fails with groups.ErrNotKnownYet while members run a program from before
-// there were jobs.
+// Waiting calls on one handle are served in FIFO order. If ctx is done first, the error wraps [ErrNotApplied] and no
+// job is claimed. Take waits while the queue is offline. It fails with groups.ErrNotKnownYet while a member runs a
+// release without job support.
 //
-// At least half of the lease is left when Take returns: after a late response Take renews the lease first, for longer than
-// requested if the network is too slow for it. A job whose response was lost is given back as soon as the node reaches the
-// group again. The attempt does not count then, unless another worker has taken the job in the meantime.
+// At least half of the lease remains when Take returns. After a late response, Take first renews the lease, and
+// lengthens it if the network is too slow for the requested duration. If a response is lost, the node releases the job
+// as soon as it reaches the group again. That attempt does not count, unless another worker has claimed the job in the
+// meantime.
 //
-// Take skips jobs that V cannot hold or decode, and logs a warning. They stay in the queue for other workers, with a short
-// delay, and use no attempt.
+// Take skips jobs that V cannot hold or decode, and logs a warning. Such jobs stay in the queue for other workers, with
+// a short delay, and use no attempt.
 func (q *PriorityQueue[P, K, V]) Take(ctx context.Context, lease time.Duration) (*Job[P, K, V], error) {
 	for {
 		j, err := q.core.take(ctx, lease)
@@ -58,11 +59,11 @@ func (q *PriorityQueue[P, K, V]) Take(ctx context.Context, lease time.Duration) 
 	}
 }
 
-// Entry returns the job as it was when it was taken.
+// Entry returns the queue entry at the time of the claim.
 func (j *Job[P, K, V]) Entry() Entry[P, K, V] { return j.entry }
 
-// PushAfter is Push for a job that is ready after a delay. Reads show the entry at once; Take and the pops pass over it
-// until then. The delay is counted by the group's clock.
+// PushAfter is like Push, but the job becomes ready only after a delay, measured on the group's clock. Reads show the
+// entry immediately; Take, PopMin and PopMax skip it until it is ready.
 func (q *PriorityQueue[P, K, V]) PushAfter(ctx context.Context, delay time.Duration, priority P, key K, value V) (Outcome[V], error) {
 	r := request{act: replica.Push, rank: &priority, key: &key, value: &value}
 	if delay > 0 {
@@ -71,21 +72,20 @@ func (q *PriorityQueue[P, K, V]) PushAfter(ctx context.Context, delay time.Durat
 	return q.push(ctx, r)
 }
 
-// Retry makes a job ready that was set aside or has a delay, as if it had never been taken. OK reports whether there was
-// such a job.
+// Retry makes a failed or delayed job ready and resets its attempts. OK reports whether such a job existed.
 func (q *PriorityQueue[P, K, V]) Retry(ctx context.Context, key K) (Outcome[V], error) {
 	return write[V](ctx, q.handle, request{act: replica.Retry, key: &key})
 }
 
-// JobState says whether an entry of a [PriorityQueue] can be taken.
+// JobState is the state of an entry of a [PriorityQueue] as a job.
 type JobState uint8
 
-// The states.
+// The job states.
 const (
-	JobReady   JobState = iota // Take and the pops find it
-	JobDelayed                 // it becomes ready later, see [PriorityQueue.PushAfter] and [Job.Return]
-	JobTaken                   // a worker has it
-	JobFailed                  // it was set aside, see [MaxAttempts]
+	JobReady   JobState = iota // available to Take, PopMin and PopMax
+	JobDelayed                 // becomes ready later; see [PriorityQueue.PushAfter] and [Job.Return]
+	JobTaken                   // claimed by a worker
+	JobFailed                  // a dead letter; see [MaxAttempts]
 )
 
 // String returns the state in lower case.
@@ -96,16 +96,20 @@ func (s JobState) String() string {
 	return "unknown"
 }
 
-// JobInfo is an entry of a [PriorityQueue] with what has become of it as a job.
+// JobInfo is an entry of a [PriorityQueue] together with its job state.
 type JobInfo[P cmp.Ordered, K comparable, V any] struct {
-	Entry    Entry[P, K, V]
-	State    JobState
-	Attempts int       // how often it was taken
-	Worker   string    // name of the node that took it last
-	Until    time.Time // when it is ready, or its lease ends, by the group's clock; zero in other states
+	Entry Entry[P, K, V]
+	State JobState
+	// Attempts is the number of times that the job was claimed.
+	Attempts int
+	// Worker is the name of the node that last claimed the job.
+	Worker string
+	// Until is when a delayed job becomes ready or the lease of a taken job expires, on the group's clock. It is zero
+	// in other states.
+	Until time.Time
 }
 
-// Jobs returns all entries in the order in which Take finds them, as of the start of the loop.
+// Jobs returns all entries in the order in which Take considers them, as of the start of the loop.
 func (r *PriorityQueueReader[P, K, V]) Jobs() iter.Seq[JobInfo[P, K, V]] {
 	return func(yield func(JobInfo[P, K, V]) bool) {
 		r.core.jobs(func(x *row, job replica.Job) bool {
@@ -122,5 +126,6 @@ func (r *PriorityQueueReader[P, K, V]) Jobs() iter.Seq[JobInfo[P, K, V]] {
 	}
 }
 
-// Close closes the handle, see [Map]. The jobs that it has taken and not ended are ready for others at once.
-func (q PriorityQueue[P, K, V]) Close() error { return q.core.close() } // by value, as every handle has had it
+// Close closes the handle; see [Map]. It releases the jobs that the handle still holds, so other workers can claim them
+// immediately.
+func (q PriorityQueue[P, K, V]) Close() error { return q.core.close() } // the value receiver is part of the API

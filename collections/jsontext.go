@@ -6,7 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// jsonText converts a codec for json.RawMessage to one for [JSON].
+// jsonCodec adapts a codec for json.RawMessage to [JSON].
 type jsonText struct{ codec.Codec[json.RawMessage] }
 
 // String returns the description. It implements fmt.Stringer for codec.Description.
@@ -24,7 +24,7 @@ func (c jsonText) Decode(src []byte, v *JSON) error {
 	return err
 }
 
-// Resolve implements codec.Resolver: a value has the fields that it was written with.
+// Resolve implements codec.Resolver. A decoded value has the fields that it was written with.
 func (c jsonText) Resolve(description string) (codec.Decoder[JSON], error) {
 	d, err := codec.JSON(c.Name(), description)
 	return jsonText{d}, err

@@ -11,12 +11,15 @@ import (
 )
 
 const (
-	keepPause = time.Second     // longest time between two checks for expired entries
-	keepGrace = 2 * time.Second // delay after which other members remove expired entries in place of the leader
+	// pollInterval is the maximum time between two checks for expired entries, and the interval of other background
+	// retries.
+	keepPause = time.Second
+	// expiryGrace is how long other members wait for the leader to remove expired entries before they do it themselves.
+	keepGrace = 2 * time.Second
 )
 
-// keep does the background work of a writer until ctx ends: it declares the writer's types, removes expired entries
-// while there are no other writes, and logs when a program with other types was refused.
+// maintain runs the background work of a writer until ctx is done. It declares the writer's types, removes expired
+// entries when no other write does, and logs rejected type declarations.
 func (c *collection) keep(ctx context.Context, logger *slog.Logger) {
 	if c.group.When().Online(ctx) == nil {
 		_ = c.declare(ctx) // writes report the error
@@ -26,7 +29,7 @@ func (c *collection) keep(ctx context.Context, logger *slog.Logger) {
 		committed := c.group.When().Committed()
 		if r := c.refusal(); r != told {
 			if told = r; r != "" {
-				logger.Warn("a program with other types cannot use a collection", "refused", r)
+				logger.Warn("a program with incompatible types cannot use the collection", "refused", r)
 			}
 		}
 		var next int64
@@ -56,8 +59,8 @@ func (c *collection) keep(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// refusal returns when the latest program with other types was refused, and how they differ. It is empty if there
-// was none.
+// lastRejection describes the latest rejected type declaration: its time and how the types differ. It returns an empty
+// string if no declaration was rejected.
 func (c *collection) refusal() (text string) {
 	c.see(func(m *machine) {
 		if s := m.data.Schema(); s.RefusedAt != 0 {
@@ -67,10 +70,10 @@ func (c *collection) refusal() (text string) {
 	return text
 }
 
-// pause waits for d. It returns false if ctx or the group ended first.
+// sleep waits for d. It returns false if ctx is done or the group stops first.
 func (c *collection) pause(ctx context.Context, d time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	_ = c.group.When().Failed(ctx) // returns earlier only if the group ends
+	_ = c.group.When().Failed(ctx) // returns early only if the group stops
 	return errors.Is(ctx.Err(), context.DeadlineExceeded)
 }

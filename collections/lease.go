@@ -10,35 +10,42 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// Lease is the right of a node to hold a [Lock] until the lease ends.
+// Lease is the right to hold a [Lock] until the lease is released or expires. Its methods are safe for concurrent use.
 type Lease struct {
 	lock  *Lock
 	token uint64
 	stop  context.CancelFunc
 	done  chan struct{}
 
-	mu    sync.Mutex
-	until time.Duration // reading of the lock's clock until which the lock is certainly held
-	over  bool          // done is closed
-	freed *settled      // the command that frees the lock, if it was sent
-	told  bool          // Release has returned its result
+	// mu guards the following fields.
+	mu sync.Mutex
+	// deadline is the reading of the lock's clock until which the lock is guaranteed to be held.
+	until time.Duration
+	// doneClosed reports whether done is closed.
+	over bool
+	// release is the result of the command that releases the lock. It is nil until the release starts.
+	freed *settled
+	// reported is set once Release has returned the result of that command.
+	told bool
 }
 
-// ErrLost reports that a lease had ended before it was released.
+// ErrLost reports that the lease of a lock or a job is no longer held, for example because it has expired.
 var ErrLost = errors.New("collections: the lease was lost")
 
-// A caller whose node is cut off may be granted the lock and never get the answer. So that the others do not wait for a
-// whole [LeaseTime] then, a grant is for a part of it, and the holder soon renews it for the whole. A lease that is released
-// before costs no further command.
+// A partitioned caller can be granted the lock without receiving the response. To keep the other callers from waiting a
+// whole [LeaseTime] in that case, the initial lease is short, and the holder soon renews it for the full time. A lease
+// that is released before that renewal costs no extra command.
 const (
-	firstLeast = time.Second            // a grant is for a quarter of the lease time, or for this if that is longer
-	firstRenew = 100 * time.Millisecond // from the grant to the first renewal, at most
+	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
+	firstLeast = time.Second
+	// firstRenewalDelay is the maximum time between the grant and the first renewal.
+	firstRenew = 100 * time.Millisecond
 )
 
-// firstPart returns how long a grant is for. It is never more than the lease time.
+// initialLease returns the duration of the initial lease. It never exceeds the lease time.
 func firstPart(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, firstLeast)) }
 
-// hold starts the lease that was granted with a token for ttl. asked is the clock reading before the request.
+// startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
 func (l *Lock) hold(token uint64, asked, ttl time.Duration) (*Lease, error) {
 	ctx, stop := context.WithCancel(l.life)
 	e := &Lease{lock: l, token: token, stop: stop, done: make(chan struct{}), until: leaseEnd(asked, ttl)}
@@ -49,27 +56,27 @@ func (l *Lock) hold(token uint64, asked, ttl time.Duration) (*Lease, error) {
 		l.instance.numbers.held.Add(1)
 	}
 	l.held.Unlock()
-	if closed { // depart frees the lock
+	if closed { // shutdown releases the lock
 		stop()
 		return nil, refused(ErrClosed)
 	}
 	return e, nil
 }
 
-// The group counts the lease time from the grant or renewal, the holder from its earlier request. The holder
-// also subtracts a safety margin, because clocks run at different speeds and the group's time is corrected in steps.
+// The group measures a lease from the time it applies the grant or renewal. The holder measures it from the earlier
+// time at which it sent the request. The holder also subtracts a safety margin, because clocks drift and the group's
+// time is corrected in steps.
 const (
-	marginPart = 20 // one part in 20 of the lease time
+	marginPart = 20 // the drift margin is 1/20 of the lease time
 	marginStep = 15 * time.Millisecond
 )
 
-// leaseEnd returns until when a lock is certainly held whose grant or renewal for ttl was requested at the clock reading
-// asked.
+// leaseDeadline returns the clock reading until which a lease of ttl is guaranteed, if it was requested at sentAt.
 func leaseEnd(asked, ttl time.Duration) time.Duration {
 	return asked + ttl - ttl/marginPart - marginStep
 }
 
-// left returns how long the lock is certainly held from now. It ends the lease if that is zero.
+// remaining returns how much longer the lock is guaranteed to be held. If the deadline has passed, it closes done.
 func (e *Lease) left() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -90,19 +97,19 @@ func (e *Lease) endLocked() {
 	}
 }
 
-// Token returns the fencing token of the lease. It is higher than the tokens of all earlier leases of the
-// lock, on any node, as long as a member remembers them; see [Lock.RaiseToken].
+// Token returns the fencing token of the lease. It is higher than the token of every earlier lease of the lock, on any
+// node, as long as some member remembers those tokens; see [Lock.RaiseToken].
 func (e *Lease) Token() uint64 { return e.token }
 
-// Done returns a channel that is closed when the lease has ended: by Release, or because it was not renewed
-// in time. While the process runs, the channel is closed before another holder can get the lock. Done itself
-// checks the clock, so a process that was suspended gets a closed channel from its next call.
+// Done returns a channel that is closed when the lease is released or could not be renewed in time. While the process
+// is running, the channel is closed before another caller can acquire the lock. Done also checks the clock, so the
+// first call after the process was suspended past the deadline returns a closed channel.
 func (e *Lease) Done() <-chan struct{} {
 	e.left()
 	return e.done
 }
 
-// keep renews the lease until it is lost or released, for the first time after a pause.
+// keepAlive renews the lease until it is lost or released. The first renewal happens after delay.
 func (e *Lease) keep(ctx context.Context, pause time.Duration) {
 	defer e.end()
 	for next := time.Now().Add(pause); ; {
@@ -115,11 +122,11 @@ func (e *Lease) keep(ctx context.Context, pause time.Duration) {
 		if lost := e.renew(ctx); lost {
 			return
 		}
-		next = time.Now().Add(max(e.left()/3, 10*time.Millisecond)) // soon, if the renewal has failed
+		next = time.Now().Add(max(e.left()/3, 10*time.Millisecond)) // retries sooner after a failed renewal
 	}
 }
 
-// end closes done. A lease that was lost has nothing to free.
+// finish closes done. It also unregisters a lost lease, which needs no release.
 func (e *Lease) end() {
 	e.mu.Lock()
 	e.endLocked()
@@ -139,8 +146,8 @@ func (l *Lock) forget(e *Lease) {
 	}
 }
 
-// renew reports whether the lease is lost. If the group cannot be reached, it returns false: the lease may
-// still be renewed in time.
+// renew renews the lease and reports whether it is lost. If the group is unreachable, renew returns false, because a
+// later renewal may still succeed in time.
 func (e *Lease) renew(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, e.left())
 	defer cancel()
@@ -164,9 +171,10 @@ func (e *Lease) renew(ctx context.Context) bool {
 	return false
 }
 
-// Release ends the lease and frees the lock. If ctx ends first, or had ended before, the lock is freed in the background
-// and the error wraps [ErrOutcomeUnknown]; closing the lock or the network waits for that. The error wraps [ErrLost] if the
-// lease had ended before. If the group cannot be reached, the lock is free after the [LeaseTime].
+// Release releases the lock. If ctx is done first, or was already done, the release continues in the background and the
+// error wraps [ErrOutcomeUnknown]; closing the lock or the network waits for that release. The error wraps [ErrLost] if
+// the lease had already expired or been released. If the group is unreachable, the lock becomes free after the
+// [LeaseTime].
 func (e *Lease) Release(ctx context.Context) error {
 	freed := e.free()
 	select {
@@ -187,7 +195,8 @@ func (e *Lease) Release(ctx context.Context) error {
 	return freed.err
 }
 
-// free ends the lease and frees the lock in the background. Another call repeats that only if it has failed.
+// startRelease stops the renewals and releases the lock in the background. A later call sends another command only if
+// the previous release failed.
 func (e *Lease) free() *settled {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -207,7 +216,7 @@ func (e *Lease) free() *settled {
 	if !e.lock.background(func() {
 		defer close(f.done)
 		defer e.lock.forget(e)
-		<-e.done // no renewal follows
+		<-e.done // wait for keepAlive, so that no renewal follows the release
 		ctx, cancel := context.WithTimeout(e.lock.life, max(e.lock.ttl, settleTime))
 		defer cancel()
 		f.err = e.lock.free(ctx, e.token)

@@ -16,49 +16,55 @@ import (
 	"github.com/mosaik-go/mosaik/internal/monotime"
 )
 
-// leaseTime is the default of [LeaseTime].
+// defaultLeaseTime is the default of [LeaseTime].
 const leaseTime = 10 * time.Second
 
-// Lock is a distributed lock. At any time, at most one [Lease] of it is valid, on one node.
+// Lock is a distributed lock. At any time, at most one of its leases is valid.
 //
-// A lease is renewed in the background until it is released. If its holder crashes or is partitioned, the
-// lock is free after the [LeaseTime]. A holder that was only slow finds the channel of [Lease.Done] closed.
+// A [Lease] is renewed in the background until it is released. If its holder crashes or is partitioned, the lock
+// becomes free after the [LeaseTime]. A holder that was merely slow finds the channel of [Lease.Done] closed.
 //
-// No lock can stop a holder that acts without checking Done. Therefore pass the [Lease.Token] to the
-// protected resource, and let it reject tokens lower than the highest one that it has seen (Kleppmann, "How
-// to do distributed locking", 2016).
+// No lock can stop a holder that acts without checking Done. Therefore, pass the fencing token ([Lease.Token]) to the
+// protected resource, and make the resource reject tokens below the highest token it has seen (Kleppmann, "How to do
+// distributed locking", 2016).
 //
-// The manual is docs/locks.md.
+// See docs/locks.md for the manual.
 type Lock struct{ *lock }
 
-// lock is what the copies of a Lock share.
+// lock is the state that all copies of a Lock value share.
 type lock struct {
 	handle
 	*collection
-	self  string
-	ttl   time.Duration
-	clock *monotime.Clock // measures leases on this node: this copy of the group's time may lag
+	self string
+	ttl  time.Duration
+	// clock measures leases locally, because this node's view of the group's time may lag.
+	clock *monotime.Clock
 
-	open   context.Context // ends when the lock is closed, before life
-	stop   context.CancelFunc
-	parted func() // tells the node that there is nothing more to free
+	// acquireCtx is canceled when the lock starts closing, before the lifetime of the collection is.
+	open context.Context
+	stop context.CancelFunc
+	// unregister removes the shutdown hook.
+	parted func()
 
-	held  sync.Mutex // guards the following fields
-	mine  map[*Lease]struct{}
-	calls map[uint64]bool // turns of the calls of Acquire and TryAcquire
+	// leaseMu guards the following fields.
+	held sync.Mutex
+	mine map[*Lease]struct{}
+	// activeTurns holds the turns of the Acquire and TryAcquire calls in progress.
+	calls map[uint64]bool
 }
 
-// holding is the row of a lock that is held.
+// holding is the row of a held lock. Its field names are part of the schema.
 type holding struct {
 	Token  [8]byte // big-endian; written by the replica
 	Holder string  // name of the node
 }
 
-// LeaseTime sets how long a [Lock] stays held after the last renewal by its holder. The default is 10 s, the
-// minimum 100 ms. Nodes may have different values.
+// LeaseTime sets how long a [Lock] stays held after its holder's last renewal. The default is 10 s, and the minimum is
+// 100 ms. Nodes may use different values.
 //
-// The first renewal follows 0.1 s after the lock was granted. Until then the lease is for a quarter of the time, or for
-// 1 s if that is longer: a caller that is cut off at that moment does not know that it has the lock.
+// The first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
+// before it learns of the grant does not block the lock for long. It lasts a quarter of d or 1 s, whichever is longer,
+// but at most d.
 func LeaseTime(d time.Duration) Option {
 	return func(o *options) error {
 		if d < 100*time.Millisecond {
@@ -69,8 +75,8 @@ func LeaseTime(d time.Duration) Option {
 	}
 }
 
-// NewLock opens the lock with this name. Set [ExpectMembers]: without it, two nodes that cannot reach each
-// other may both create the lock and both hold it until they meet.
+// NewLock opens the lock with this name. Set [ExpectMembers] to prevent split brain: without it, two nodes that cannot
+// reach each other may both bootstrap the lock and both hold it until they meet.
 func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 	o, err := collect(name, opts)
 	if err != nil {
@@ -83,42 +89,44 @@ func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 	l := &Lock{&lock{handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: monotime.New(0), mine: make(map[*Lease]struct{}), calls: make(map[uint64]bool)}}
 	open, stop := context.WithCancelCause(context.Background())
 	l.open, l.stop = open, func() { stop(ErrClosed) }
-	c.turns.granted = func(ctx context.Context, token uint64) { _ = l.free(ctx, token) } // or the lease expires
+	// on failure, the lease expires
+	c.turns.granted = func(ctx context.Context, token uint64) { _ = l.free(ctx, token) }
 	l.parted = c.service.onDeparture(l.depart)
 	return l, nil
 }
 
-// Holder returns the name of the node that holds the lock. The result is false if the lock is free.
+// Holder returns the name of the node that holds the lock. It returns false if the lock is free.
 func (l *Lock) Holder() (string, bool) {
 	h, ok := get[one, holding](l.handle, one{})
 	return h.Holder, ok
 }
 
-// Watch returns the changes after a version, see [MapReader.Watch]: a Put for each lease and its renewals, and a
-// Deleted or an Expired when the lock is free again.
+// Watch returns the changes after a version; see [MapReader.Watch]. Each grant and each renewal is a Put. A Deleted or
+// Expired change means that the lock is free.
 func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[one, holding]] {
 	return watch[one, holding](ctx, l.handle, from)
 }
 
-// RaiseToken has later leases get tokens higher than seen: those of this node, and those of others once this node has
-// had the lock. Call it when the protected resource refuses the token of a new lease because it has accepted a higher
-// one. That happens when all members of a lock in memory have stopped and their clocks were set back, or when the
-// resource had its tokens from elsewhere. It has no effect while members run v0.2.
+// RaiseToken makes later leases receive fencing tokens higher than seen. It applies to this node immediately, and to
+// other nodes once this node has acquired the lock. Call it when the protected resource rejects the token of a new
+// lease because it has already accepted a higher token. That can happen if all members of an in-memory lock have
+// stopped and their clocks were set back, or if the resource previously received tokens from another source. RaiseToken
+// has no effect while a member runs v0.2.
 func (l *Lock) RaiseToken(seen uint64) { l.instance.saw(seen) }
 
-// Acquire waits until the lock is free and takes it. Callers get it in the order of their calls, on all nodes. Those
-// that crash while they wait delay those behind them by about a second, however many they are.
+// Acquire waits until the lock is free and acquires it. Callers on all nodes are served in FIFO order. Callers that
+// crash while waiting delay the remaining callers by about a second in total.
 //
-// If ctx ends first, the error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. In the second case the caller may have got
-// the lock at that moment. It is given back in the background; if the group cannot be reached, it is free after the
-// [LeaseTime].
+// If ctx is done first, the error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. In the second case, the lock may just
+// have been granted to the caller. It is then released in the background or, if the group is unreachable, becomes free
+// after the [LeaseTime].
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 	e, err := l.acquire(ctx, true)
 	return e, err
 }
 
-// TryAcquire takes the lock if it is free and no other caller waits for it. Otherwise the result is false. It asks the
-// group, and does not wait for anything else. The errors are those of [Lock.Acquire].
+// TryAcquire acquires the lock if it is free and no other caller is waiting for it. Otherwise it returns false. It
+// waits only for the group's response. It reports the same errors as [Lock.Acquire].
 func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 	e, err := l.acquire(ctx, false)
 	return e, e != nil, err
@@ -129,7 +137,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 	defer cancel(nil)
 	defer context.AfterFunc(l.open, func() { cancel(ErrClosed) })()
 
-	if err := l.declare(ctx); err != nil { // the group's time is known then, which the turn is made of
+	if err := l.declare(ctx); err != nil { // afterwards the group's time is known, which newTurn needs
 		return nil, err
 	}
 	row, err := l.row(0)
@@ -137,7 +145,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 		return nil, err
 	}
 	ttl := firstPart(l.ttl)
-	cmd := l.command(replica.Op{Act: replica.Grant, Value: row[8:], TTL: int64(ttl)}) // the replica adds the token
+	cmd := l.command(replica.Op{Act: replica.Grant, Value: row[8:], TTL: int64(ttl)}) // the replica prepends the token
 	if cmd.Turn = l.newTurn(); !wait {
 		cmd.Do[0].At = 1
 	}
@@ -151,7 +159,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 			if now, _ := l.clock.Read(); now < leaseEnd(asked, ttl) || ttl == l.ttl {
 				return l.hold(a.Token, asked, ttl)
 			}
-			_ = l.free(ctx, a.Token) // the answer has come too late
+			_ = l.free(ctx, a.Token) // the response arrived too late
 			ttl = min(2*ttl, l.ttl)
 			cmd.Do[0].TTL = int64(ttl)
 			continue
@@ -172,7 +180,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 	}
 }
 
-// calling notes that a call with a turn has begun or ended.
+// trackCall records that the call with a turn has started or, if active is false, returned.
 func (l *Lock) calling(turn uint64, now bool) {
 	l.held.Lock()
 	defer l.held.Unlock()
@@ -185,26 +193,26 @@ func (l *Lock) calling(turn uint64, now bool) {
 	}
 }
 
-// heldUntil returns when the lock is free at the latest, zero if it is.
+// heldUntil returns the group's time at which the current lease expires, or zero if the lock is free.
 func heldUntil(m *machine) int64 {
 	row, held := m.data.Table().Get("")
-	if held && row.Expires == 0 { // the group's time is not known
+	if held && row.Expires == 0 { // the group's time is unknown
 		return math.MaxInt64
 	}
 	return row.Expires
 }
 
-// leaveAll removes all callers of the handle from the line. If the lock was granted to one of calls, leaveAll frees it.
-// Another handle of the node can have the same number.
+// abandonAll removes all callers of the handle from the wait queue, and releases the lock if it was granted to a turn
+// in calls. The turn must be checked because another handle can have the same handle number.
 func (l *Lock) leaveAll(ctx context.Context, calls map[uint64]bool) {
-	// The group applies the commands of a node in their order, so it has executed the callers' commands, or never will.
+	// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
 	a, _, err := l.apply(ctx, replica.Command{Turn: replica.NewTurn(0, l.turns.handle)})
 	if err == nil && a.Token != 0 && calls[a.Turn] {
 		_ = l.free(ctx, a.Token)
 	}
 }
 
-// free frees the lock that was granted with a token. It fails with [ErrLost] if the lock is not held with it.
+// releaseToken releases the lock if it is held with token. Otherwise it fails with [ErrLost].
 func (l *Lock) free(ctx context.Context, token uint64) error {
 	row, err := l.row(token)
 	if err != nil {
@@ -219,18 +227,19 @@ func (l *Lock) free(ctx context.Context, token uint64) error {
 	return err
 }
 
-// row returns the encoded row of the lock while this node holds it.
+// encodeRow returns the encoded row of the lock while this node holds it with token.
 func (l *Lock) row(token uint64) (replica.Text, error) {
 	h := holding{Holder: l.self}
 	binary.BigEndian.PutUint64(h.Token[:], token)
 	return l.valued(&h)
 }
 
-// closeTime bounds how long Close waits for the group to free a lock.
+// shutdownTimeout limits how long closing a lock or the network waits for the group to release locks and jobs.
 const closeTime = 2 * time.Second
 
-// Close frees the lock if this handle holds it, and closes the handle. Callers that wait get [ErrClosed]. If the group
-// cannot be reached within two seconds, the lock is free after the [LeaseTime]. Closing the network does the same.
+// Close releases the lock if this handle holds it, and closes the handle. Waiting callers fail with [ErrClosed]. If the
+// group is unreachable for two seconds, the lock becomes free after the [LeaseTime]. Closing the network has the same
+// effect.
 func (l Lock) Close() error {
 	l.parted()
 	ctx, cancel := context.WithTimeout(context.Background(), closeTime)
@@ -239,7 +248,7 @@ func (l Lock) Close() error {
 	return l.collection.close()
 }
 
-// depart frees what the handle holds, and refuses to take more.
+// shutdown releases the handle's leases and rejects further acquisitions.
 func (l *Lock) depart(ctx context.Context) {
 	l.held.Lock()
 	waiting := maps.Clone(l.calls)

@@ -10,27 +10,33 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// machine is the state machine of a collection's group: a replica, and indexes of its values as Go types.
+// stateMachine is the state machine of a collection's group. It consists of a replica and the indexes of its decoded
+// values.
 type machine struct {
 	kind     kind
 	data     *replica.Replica
 	instance *instance
 	indexed  atomic.Pointer[[]*index]
-	results  []wrote // room for the next ones, see room
-	made     int     // how many were allocated at once
-	tables   tables
+	// results holds preallocated results; see newResult. Only Apply uses it.
+	results []wrote
+	// resultBatch is the size of the latest allocation of results.
+	made   int
+	tables tables
 
-	mu     sync.Mutex // guards frozen, calls of data.Freeze and changes of indexed
+	// mu guards frozen, calls of data.Freeze and writes to indexed among concurrent queries.
+	mu     sync.Mutex
 	frozen *replica.Frozen
 }
 
 // kind describes a kind of collection.
 type kind struct {
-	name    string // part of the group's id and its signature: must not change
-	rows    replica.Kind
-	indexed bool // reads by key use an index
+	// name is part of the group's id and signature, and must not change.
+	name string
+	rows replica.Kind
+	// indexed reports whether reads by key use an index.
+	indexed bool
 
-	// What an element has.
+	// keyed, prioritized and valued report whether an element has a key, a priority and a value.
 	keyed, ranked, valued bool
 }
 
@@ -53,19 +59,20 @@ func newMachine(k kind, i *instance) *machine {
 	return m
 }
 
-// look is a question that calls a function.
+// queryFunc adapts a function to the query interface.
 type look func(*machine)
 
 func (f look) answer(t *tables) {
 	m := t.machine.(*machine)
-	m.teach() // in case that the view is new
+	m.teach() // a handle may have been opened since the last command
 	f(m)
 }
 
-// wrote is the result of a command.
+// result is the result of a command, with the type that is needed to decode its value.
 type wrote struct {
 	replica.Answer
-	typ string // type of Answer.Value
+	// typ is the type string of Result.Value. It is empty if there is no value.
+	typ string
 }
 
 // Signature implements groups.Machine.
@@ -79,7 +86,7 @@ func (m *machine) Apply(ctx groups.ApplyContext, c replica.Command) *wrote {
 	if !ctx.Time.IsZero() {
 		at.Time = ctx.Time.UnixNano()
 	}
-	m.frozen = nil // frees the rows that are replaced from now on
+	m.frozen = nil // lets the garbage collector free replaced rows
 	a := m.data.Apply(at, &c)
 	w := m.room(&a)
 	w.Answer, w.typ = a, m.data.Schema().Type(a.Value.Type)
@@ -88,12 +95,15 @@ func (m *machine) Apply(ctx groups.ApplyContext, c replica.Command) *wrote {
 }
 
 const (
-	resultsMost = 32      // results that are allocated at once
-	resultSize  = 4 << 10 // values of this size have results of their own: the others would keep them
+	// maxResultBatch is the maximum number of results that are allocated together.
+	resultsMost = 32
+	// largeResultSize is the value size in bytes from which a result is allocated separately, so that the rest of its
+	// batch does not keep the value alive.
+	resultSize = 4 << 10
 )
 
-// room returns room for a result. There is one for each command on each member, although only the caller's is used, so
-// a busy collection allocates many at once.
+// newResult returns an empty result. Every member creates a result for every command, although only the proposer uses
+// it, so a busy collection allocates results in batches.
 func (m *machine) room(a *replica.Answer) *wrote {
 	if len(a.Value.Data) >= resultSize {
 		return new(wrote)
@@ -143,7 +153,7 @@ func (m *machine) clone() *replica.Frozen {
 	return m.data.Freeze()
 }
 
-// snapshot is a frozen replica as groups.View.
+// snapshot adapts a frozen replica to groups.View.
 type snapshot struct{ *replica.Frozen }
 
 func (snapshot) Release() {}

@@ -12,9 +12,11 @@ const memoryCheckStep = 1 << 20
 
 // memoryWatch warns when a growing collection brings the process near its memory limit. It is safe for concurrent use.
 type memoryWatch struct {
-	log     *slog.Logger
-	checked atomic.Int64  // size of the collection at the latest check, or its lowest size since
-	warned  atomic.Uint64 // live heap at the latest warning; zero if the latest check found enough memory
+	log *slog.Logger
+	// checked is the size of the collection in bytes at the latest check, or its lowest size since then.
+	checked atomic.Int64
+	// warned is the live heap in bytes at the latest warning. It is zero if the latest check found enough memory.
+	warned atomic.Uint64
 }
 
 // observe is called with the size of the collection after each command.

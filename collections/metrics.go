@@ -13,25 +13,25 @@ import (
 	"github.com/mosaik-go/mosaik/internal/metric"
 )
 
-// numbers are those of one collection on this node.
+// instanceMetrics holds the metrics of one collection on this node. It is safe for concurrent use.
 type numbers struct {
 	elements         metric.Number // as of the latest command
 	writes           [len(outcomes)]metric.Number
 	watchers, resets metric.Number
-	held, waiting    metric.Number // of locks
+	held, waiting    metric.Number // only for locks
 }
 
-// outcomes of writes, as the label of their metric has them.
+// outcomes holds the values of the outcome label of writes_total.
 var outcomes = [...]string{"applied", "unmet", "failed", "unknown"}
 
 const (
 	applied = iota
-	unmet   // a condition did not hold, or another write was faster
-	failed  // no effect
+	unmet   // a condition failed, or the write lost a conflict
+	failed  // the write had no effect
 	unknown
 )
 
-// wrote counts a command of this node.
+// recordWrite counts a command that this node has sent.
 func (n *numbers) wrote(w *wrote, err error) {
 	outcome := applied
 	switch {
@@ -47,23 +47,23 @@ func (n *numbers) wrote(w *wrote, err error) {
 	n.writes[outcome].Inc()
 }
 
-// lookTime bounds the wait for the machine of a queue when metrics are read: it may be busy.
+// scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
 const lookTime = 100 * time.Millisecond
 
-// series describes the metrics of collections.
+// newMetricSet describes the metrics of collections.
 func series(part *metric.Part) *metric.Set[instance] {
 	s := metric.NewSet[instance](part, "collection")
-	s.Largest("elements", "Elements in this node's copy.", func(i *instance) *metric.Number { return &i.numbers.elements })
-	s.Largest("size_bytes", "Bytes of the encoded keys, priorities and values in this node's copy.", func(i *instance) *metric.Number { return &i.usage.size })
+	s.Largest("elements", "Number of elements in the local replica.", func(i *instance) *metric.Number { return &i.numbers.elements })
+	s.Largest("size_bytes", "Total size of the encoded keys, priorities and values in the local replica.", func(i *instance) *metric.Number { return &i.usage.size })
 	s.Largest("quota_bytes", "Limit on size_bytes; zero if there is none.", func(i *instance) *metric.Number { return &i.usage.quota })
-	s.Gauge("watchers", "Loops over Watch.", func(i *instance) *metric.Number { return &i.numbers.watchers })
-	s.Counter("watch_resets_total", "Times that a loop over Watch had missed changes, and got all elements instead.",
+	s.Gauge("watchers", "Number of active Watch loops.", func(i *instance) *metric.Number { return &i.numbers.watchers })
+	s.Counter("watch_resets_total", "Number of times a Watch loop missed changes and was reset to the current elements.",
 		func(i *instance) *metric.Number { return &i.numbers.resets })
 
-	writes := s.Desc("writes_total", "Writes of this node, by outcome.", "outcome")
-	jobs := s.Desc("jobs", "Entries of a queue by their state as jobs.", "state")
+	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
+	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
 	held := s.Desc("lock_held", "1 while this node holds the lock.")
-	waiting := s.Desc("lock_waiting", "Calls of this node that wait for the lock.")
+	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
 	s.Each = func(is metric.Thing, all []*instance, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, of func(*instance) *metric.Number, labels ...string) {
 			sum := int64(0)
@@ -79,7 +79,7 @@ func series(part *metric.Part) *metric.Set[instance] {
 		case kindLock.name:
 			show(held, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.numbers.held })
 			show(waiting, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.numbers.waiting })
-		case kindQueue.name: // all copies have the same
+		case kindQueue.name: // all replicas report the same counts
 			for state, n := range all[0].jobs() {
 				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), is.Name, is.ID, JobState(state).String())
 			}
@@ -88,7 +88,7 @@ func series(part *metric.Part) *metric.Set[instance] {
 	return s
 }
 
-// jobs returns how many jobs of a queue are in each state. There are none if the machine is busy.
+// jobs returns the number of jobs in each state. It returns nil if the state machine is busy.
 func (i *instance) jobs() (states []int) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookTime)
 	defer cancel()
@@ -101,7 +101,7 @@ func (i *instance) jobs() (states []int) {
 			n := m.data.Queue().States(now)
 			states = n[:]
 		}), groups.Weak) == nil {
-			break // else the handle was just closed
+			break // on error, the handle was just closed; try the next handle
 		}
 	}
 	return states

@@ -28,6 +28,7 @@ func (c *collection) removeMember(ctx context.Context, peer mosaik.PeerID) error
 	return c.group.RemoveMember(ctx, peer)
 }
 
-// Failed waits until the collection has failed on this node, for example because its store cannot be written; Status says
-// why. Its reads return nothing then, and its writes fail. A process that exists for it should end and be started again.
+// Failed waits until the collection has failed on this node, for example because its store is not writable. Status
+// reports the reason. Afterwards, reads return nothing and writes fail, so a process that depends on the collection
+// should exit and be restarted.
 func (w *When) Failed(ctx context.Context) error { return w.group.Failed(ctx) }

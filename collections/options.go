@@ -11,9 +11,9 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Errors of collections. The first three are those of package groups.
+// Errors returned by collections. The first three are the errors of package groups.
 var (
-	// ErrNotApplied reports that a write had no effect and never will have one.
+	// ErrNotApplied reports that a write had no effect and will never be applied.
 	ErrNotApplied = groups.ErrNotApplied
 
 	// ErrOutcomeUnknown reports that a write was sent and its result was not received. The write may have been
@@ -23,8 +23,8 @@ var (
 	// ErrClosed reports that the handle or the network is closed.
 	ErrClosed = groups.ErrClosed
 
-	// ErrTypeMismatch reports that a collection has other types of keys or values than the program. The error
-	// names both. A struct with added or removed fields is not another type; see docs/types.md.
+	// ErrTypeMismatch reports that the handle's key or value type is incompatible with the collection. The error names
+	// both types. Adding or removing struct fields is compatible; see docs/types.md.
 	ErrTypeMismatch = errors.New("collections: the collection has another type")
 )
 
@@ -32,11 +32,11 @@ var (
 type Option func(*options) error
 
 type options struct {
-	name     string // as cleaned
+	name     string // normalized name
 	key      groups.Key
-	secret   bool          // the key has one
-	changes  bool          // and an option that changes it has set it
-	bound    uint64        // capacity of a queue or a list; zero: not set
+	secret   bool          // key is derived from a secret
+	changes  bool          // key was set by WithChangingSecret or WithChangedSecret
+	bound    uint64        // see Bounded; zero if not set
 	lease    time.Duration // see LeaseTime
 	quota    *int64        // see Quota; nil if the option is not given
 	attempts uint64        // see MaxAttempts; zero: no limit
@@ -44,7 +44,7 @@ type options struct {
 	tickets  bool          // see RequireTicket
 	groups   []groups.Option
 
-	given          string // the name before it was cleaned
+	given          string // name before normalization
 	twoSecrets     bool   // see WithChangingSecret
 	secretOptional bool   // see WithSecretOptional
 }
@@ -68,9 +68,9 @@ func collect(name string, opts []Option) (options, error) {
 	return o, err
 }
 
-// WithSecret opens the collection that belongs to a secret. Only nodes that know the secret can join it.
-// Without this option, every node of the network can. Collections with the same name and different secrets
-// are independent. To change the secret of an existing collection, see [WithChangingSecret] and [CreatedWith].
+// WithSecret restricts the collection to nodes that know a secret. Without this option, every node of the network can
+// join. Collections with the same name and different secrets are independent. To change the secret of an existing
+// collection, see [WithChangingSecret] and [CreatedWith].
 func WithSecret(secret string) Option {
 	return func(o *options) error {
 		if input.Setting(secret) == "" {
@@ -84,13 +84,13 @@ func WithSecret(secret string) Option {
 	}
 }
 
-// WithChangingSecret takes the place of [WithSecret] while a collection changes its secret from old to next: nodes
-// that know either of the two can join. Restart the nodes one after the other with it, and then once more with
-// [WithChangedSecret]. The collection keeps its content and works meanwhile.
+// WithChangingSecret replaces [WithSecret] while the secret is rotated from old to next. Nodes that know either secret
+// can join. Do a rolling restart with this option, and then a second rolling restart with [WithChangedSecret]. The
+// collection keeps its content and stays available.
 //
-// If old is not the secret that the collection was created with, also pass [CreatedWith]. Otherwise the handle refers to
-// another collection. It does not create that collection while a peer or the store has one of the same kind and name,
-// and Status reports why.
+// If old is not the secret that the collection was created with, also pass [CreatedWith]. Otherwise the handle refers
+// to a different collection. The node does not bootstrap that collection while a peer or the store has a collection of
+// the same kind and name, and Status reports the reason.
 func WithChangingSecret(old, next string) Option {
 	change := changeSecret("WithChangingSecret", old, next, groups.Key.Changing)
 	return func(o *options) error {
@@ -99,15 +99,14 @@ func WithChangingSecret(old, next string) Option {
 	}
 }
 
-// WithChangedSecret takes the place of [WithSecret] for a collection that has changed its secret from old to next.
-// Only nodes that know next can join it. old must be the secret that the collection was created with, also after further
-// changes, because the collection's identity is derived from it. With [CreatedWith], the option is equivalent to
-// WithSecret(next).
+// WithChangedSecret replaces [WithSecret] after the secret has been rotated from old to next. Only nodes that know next
+// can join. old must be the secret that the collection was created with, even after further rotations, because the
+// collection's id is derived from it. Combined with [CreatedWith], the option is equivalent to WithSecret(next).
 func WithChangedSecret(old, next string) Option {
 	return changeSecret("WithChangedSecret", old, next, groups.Key.Changed)
 }
 
-var errTwoSecrets = errors.New("collections: WithChangingSecret and WithChangedSecret take the place of WithSecret: give one of them")
+var errTwoSecrets = errors.New("collections: use only one of WithSecret, WithChangingSecret and WithChangedSecret")
 
 func changeSecret(option, old, next string, change func(old, next groups.Key) groups.Key) Option {
 	return func(o *options) error {
@@ -123,18 +122,18 @@ func changeSecret(option, old, next string, change func(old, next groups.Key) gr
 	}
 }
 
-// keepWith has only nodes join that know a key.
+// requireKey restricts the collection to nodes that know k.
 func (o *options) keepWith(k groups.Key) {
 	o.secret = true
 	key := k.Derive(o.key.String())
 	for _, before := range o.key.Former() {
-		key = key.FormerlySpelled(k.Derive(before.String())) // the last one has the name as it was given
+		key = key.FormerlySpelled(k.Derive(before.String())) // the last key uses the name before normalization
 	}
 	o.key = key
 }
 
-// RequireTicket makes this node accept only members with a ticket that the validator accepts. Several
-// validators must all accept. All nodes must give the same validators in the same order; otherwise they open
+// RequireTicket makes this node accept only members whose ticket the validator accepts. If the option is given several
+// times, all validators must accept. All nodes must pass the same validators in the same order; otherwise they open
 // different collections. To change the validators of an existing collection, see [CreatedWith].
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
@@ -143,24 +142,23 @@ func RequireTicket(v tickets.Validator) Option {
 	}
 }
 
-// WithStorage stores this node's copy on disk, see [groups.WithStorage]. The default is the store of the
-// network.
+// WithStorage stores the local replica on disk; see [groups.WithStorage]. The default is the store of the network.
 func WithStorage(s logstore.Store) Option { return WithGroup(groups.WithStorage(s)) }
 
-// ExpectMembers sets the expected number of writers. More than half of them must be present to create the
-// collection, see [groups.ExpectMembers]. Set it wherever writes must not be lost: without it, two nodes that
-// cannot reach each other may both create the collection, and the two are merged when they meet.
+// ExpectMembers sets the expected number of writers. More than half of them must be present to bootstrap the
+// collection; see [groups.ExpectMembers]. Set it wherever writes must not be lost. Without it, two nodes that cannot
+// reach each other may both bootstrap the collection (split brain), and the two histories are merged when they meet.
 func ExpectMembers(n int) Option { return WithGroup(groups.ExpectMembers(n)) }
 
-// Observer gives this node a copy of the collection without a vote. It reads and writes like any other writer, and never
-// creates the collection. Use it for processes that come and go, such as workers: those that vote are needed for a
-// majority. Nodes that keep the collection in memory have no vote anyway where others keep it on disk, but may create it
-// while those are down. See docs/howto/servers-and-workers.md.
+// Observer gives this node a replica without a vote. The node reads and writes like any other writer, but never
+// bootstraps the collection. Use it for short-lived processes such as workers, which should not count toward the
+// quorum. A node that keeps the collection in memory has no vote anyway if other nodes keep it on disk, but without
+// this option it may bootstrap the collection while those nodes are down. See docs/howto/servers-and-workers.md.
 func Observer() Option { return WithGroup(groups.WithPreference(groups.Observer)) }
 
-// Voter gives a handle of type [JSON] a vote and lets it create the collection, as handles with Go types do. Use it for a
-// process that keeps collections for others and knows none of their types. It declares no types: the first program with
-// Go types does. A handle with Go types votes without the option, and readers ignore it.
+// Voter lets a [JSON] handle vote and bootstrap the collection, as handles with Go types do by default. Use it for a
+// process that stores collections for other programs without knowing their types. Such a handle declares no types; the
+// first writer with Go types does. Readers ignore the option.
 func Voter() Option {
 	return func(o *options) error {
 		o.votes = true
@@ -176,14 +174,14 @@ func WithGroup(opts ...groups.Option) Option {
 	}
 }
 
-// Bounded limits a [PriorityQueue] or a [Vec] to n entries. The limit of the first writer applies; Status reports it if
-// this node asked for another one. Other collections ignore the option.
+// Bounded limits a [PriorityQueue] or a [Vec] to n entries. The first writer's limit applies, and Status reports if
+// this handle requested a different limit. Other collections ignore the option.
 //
-// A push to a full queue evicts the latest entry of the lowest priority, which may be the new one; see
-// [PriorityQueue.Push]. Jobs that are taken or have failed count towards the limit but are not evicted; see docs/jobs.md.
+// A push to a full queue evicts the newest entry of the lowest priority, which may be the pushed entry; see
+// [PriorityQueue.Push]. Taken and failed jobs count toward the limit but are not evicted; see docs/jobs.md.
 //
-// A list keeps the latest elements: a full one loses its first element when one is added, or its last one when that is
-// added at the front. A list that v0.2 has filled beyond the limit loses no elements while it is larger than the limit.
+// Adding an element to a full list evicts the first element, or the last element if the new element is added at the
+// front. A list that v0.2 filled beyond the limit evicts nothing while it is larger than the limit.
 func Bounded(n int) Option {
 	return func(o *options) error {
 		if n < 1 {
@@ -198,17 +196,18 @@ func Bounded(n int) Option {
 type PutOption func(*putOptions)
 
 type putOptions struct {
-	given bool // there is an Expire
+	given bool // TTL was given
 	ttl   time.Duration
 }
 
-// Expire removes the entry after the given time, counted by the group's clock from when the write is applied. Zero means
-// never; a negative time, such as that until a deadline that has passed, means at once. The minimum is one millisecond.
+// TTL sets the time to live of the entry, measured on the group's clock from the time the write is applied. Zero means
+// that the entry never expires. Any other value below one millisecond is raised to one millisecond, so a negative
+// value, such as the time until a past deadline, expires the entry almost immediately.
 //
-// Reads do not show expired entries. All copies remove an entry at the same version, and report it as [Expired].
+// Reads omit expired entries. All replicas remove an entry at the same version and report it as [Expired].
 //
-// Update, CompareAndSwap and Add change an entry, which keeps its expiry. Put, PutAll and [Set.Add] replace it: without
-// this option it never expires.
+// Update, CompareAndSwap and Add modify an entry and keep its expiry. Put, PutAll and [Set.Add] replace the entry,
+// which then never expires unless this option is given.
 func Expire(after time.Duration) PutOption {
 	return func(o *putOptions) {
 		o.given, o.ttl = true, after

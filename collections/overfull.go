@@ -10,8 +10,8 @@ import (
 // v0.2 stored the capacity of [Bounded] for lists but did not enforce it, so its lists can be larger than their capacity.
 // An Insert with replica.Command.V3 would truncate such a list. Without V3, replicas of all releases keep its elements.
 
-// keepOverfull clears V3 in a command that inserts into a list that is larger than its capacity. A transaction has
-// decided that itself, see txn.form.
+// preserveOverfull clears V3 in a command that inserts into a list that exceeds its capacity. Transactions make this
+// decision in txn.compatible.
 func (c *collection) keepOverfull(ctx context.Context, cmd *replica.Command) error {
 	inserts := func(op replica.Op) bool { return op.Act == replica.Insert }
 	if c.kind.rows != replica.KindList || cmd.Since != 0 || !slices.ContainsFunc(cmd.Do, inserts) {
@@ -22,7 +22,7 @@ func (c *collection) keepOverfull(ctx context.Context, cmd *replica.Command) err
 	c.see(inspect)
 	switch {
 	case !bounded:
-	case !c.group.Takes(replica.Command{V3: true}): // members of v0.2 can still make the list larger
+	case !c.group.Takes(replica.Command{V3: true}): // v0.2 members can still grow the list
 		cmd.V3 = false
 	case !c.current.Load(): // this node may not have applied the whole log yet
 		if err := c.strong(ctx); err != nil {

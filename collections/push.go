@@ -12,18 +12,18 @@ import (
 // taken or have failed. Such an error also matches [ErrNotApplied].
 var ErrQueueFull = errors.New("the queue is full of jobs that are taken or have failed")
 
-// A replica evicts the lowest row of a full queue whatever its state, and replicas of all releases must do the same. The
-// pushing node therefore protects taken and failed jobs: when one is at risk, it chooses the row to evict in a
-// transaction.
+// A replica evicts the lowest row of a full queue regardless of its job state, and this cannot change because replicas
+// of all releases must agree. The pushing node therefore protects taken and failed jobs: if such a job is at risk, the
+// node uses a transaction to choose the row to evict.
 
-// pushMargin is the number of pushes by other nodes that this node's copy is assumed to lack at most.
+// pushMargin is the assumed maximum number of pushes by other nodes that the local replica has not yet applied.
 const pushMargin = 256
 
-// strictAttempts is how often such a transaction is tried before it stops depending on the whole queue. By then it is first
-// in the wait queue, so other pushes wait for it, but the commands of busy workers would make it fail forever.
+// strictAttempts is the number of attempts after which an admission transaction stops depending on the whole queue. By
+// then it is first in the wait queue, so other pushes wait for it, but the commands of busy workers would make it
+// conflict forever.
 const strictAttempts = 3
 
-// asFailed in the field At of a Push makes the new row a failed job. Only this package interprets it, see appendPush.
 const asFailed = 1
 
 // push implements core.
@@ -43,8 +43,8 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	return Outcome[one]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
 }
 
-// pushAll executes Push and Schedule operations as one command. full reports that the command was not executed, because
-// no row was waiting that could be evicted. The result is never nil.
+// pushAll executes Push and Schedule operations as one command. full reports that nothing was executed because the
+// queue has no ready or delayed row to evict. The result is never nil.
 func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, full bool, version Version, err error) {
 	if c.txn != nil {
 		a, full, err = c.admit(ctx, ops)
@@ -77,7 +77,7 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, f
 			written = len(tx.txn.writes) > 0
 			return err
 		})
-		if err == nil && !written && !confirmed { // the group has not checked that this node's copy is current
+		if err == nil && !written && !confirmed { // no command has confirmed that the local replica is current
 			if err = c.strong(ctx); err == nil {
 				continue
 			}
@@ -89,8 +89,8 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, f
 	}
 }
 
-// needsAdmission reports whether operations need a transaction. others is the number of rows that other calls of this
-// node are pushing.
+// needsAdmission reports whether the operations need an admission transaction. others is the number of rows that
+// concurrent calls on this node are pushing.
 func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
 	var highest replica.Text
 	failed := false
@@ -103,7 +103,7 @@ func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
 	return needs
 }
 
-// admit executes Push and Schedule operations in the transaction of the handle. It never evicts a taken or failed job.
+// admit executes Push and Schedule operations in the handle's transaction. It never evicts a taken or failed job.
 func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, full bool, err error) {
 	sum = new(wrote)
 	for _, op := range ops {
@@ -114,7 +114,7 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, f
 			}
 		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.At == asFailed:
 			sum.Evicted, full = true, full || admission == replica.Full
-			sum.Added++ // as for a row that evicts itself
+			sum.Added++ // counted like a row that evicts itself
 			continue
 		}
 		a, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
@@ -127,8 +127,9 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, f
 	return sum, full, nil
 }
 
-// appendPush appends the operations that execute a Push or a Schedule. A failed job is one whose only attempt has ended,
-// so the same command pushes it to the front, takes it with the shortest lease, and sets its priority.
+// appendPush appends the operations that execute a Push or a Schedule. No operation creates a failed job directly, so
+// for such a job the command pushes the row to the front, claims it with one allowed attempt and the shortest lease,
+// and then sets its real priority.
 func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
 	if op.At != asFailed {
 		return append(ops, op)
@@ -140,7 +141,8 @@ func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
 	)
 }
 
-// awaitFailed waits until reads show the jobs of appendPush as failed, which they are once the group's time has advanced.
+// awaitFailed waits until the group's time has advanced. The leases from appendPush have then expired, and reads show
+// those jobs as failed.
 func (c *collection) awaitFailed(ctx context.Context) {
 	if c.txn != nil {
 		return

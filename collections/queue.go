@@ -20,11 +20,11 @@ type Entry[P cmp.Ordered, K comparable, V any] struct {
 // PriorityQueueReader is a read-only handle to a replicated priority queue, see [MapReader].
 type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ handle }
 
-// PriorityQueue is a replicated priority queue that this node reads and writes. Entries can be taken from
-// both ends, and looked up by key. Entries of equal priority are in the order of their arrival.
+// PriorityQueue is a replicated priority queue that this node reads and writes. Entries can be popped from both ends
+// and looked up by key. Entries of equal priority are in FIFO order.
 //
-// To have workers do what is in the queue, take entries as jobs: see [PriorityQueue.Take]. Reads show all entries. The pops
-// pass over those that a worker has taken, that are not due, or that were set aside.
+// To use it as a job queue, see [PriorityQueue.Take]. Reads show all entries, while PopMin and PopMax skip jobs that
+// are taken, delayed or failed.
 type PriorityQueue[P cmp.Ordered, K comparable, V any] struct{ PriorityQueueReader[P, K, V] }
 
 // NewPriorityQueue opens the queue with this name for reading and writing, see [NewMap]. [Bounded] limits its
@@ -50,36 +50,36 @@ func openQueue[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name str
 	return &PriorityQueueReader[P, K, V]{c}, nil
 }
 
-// entry decodes a row. The result is false if there is none, or if it does not fit the types of this program.
+// entry decodes a row. It returns false if x is nil or cannot be decoded with the handle's types.
 func (r *PriorityQueueReader[P, K, V]) entry(x *row) (e Entry[P, K, V], ok bool) {
 	ok = x != nil && x.read(&e.Key, &e.Priority, &e.Value)
 	return e, ok
 }
 
-// Get returns the value of a key. The result is false if the queue does not have the key.
+// Get returns the value of a key. It returns false if the key is missing.
 func (r *PriorityQueueReader[P, K, V]) Get(key K) (V, bool) {
 	e, ok := r.entry(r.core.entry(&key))
 	return e.Value, ok
 }
 
-// Has reports whether the queue has a key.
+// Has reports whether the queue contains a key.
 func (r *PriorityQueueReader[P, K, V]) Has(key K) bool {
 	_, ok := r.entry(r.core.entry(&key))
 	return ok
 }
 
-// Priority returns the priority of a key. The result is false if the queue does not have the key.
+// Priority returns the priority of a key. It returns false if the key is missing.
 func (r *PriorityQueueReader[P, K, V]) Priority(key K) (P, bool) {
 	e, ok := r.entry(r.core.entry(&key))
 	return e.Priority, ok
 }
 
-// Min returns the first entry of the lowest priority. The result is false if the queue is empty.
+// Min returns the oldest entry of the lowest priority. It returns false if the queue is empty.
 func (r *PriorityQueueReader[P, K, V]) Min() (Entry[P, K, V], bool) {
 	return r.entry(r.core.end(false))
 }
 
-// Max returns the first entry of the highest priority. The result is false if the queue is empty.
+// Max returns the oldest entry of the highest priority. It returns false if the queue is empty.
 func (r *PriorityQueueReader[P, K, V]) Max() (Entry[P, K, V], bool) {
 	return r.entry(r.core.end(true))
 }
@@ -122,10 +122,10 @@ func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) 
 	}
 }
 
-// Push adds an entry, or replaces the priority and the value of an existing key. The outcome has the previous
-// value, and OK reports whether there was one.
+// Push adds an entry, or replaces the priority and value of an existing key. Outcome.Value is the previous value, and
+// OK reports whether the key existed.
 //
-// If a [Bounded] queue is full and does not keep the new entry, Evicted is set in the outcome. If all entries of the full
+// If a [Bounded] queue is full and does not keep the new entry, Outcome.Evicted is set. If all entries of the full
 // queue are taken or failed jobs, Push also fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) Push(ctx context.Context, priority P, key K, value V) (Outcome[V], error) {
 	return q.push(ctx, request{act: replica.Push, rank: &priority, key: &key, value: &value})
@@ -137,8 +137,8 @@ func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r request) (out Outco
 	return out, err
 }
 
-// PushAll pushes entries, in order and in batches as [Map.PutAll]. The outcome has the number of new keys. Evicted is set
-// if a full [Bounded] queue had no room for one of the entries. If all entries of the queue are taken or failed jobs,
+// PushAll pushes entries in order and in batches, like [Map.PutAll]. Outcome.Value is the number of new keys. Evicted
+// is set if a full [Bounded] queue had no room for some entry. If all entries of the queue are taken or failed jobs,
 // PushAll also fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P, K, V]) (Outcome[int], error) {
 	return q.core.writeMany(ctx, func(yield func(request) bool) {
@@ -151,14 +151,14 @@ func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P
 	})
 }
 
-// PopMin removes the first entry of the lowest priority. The outcome has it, and OK reports whether there was
-// one. Each entry is returned by one pop only. If a later version of the program has written an entry that V cannot
-// hold, it stays, and the error wraps [ErrTypeMismatch].
+// PopMin removes the oldest ready entry of the lowest priority and returns it in Outcome.Value. OK reports whether such
+// an entry existed. No two calls return the same entry. If another version of the program wrote a value that V cannot
+// hold, the entry stays in the queue and the error wraps [ErrTypeMismatch].
 func (q *PriorityQueue[P, K, V]) PopMin(ctx context.Context) (Outcome[Entry[P, K, V]], error) {
 	return q.pop(ctx, replica.PopMin)
 }
 
-// PopMax removes the first entry of the highest priority, see [PriorityQueue.PopMin].
+// PopMax is like [PriorityQueue.PopMin] for the highest priority.
 func (q *PriorityQueue[P, K, V]) PopMax(ctx context.Context) (Outcome[Entry[P, K, V]], error) {
 	return q.pop(ctx, replica.PopMax)
 }
@@ -170,62 +170,63 @@ func (q *PriorityQueue[P, K, V]) pop(ctx context.Context, act replica.Action) (o
 	return out, err
 }
 
-// Remove removes the entry of a key. The outcome has the removed value, and OK reports whether there was one.
+// Remove removes the entry with a key. Outcome.Value is the removed value, and OK reports whether the key existed.
 func (q *PriorityQueue[P, K, V]) Remove(ctx context.Context, key K) (Outcome[V], error) {
 	return write[V](ctx, q.handle, request{act: replica.Delete, key: &key})
 }
 
-// RemoveMany removes the entries of keys, in batches as [Map.PutAll]. It ignores keys that the queue does not
-// have. The outcome has the number of removed entries.
+// RemoveMany removes entries by key in batches, like [Map.PutAll]. It ignores missing keys. Outcome.Value is the number
+// of removed entries.
 func (q *PriorityQueue[P, K, V]) RemoveMany(ctx context.Context, keys ...K) (Outcome[int], error) {
 	return deleteMany(ctx, q.handle, keys)
 }
 
-// SetPriority changes the priority of a key. OK reports whether the queue has the key.
+// SetPriority changes the priority of a key. OK reports whether the key exists.
 func (q *PriorityQueue[P, K, V]) SetPriority(ctx context.Context, key K, priority P) (Outcome[V], error) {
 	return write[V](ctx, q.handle, request{act: replica.Rank, key: &key, rank: &priority})
 }
 
-// SetValue changes the value of a key and keeps its priority. The outcome has the previous value, and OK
-// reports whether the queue has the key.
+// SetValue changes the value of a key and keeps its priority. Outcome.Value is the previous value, and OK reports
+// whether the key exists.
 func (q *PriorityQueue[P, K, V]) SetValue(ctx context.Context, key K, value V) (Outcome[V], error) {
 	return write[V](ctx, q.handle, request{act: replica.Revalue, key: &key, value: &value})
 }
 
-// CompareAndSwap replaces the value of a key if it equals old, and keeps its priority. OK reports whether it
-// did; if not, the outcome has the existing value, or the zero value if there is none.
+// CompareAndSwap replaces the value of a key if it equals old, and keeps its priority. OK reports whether it did; if
+// not, Outcome.Value is the existing value, or the zero value if the key is missing.
 func (q *PriorityQueue[P, K, V]) CompareAndSwap(ctx context.Context, key K, old, new V) (Outcome[V], error) {
 	return writeIf(ctx, q.handle, &old, request{act: replica.Revalue, key: &key, value: &new}, new)
 }
 
-// CompareAndRemove removes the entry of a key if its value equals old. OK reports whether it did; if not, the
-// outcome has the existing value, or the zero value if there is none.
+// CompareAndRemove removes the entry with a key if its value equals old. OK reports whether it did; if not,
+// Outcome.Value is the existing value, or the zero value if the key is missing.
 func (q *PriorityQueue[P, K, V]) CompareAndRemove(ctx context.Context, key K, old V) (Outcome[V], error) {
 	return writeIf(ctx, q.handle, &old, request{act: replica.Delete, key: &key}, old)
 }
 
-// RemoveRange removes the entries with lo <= priority <= hi. The outcome has their number.
+// RemoveRange removes the entries with lo <= priority <= hi. Outcome.Value is the number of removed entries.
 func (q *PriorityQueue[P, K, V]) RemoveRange(ctx context.Context, lo, hi P) (Outcome[int], error) {
 	return q.core.removeRange(ctx, &lo, &hi, false)
 }
 
-// RemoveBelow removes the entries with a priority below p. The outcome has their number.
+// RemoveBelow removes the entries with a priority below p. Outcome.Value is the number of removed entries.
 func (q *PriorityQueue[P, K, V]) RemoveBelow(ctx context.Context, p P) (Outcome[int], error) {
 	return q.core.removeRange(ctx, nil, &p, true)
 }
 
-// RemoveAbove removes the entries with a priority above p. The outcome has their number.
+// RemoveAbove removes the entries with a priority above p. Outcome.Value is the number of removed entries.
 func (q *PriorityQueue[P, K, V]) RemoveAbove(ctx context.Context, p P) (Outcome[int], error) {
 	return q.core.removeRange(ctx, &p, nil, true)
 }
 
-// Clear removes all entries. The outcome has their number.
+// Clear removes all entries. Outcome.Value is the number of removed entries.
 func (q *PriorityQueue[P, K, V]) Clear(ctx context.Context) (Outcome[int], error) {
 	return q.core.count(ctx, request{act: replica.Clear})
 }
 
-// Import adds the elements of an Export, see [Map.Import]. Failed jobs stay failed, and delayed jobs keep their due time.
-// A job that was taken is delayed until its lease ends. Attempts are not imported: a failed job has one, others have none.
+// Import adds the elements written by Export; see [Map.Import]. Failed jobs stay failed, and delayed jobs keep their
+// due time. A taken job is delayed until its lease expires. Attempt counts are not imported: a failed job has one
+// attempt, and other jobs have none.
 func (q *PriorityQueue[P, K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return q.core.importLines(ctx, r)
 }

@@ -7,34 +7,34 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// learnRanks takes the type of the priorities from the schema if this program uses [JSON] for them.
+// adoptPriorityType sets the priority type of a [JSON] handle from the schema.
 func (c *collection) learnRanks(s *replica.Schema) {
 	if c.ranks != nil && c.ranks.known.Load() == nil && s.Declared() {
 		c.ranks.learn(&replica.Schema{Key: s.Rank, Types: s.Types[:1]})
 	}
 }
 
-// ranked returns the ordered encoding of a priority.
+// encodePriority returns the ordered encoding of a priority.
 func (c *collection) ranked(p any) (replica.Text, error) {
 	c.see(func(m *machine) { c.learnRanks(m.data.Schema()) })
 	text, err := c.ranks.keyText(p)
 	return replica.Text(text), c.refuse(err)
 }
 
-// rankBound returns the ordered encoding of a value that need not be a priority, as a bound for priorities.
+// encodePriorityBound returns the ordered encoding of a range bound, which need not be a valid priority.
 func (c *collection) rankBound(p any) (replica.Text, error) {
 	c.see(func(m *machine) { c.learnRanks(m.data.Schema()) })
 	text, err := c.ranks.bound(p)
 	return replica.Text(text), c.refuse(err)
 }
 
-// rankedRow is rowOf for a row of a queue.
+// queueRow is rowOf for a row of a queue.
 func (c *collection) rankedRow(s *replica.Schema, x replica.Row) *row {
 	r := c.rowOf(s, x.Key, x.Rank, x.Value)
 	return &r
 }
 
-// find returns the row that which returns, nil if there is none.
+// findInQueue returns the row that pick selects, or nil if pick finds no row.
 func (c *collection) find(which func(*replica.Queue) (replica.Row, bool)) (r *row) {
 	c.see(func(m *machine) {
 		if x, has := which(m.data.Queue()); has {
@@ -53,7 +53,7 @@ func (c *collection) entry(key any) *row {
 	return c.find(func(q *replica.Queue) (replica.Row, bool) { return q.Get(k) })
 }
 
-// end implements core.
+// peek implements core.
 func (c *collection) end(highest bool) *row {
 	if highest {
 		return c.find((*replica.Queue).Max)
@@ -101,13 +101,13 @@ func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Version
 	return c.answered(a), version, nil
 }
 
-// answered returns the row of a queue that an answer has.
+// resultRow returns the queue row in the result of a pop or a claim.
 func (c *collection) answered(a *wrote) *row {
 	c.see(func(m *machine) { c.learnRanks(m.data.Schema()) })
 	return &row{of: c, key: a.Key, rank: a.Rank, value: a.Value.Data, typ: a.typ}
 }
 
-// removeRange implements core. A bound that is nil is no bound; one that is exclusive stays.
+// removeRange implements core. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
 func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error) {
 	op := replica.Op{Act: replica.DeleteRange}
 	var err error

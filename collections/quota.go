@@ -18,15 +18,17 @@ import (
 // [ErrNotApplied].
 var ErrQuotaExceeded = errors.New("the quota of the collection is exceeded")
 
-// Quota limits the total size of a collection's encoded keys, priorities and values, in bytes. A write that would grow the
-// collection beyond the limit fails with [ErrQuotaExceeded]. Writes that do not grow it, such as deletes, always succeed.
-// By default there is no limit.
+// Quota limits the total size of a collection's encoded keys, priorities and values, in bytes. A write that would grow
+// the collection beyond the limit fails with [ErrQuotaExceeded]. Writes that do not grow it, such as deletes, are never
+// rejected. By default there is no limit.
 //
-// The quota is stored in the collection and applies to all writers, also to those without the option. The writer that
-// opened the collection last with the option decides; Quota(0) removes the limit. Readers and locks ignore the option.
+// The quota is stored in the collection and applies to all writers, including writers without the option. The writer
+// that most recently opened the collection with the option sets the quota, and Quota(0) removes it. Readers and locks
+// ignore the option.
 //
-// Each node checks its own writes, so concurrent writes of several nodes can exceed the limit by their size. The quota is
-// stored once every member is reachable and none runs v0.3 or earlier; until then it applies only to this handle.
+// Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
+// first quota is stored once every member is reachable and no member runs v0.3 or earlier. Until then it applies only
+// to this handle, and the node logs a warning.
 func Quota(bytes int64) Option {
 	return func(o *options) error {
 		if bytes < 0 {
@@ -37,17 +39,21 @@ func Quota(bytes int64) Option {
 	}
 }
 
-// usage is the size of a collection on this node. It is safe for concurrent use.
+// usage tracks the size of a collection on this node. It is safe for concurrent use.
 type usage struct {
-	size, quota metric.Number // of the replica, as of the latest command
+	// size and quota mirror the replica as of the latest command, in bytes.
+	size, quota metric.Number
 
-	mu       sync.Mutex    // guards all following fields
-	inFlight int64         // bytes that this node's unfinished writes may add
-	released chan struct{} // closed by the next release; nil if no write waits for one
+	// mu guards the following fields.
+	mu sync.Mutex
+	// inFlight is the number of bytes that this node's unfinished writes may add.
+	inFlight int64
+	// released is closed by the next release. It is nil if no write is waiting.
+	released chan struct{}
 }
 
-// reserveEstimate counts an upper bound on a write's growth as in flight. It fails if that does not fit into the quota, or
-// if another write is waiting for room.
+// reserveEstimate reserves an upper bound on a write's growth. It returns false if that exceeds the quota, or if
+// another write is waiting for space.
 func (u *usage) reserveEstimate(growth, quota int64) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -58,8 +64,8 @@ func (u *usage) reserveEstimate(growth, quota int64) bool {
 	return true
 }
 
-// reserve counts a write's exact growth as in flight, and returns nil. If other writes in flight may need the room, it
-// returns a channel that is closed when one of them has ended.
+// reserve reserves a write's exact growth and returns nil. If other writes in flight may need the space, it reserves
+// nothing and returns a channel that is closed when one of those writes finishes.
 func (u *usage) reserve(growth, quota int64) (retry <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -85,7 +91,7 @@ func (u *usage) release(growth int64) {
 	}
 }
 
-// checkQuota checks a command against the quota. The caller releases the reserved bytes when the command has ended.
+// checkQuota checks a command against the quota. The caller must release the reserved bytes when the command finishes.
 func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (reserved int64, err error) {
 	u := &c.instance.usage
 	if quota := c.effectiveQuota(); quota == 0 {
@@ -115,7 +121,7 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 				ErrQuotaExceeded, c.kind.name, c.name, before, quota, after-before))
 		default:
 			retry := u.reserve(after-before, quota)
-			if retry == nil && u.size.Get()-seen+after > quota { // Another write was applied during the trial.
+			if retry == nil && u.size.Get()-seen+after > quota { // another write was applied during the dry run
 				u.release(after - before)
 				continue
 			}

@@ -12,26 +12,28 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// races holds the calls of Update on a handle for rows that several writers change at the same time. All calls that wait
-// for a row take effect with one command, and the nodes take turns. So a row has room for many writers, and no node is
-// shut out.
+// updateBatcher batches the Update calls of one handle on contended rows. All calls that are waiting for a row are
+// applied with one command, and the nodes take turns through the wait queue. A row therefore supports many writers, and
+// no node starves.
 type races struct {
-	count atomic.Int32 // of rows
+	// count is len(rows). It can be read without mu.
+	count atomic.Int32
 	mu    sync.Mutex
-	rows  map[replica.Text][]*racer // the calls that wait; a row has an entry while a goroutine serves it
+	// rows holds the waiting calls by key, and is guarded by mu. A key is present while a goroutine serves its row.
+	rows map[replica.Text][]*racer
 }
 
-// racer is a call of Update in a race. Its function runs in the caller's goroutine.
+// updateCall is a batched call of Update. Its function runs in the caller's goroutine.
 type racer struct {
 	ctx  context.Context
-	row  chan wrote  // the row for the function
-	step chan step   // what the function makes of it
-	done chan raced  // the end
-	sent atomic.Bool // the step may take effect
+	row  chan wrote  // delivers the current row to the caller
+	step chan step   // delivers the function's result to the batch
+	done chan raced  // delivers the final result to the caller
+	sent atomic.Bool // set while the step may take effect
 }
 
 type raced struct {
-	keep    bool // see step
+	keep    bool // see updateStep.keep
 	version Version
 	err     error
 }
@@ -46,7 +48,8 @@ func (r *races) has(key replica.Text) bool {
 	return ok
 }
 
-// add adds calls in front of those that wait for a row, or behind them. It reports whether the race begins with them.
+// add queues calls for a row, at the front or at the back. It reports whether the caller must start a goroutine for the
+// row.
 func (r *races) add(key replica.Text, front bool, xs ...*racer) (begins bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,7 +67,7 @@ func (r *races) add(key replica.Text, front bool, xs ...*racer) (begins bool) {
 	return !running
 }
 
-// take returns the calls that wait for a row. If there are none, the race is over.
+// drain removes and returns the calls that are waiting for a row. If there are none, it unregisters the row.
 func (r *races) take(key replica.Text) []*racer {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,7 +80,7 @@ func (r *races) take(key replica.Text) []*racer {
 	return waiting
 }
 
-// join has an Update take part in the race for a row, and waits for its end.
+// batchUpdate adds an Update to the batch for a row and waits for its result.
 func (c *collection) join(ctx context.Context, key replica.Text, change func(wrote) step) (keep bool, version Version, err error) {
 	if c.tracer.Traces(ctx) {
 		var span trace.Span
@@ -109,9 +112,9 @@ func (c *collection) join(ctx context.Context, key replica.Text, change func(wro
 	}
 }
 
-var errPanicked = errors.New("the function has panicked")
+var errPanicked = errors.New("the update function panicked")
 
-// race changes a row for the calls of this handle until none waits.
+// runUpdates applies the batched calls for a row until no call is waiting.
 func (c *collection) race(key replica.Text) {
 	turn, inLine := c.newTurn(), false
 	for {
@@ -131,8 +134,8 @@ func (c *collection) race(key replica.Text) {
 	}
 }
 
-// serve sends a command with the steps of calls that wait for a row. It reports whether the command had no effect; then
-// they wait again.
+// commitUpdates sends one command with the steps of the calls. It reports whether the command lost a conflict, in which
+// case the calls are queued again.
 func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost bool) {
 	on := []replica.Check{{Key: key}}
 	row, _ := c.row(on)
@@ -142,7 +145,7 @@ func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost boo
 		return false
 	}
 	xs, steps := c.steps(key, row, xs)
-	ops := make([]replica.Op, len(steps)) // without any, the command gives the place up
+	ops := make([]replica.Op, len(steps)) // a command without operations leaves the wait queue
 	for i := range steps {
 		ops[i] = steps[i].op
 	}
@@ -166,7 +169,8 @@ func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost boo
 	return false
 }
 
-// serveSingly is serve with one command for each call, so that the quota rejects only the calls that exceed it.
+// commitUpdatesSingly is like commitUpdates with one command per call, so that the quota rejects only the calls that
+// exceed it.
 func (c *collection) serveSingly(key replica.Text, turn uint64, xs []*racer) (lost bool) {
 	for _, x := range xs {
 		x.sent.Store(false)
@@ -180,8 +184,8 @@ func (c *collection) serveSingly(key replica.Text, turn uint64, xs []*racer) (lo
 	return false
 }
 
-// steps asks calls for their steps, each on the row as the one before has left it. It returns those that take part. Calls
-// that do not fit into one command wait for the next.
+// collectSteps runs the function of each call on the row that the previous call produced. It returns the calls that are
+// part of the command, and their steps. Calls that do not fit into the command are queued again.
 func (c *collection) steps(key replica.Text, row wrote, xs []*racer) (in []*racer, steps []step) {
 	size := len(row.Value.Data)
 	for i, x := range xs {
@@ -210,7 +214,7 @@ func (c *collection) steps(key replica.Text, row wrote, xs []*racer) (in []*race
 	return in, steps
 }
 
-// finish tells calls how they have ended.
+// finishUpdates delivers the result to each call.
 func finish(xs []*racer, steps []step, version Version, err error) {
 	for i, x := range xs {
 		r := raced{err: err}

@@ -7,15 +7,15 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// keyRange is a range of keys in their order: from <= key < to, or the keys that begin with from. Bounds are pointers
-// to values that need not be keys. The zero value is all keys.
+// keyRange selects the keys with from <= key < to or, if prefix is set, the keys that start with from. The bounds are
+// pointers to values that need not be valid keys. The zero value selects all keys.
 type keyRange struct {
 	from, to any
 	prefix   bool
 }
 
-// between returns a range in the ordered encoding of keys; an empty text is no bound. The result is false if no key is
-// in it.
+// encodeRange returns the ordered encodings of a range's bounds. An empty string means unbounded. ok is false if the
+// range cannot contain a key.
 func (t *types) between(r keyRange) (from, to string, ok bool) {
 	if r.from == nil {
 		return "", "", true
@@ -39,7 +39,7 @@ func (t *types) between(r keyRange) (from, to string, ok bool) {
 	return from, to, from < to
 }
 
-// bound returns the ordered encoding of a value that need not be a key, as a bound for keys.
+// encodeBound returns the ordered encoding of a range bound, which need not be a valid key.
 func (t *types) bound(v any) (string, error) {
 	c := t.known.Load()
 	if c == nil {
@@ -52,7 +52,7 @@ func (t *types) bound(v any) (string, error) {
 	return string(b), err
 }
 
-// textBound returns the bound for a JSON string, which may have any bytes, too.
+// encodeJSONBound encodes a JSON string as a range bound. Like other string bounds, it may contain any bytes.
 func textBound(quoted JSON) (string, error) {
 	var text string
 	if err := json.Unmarshal([]byte(quoted), &text); err != nil {
@@ -60,7 +60,7 @@ func textBound(quoted JSON) (string, error) {
 	}
 	if !strings.Contains(string(quoted), `\`) {
 		text = strings.Trim(string(quoted), " \t\r\n")
-		text = text[1 : len(text)-1] // json has replaced what is not UTF-8
+		text = text[1 : len(text)-1] // json.Unmarshal replaces invalid UTF-8
 	}
 	b, err := codec.AppendBound(nil, textKey, textOrder, &text)
 	return string(b), err
@@ -71,16 +71,17 @@ var (
 	textOrder, _ = codec.OrderingOf(textKey.Name(), codec.Description(textKey))
 )
 
-// emptyText is the ordered encoding of the empty string.
+// encodedEmptyString is the ordered encoding of the empty string.
 const emptyText = "\x00"
 
-// isText reports whether keys are strings.
+// hasStringKeys reports whether keys are strings.
 func (t *types) isText() bool {
 	c := t.known.Load()
 	return c != nil && strings.HasSuffix(c.row.Key, " string")
 }
 
-// behind returns the least text after all that begin with p, or an empty one if there is none.
+// prefixEnd returns the smallest string above all strings that start with p, or an empty string if no such string
+// exists.
 func behind(p string) string {
 	next := []byte(p)
 	for n := len(next); n > 0; n-- {

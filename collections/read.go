@@ -4,20 +4,21 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// row is an element as the collection stores it.
+// row is an encoded element.
 type row struct {
-	of               core // whose types it has
+	of               core // handle whose types decode the row
 	key, rank, value string
-	typ              string // of the value
+	typ              string // type string of the value
 }
 
-// rowOf returns an element whose value has a type of the schema.
+// rowOf builds a row and resolves the type of its value in the schema.
 func (c *collection) rowOf(s *replica.Schema, key, rank string, value replica.Value) row {
 	c.learnRanks(s)
 	return row{of: c, key: key, rank: rank, value: value.Data, typ: s.Type(value.Type)}
 }
 
-// read decodes the parts that have a pointer. It returns false if one does not fit the types of the program.
+// read decodes the key, priority and value into the pointers that are not nil. It returns false if the handle's types
+// cannot decode a part.
 func (r *row) read(key, rank, value any) bool {
 	c := r.of.(*collection)
 	return (key == nil || c.types.keyOf(r.key, key) == nil) &&

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// What the kinds have in common: writes that concern one row or many.
+// This file implements the single-row and batch writes that all kinds share.
 
 // frozen returns an immutable copy of the collection, or nil if the handle is closed.
 func (c *collection) frozen() (f *replica.Frozen) {
@@ -17,7 +17,7 @@ func (c *collection) frozen() (f *replica.Frozen) {
 	return f
 }
 
-// refused marks err as [ErrNotApplied]: the write was not sent.
+// notApplied wraps err with [ErrNotApplied], for a write that was not sent. It returns nil if err is nil.
 func refused(err error) error {
 	if err == nil {
 		return nil
@@ -25,7 +25,7 @@ func refused(err error) error {
 	return fmt.Errorf("collections: %w: %w", ErrNotApplied, err)
 }
 
-// refuse is refused, and a transaction has no effect then.
+// reject is like notApplied, and also aborts the handle's transaction.
 func (c *collection) refuse(err error) error {
 	if err != nil && c.txn != nil {
 		c.txn.fail(err)
@@ -33,19 +33,19 @@ func (c *collection) refuse(err error) error {
 	return refused(err)
 }
 
-// keyed returns the ordered encoding of a key, empty if there is none.
+// encodeKey returns the ordered encoding of a key, or an empty string if key is nil.
 func (c *collection) keyed(key any) (replica.Text, error) {
 	k, err := c.types.keyText(key)
 	return replica.Text(k), c.refuse(err)
 }
 
-// valued returns the encoding of a value.
+// encodeValue returns the encoding of a value.
 func (c *collection) valued(value any) (replica.Text, error) {
 	v, err := c.types.valueText(value)
 	return replica.Text(v), c.refuse(err)
 }
 
-// operation encodes a request.
+// encodeRequest converts a request to an operation.
 func (c *collection) operation(r *request) (op replica.Op, err error) {
 	op = replica.Op{Act: r.act, At: r.at, With: r.with, TTL: r.ttl}
 	k, v, err := c.types.texts(r.key, r.value)
@@ -56,7 +56,8 @@ func (c *collection) operation(r *request) (op replica.Op, err error) {
 	return op, err
 }
 
-// command returns a command for operations. It has no effect on a collection with other types.
+// command returns a command with the operations. The command has no effect unless the schema contains the handle's
+// types.
 func (c *collection) command(ops ...replica.Op) replica.Command {
 	return replica.NewCommand(c.types.digest(), ops...)
 }
@@ -75,7 +76,8 @@ func (c *collection) write(ctx context.Context, r request, value any) (ok bool, 
 	return a.OK, version, err
 }
 
-// met decodes the value in an answer, unless v is nil. It leaves the zero value if the answer has none that fits.
+// decodeResult decodes the value of a result into v, unless v is nil. It leaves the zero value if the result has no
+// decodable value.
 func (c *collection) met(a *wrote, v any) {
 	if v != nil {
 		_ = c.types.valueAs(a.typ, a.Value.Data, v)
@@ -115,8 +117,8 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 	}
 }
 
-// sameAs reports whether the value that a condition has met is the expected one all the same, written with another
-// version of the type. Then it makes expected what the replica compares with.
+// adjustExpected handles a check that failed only because the stored value was written with another version of the
+// type. It then sets expected to the encoding that the replica compares with, and returns true.
 func (c *collection) sameAs(a *wrote, expected *replica.Text) bool {
 	if !a.OK || expected == nil || !c.types.equals(a.typ, a.Value.Data, string(*expected)) {
 		return false
@@ -129,7 +131,7 @@ func (c *collection) sameAs(a *wrote, expected *replica.Text) bool {
 	return true
 }
 
-// expiry returns the TTL of an Edit of a row.
+// remainingTTL returns the TTL for an Edit of a row in nanoseconds, or zero if the row does not expire.
 func (c *collection) expiry(key replica.Text) (ttl int64) {
 	c.see(func(m *machine) {
 		if row, _ := m.data.Table().Get(string(key)); row.Expires != 0 {
@@ -150,8 +152,10 @@ func counted(n int, version Version) Outcome[int] {
 }
 
 const (
-	batchSize = 256 << 10 // bytes of operations in one command; a single larger operation has its own
-	opSize    = 64        // upper bound for the encoded size of an operation without its texts
+	// batchSize is the maximum size of the operations in one command, in bytes. A larger operation is sent alone.
+	batchSize = 256 << 10
+	// opOverhead is an upper bound on the encoded size of an operation without its strings, in bytes.
+	opSize = 64
 )
 
 // writeMany implements core. If a request cannot be encoded, nothing is written.
@@ -167,8 +171,8 @@ func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outc
 	return c.batches(ctx, ops)
 }
 
-// batches executes operations in batches. The outcome has the number of rows that all completed batches have removed,
-// if the operations are deletions, or else added. If an operation is too large for a command, nothing is written.
+// writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
+// (for deletes) or added (otherwise). If an operation is too large for a command, nothing is written.
 func (c *collection) batches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
 	for i := range ops {
 		if ops[i].Size()+opSize > groups.MaxCallBytes {

@@ -8,15 +8,15 @@ import (
 )
 
 // CreatedWith names the [WithSecret] and [RequireTicket] options that the collection was created with, so that it keeps
-// its content when its secret or its validators change. Without arguments it states that the collection was created
-// with neither. The other options of the handle then only decide which nodes can join:
+// its content when its secret or validators change. Without arguments, it states that the collection was created with
+// neither option. The handle's other options then determine only which nodes can join:
 //
 //	created := collections.CreatedWith(collections.WithSecret(first))
 //	collections.NewMap[string, int](net, "prices", created, collections.WithChangingSecret(second, third)) // on all nodes, then
 //	collections.NewMap[string, int](net, "prices", created, collections.WithSecret(third))
 //
-// The arguments are the same after any number of changes, and they grant no access. Other options among them are ignored.
-// All handles of one node must have the same current secret and validators; otherwise opening fails with
+// The arguments stay the same after any number of changes, and they grant no access. Other options among them are
+// ignored. All handles on one node must have the same current secret and validators; otherwise opening fails with
 // [groups.ErrAccessMismatch]. See docs/secrets.md.
 func CreatedWith(opts ...Option) Option {
 	return func(o *options) error {
@@ -28,11 +28,11 @@ func CreatedWith(opts ...Option) Option {
 	}
 }
 
-// WithSecretOptional also accepts nodes without a secret, so that a running collection can get its first secret or drop
-// its secret. The collection is open to all nodes of the network while any member has this option.
+// WithSecretOptional also accepts nodes without a secret, so that a secret can be added to or removed from a running
+// collection. The collection is open to all nodes of the network while any member has this option.
 //
-// To add a secret, restart the nodes one at a time with CreatedWith(), [WithSecret] and this option, and then once more
-// without this option. Opening fails without a secret, and with [WithChangingSecret].
+// To add a secret, do a rolling restart with CreatedWith(), [WithSecret] and this option, and then a second rolling
+// restart without this option. Opening fails if no secret is given, or if [WithChangingSecret] is given.
 func WithSecretOptional() Option {
 	return func(o *options) error {
 		o.secretOptional = true

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// service is what the collections of a node have in common.
+// service holds the state that all collections of a node share.
 type service struct {
 	departures
 	metrics *metric.Set[instance]
@@ -20,7 +20,7 @@ type service struct {
 	groups map[id.ID]*instance
 }
 
-// serviceOf returns the service of a node. It is attached after that of the groups, so that it is closed before.
+// serviceOf returns the service of a node. It is attached after the groups service, so it is closed first.
 func serviceOf(net *mosaik.Network) (*service, error) {
 	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*service, error) {
 		part := metric.Of(n.Metrics, "collections", metric.Label(n.Called, n.Network))
@@ -32,7 +32,7 @@ func serviceOf(net *mosaik.Network) (*service, error) {
 	})
 }
 
-// opened notes that a collection has a handle.
+// register adds a collection with an open handle to the node's status and metrics.
 func (s *service) opened(i *instance, group id.ID) {
 	s.known.Lock()
 	defer s.known.Unlock()
@@ -40,7 +40,8 @@ func (s *service) opened(i *instance, group id.ID) {
 	s.metrics.Add(metric.Thing{Name: metric.Label(i.kind.name+" "+i.name, group), ID: group.Short()}, i)
 }
 
-// closed notes that a collection has none any more, unless another one was opened since.
+// unregister removes a collection from the node's status and metrics, unless another handle has been opened in the
+// meantime.
 func (s *service) closed(i *instance) {
 	s.known.Lock()
 	defer s.known.Unlock()
@@ -58,7 +59,7 @@ func (s *service) closed(i *instance) {
 // Kill implements node.Service.
 func (*service) Kill() {}
 
-// Describe implements node.Service: it says which groups are collections.
+// Describe implements node.Service. It marks the groups that are collections.
 func (s *service) Describe(n *status.Node) {
 	s.known.Lock()
 	defer s.known.Unlock()

@@ -34,7 +34,7 @@ func NewSetReader[T comparable](net *mosaik.Network, name string, opts ...Option
 	return &SetReader[T]{c}, nil
 }
 
-// Has reports whether the set has an element.
+// Has reports whether the set contains an element.
 func (r *SetReader[T]) Has(v T) bool {
 	_, ok := get[T, one](r.handle, v)
 	return ok
@@ -48,12 +48,12 @@ func (r *SetReader[T]) Range(from, to T) iter.Seq[T] {
 	return firsts(scan[T, one](r.handle, keyRange{from: &from, to: &to}))
 }
 
-// Prefix returns the elements that begin with p in order, see [MapReader.Prefix].
+// Prefix returns the elements that start with p, in order; see [MapReader.Prefix].
 func (r *SetReader[T]) Prefix(p T) iter.Seq[T] {
 	return firsts(scan[T, one](r.handle, keyRange{from: &p, prefix: true}))
 }
 
-// SubsetOf reports whether other has all elements of this set. It compares the copies of this node.
+// SubsetOf reports whether other contains all elements of this set. It compares the local replicas.
 func (r *SetReader[T]) SubsetOf(other interface{ Has(T) bool }) bool {
 	for v := range r.All() {
 		if !other.Has(v) {
@@ -74,7 +74,7 @@ func (s *Set[T]) Add(ctx context.Context, v T, opts ...PutOption) (Outcome[T], e
 	return Outcome[T]{Value: v, OK: !had && err == nil, Version: version}, err
 }
 
-// AddAll adds elements, in batches as [Map.PutAll]. The outcome has the number of new elements.
+// AddAll adds elements in batches, like [Map.PutAll]. Outcome.Value is the number of new elements.
 func (s *Set[T]) AddAll(ctx context.Context, elements ...T) (Outcome[int], error) {
 	return s.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range elements {
@@ -85,19 +85,19 @@ func (s *Set[T]) AddAll(ctx context.Context, elements ...T) (Outcome[int], error
 	})
 }
 
-// Remove removes an element. OK reports whether the set had it.
+// Remove removes an element. OK reports whether the set contained it.
 func (s *Set[T]) Remove(ctx context.Context, v T) (Outcome[T], error) {
 	had, version, err := s.core.write(ctx, request{act: replica.Delete, key: &v}, nil)
 	return Outcome[T]{Value: v, OK: had, Version: version}, err
 }
 
-// RemoveAll removes elements, in batches as [Map.PutAll]. It ignores elements that the set does not have. The
-// outcome has the number of removed elements.
+// RemoveAll removes elements in batches, like [Map.PutAll]. It ignores missing elements. Outcome.Value is the number of
+// removed elements.
 func (s *Set[T]) RemoveAll(ctx context.Context, elements ...T) (Outcome[int], error) {
 	return deleteMany(ctx, s.handle, elements)
 }
 
-// Clear removes all elements. The outcome has their number.
+// Clear removes all elements. Outcome.Value is the number of removed elements.
 func (s *Set[T]) Clear(ctx context.Context) (Outcome[int], error) {
 	return s.core.count(ctx, request{act: replica.Clear})
 }

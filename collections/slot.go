@@ -2,44 +2,47 @@ package collections
 
 import "sync/atomic"
 
-// slot has room for a key and a value. It is a *slotOf[K, V].
+// slot holds one decoded key and value. Its only implementation is *slotOf[K, V].
 type slot interface {
 	pointers() (key, value any)
 	clear()
 }
 
-// slotOf is a slot for one pair of types, and a question for the value of its key.
+// slotOf is a slot for one pair of types. It is also the query that looks up the value of its key.
 type slotOf[K comparable, V any] struct {
 	ask
 	key   K
 	value V
-	was   V // before a Put
+	was   V // receives the previous value in a Put
 }
 
 func (s *slotOf[K, V]) pointers() (key, value any) { return &s.key, &s.value }
 
 func (s *slotOf[K, V]) clear() { s.key, s.value = *new(K), *new(V) }
 
-// ask is a question for the value of the key in a slot.
+// lookup is the untyped state of a read by key.
 type ask struct {
 	of core
-	in question // the slot
+	in question // the enclosing slot
 
 	has     bool
 	expires int64
-	rows    int // that the machine has, if there was no index
+	// rowCount is the number of rows in the table if the lookup found no index, and zero otherwise.
+	rows int
 }
 
-// question is a local query. It keeps its answer.
+// query is a read of the local state machine. It stores its own result.
 type question interface{ answer(*tables) }
 
-// tables is what a machine has for reads by key.
+// queryTarget is the part of a state machine that the generic code sees.
 type tables struct {
-	all     atomic.Pointer[[]values] // of the indexes that have all rows
-	machine any                      // a *machine; this type would lead the generic code to others, see core
+	// indexMaps holds the maps of the complete indexes.
+	all atomic.Pointer[[]values]
+	// stateMachine is a *stateMachine. A concrete type would make more types reachable from generic code; see core.
+	machine any
 }
 
-// answer implements question. Reads cost little more than those of a Go map, if there is an index.
+// run implements query. It uses an index with matching types if there is one, and the encoded rows otherwise.
 func (s *slotOf[K, V]) answer(t *tables) {
 	if all := t.all.Load(); all != nil {
 		for _, x := range *all {
@@ -55,7 +58,7 @@ func (s *slotOf[K, V]) answer(t *tables) {
 	t.find(&s.ask)
 }
 
-// values holds the decoded values of a table by key. It is a *valuesOf[K, V].
+// indexMap holds the decoded values of a table by key. Its only implementation is *indexMapOf[K, V].
 type values interface {
 	set(s slot, expires int64)
 	remove(slot)
@@ -64,7 +67,7 @@ type values interface {
 
 type valuesOf[K comparable, V any] struct {
 	all map[K]V
-	due map[K]int64 // expiry of the entries that have one, in nanoseconds since 1970
+	due map[K]int64 // Unix nanoseconds; only for entries that expire
 }
 
 func (x *valuesOf[K, V]) set(in slot, expires int64) {

@@ -11,18 +11,18 @@ import (
 type Status struct {
 	Name       string
 	Kind       string // "map", "set", "vec", "cell", "once", "queue" or "lock"
-	Reader     bool   // the handle is read-only
-	Online     bool   // the collection accepts writes
-	Reason     string // why it does not, or why this program cannot use it; empty otherwise
+	Reader     bool   // whether the handle is read-only
+	Online     bool   // whether the collection accepts writes
+	Reason     string // why the collection is offline or this handle cannot use it; otherwise empty
 	Version    Version
 	Len        int
-	Size       int64    // bytes of the encoded keys, priorities and values
-	Quota      int64    // limit on Size, see [Quota]; zero: unlimited
-	Keys       string   // type of the keys; empty before the first writer, and for kinds without keys
-	Priorities string   // type of the priorities, for queues
+	Size       int64    // total size of the encoded keys, priorities and values, in bytes
+	Quota      int64    // limit on Size (see [Quota]); zero means unlimited
+	Keys       string   // key type; empty before the first writer, and for kinds without keys
+	Priorities string   // priority type of a queue
 	Values     []string // versions of the value type, in the order of their first use
-	Bound      int      // capacity of a queue or a list; zero: unlimited
-	Refused    string   // when a program with other types was last refused (UTC), and how they differ; usually empty
+	Bound      int      // capacity of a queue or a list; zero means unlimited
+	Refused    string   // time (UTC) and reason of the latest rejected type declaration; usually empty
 	Note       string   // which option of this handle is not in effect, and why; usually empty
 	Group      groups.Status
 }

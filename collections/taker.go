@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// taker takes jobs for the calls of Take that wait on a handle, first come, first served. One goroutine does it while
-// calls wait, so that waiting workers of one node do not compete with each other.
+// claimer claims jobs for the Take calls that are waiting on a handle, in FIFO order. A single goroutine serves all
+// waiting calls, so the workers of one handle do not compete with each other.
 type taker struct {
 	c      *collection
 	worker string // name of the node
@@ -25,18 +25,25 @@ type taker struct {
 	clock  *monotime.Clock // measures leases on this node
 	warned sync.Once       // see warnUnreadable
 
-	open   context.Context // ends when no more jobs are to be taken, before the life of the collection
-	stop   context.CancelFunc
-	parted func() // tells the node that there is nothing more to give back
+	// claimCtx is canceled to stop claiming jobs, before the lifetime of the collection is.
+	open context.Context
+	stop context.CancelFunc
+	// unregister removes the shutdown hook.
+	parted func()
 	left   sync.Once
 
+	// mu guards waiting, serving, held, handlers and closed.
 	mu      sync.Mutex
 	waiting []*claim
-	serving bool                    // the goroutine runs
-	held    map[uint64]replica.Text // keys of the jobs that this handle has, by token
-	running map[*job]func()         // cancels the handlers of Work
+	// serving reports whether the serve goroutine is running.
+	serving bool
+	// held maps the token of each job that this handle holds to its key.
+	held map[uint64]replica.Text
+	// handlers holds the cancel function of each running Work handler.
+	running map[*job]func()
 	closed  bool
-	work    sync.WaitGroup // the goroutine, and commands that end jobs
+	// wg tracks the serve goroutine and the goroutines that settle jobs.
+	work sync.WaitGroup
 }
 
 func newTaker(net *mosaik.Network, c *collection) *taker {
@@ -50,32 +57,37 @@ func newTaker(net *mosaik.Network, c *collection) *taker {
 	return t
 }
 
-// claim is a call of Take that waits.
+// claimRequest is a waiting call of Take.
 type claim struct {
-	ctx    context.Context
-	op     replica.Op
-	answer chan taken // unbuffered: a job that the call does not receive is given back
+	ctx context.Context
+	op  replica.Op
+	// response is unbuffered, so that a job that the caller does not receive can be released.
+	answer chan taken
 }
 
-// taken is the answer to a claim.
+// claimResponse is the response to a claimRequest.
 type taken struct {
 	wrote
-	asked time.Duration // reading of the taker's clock before the request, from which the lease counts
+	// sentAt is the reading of the claimer's clock before the command was sent. The lease is measured from it.
+	asked time.Duration
 	err   error
 }
 
 const (
-	takeMost   = 256              // claims in one command
-	settleTime = 5 * time.Second  // time for a command that ends a job, after which the lease has to end
-	lossPause  = time.Millisecond // unit of the pause after other nodes were faster
+	// maxClaimBatch is the maximum number of claims that are proposed together.
+	takeMost = 256
+	// settleTimeout limits how long the node tries to settle a job. Afterwards the lease is left to expire.
+	settleTime = 5 * time.Second
+	// contentionDelay is the step of the linear backoff after other nodes have claimed the jobs first.
+	lossPause = time.Millisecond
 
-	// A job that this program cannot decode is delayed while the program takes the jobs behind it. The delay grows with the
-	// number of such jobs, so that the first one is not ready again before the last one was skipped.
+	// A job that this program cannot decode is delayed while the program claims the jobs behind it. The delay grows
+	// with the number of such jobs, so that the first job is not ready again before the last job has been skipped.
 	skipDelay       = time.Second
 	skipDelayPerJob = 2 * time.Millisecond
 )
 
-// take waits for a job. It does not wait if ctx is done.
+// claim waits for a job. It returns immediately if ctx is done.
 func (t *taker) take(ctx context.Context, op replica.Op) (taken, error) {
 	if ctx.Err() != nil {
 		return taken{}, refused(context.Cause(ctx))
@@ -103,7 +115,7 @@ func (t *taker) take(ctx context.Context, op replica.Op) (taken, error) {
 	}
 }
 
-// serve takes jobs until no call waits.
+// serve claims jobs until no call is waiting.
 func (t *taker) serve() {
 	losses := 0
 	for {
@@ -134,8 +146,8 @@ func (t *taker) serve() {
 	}
 }
 
-// available returns how many of the waiting calls can get a job now, and the group's time at which there will be more
-// jobs; zero if that is not known.
+// available returns how many waiting calls can get a job now, and the group's time at which the next job becomes ready.
+// That time is zero if no job is due.
 func (t *taker) available() (n int, next int64) {
 	t.mu.Lock()
 	limit := min(max(len(t.waiting), 1), takeMost)
@@ -155,7 +167,7 @@ func (t *taker) warnUnreadable() {
 	})
 }
 
-// next removes up to n calls from those that wait. The result is false if none waits; the goroutine then ends.
+// nextBatch dequeues up to n waiting calls. It returns false if no call is waiting, and serve must then exit.
 func (t *taker) next(n int) ([]*claim, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -169,7 +181,7 @@ func (t *taker) next(n int) ([]*claim, bool) {
 	return batch, true
 }
 
-// await waits until the queue has changed, or until a job becomes ready.
+// awaitJobs waits until the queue changes or the group's time reaches next.
 func (t *taker) await(committed groups.Watch, next int64) error {
 	ctx := t.open
 	if next != 0 {
@@ -184,7 +196,8 @@ func (t *taker) await(committed groups.Watch, next int64) error {
 	return err
 }
 
-// serveBatch takes a job for each call, and returns how many got one or an error.
+// serveBatch tries to claim a job for each call. It returns the number of calls that received a job or an error, and
+// queues the others again.
 func (t *taker) serveBatch(batch []*claim) (served int) {
 	answers, err := t.execute(len(batch), func(i int) replica.Command { return t.c.command(batch[i].op) })
 	switch {
@@ -192,7 +205,7 @@ func (t *taker) serveBatch(batch []*claim) (served int) {
 	case t.open.Err() != nil:
 		err = refused(ErrClosed)
 	case errors.Is(err, groups.ErrOffline), errors.Is(err, groups.ErrOverloaded), errors.Is(err, ErrOutcomeUnknown):
-		err = nil // Take waits
+		err = nil // Take keeps waiting
 	}
 	var again []*claim
 	blocked := false
@@ -206,7 +219,7 @@ func (t *taker) serveBatch(batch []*claim) (served int) {
 			again = append(again, m)
 			continue
 		}
-		if a.OK && t.open.Err() != nil { // depart gives it back
+		if a.OK && t.open.Err() != nil { // shutdown releases the job
 			a = taken{err: refused(ErrClosed)}
 		}
 		served++
@@ -236,7 +249,7 @@ func (t *taker) skipUnreadable() {
 	if n == 0 {
 		return
 	}
-	// A command without a type takes any job. After an error, the next Take is blocked again.
+	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
 	take := replica.NewCommand(0, replica.Op{Act: replica.Take, To: replica.Text(t.worker), TTL: int64(settleTime)})
 	answers, _ := t.execute(min(n, takeMost), func(int) replica.Command { return take })
 	for _, a := range answers {
@@ -245,7 +258,7 @@ func (t *taker) skipUnreadable() {
 		}
 		delay := skipDelay + time.Duration(n)*skipDelayPerJob
 		t.c.see(func(m *machine) {
-			if m.data.Readable(a.Value, digest) { // another worker has taken an unreadable job first
+			if m.data.Readable(a.Value, digest) { // another worker claimed an unreadable job first
 				delay = 0
 			}
 		})
@@ -253,11 +266,11 @@ func (t *taker) skipUnreadable() {
 	}
 }
 
-// execute executes n commands that each take a job, and adds the jobs to those that the handle holds. If the outcome is
-// unknown, it gives back the jobs that were taken before it returns the error.
+// execute executes n commands that each claim a job, and tracks the claimed jobs. If the outcome is unknown, it
+// releases any jobs that were claimed before it returns the error.
 //
-// The handles of a node execute such commands one after the other. So all jobs that the node has taken since the commands
-// were sent are theirs.
+// The handles of a node execute claims one at a time. Therefore, every job that the node has claimed since these
+// commands were sent was claimed by them.
 func (t *taker) execute(n int, command func(i int) replica.Command) ([]taken, error) {
 	select {
 	case t.c.instance.taking <- struct{}{}:
@@ -283,7 +296,7 @@ func (t *taker) execute(n int, command func(i int) replica.Command) ([]taken, er
 		if err != nil {
 			return nil, err
 		}
-		if res.Values[0].Problem == replica.UnknownTypes { // another history, which does not know the types
+		if res.Values[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
 			t.c.ready.Store(false)
 			continue
 		}
@@ -297,10 +310,10 @@ func (t *taker) execute(n int, command func(i int) replica.Command) ([]taken, er
 	}
 }
 
-// reclaim gives back the jobs that this node has taken after a log position without receiving the response. It waits
-// until the group can be reached.
+// releaseOrphans releases the jobs that this node claimed after a log position without receiving the response. It waits
+// until the group is reachable.
 func (t *taker) reclaim(since replica.At) {
-	// The group applies the commands of a node in order, so after this one it has applied the Takes or never will.
+	// The group applies a node's commands in order, so the claims are applied before this command or never.
 	if !t.c.persist(t.c.life, func(ctx context.Context) error {
 		_, err := t.c.group.Execute(ctx, replica.Command{})
 		return err
@@ -318,8 +331,9 @@ func (t *taker) reclaim(since replica.At) {
 	}
 }
 
-// giveBack returns a held job that no worker has received, so that it is ready after a delay and the attempt does not
-// count. It retries in the background until the group responds or the handle is closed; then depart gives the job back.
+// releaseUntried releases a held job that no worker has received. The job becomes ready after delay, and the attempt
+// does not count. The release is retried in the background until the group responds or the handle is closed, in which
+// case shutdown releases the job.
 func (t *taker) giveBack(token uint64, key string, delay time.Duration) {
 	op := replica.Op{Act: replica.Return, Key: replica.Text(key), With: token, At: 1, TTL: int64(delay)}
 	t.mu.Lock()
@@ -337,8 +351,8 @@ func (t *taker) giveBack(token uint64, key string, delay time.Duration) {
 	})
 }
 
-// cancelOnClose has depart call cancel before it gives a job back; nil removes the function. The result is false if the
-// handle is already closed.
+// cancelOnClose registers cancel to be called by shutdown before it releases the job. A nil cancel unregisters the
+// function. cancelOnClose returns false if the handle is already closed.
 func (t *taker) cancelOnClose(j *job, cancel func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -350,7 +364,7 @@ func (t *taker) cancelOnClose(j *job, cancel func()) bool {
 	return !t.closed
 }
 
-// fail ends all calls that wait, because the group has ended on this node.
+// failWaiting fails all waiting calls, because the handle is closed or the group has stopped on this node.
 func (t *taker) fail(err error) {
 	if t.open.Err() != nil {
 		err = ErrClosed
@@ -373,7 +387,7 @@ func (t *taker) drop(token uint64) {
 	delete(t.held, token)
 }
 
-// hold adds a job to the handle's jobs, and reports whether it is new.
+// track records that the handle holds a job. It reports whether the job was not yet tracked.
 func (t *taker) hold(token uint64, key replica.Text) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -382,14 +396,14 @@ func (t *taker) hold(token uint64, key replica.Text) bool {
 	return !known
 }
 
-// settled is the result of a command that ends a job.
+// future is the pending result of a background command that settles a job or releases a lock.
 type settled struct {
 	done chan struct{} // closed when err is set
 	err  error
 }
 
-// end sends a command that ends a job. It continues after the caller has stopped waiting, for settleTime at most: a worker
-// that is told to stop still says what has become of its job.
+// settle sends a command that completes or releases a job. The command continues for up to settleTimeout after the
+// caller stops waiting, so that a canceled worker still reports the outcome of its job.
 func (t *taker) end(op replica.Op) *settled {
 	s := &settled{done: make(chan struct{})}
 	t.mu.Lock()
@@ -408,7 +422,8 @@ func (t *taker) end(op replica.Op) *settled {
 	return s
 }
 
-// send executes an operation on a job of this handle. It fails with [ErrLost] if the job is with another worker, or gone.
+// send executes an operation on a job of this handle. It fails with [ErrLost] if another worker holds the job or the
+// job no longer exists.
 func (t *taker) send(ctx context.Context, op replica.Op) error {
 	a, _, err := t.c.apply(ctx, t.c.command(op))
 	if err != nil {
@@ -423,7 +438,7 @@ func (t *taker) send(ctx context.Context, op replica.Op) error {
 	return nil
 }
 
-// depart gives back the jobs that the handle has. No call can take one any more.
+// shutdown stops claiming jobs and releases the jobs that the handle holds.
 func (t *taker) depart(ctx context.Context) {
 	t.left.Do(func() {
 		t.mu.Lock()
@@ -441,25 +456,25 @@ func (t *taker) depart(ctx context.Context) {
 			close(idle)
 		}
 		select {
-		case <-idle: // what was being taken is held now
+		case <-idle: // all claims in flight are now tracked in held
 		case <-ctx.Done():
 		}
 		t.mu.Lock()
 		ops := make([]replica.Op, 0, len(t.held))
 		for token, key := range t.held {
-			ops = append(ops, replica.Op{Act: replica.Return, Key: key, With: token, At: 1}) // that was no attempt
+			ops = append(ops, replica.Op{Act: replica.Return, Key: key, With: token, At: 1})
 		}
 		t.mu.Unlock()
 		if len(ops) == 0 {
 			return
 		}
 		if _, _, err := t.c.apply(ctx, t.c.command(ops...)); err != nil {
-			t.logger.Info("jobs stay with this node until their leases end", "jobs", len(ops), "err", err)
+			t.logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
 		}
 	})
 }
 
-// close ends the taker, and waits for its goroutines.
+// close shuts down the claimer and waits for its goroutines.
 func (t *taker) close() {
 	t.parted()
 	ctx, cancel := context.WithTimeout(context.Background(), settleTime)

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
-// Attributes of spans, which are those of the semantic conventions for databases.
+// Span attributes, from the OpenTelemetry semantic conventions for databases.
 const (
 	dbSystem     = attribute.Key("db.system.name")
 	dbCollection = attribute.Key("db.collection.name")
@@ -26,7 +26,7 @@ var operations = map[replica.Action]string{
 	replica.Return: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
 }
 
-// operation returns what a command does, in a word or two.
+// operationName returns the name of a command in spans.
 func operation(cmd *replica.Command) string {
 	if len(cmd.Do) == 0 {
 		return "leave line"
@@ -44,7 +44,8 @@ func (c *collection) attributes(operation string) []attribute.KeyValue {
 	return []attribute.KeyValue{dbSystem.String("mosaik"), dbCollection.String(c.name), dbOperation.String(operation)}
 }
 
-// named has the span of a write say what the write does. Without a traced call it returns ctx.
+// withSpanName returns a context that names the span of a write after its operation. It returns ctx if the call is not
+// traced.
 func (c *collection) named(ctx context.Context, cmd *replica.Command) context.Context {
 	if !c.tracer.Traces(ctx) {
 		return ctx
@@ -57,8 +58,8 @@ func (c *collection) named(ctx context.Context, cmd *replica.Command) context.Co
 	return tracing.WithOperation(ctx, do+" "+c.name, attrs...)
 }
 
-// shared returns a context for the command that several calls of Update share: it is in the trace of the first of them
-// that has one. Each call has a span of its own for the time that it takes.
+// batchContext returns the context for a command that several Update calls share. The command joins the trace of the
+// first traced call. Each call also has a separate span for its duration.
 func (c *collection) shared(calls []*racer) context.Context {
 	for _, x := range calls {
 		if c.tracer.Traces(x.ctx) {

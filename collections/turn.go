@@ -14,20 +14,26 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// turns gives the callers of a handle their places in the line of the collection, see [replica.NewTurn].
+// turns issues the turns of a handle's callers, which order them in the collection's wait queue; see [replica.NewTurn].
 type turns struct {
-	handle uint64        // random
-	last   atomic.Uint64 // time of the latest turn
+	// handle is a random number that identifies the handle in its turns.
+	handle uint64
+	// last is the time of the latest turn, in Unix microseconds.
+	last atomic.Uint64
 
-	// granted frees the lock that was granted to a caller who has given up. It is nil for other collections.
+	// releaseGrant releases a lock that was granted to a caller that has given up. It is nil for other kinds.
 	granted func(ctx context.Context, token uint64)
 
-	mu        sync.Mutex
-	abandoned []uint64 // turns that the group may still have; a goroutine removes them while there are any
-	overflow  bool     // there were more than maxAbandoned
+	// mu guards the following fields.
+	mu sync.Mutex
+	// abandoned holds the turns that may still be in the wait queue. A goroutine removes them while the slice is not
+	// empty.
+	abandoned []uint64
+	// overflow is set when more than maxAbandoned turns were abandoned.
+	overflow bool
 }
 
-// newTurn returns a place behind all callers that wait already.
+// newTurn returns a turn behind all callers that are already waiting.
 func (c *collection) newTurn() uint64 {
 	for {
 		last := c.turns.last.Load()
@@ -38,20 +44,20 @@ func (c *collection) newTurn() uint64 {
 	}
 }
 
-// A caller that waits for another one's turn asks after askPause whether those before it are still there, by sending its
-// command. Each handle answers with a command, see [replica.Ahead]; those that do not lose their places. Of several callers
-// that wait the first one asks: each waits for askStep longer than the one before.
+// A waiting caller probes the callers ahead of it after probeDelay, by sending its command again. Each probed handle
+// must respond with a command (see [replica.WaitStatus]), or its callers are removed from the wait queue. Each waiting
+// handle waits probeStagger longer than the handle ahead of it, so that only the first handle probes.
 const (
 	askPause = 500 * time.Millisecond
 	askStep  = 20 * time.Millisecond
 )
 
-// await waits until a command that had no effect may have one, or must be sent to keep its place. It may have one when no
-// other caller is before it in the line, or when those that are do not take their turn. busy is nil, or returns the group's
-// time until which no command has an effect, zero if there is none.
+// awaitTurn waits until a rejected command should be sent again: when no caller is ahead of it, when the callers ahead
+// must be probed, or when a probe must be answered. If busy is not nil, it returns the group's time until which no
+// command can succeed, or zero.
 func (c *collection) await(ctx context.Context, cmd *replica.Command, busy func(*machine) int64) error {
-	var first uint64    // who is before the command
-	var since time.Time // when that caller could have taken its turn
+	var first uint64    // turn of the first caller ahead
+	var since time.Time // when that caller became able to proceed
 	for {
 		committed := c.group.When().Committed()
 		var until int64
@@ -95,12 +101,12 @@ func (c *collection) await(ctx context.Context, cmd *replica.Command, busy func(
 	}
 }
 
-// maxAbandoned limits the turns that wait for removal. If there are more, all callers of the handle leave the line, and
-// those that still wait enter it again with their next command.
+// maxAbandoned limits the number of turns that await removal. Beyond it, all callers of the handle are removed from the
+// wait queue, and those that are still waiting reenter it with their next command.
 const maxAbandoned = 4096
 
-// leave removes the turn of a caller that has given up from the line, in the background. It retries until the group
-// responds: the other callers of the handle keep all its turns alive, so an abandoned one would block the line.
+// abandonTurn removes a turn from the wait queue in the background. It retries until the group responds, because the
+// handle's other callers keep all of its turns alive, and an abandoned turn would block the wait queue.
 func (c *collection) leave(turn uint64) {
 	t := &c.turns
 	t.mu.Lock()
@@ -114,7 +120,7 @@ func (c *collection) leave(turn uint64) {
 	}
 }
 
-// removeAbandoned removes abandoned turns from the line until there are none, or the handle is closed.
+// removeAbandoned removes abandoned turns from the wait queue until none is left or the handle is closed.
 func (c *collection) removeAbandoned() {
 	t := &c.turns
 	for more := true; more; {
@@ -130,9 +136,9 @@ func (c *collection) removeAbandoned() {
 			cmds = append(cmds, replica.Command{Turn: replica.NewTurn(0, t.handle)})
 		}
 		if !c.persist(c.life, func(ctx context.Context) error {
-			// The group applies the commands of a node in order, so it has applied the callers' commands or never will.
+			// The group applies a node's commands in order, so the callers' commands are applied before these or never.
 			res, err := c.group.ExecuteMany(ctx, cmds...)
-			if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no line
+			if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no wait queue
 				return nil
 			}
 			for i, a := range res.Values {
@@ -153,14 +159,14 @@ func (c *collection) removeAbandoned() {
 	}
 }
 
-// pending returns the abandoned turns that the group may still have.
+// pending returns the abandoned turns that may still be in the wait queue.
 func (t *turns) pending() []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.abandoned)
 }
 
-// persist calls try with backoff until it succeeds. It returns false if ctx or the group ended first.
+// retry calls try with backoff until it succeeds. It returns false if ctx is done or the group stops first.
 func (c *collection) persist(ctx context.Context, try func(context.Context) error) bool {
 	backoff := backoff.Exponential(10*time.Millisecond, time.Second)
 	for failures := 1; try(ctx) != nil; failures++ {

@@ -7,21 +7,20 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// Tx is a transaction on a [Map], see [Map.Tx]. It must not be used concurrently, nor after the function of
-// the transaction has returned.
+// Tx is a transaction on a [Map]; see [Map.Tx]. It must not be used concurrently, or after the transaction's function
+// has returned.
 type Tx[K comparable, V any] struct{ m *Map[K, V] }
 
-// Tx runs a function that reads and writes several entries atomically. The writes are applied together, and
-// only if no entry that the function has read has changed in the meantime. Otherwise Tx calls the function
-// again with the new state, so it must have no side effects. If the function returns an error, nothing is
-// written and the error of Tx wraps it and [ErrNotApplied]. The writes of a transaction and the entries that
-// it has read may take 1 MiB together.
+// Tx runs do as an optimistic transaction over several entries. The writes are applied atomically, and only if no entry
+// that do has read has changed in the meantime. After a conflict, Tx calls do again with the new state, so do must have
+// no side effects. If do returns an error, nothing is written, and Tx returns an error that wraps it and
+// [ErrNotApplied]. The entries that a transaction reads and writes are limited to 1 MiB together.
 //
 //	_, err := accounts.Tx(ctx, func(tx *collections.Tx[string, int]) error {
 //		a, _ := tx.Get("alice")
 //		b, _ := tx.Get("bob")
 //		if a < 10 {
-//			return errTooPoor
+//			return errInsufficientFunds
 //		}
 //		tx.Put("alice", a-10)
 //		tx.Put("bob", b+10)
@@ -33,23 +32,22 @@ func (m *Map[K, V]) Tx(ctx context.Context, do func(*Tx[K, V]) error) (Version, 
 	})
 }
 
-// Get returns the value of a key, including the writes of this transaction. The result is false if there is
-// none.
+// Get returns the value of a key, including the writes of this transaction. It returns false if the key is missing.
 func (tx *Tx[K, V]) Get(key K) (V, bool) { return tx.m.Get(key) }
 
-// Has reports whether the map has a key, including the writes of this transaction.
+// Has reports whether the map contains a key, including the writes of this transaction.
 func (tx *Tx[K, V]) Has(key K) bool { return tx.m.Has(key) }
 
-// Len returns the number of entries, including the writes of this transaction. The transaction then depends
-// on the whole map: any concurrent change repeats it.
+// Len returns the number of entries, including the writes of this transaction. The transaction then depends on the
+// whole map, so any concurrent change causes a retry.
 func (tx *Tx[K, V]) Len() int { return tx.m.Len() }
 
-// Put sets the value of a key. If it cannot be encoded, the transaction has no effect.
+// Put sets the value of a key. If the key or value cannot be encoded, the transaction is aborted.
 func (tx *Tx[K, V]) Put(key K, value V, opts ...PutOption) {
 	tx.m.core.put(request{act: replica.Put, key: &key, value: &value, ttl: ttlOf(opts)})
 }
 
-// Delete removes a key if the map has it.
+// Delete removes a key if it exists.
 func (tx *Tx[K, V]) Delete(key K) { tx.m.core.put(request{act: replica.Delete, key: &key}) }
 
 // put implements core.
@@ -60,20 +58,21 @@ func (c *collection) put(r request) {
 	}
 }
 
-// Tx runs a function that reads and writes several elements atomically, as [Map.Tx] does for a map.
+// Tx runs do as an optimistic transaction over several elements, like [Map.Tx].
 //
-// The function gets a handle to the set with the writes of the transaction. It may use all methods of the handle, from
-// one goroutine and until it returns. The Version of their outcomes is zero. An error of a write ends the transaction
-// without effect, even if the function ignores it. With the context that the function gets, writes by other handles to
-// the set fail.
+// do receives a handle to the set that reflects the writes of the transaction. It may call any method of that handle,
+// from one goroutine and until it returns. The outcomes of those calls have Version zero. A failed write aborts the
+// transaction, even if do ignores the error. Writes to the set through other handles fail if they use the context that
+// do receives. This check covers only the innermost transaction: the context of a nested transaction on another
+// collection does not detect such writes.
 //
-// The function may be called several times, so it should have no other effect.
+// do may be called several times, so it must have no side effects.
 func (s *Set[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Set[T]) error) (Version, error) {
 	return s.core.transact(ctx, func(ctx context.Context, c core) error { return do(ctx, &Set[T]{SetReader[T]{handleOf(c)}}) })
 }
 
-// Tx runs a function that reads and writes several elements atomically, as [Set.Tx] does for a set. Any
-// concurrent change of the list repeats it.
+// Tx runs do as an optimistic transaction over several elements, like [Set.Tx]. Any concurrent change of the list
+// causes a retry.
 //
 //	_, err := jobs.Tx(ctx, func(ctx context.Context, tx *collections.Vec[string]) error {
 //		job, err := tx.PopFront(ctx)
@@ -87,38 +86,45 @@ func (v *Vec[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Vec[T]
 	return v.core.transact(ctx, func(ctx context.Context, c core) error { return do(ctx, &Vec[T]{VecReader[T]{handleOf(c)}}) })
 }
 
-// Tx runs a function that reads and writes several entries atomically, as [Set.Tx] does for a set. Any
-// concurrent change of the queue repeats it.
+// Tx runs do as an optimistic transaction over several entries, like [Set.Tx]. Any concurrent change of the queue
+// causes a retry.
 func (q *PriorityQueue[P, K, V]) Tx(ctx context.Context, do func(ctx context.Context, tx *PriorityQueue[P, K, V]) error) (Version, error) {
 	return q.core.transact(ctx, func(ctx context.Context, c core) error {
 		return do(ctx, &PriorityQueue[P, K, V]{PriorityQueueReader[P, K, V]{handleOf(c)}})
 	})
 }
 
-// txn is a transaction under way. It has a copy of the collection of its own, which its writes change at once; the
-// group gets them together at the end, with the condition that what the transaction depends on is as it was.
+// txn is a transaction in progress. Its writes are applied immediately to a private copy of the collection. On commit
+// they are sent to the group as one command, on the condition that nothing the transaction has read has changed. Only
+// the goroutine that runs the transaction uses it.
 type txn struct {
-	begin  *replica.Frozen
-	copy   *machine
-	types  *types
-	rows   map[string]*replica.Text // that it depends on, as they were; see replica.Check
-	whole  bool                     // it depends on more than single rows
-	older  bool                     // some member has a program that takes the writes in their older form only
+	begin *replica.Frozen
+	copy  *machine
+	types *types
+	// readSet holds the original value of each row that the transaction depends on, or nil for a missing row; see
+	// replica.Check.
+	rows map[string]*replica.Text
+	// readsAll is set if the transaction depends on the whole collection.
+	whole bool
+	// downgrade is set if some member does not support replica.Command.V3.
+	older  bool
 	writes []replica.Op
-	err    error    // why it cannot take effect
-	ended  []func() // to call when it has taken effect
+	// err is the reason why the transaction cannot commit, or nil.
+	err error
+	// onCommit holds functions to call after the commit.
+	ended []func()
 }
 
 var (
-	errNested = errors.New("a transaction cannot begin within another one")
-	errEnded  = errors.New("the transaction has ended")
-	errOther  = errors.New("the function of a transaction must write by the handle that it gets")
+	errNested = errors.New("transactions cannot be nested")
+	errEnded  = errors.New("the transaction has already finished")
+	errOther  = errors.New("writes in a transaction must use the transaction's handle")
 )
 
-// txnKey is the key of the *txn in the context that its function gets.
+// txnKey is the context key of the current *txn.
 type txnKey struct{}
 
-// within returns the transaction on this collection that a context belongs to, nil if there is none.
+// txnOf returns the transaction on this collection that ctx belongs to, or nil.
 func (c *collection) within(ctx context.Context) *txn {
 	t, _ := ctx.Value(txnKey{}).(*txn)
 	if t == nil || t.err == errEnded || t.copy.instance != c.instance {
@@ -127,13 +133,12 @@ func (c *collection) within(ctx context.Context) *txn {
 	return t
 }
 
-// transact implements core. It runs a function on a handle that reads and writes a copy, until what it has read is
-// still true when its writes take effect.
+// transact implements core.
 func (c *collection) transact(ctx context.Context, do func(context.Context, core) error) (Version, error) {
 	if c.txn != nil {
 		return 0, c.refuse(errNested)
 	}
-	var turn uint64 // zero until another write was faster, or others wait in line
+	var turn uint64 // zero until the transaction conflicts or finds other callers waiting
 	inLine := false
 	defer func() {
 		if inLine {
@@ -150,7 +155,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 		}
 		t.older = !c.group.Takes(replica.Command{V3: true})
 		if !t.begin.Schema().Knows(c.types.digest()) {
-			c.ready.Store(false) // another history, which does not know the types
+			c.ready.Store(false) // the group switched to a history that lacks the types
 			continue
 		}
 		err := do(context.WithValue(ctx, txnKey{}, t), &collection{name: c.name, kind: c.kind, types: c.types, ranks: c.ranks, instance: c.instance, group: c.group, txn: t})
@@ -176,7 +181,8 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			}
 		}
 		if err != nil || !a.Lost() {
-			inLine = err != nil && (inLine || turn != 0 && errors.Is(err, ErrOutcomeUnknown)) // the command may have got a place
+			// the command may have entered the wait queue
+			inLine = err != nil && (inLine || turn != 0 && errors.Is(err, ErrOutcomeUnknown))
 			return version, err
 		}
 		if inLine = turn != 0; !inLine {
@@ -187,7 +193,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 	}
 }
 
-// beginTx returns a transaction on the present state, nil if the handle is closed.
+// beginTx starts a transaction on the current state. It returns nil if the handle is closed.
 func (c *collection) beginTx() (t *txn) {
 	c.see(func(m *machine) {
 		begin := m.freeze()
@@ -197,7 +203,7 @@ func (c *collection) beginTx() (t *txn) {
 	return t
 }
 
-// command adds to the writes what they depend on.
+// addConditions makes cmd conditional on everything that the transaction has read.
 func (t *txn) command(cmd replica.Command) replica.Command {
 	if t.whole {
 		cmd.Since = max(t.begin.Since(t.begin.Changed()), 1)
@@ -210,13 +216,13 @@ func (t *txn) command(cmd replica.Command) replica.Command {
 	return cmd
 }
 
-// dependOn notes that the transaction depends on a row.
+// dependOn adds a row to the read set.
 func (t *txn) dependOn(key string, now int64) {
 	if _, known := t.rows[key]; known || t.whole {
 		return
 	}
 	row, ok := t.begin.Table().Get(key)
-	if !ok || row.Expires != 0 && row.Expires <= now { // the command that writes removes it before
+	if !ok || row.Expires != 0 && row.Expires <= now { // Apply removes expired rows before it checks conditions
 		t.rows[key] = nil
 		return
 	}
@@ -227,7 +233,7 @@ func (t *txn) dependOn(key string, now int64) {
 	t.rows[key] = &text
 }
 
-// getWithin reads the value of the key in a slot from a transaction's copy.
+// getInTxn looks up the key of a slot in the transaction's copy.
 func (c *collection) getWithin(t *txn, s slot) bool {
 	key, _ := s.pointers()
 	k, err := c.types.keyText(key)
@@ -241,14 +247,15 @@ func (c *collection) getWithin(t *txn, s slot) bool {
 	return has && (expires == 0 || expires > now)
 }
 
-// fail has the transaction end without effect.
+// fail aborts the transaction. The first error is kept.
 func (t *txn) fail(err error) {
 	if t.err == nil {
 		t.err = err
 	}
 }
 
-// apply does a command on the copy whose answer the function gets to know.
+// apply stages a command whose result is visible to the transaction's function, so the transaction depends on the
+// affected rows.
 func (t *txn) apply(cmd *replica.Command, now int64) (wrote, error) {
 	for i := range cmd.If {
 		t.dependOn(string(cmd.If[i].Key), now)
@@ -264,12 +271,13 @@ func (t *txn) apply(cmd *replica.Command, now int64) (wrote, error) {
 	return t.do(cmd, now), refused(t.err)
 }
 
-// form returns a command as the group takes it, so that its effect on the copy is that on the collection.
+// compatible returns the command in the form that the group will execute, so that it has the same effect on the copy as
+// on the collection.
 func (t *txn) form(cmd *replica.Command) *replica.Command {
 	if older, ok := cmd.Older(); t.older && ok {
 		return &older
 	}
-	if t.begin.Overfull() { // see keepOverfull
+	if t.begin.Overfull() { // see preserveOverfull
 		keeping := *cmd
 		keeping.V3 = false
 		return &keeping
@@ -277,7 +285,7 @@ func (t *txn) form(cmd *replica.Command) *replica.Command {
 	return cmd
 }
 
-// do does a command on the copy, and keeps it for the end.
+// stage applies a command to the copy and records its writes for the commit.
 func (t *txn) do(cmd *replica.Command, now int64) wrote {
 	if t.err != nil {
 		return wrote{}
@@ -287,7 +295,7 @@ func (t *txn) do(cmd *replica.Command, now int64) wrote {
 	w.typ = t.copy.data.Schema().Type(w.Value.Type)
 	if w.Problem == replica.None {
 		for _, op := range cmd.Do {
-			if op.Act == replica.PopMin || op.Act == replica.PopMax { // which row is the first may depend on the time
+			if op.Act == replica.PopMin || op.Act == replica.PopMax { // the popped row may depend on the time
 				if !w.OK {
 					continue
 				}

@@ -11,41 +11,51 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// types encodes and decodes the keys and values of a collection, which it gets as pointers. It is safe for concurrent
+// types encodes and decodes the keys and values of a handle, which it receives as pointers. It is safe for concurrent
 // use.
 type types struct {
-	pair       pair
-	key, value coder                  // of the pair
-	json       bool                   // the program uses [JSON]
-	known      atomic.Pointer[codecs] // nil for [JSON] until the schema of the collection is known
+	pair pair
+	// key and value are the coders for the Go types in pair.
+	key, value coder
+	// json reports whether the handle uses [JSON].
+	json bool
+	// current holds the codecs in use. For [JSON], it is nil until the collection's schema is known.
+	known atomic.Pointer[codecs]
 
-	mu     sync.RWMutex
-	older  map[string]decoder // for other versions of the value type
-	writes bool               // a [JSON] program has encoded a value as known says
+	// mu guards decoders and pinned.
+	mu sync.RWMutex
+	// decoders caches the decoders for other versions of the value type, by type string.
+	older map[string]decoder
+	// pinned is set once a [JSON] handle has encoded a value. current does not change afterwards.
+	writes bool
 
-	handles int // that use it; guarded by instance.mu
+	// handles is the number of handles that share this value. It is guarded by instance.mu.
+	handles int
 
-	misses   atomic.Int64 // reads by key that had no index, since one was made last
-	indexing atomic.Bool  // one is being made
+	// misses counts the reads by key without an index since the last index build started.
+	misses atomic.Int64
+	// indexing is set while an index is being built.
+	indexing atomic.Bool
 }
 
-// decoder decodes a value into the one that v points to, which is zero before.
+// decoder decodes src into the zero value that v points to.
 type decoder func(src []byte, v any) error
 
-// codecs holds the codecs for one type of keys and one type of values.
+// codecs holds the codecs for one key type and one value type.
 type codecs struct {
 	key    coder
 	order  *codec.Ordering
 	value  coder
-	decode decoder // of value
+	decode decoder // value.decode
 	row    replica.RowType
-	digest uint64 // of row
+	digest uint64 // row.Digest()
 }
 
 // buffers holds scratch buffers for encoding and decoding.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// typesOf returns the types of a program; ranks is that of the priorities, of queues.
+// typesOf returns the types for a pair. priorityType is the type string of a queue's priorities, and is empty for other
+// kinds.
 func typesOf(p pair, ranks string) (*types, error) {
 	t := &types{pair: p, older: make(map[string]decoder)}
 	var err error
@@ -71,7 +81,7 @@ func (t *types) use(key, value coder, ranks string) error {
 	return nil
 }
 
-// row returns the types of the program, nil for [JSON].
+// row returns the handle's row type, or nil for [JSON].
 func (t *types) row() *replica.RowType {
 	if t.json {
 		return nil
@@ -83,22 +93,22 @@ var (
 	// errUndeclared reports a [JSON] handle to a collection without a schema.
 	errUndeclared = errors.New("no program has declared the types of the collection")
 
-	errManyTypes = errors.New("the collection has too many versions of its value type: export it, and import it into a new one")
+	errManyTypes = errors.New("the collection has too many versions of its value type; export it and import it into a new collection")
 )
 
-// keyText returns the ordered encoding of a key.
+// encodeKey returns the ordered encoding of a key.
 func (t *types) keyText(k any) (string, error) {
 	key, _, err := t.texts(k, nil)
 	return key, err
 }
 
-// valueText returns the encoding of a value.
+// encodeValue returns the encoding of a value.
 func (t *types) valueText(v any) (string, error) {
 	_, value, err := t.texts(nil, v)
 	return value, err
 }
 
-// texts returns the encodings of a key and of a value, empty for those that are nil. They share their memory.
+// encode returns the encodings of a key and a value, which share one allocation. A nil argument yields an empty string.
 func (t *types) texts(k, v any) (key, value string, err error) {
 	if k == nil && v == nil {
 		return "", "", nil
@@ -122,7 +132,7 @@ func (t *types) texts(k, v any) (key, value string, err error) {
 			return "", "", err
 		}
 	}
-	end := len(b) - from // of the key
+	end := len(b) - from // length of the encoded key
 	if v != nil {
 		if b, err = c.value.append(b, v); err != nil {
 			return "", "", err
@@ -133,7 +143,7 @@ func (t *types) texts(k, v any) (key, value string, err error) {
 	return both[:end], both[end:], nil
 }
 
-// keyOf decodes the ordered encoding of a key.
+// decodeKey decodes the ordered encoding of a key.
 func (t *types) keyOf(text string, k any) error {
 	c := t.known.Load()
 	if c == nil {
@@ -150,8 +160,8 @@ func (t *types) keyOf(text string, k any) error {
 	return err
 }
 
-// valueAs decodes a value of the type typ. If typ is empty, there is no value. The result is zero then, and after an
-// error.
+// decodeValue decodes a value that was written with the type typ. An empty typ means that there is no value. In that
+// case, and after an error, *v is zero.
 func (t *types) valueAs(typ, data string, v any) error {
 	if typ == "" {
 		return nil
@@ -169,11 +179,11 @@ func (t *types) valueAs(typ, data string, v any) error {
 	return err
 }
 
-// reset makes the value that v points to zero.
+// setZero sets *v to its zero value.
 func reset(v any) { reflect.ValueOf(v).Elem().SetZero() }
 
-// seen returns the text that stands for a stored value in a replica.Check, for a write that depends on the value. It
-// fails if the program cannot decode the value.
+// checkValue returns the encoding that a replica.Check must contain to match a stored value. It fails if the handle
+// cannot decode the value.
 func (t *types) seen(typ, data string) (replica.Text, error) {
 	c := t.own()
 	if typ == "" || typ == c.row.Value {
@@ -186,7 +196,7 @@ func (t *types) seen(typ, data string) (replica.Text, error) {
 	return replica.Text(text), err
 }
 
-// equals reports whether a stored value equals one that this program has encoded.
+// equals reports whether a stored value equals a value that this handle has encoded.
 func (t *types) equals(typ, data, encoded string) bool {
 	c := t.known.Load()
 	if c == nil || typ == c.row.Value {
@@ -241,7 +251,7 @@ func (t *types) digest() uint64 {
 	return 0
 }
 
-// fit returns an error if these types do not fit the schema.
+// checkSchema returns an error if these types are incompatible with the schema.
 func (t *types) fit(s *replica.Schema) error {
 	c := t.known.Load()
 	if c == nil {
@@ -253,17 +263,17 @@ func (t *types) fit(s *replica.Schema) error {
 	return nil
 }
 
-// JSON is a key, a priority or a value as JSON text, for programs without the Go types of a collection:
+// JSON is a key, a priority or a value in JSON form, for programs that do not have the Go types of a collection:
 //
 //	prices, err := collections.NewMap[collections.JSON, collections.JSON](net, "prices")
 //	prices.Put(ctx, `"BTC"`, `64000`)
 //
-// Either all types of a handle are JSON or none. A node can have handles of both kinds to one collection, and JSON
-// costs it no second copy of the values. codec.JSON documents the texts. A program with Go types must have opened the
-// collection for writing before; until then, writes fail with [ErrNotApplied].
+// Either all type arguments of a handle are JSON, or none is. A node can have both JSON handles and typed handles to
+// one collection, and the JSON handles need no second copy of the values. codec.JSON documents the format. Writes fail
+// with [ErrNotApplied] until a program with Go types has opened the collection for writing.
 //
-// A handle reads all versions of the value type, and writes the one that was the latest at its first write. To write
-// the fields of a later version, open another handle.
+// A handle reads all versions of the value type. It writes the version that was the latest at the time of its first
+// write. To write the fields of a later version, open a new handle.
 type JSON string
 
 func isJSON(c coder) bool {
@@ -271,7 +281,7 @@ func isJSON(c coder) bool {
 	return ok
 }
 
-// learn takes the types from the schema if this program uses [JSON]: the latest, until the program writes a value.
+// adoptSchema makes a [JSON] handle use the latest types of the schema, unless its types are pinned.
 func (t *types) learn(s *replica.Schema) {
 	if !t.json || !s.Declared() {
 		return
@@ -296,7 +306,7 @@ func (t *types) learn(s *replica.Schema) {
 	_ = t.use(key, value, s.Rank)
 }
 
-// own returns the types of the program for a write. From then on they stay the same.
+// pin returns the codecs for a write. They do not change afterwards.
 func (t *types) own() *codecs {
 	if t.json {
 		t.mu.Lock()
@@ -306,8 +316,8 @@ func (t *types) own() *codecs {
 	return t.known.Load()
 }
 
-// jsonCoder returns what encodes [JSON] as a type of the schema. A program with [JSON] keys or values may have c for
-// the other ones, which are struct{}.
+// jsonCoder returns a coder that encodes [JSON] as the type typ. It returns other coders unchanged, such as the coder
+// for the struct{} keys of a cell.
 func jsonCoder(c coder, text string) (coder, error) {
 	if !isJSON(c) {
 		return c, nil

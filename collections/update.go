@@ -15,8 +15,8 @@ func (c *collection) update(ctx context.Context, key any, e edit) (keep bool, ve
 	return c.change(ctx, k, func(row wrote) step { return c.step(k, row, &e) })
 }
 
-// change replaces the value of a row by what a function makes of it. It tries once. If another writer was faster, or
-// others wait for the row in line, the call takes part in a race.
+// modifyRow performs a read-modify-write on a row. It tries once on its own. If that attempt conflicts, or other
+// callers are waiting for the row, the call joins the row's batch; see updateBatcher.
 func (c *collection) change(ctx context.Context, key replica.Text, change func(wrote) step) (keep bool, version Version, err error) {
 	on := []replica.Check{{Key: key}}
 	row, free := c.row(on)
@@ -42,7 +42,7 @@ func (c *collection) change(ctx context.Context, key replica.Text, change func(w
 	return s.keep, version, nil
 }
 
-// row returns the row that a condition is about. free is false if other callers wait in line for it.
+// readRow returns the row that a check refers to. free is false if other callers are waiting for the row.
 func (c *collection) row(on []replica.Check) (row wrote, free bool) {
 	c.see(func(m *machine) {
 		row.Value, row.OK = m.data.Value(string(on[0].Key))
@@ -52,7 +52,7 @@ func (c *collection) row(on []replica.Check) (row wrote, free bool) {
 	return row, free
 }
 
-// expect makes it a condition that the row is as it was read.
+// expectRow makes a check require that the row is unchanged.
 func (c *collection) expect(on *replica.Check, row wrote) error {
 	if !row.OK {
 		return nil
@@ -62,19 +62,19 @@ func (c *collection) expect(on *replica.Check, row wrote) error {
 	return refused(err)
 }
 
-// step is what the function of an Update makes of a row.
+// updateStep is the write that the function of an Update has produced.
 type step struct {
 	op   replica.Op
-	keep bool // there is a row then
+	keep bool // whether the row exists afterwards
 	err  error
 }
 
 func (c *collection) step(key replica.Text, row wrote, e *edit) step {
-	reset(e.was) // it may be from an earlier try
+	reset(e.was) // it may hold the value from an earlier attempt
 	if err := c.types.valueAs(row.typ, row.Value.Data, e.was); err != nil {
 		return step{err: refused(err)}
 	}
-	if !e.change(row.OK) { // it may modify what was refers to
+	if !e.change(row.OK) { // the function may modify what oldValue points to
 		return step{op: replica.Op{Act: replica.Delete, Key: key}}
 	}
 	value, err := c.valued(e.now)
@@ -83,7 +83,7 @@ func (c *collection) step(key replica.Text, row wrote, e *edit) step {
 	return s
 }
 
-// setting returns the step that sets the value of a row. One that exists keeps its expiry.
+// putStep returns the step that sets the value of a row. An existing row keeps its expiry.
 func (c *collection) setting(key replica.Text, exists bool, value replica.Text) step {
 	op := replica.Op{Act: replica.Put, Key: key, Value: value}
 	if exists {
@@ -92,7 +92,7 @@ func (c *collection) setting(key replica.Text, exists bool, value replica.Text) 
 	return step{op: op, keep: true}
 }
 
-// after returns the row as a step leaves it.
+// rowAfter returns the row that results from a step.
 func (c *collection) after(s *step) (row wrote) {
 	if row.OK = s.keep; s.keep {
 		row.Value.Data, row.typ = string(s.op.Value), c.types.own().row.Value

@@ -13,12 +13,12 @@ import (
 // and no Key.
 type VecReader[T any] struct{ handle }
 
-// Vec is a replicated list that this node reads and writes. Positions begin at zero. A write applies to the
-// position in the list at the time of the write; concurrent writes may have moved the elements since this
-// node read them.
+// Vec is a replicated list that this node reads and writes. Positions start at zero. A position refers to the list at
+// the time the write is applied, so concurrent writes may have moved the elements since this node read them.
 type Vec[T any] struct{ VecReader[T] }
 
-// NewVec opens the list with this name for reading and writing, see [NewMap]. [Bounded] has it keep the latest elements.
+// NewVec opens the list with this name for reading and writing; see [NewMap]. With [Bounded], the list keeps only the
+// latest elements.
 func NewVec[T any](net *mosaik.Network, name string, opts ...Option) (*Vec[T], error) {
 	c, err := open[one, T](net, kindVec, name, false, opts)
 	if err != nil {
@@ -36,20 +36,20 @@ func NewVecReader[T any](net *mosaik.Network, name string, opts ...Option) (*Vec
 	return &VecReader[T]{c}, nil
 }
 
-// Get returns the element at a position. The result is false if the position is out of range.
+// Get returns the element at a position. It returns false if the position is out of range.
 func (r *VecReader[T]) Get(i int) (v T, ok bool) { return r.value(position(i)) }
 
-// value decodes the element at a position of an operation.
+// value decodes the element at an index, which may be replica.Last.
 func (r *VecReader[T]) value(i uint64) (v T, ok bool) {
 	x := r.core.at(i)
 	ok = x != nil && x.read(nil, nil, &v)
 	return v, ok
 }
 
-// Front returns the first element. The result is false if the list is empty.
+// Front returns the first element. It returns false if the list is empty.
 func (r *VecReader[T]) Front() (T, bool) { return r.Get(0) }
 
-// Back returns the last element. The result is false if the list is empty.
+// Back returns the last element. It returns false if the list is empty.
 func (r *VecReader[T]) Back() (v T, ok bool) { return r.value(replica.Last) }
 
 // All returns the positions and elements in order, as of the start of the loop.
@@ -62,8 +62,8 @@ func (r *VecReader[T]) All() iter.Seq2[int, T] {
 	}
 }
 
-// Index returns the position of the first element that equals v. The result is false if there is none. Two
-// elements are equal if their encodings are. The search is linear.
+// Index returns the position of the first element that equals v, or false if no element does. Elements are compared by
+// their encodings. The search is linear.
 func (r *VecReader[T]) Index(v T) (int, bool) { return r.core.position(&v) }
 
 // Contains reports whether an element equals v, see [VecReader.Index].
@@ -77,8 +77,8 @@ func (r VecReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[o
 	return watch[one, T](ctx, r.handle, from)
 }
 
-// position converts a position of the API to that of an operation. Negative positions become one that is out
-// of range.
+// listIndex converts a position to the index in an operation. A negative position becomes an index that is out of
+// range.
 func position(i int) uint64 {
 	if i < 0 {
 		return replica.Last - 1
@@ -96,7 +96,7 @@ func (v *Vec[T]) PushBack(ctx context.Context, x T) (Outcome[T], error) {
 	return v.put(ctx, replica.Insert, replica.Last, x)
 }
 
-// PushFront adds an element at the beginning. OK is always true.
+// PushFront adds an element at the front. OK is always true.
 func (v *Vec[T]) PushFront(ctx context.Context, x T) (Outcome[T], error) {
 	return v.put(ctx, replica.Insert, 0, x)
 }
@@ -107,14 +107,14 @@ func (v *Vec[T]) Insert(ctx context.Context, i int, x T) (Outcome[T], error) {
 	return v.put(ctx, replica.Insert, position(i), x)
 }
 
-// Set replaces the element at a position. The outcome has the previous element. If the position is out of
-// range, OK is false and the list does not change.
+// Set replaces the element at a position. Outcome.Value is the previous element. If the position is out of range, OK is
+// false and the list does not change.
 func (v *Vec[T]) Set(ctx context.Context, i int, x T) (Outcome[T], error) {
 	return v.put(ctx, replica.Replace, position(i), x)
 }
 
-// Extend adds elements at the end, in order and in batches as [Map.PutAll]. Elements of other writers may
-// come between two batches. The outcome has the number of added elements.
+// Extend appends elements in order and in batches, like [Map.PutAll]. Elements of other writers may be inserted between
+// two batches. Outcome.Value is the number of added elements.
 func (v *Vec[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error) {
 	return v.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range elements {
@@ -125,19 +125,20 @@ func (v *Vec[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error
 	})
 }
 
-// PopBack removes the last element. The outcome has it, and OK reports whether there was one. If a later version of the
-// program has written an element that T cannot hold, it stays, and the error wraps [ErrTypeMismatch].
+// PopBack removes the last element and returns it in Outcome.Value. OK is false if the list is empty. If another
+// version of the program wrote an element that T cannot hold, the element stays in the list and the error wraps
+// [ErrTypeMismatch].
 func (v *Vec[T]) PopBack(ctx context.Context) (Outcome[T], error) {
 	return write[T](ctx, v.handle, request{act: replica.Remove, at: replica.Last})
 }
 
-// PopFront removes the first element, as [Vec.PopBack] does with the last.
+// PopFront is like [Vec.PopBack] for the first element.
 func (v *Vec[T]) PopFront(ctx context.Context) (Outcome[T], error) {
 	return write[T](ctx, v.handle, request{act: replica.Remove})
 }
 
-// Remove removes the element at a position and moves the following elements down by one. The outcome has the
-// removed element. If the position is out of range, OK is false and the list does not change.
+// Remove removes the element at a position and moves the following elements down by one. Outcome.Value is the removed
+// element. If the position is out of range, OK is false and the list does not change.
 func (v *Vec[T]) Remove(ctx context.Context, i int) (Outcome[T], error) {
 	return write[T](ctx, v.handle, request{act: replica.Remove, at: position(i)})
 }
@@ -147,12 +148,12 @@ func (v *Vec[T]) Swap(ctx context.Context, i, j int) (Outcome[T], error) {
 	return write[T](ctx, v.handle, request{act: replica.Swap, at: position(i), with: position(j)})
 }
 
-// Truncate removes all elements from position n on. The outcome has their number.
+// Truncate removes all elements from position n on. Outcome.Value is the number of removed elements.
 func (v *Vec[T]) Truncate(ctx context.Context, n int) (Outcome[int], error) {
 	return v.core.count(ctx, request{act: replica.Truncate, at: uint64(max(n, 0))})
 }
 
-// Clear removes all elements. The outcome has their number.
+// Clear removes all elements. Outcome.Value is the number of removed elements.
 func (v *Vec[T]) Clear(ctx context.Context) (Outcome[int], error) {
 	return v.core.count(ctx, request{act: replica.Clear})
 }

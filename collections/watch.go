@@ -14,17 +14,17 @@ type ChangeKind uint8
 
 // The kinds of changes.
 const (
-	// Reset invalidates all changes and elements seen before: the current elements follow. It comes first if
-	// the changes since the given version are no longer available.
+	// Reset invalidates all changes and elements received so far, and is followed by the current elements. It is
+	// delivered when the changes since the given version are no longer available.
 	Reset    ChangeKind = iota + 1
 	Put                 // Key was set to New; Old is the previous value
 	Deleted             // Key with the value Old was removed by a write
-	Expired             // Key with the value Old has expired, see [Expire]
+	Expired             // Key with the value Old has expired; see [TTL]
 	Evicted             // Key with the value Old was evicted from a full queue, see [Bounded]
 	Cleared             // all elements were removed
 	Inserted            // New was inserted at position At of a Vec
 	Replaced            // New has replaced Old at position At of a Vec
-	Removed             // Old was removed from position At of a Vec, also because the Vec was full
+	Removed             // Old was removed from position At of a Vec, by a write or by eviction
 )
 
 var changeKinds = [...]string{Reset: "reset", Put: "put", Deleted: "deleted", Expired: "expired", Evicted: "evicted", Cleared: "cleared",
@@ -45,27 +45,29 @@ type Change[K comparable, V any] struct {
 	At       int // position in a Vec
 	New, Old V
 
-	// Version is the point in the history at which the change happened. One write can cause several changes.
+	// Version is the version of the write that caused the change. One write can cause several changes.
 	Version Version
 
-	// Resume is the position to pass to Watch, on any node, to continue after this change. It is more than a
-	// version and has no other use. If this is not the last change of its write, Watch repeats the others of
-	// that write. If the initial elements were not read to the end, Watch repeats all of them after a Reset. So
-	// it does if the collection continues without some of the writes that were seen: from a backup, after the loss of
-	// a majority, or anew since it was in memory and all its members have stopped.
+	// Resume is an opaque position to pass to Watch, on any node, to continue after this change. Do not compare it with
+	// versions.
+	//
+	// If this is not the last change of its write, Watch repeats all changes of that write. If the initial elements
+	// were not read to the end, Watch delivers a Reset and repeats all of them. Watch also delivers a Reset if the
+	// collection has lost writes that the loop has seen: after a restore from a backup, after recovery from quorum
+	// loss, or after all members of an in-memory collection have stopped.
 	Resume Version
 }
 
-// event is a change as the collection stores it.
+// event is an encoded change.
 type event struct {
 	kind            ChangeKind
 	at              int
 	version, resume Version
-	now, was        row // typ is empty if there is none
+	now, was        row // typ is empty if there is no value
 }
 
-// read decodes a change for the types of the program, which may make another kind of it. It returns false if they have
-// no place for it.
+// read decodes a change with the handle's types, which may turn a Put into a Deleted. It returns false if the change
+// cannot be represented and must be skipped.
 func (e *event) read(key, now, was any) bool {
 	if e.kind >= Put && e.kind <= Evicted && !e.now.read(key, nil, nil) {
 		return false
@@ -74,10 +76,10 @@ func (e *event) read(key, now, was any) bool {
 	before := c.types.valueAs(e.was.typ, e.was.value, was)
 	err := c.types.valueAs(e.now.typ, e.now.value, now)
 	switch {
-	case errors.Is(err, codec.ErrLoss) && e.kind == Put: // reads do not show the row any more
+	case errors.Is(err, codec.ErrLoss) && e.kind == Put: // reads omit the row from now on
 		e.kind = Deleted
 		return e.was.typ != "" && before == nil
-	case errors.Is(err, codec.ErrLoss): // the positions in a list must stay right
+	case errors.Is(err, codec.ErrLoss): // keeps the positions in a list correct
 		return true
 	default:
 		return err == nil
@@ -86,7 +88,7 @@ func (e *event) read(key, now, was any) bool {
 
 // watch implements core.
 func (c *collection) watch(ctx context.Context, from Version, yield func(*event) bool) {
-	var hidden *replica.Change // the first of the two changes that import a failed job, see appendPush
+	var hidden *replica.Change // first of the two changes that import a failed job; see appendPush
 	c.follow(ctx, from, func(s *replica.Schema, x *replica.Change, resume Version) bool {
 		switch top := string(replica.TopRank); {
 		case x.Rank == top:
@@ -106,24 +108,24 @@ func (c *collection) watch(ctx context.Context, from Version, yield func(*event)
 
 // resume implements core.
 func (c *collection) resume() Version {
-	at := again // of a closed handle
+	at := again // returned if the handle is closed
 	c.see(func(m *machine) { at = Version(m.data.History().Position(m.data.At().Version)) })
 	return at
 }
 
-// again is the Resume of elements that were not read to the end: they are repeated after a Reset.
+// resumeWithReset is the Resume of initial elements other than the last. Resuming from it causes a Reset.
 const again Version = replica.NoPosition
 
-// wasReset is the replica.What of a Reset. The replica itself has no such change.
+// changeReset is the replica.ChangeKind of a Reset. The replica itself never emits it.
 const wasReset replica.What = 0
 
-// follow calls yield with the changes after a version, until yield returns false, ctx ends or the handle is
+// streamChanges calls yield with the changes after a version, until yield returns false, ctx is done or the handle is
 // closed.
 func (c *collection) follow(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) {
 	n := &c.instance.numbers
 	n.watchers.Add(1)
 	defer n.watchers.Add(-1)
-	var last *machine // the machine of the previous pass
+	var last *machine // state machine of the previous iteration
 	for {
 		committed := c.group.When().Committed()
 		var seen *machine
@@ -138,7 +140,7 @@ func (c *collection) follow(ctx context.Context, from Version, yield func(*repli
 			changes, ok = m.data.After(uint64(from))
 			ahead = ok && !m.data.Reaches(uint64(from))
 			begins := last == nil && from == 0
-			replaced := last != nil && last != m // this node has fetched a new copy
+			replaced := last != nil && last != m // the node has installed a snapshot
 			if !ok || begins || replaced {
 				frozen = m.freeze()
 			}
@@ -156,7 +158,7 @@ func (c *collection) follow(ctx context.Context, from Version, yield func(*repli
 			from = Version(history.Position(frozen.At().Version))
 		default:
 			if from == 0 && len(changes) > 0 {
-				from = again // zero would begin with the elements, without a Reset
+				from = again // resuming from zero would deliver the elements without a Reset
 			}
 			for i := range changes {
 				if i == len(changes)-1 || changes[i+1].Version != changes[i].Version {
@@ -174,9 +176,9 @@ func (c *collection) follow(ctx context.Context, from Version, yield func(*repli
 	}
 }
 
-// awaitChange waits until there may be something new. It returns false if the loop has to end. If the loop is ahead of
-// this node's copy, there is no change when the group continues in another history, without what the loop has seen: so
-// the wait is short.
+// awaitChange waits until there may be new changes. It returns false if the loop must exit. If the loop is ahead of the
+// local replica, the wait is limited to pollInterval, because the group may switch to a history without the loop's
+// changes, and that switch commits nothing.
 func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 	wait, cancel := ctx, func() {}
 	if ahead {
@@ -187,10 +189,11 @@ func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 	return err == nil || ahead && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
 }
 
-// reset yields the current elements, after a Reset if the loop has seen earlier changes.
+// yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
 func (c *collection) reset(f *replica.Frozen, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) bool {
 	version := f.At().Version
-	next, now := replica.Change{What: wasReset, Version: version}, c.now() // what comes next, as the last one is not like the others
+	// one element is held back, because the last has a different Resume
+	next, now := replica.Change{What: wasReset, Version: version}, c.now()
 	for x := range f.Rows() {
 		if x.Expires != 0 && x.Expires <= now {
 			continue

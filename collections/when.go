@@ -6,8 +6,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// When waits for conditions of a collection on this node. Each method returns at once if its condition holds.
-// It fails when ctx ends or the handle is closed.
+// When waits for conditions of a collection on this node. Each method returns immediately if its condition holds, and
+// fails if ctx is done or the handle is closed.
 type When struct {
 	group   *groups.When
 	fit     func() error
@@ -21,14 +21,14 @@ func (c *collection) when() *When {
 	}}
 }
 
-// fit returns an error if this program cannot use the collection.
+// checkSchema returns an error if the handle's types are incompatible with the collection.
 func (c *collection) fit() (err error) {
 	c.see(func(m *machine) { err = c.types.fit(m.data.Schema()) })
 	return err
 }
 
-// Online waits until the collection accepts writes and this node has a recent copy. It fails with
-// [ErrTypeMismatch] if the collection has other types than the program.
+// Online waits until the collection accepts writes and the local replica has caught up. It fails with [ErrTypeMismatch]
+// if the handle's types are incompatible with the collection.
 func (w *When) Online(ctx context.Context) error {
 	if err := w.group.Online(ctx); err != nil {
 		return err
@@ -39,13 +39,13 @@ func (w *When) Online(ctx context.Context) error {
 // Offline waits until the collection does not accept writes from this node.
 func (w *When) Offline(ctx context.Context) error { return w.group.Offline(ctx) }
 
-// Reaches waits until reads on this node show a version.
+// Reaches waits until reads on this node reflect a version.
 func (w *When) Reaches(ctx context.Context, v Version) error {
 	return w.group.Committed().Reaches(ctx, v)
 }
 
-// Updated waits for the next change and returns its version. Writes without an effect do not count. Changes
-// between two calls can be missed; [MapReader.Watch] returns all of them.
+// Updated waits for the next change and returns its version. Writes that change nothing do not count. Changes between
+// two calls can be missed; use [MapReader.Watch] to receive all changes.
 func (w *When) Updated(ctx context.Context) (Version, error) {
 	before := w.changed()
 	for {

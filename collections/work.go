@@ -9,26 +9,26 @@ import (
 	"time"
 )
 
-// Backoff of [PriorityQueue.Work] before a failed attempt is retried. It doubles with each attempt.
+// retryBackoff is the backoff before [PriorityQueue.Work] retries a job after a failed attempt.
 const (
 	retryFirst = time.Second
 	retryLast  = 5 * time.Minute
 )
 
-// minRenewal is the shortest time between two renewals of a job's lease.
+// minRenewalInterval is the minimum time between two renewals of a job's lease.
 const minRenewal = 10 * time.Millisecond
 
-// Work takes jobs one after the other and calls do for each, until ctx ends; it returns the reason. Call it from several
-// goroutines to run several jobs at once.
+// Work claims one job at a time and calls do for it, until ctx is done or Take fails. It returns the error that stopped
+// it. Call Work from several goroutines to process jobs concurrently.
 //
-// Work renews the job's lease until do returns, also after ctx has ended. If the lease cannot be renewed in time, or the
-// queue is closed, the context of do is canceled with the cause [ErrLost] before another worker can get the job. If the
-// entry was replaced or removed, the context is canceled with that cause at the next renewal.
+// Work renews the job's lease until do returns, even after ctx is done. If the lease cannot be renewed in time, or the
+// queue is closed, the context of do is canceled with the cause [ErrLost] before another worker can claim the job. If
+// the entry was replaced or removed, the context is canceled with that cause at the next renewal.
 //
-// When do returns nil, the job is done. When it returns an error, the node logs it, and the job is retried with a backoff
-// from 1 s to 5 min; see [MaxAttempts]. When ctx ends, Work cancels the context of do and waits for it; if do then returns
-// an error, the job is ready for others at once. If do ends the job itself, by [Job.Done] or [Job.Return], its result is
-// only logged.
+// If do returns nil, Work completes the job. If do returns an error, Work logs it and the job is retried with
+// exponential backoff from 1 s to 5 min; see [MaxAttempts]. When ctx is done, Work cancels the context of do and waits
+// for it to return; if it then returns an error, the job is released immediately and the attempt does not count. If do
+// calls [Job.Done] or [Job.Return] itself, its error is only logged.
 func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
 	for {
 		job, err := q.Take(ctx, lease)
@@ -39,14 +39,14 @@ func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, 
 	}
 }
 
-// doJob implements core.
+// runJob implements core. It runs do and then settles the job according to the result.
 func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context) error) {
 	lost, err := j.run(ctx, do)
 	backoff := retryLast
 	if n := j.attempt - 1; n < 10 {
 		backoff = min(retryFirst<<n, retryLast)
 	}
-	end := context.WithoutCancel(ctx) // the commands have a timeout of their own
+	end := context.WithoutCancel(ctx) // the commands use settleTimeout
 	logger := c.taker.logger.With("job", c.keyName(j.row), "attempt", j.attempt)
 	switch {
 	case j.isEnded():
@@ -56,8 +56,8 @@ func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context)
 		return
 	case err == nil:
 		err = j.Done(end)
-	case lost: // the lease ends by itself, if it has not yet
-		if c.taker.open.Err() == nil { // otherwise Close gives the job back
+	case lost: // the lease has expired or will expire
+		if c.taker.open.Err() == nil { // otherwise Close releases the job
 			c.taker.drop(j.token)
 		}
 	case ctx.Err() != nil:
@@ -67,7 +67,7 @@ func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context)
 		err = j.Return(end, backoff)
 	}
 	if err != nil {
-		logger.Warn("a job was lost: another worker may do it too", "err", err)
+		logger.Warn("a job was lost: another worker may process it again", "err", err)
 	}
 }
 
@@ -101,8 +101,8 @@ func (j *job) run(ctx context.Context, do func(context.Context) error) (lost boo
 	return held.Err() != nil, err
 }
 
-// watchLease calls lose when the lease may have ended, unless the worker has ended the job. It does not depend on the
-// network.
+// watchLease calls lose when the lease may have expired, unless the worker has settled the job. It does not depend on
+// the network.
 func (j *job) watchLease(ctx context.Context, lose func()) {
 	for ctx.Err() == nil {
 		left, shortened := j.left()
@@ -116,8 +116,8 @@ func (j *job) watchLease(ctx context.Context, lose func()) {
 	}
 }
 
-// renew extends the lease after each quarter of it, until ctx ends or the worker has ended the job. It calls lose if the
-// group reports that the job is lost.
+// renew extends the lease after each quarter of its duration, until ctx is done or the worker has settled the job. It
+// calls lose if the group reports that the job is lost.
 func (j *job) renew(ctx context.Context, lose func()) {
 	for retry := false; ; {
 		left, shortened := j.left()
@@ -142,7 +142,7 @@ func (j *job) renew(ctx context.Context, lose func()) {
 	}
 }
 
-// sleep waits until d has passed, ctx ends or wake is closed.
+// sleep waits until d has passed, ctx is done or wake is closed.
 func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

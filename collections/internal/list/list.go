@@ -105,8 +105,7 @@ func (l *List[T]) Insert(i int, v T) {
 	}
 }
 
-// insert inserts an element into a node that the list owns. If the node was split, it returns the new right
-// neighbour.
+// insert inserts an element into a node that the list owns. If the node was split, it returns the new right sibling.
 func (l *List[T]) insert(n *node[T], i int, v T) *node[T] {
 	if n.kids == nil {
 		if len(n.elems) < leafMost {
@@ -114,7 +113,7 @@ func (l *List[T]) insert(n *node[T], i int, v T) *node[T] {
 			n.size++
 			return nil
 		}
-		switch i { // at the ends of a leaf, do not split: a list that grows there then has full leaves
+		switch i { // do not split at the ends, so that a list that grows there has full leaves
 		case leafMost:
 			return &node[T]{own: l.own, size: 1, elems: append(make([]T, 0, 8), v)}
 		case 0:
@@ -144,7 +143,7 @@ func (l *List[T]) insert(n *node[T], i int, v T) *node[T] {
 	return l.split(n)
 }
 
-// split moves the second half of a node to a new one and returns that.
+// split moves the second half of a node to a new node and returns that node.
 func (l *List[T]) split(n *node[T]) *node[T] {
 	more := &node[T]{own: l.own}
 	if n.kids == nil {
@@ -198,7 +197,7 @@ func (l *List[T]) remove(n *node[T], i int) (old T) {
 	return old
 }
 
-// merge removes an empty child, and joins a small one with a neighbour if both fit into one node.
+// merge removes an empty child, and merges a small child with a sibling if both fit into one node.
 func (l *List[T]) merge(n *node[T], kid int) {
 	k := n.kids[kid]
 	if k.size == 0 {

@@ -2,7 +2,7 @@ package replica
 
 import "sort"
 
-// What is the kind of a change.
+// ChangeKind is the kind of a change.
 type What uint8
 
 // The kinds of changes, with the fields of [Change] that they use.
@@ -12,9 +12,9 @@ const (
 	WasExpired                  // Key, Old
 	WasEvicted                  // Key, Old
 	WasCleared                  // all rows were removed
-	WasInserted                 // At, New
-	WasReplaced                 // At, New, Old
-	WasRemoved                  // At, Old
+	WasInserted                 // Index, New
+	WasReplaced                 // Index, New, Old
+	WasRemoved                  // Index, Old
 )
 
 // Change is one change of the rows.
@@ -23,27 +23,26 @@ type Change struct {
 	What     What
 	Key      string
 	Rank     string // priority in a queue
-	OldRank  string // previous priority, or that of a removed row
+	OldRank  string // previous priority, or the priority of a removed row
 	At       int    // position in a list
-	Expires  int64  // expiry of New: the group's time in nanoseconds since 1970; zero: never
+	Expires  int64  // expiry of New on the group's clock, in Unix nanoseconds; zero means never
 	New, Old Value
 }
 
-// size estimates the memory of a change, in bytes.
+// size estimates the memory that a change uses, in bytes.
 func (c *Change) size() int {
 	return 160 + len(c.Key) + len(c.Rank) + len(c.New.Data) + len(c.Old.Data)
 }
 
 const (
-	changesMost = 16 << 10 // maximum number of changes
-	changesSize = 4 << 20  // maximum memory of all changes, in bytes
+	changesMost = 16 << 10 // maximum number of retained changes
+	changesSize = 4 << 20  // maximum memory of the retained changes, in bytes
 
 	blockMost = changesMost / 64 // maximum number of changes in a block
-	blockSize = changesSize / 64 // memory of a block, in bytes, after which a new one begins
+	blockSize = changesSize / 64 // memory of a block, in bytes, at which a new block is started
 )
 
-// Changes holds the latest changes of a collection in blocks, and drops the oldest block when there are too
-// many.
+// changeLog retains the latest changes of a collection in blocks. It drops the oldest block when it exceeds its limits.
 type Changes struct {
 	floor  uint64 // all changes after this version are available
 	blocks []block
@@ -52,7 +51,7 @@ type Changes struct {
 }
 
 type block struct {
-	list []Change // never reallocated: readers share it
+	list []Change // never reallocated, because readers share it
 	size int
 }
 
@@ -95,8 +94,8 @@ func (c *Changes) drop() {
 	c.blocks = c.blocks[1:]
 }
 
-// after returns the changes after a version. The caller must not modify them. The result is false if some of
-// them were dropped.
+// after returns the changes after a version. The caller must not modify them. It returns false if some of them were
+// dropped.
 func (c *Changes) after(version uint64) ([]Change, bool) {
 	if version < c.floor {
 		return nil, false

@@ -10,8 +10,8 @@ import (
 // Codec returns the codec of commands. It writes and reads the same bytes as codec.For.
 var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{codec.Must(codec.For[Command]())} })
 
-// commandCodec writes and reads commands with one operation and no conditions by itself, as most are: each write of a
-// collection is decoded on every member. The general codec does the others.
+// commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
+// Decoding matters because every member decodes every write. Other commands use the generic codec.
 type commandCodec struct{ codec.Codec[Command] }
 
 // String returns the description. It implements fmt.Stringer for codec.Description.
@@ -47,7 +47,7 @@ func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	return append(dst, 0), nil
 }
 
-// Decode implements codec.Codec. The texts of a command share their memory.
+// Decode implements codec.Codec. The strings of a command share one allocation.
 func (c commandCodec) Decode(src []byte, v *Command) error {
 	r := commandReader{all: src, rest: src}
 	typ, since := r.uvarint(), r.uvarint()
@@ -62,7 +62,7 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	at, with, ttl := r.uvarint(), r.uvarint(), r.uvarint()
 	history, turn, v3 := r.uvarint(), r.uvarint(), r.byte()
 	if r.bad || v3 > 1 || len(r.rest) > 0 {
-		return c.Codec.Decode(src, v) // which says what is wrong
+		return c.Codec.Decode(src, v) // the generic codec reports the error
 	}
 	first := texts[0].from
 	all := Text(src[first:texts[2].to])
@@ -76,15 +76,17 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	return nil
 }
 
-// spares has operations for the next commands. Many are allocated at once, which takes less time.
+// opPool holds preallocated operations. Allocating them in batches is faster.
 var spares = sync.Pool{New: func() any { return new([]Op) }}
 
 const (
 	sparesMost = 16
-	spareText  = 1 << 10 // bytes; an operation with more text is allocated alone, since the others would keep the text
+	// maxPooledOpSize is the size in bytes above which an operation is allocated separately, so that the rest of its
+	// batch does not keep its strings alive.
+	spareText = 1 << 10
 )
 
-// oneOp returns an empty operation that will have texts of so many bytes.
+// allocOp returns a slice with one empty operation, whose strings will total size bytes.
 func oneOp(size int) []Op {
 	if size > spareText {
 		return make([]Op, 1)
@@ -99,7 +101,7 @@ func oneOp(size int) []Op {
 	return op
 }
 
-// commandReader reads the parts of a command. bad is set if one is not there, or not as the general codec writes it.
+// commandReader reads the fields of a command. It sets bad if a field is missing or not in canonical form.
 type commandReader struct {
 	all, rest []byte
 	bad       bool
@@ -116,7 +118,7 @@ func (r *commandReader) byte() byte {
 }
 
 func (r *commandReader) uvarint() uint64 {
-	if len(r.rest) > 0 && r.rest[0] < 0x80 { // as most are
+	if len(r.rest) > 0 && r.rest[0] < 0x80 { // the common case
 		x := r.rest[0]
 		r.rest = r.rest[1:]
 		return uint64(x)
@@ -130,7 +132,7 @@ func (r *commandReader) uvarint() uint64 {
 	return x
 }
 
-// text returns where in all a text begins and ends.
+// text reads a length-prefixed string and returns its offsets in r.all.
 func (r *commandReader) text() (from, to int) {
 	n := r.uvarint()
 	if n > uint64(len(r.rest)) {

@@ -5,23 +5,23 @@ import "slices"
 // Action is the kind of an operation.
 type Action uint8
 
-// The actions, with the fields of [Op] that they use. Their numbers are in logs and must not change.
+// The actions, each with the fields of [Op] that it uses. The numbers are stored in logs and must not change.
 const (
-	Declare Action = 1 // Key, To, Value: the types of keys, priorities and values; At: the capacity
+	Declare Action = 1 // see DeclareOp
 
 	// Operations on tables.
 	Put         Action = 2 // Key, Value, TTL
 	Delete      Action = 3 // Key; also for queues
 	DeleteRange Action = 4 // Key <= key < To; for queues: Key <= priority < To
 	Clear       Action = 5 // for all kinds
-	Grant       Action = 6 // Key, Value, TTL: puts a new token and Value, if there is no row; with a Turn, At not zero: do not wait, With: the token is higher
+	Grant       Action = 6 // see GrantOp
 
-	// Operations on lists. At is a position or Last.
-	Insert   Action = 7  // At, Value
-	Replace  Action = 8  // At, Value
-	Remove   Action = 9  // At
-	Swap     Action = 10 // At, With
-	Truncate Action = 11 // At: the new length
+	// Operations on lists; see [ListOp]. The index may be Last.
+	Insert   Action = 7  // index, Value
+	Replace  Action = 8  // index, Value
+	Remove   Action = 9  // index
+	Swap     Action = 10 // index, other index
+	Truncate Action = 11 // the index is the new length
 
 	// Operations on queues.
 	Push    Action = 12 // Key, Value; To: the priority
@@ -34,49 +34,55 @@ const (
 
 	// Operations on the jobs of queues.
 	Schedule Action = 17 // as Push; TTL: delay until the row is ready
-	Take     Action = 18 // To: the worker, At: Job.Limit, TTL: the lease
-	Finish   Action = 19 // Key, With: Job.Token; removes the row
-	Extend   Action = 20 // Key, With: Job.Token, TTL: the lease from now on
-	Return   Action = 21 // Key, With: Job.Token, TTL: delay until the row is ready; At not zero: the Take does not count
-	Retry    Action = 22 // Key; makes a failed or delayed row ready, as if it had never been taken
+	Take     Action = 18 // see ClaimOp
+	Finish   Action = 19 // see CompleteOp
+	Extend   Action = 20 // see ExtendOp
+	Return   Action = 21 // see ReleaseOp and ReleaseUntriedOp
+	Retry    Action = 22 // Key; makes a failed or delayed row ready and resets its attempts
 
 	// Operations on numbers.
-	Add Action = 23 // of tables: Key, Value: a number; TTL: of a new row
+	Add Action = 23 // for tables: Key, Value: a number; TTL: applies only to a new row
 
-	// Edit is Put for a row that exists: it keeps its expiry. TTL is the rest of that, for programs with version 2.
+	// Edit is like Put, but keeps the expiry of an existing row. TTL is the remaining time, which is used when the
+	// command is downgraded to version 2.
 	Edit Action = 24
 
-	// SetQuota stores At as the quota of a collection of any kind. Replicas of v0.3 ignore it.
+	// SetQuota stores the quota of a collection of any kind; see [SetQuotaOp]. Replicas of v0.3 ignore it.
 	SetQuota Action = 25
 )
 
-// Last is the position after the last element for Insert, and that of the last element for Remove.
+// Last is the index after the last element for Insert, and the index of the last element for Remove.
 const Last = 1<<64 - 1
 
-// Command is an entry of the group's log: operations that are executed together or not at all.
+// Command is an entry of the group's log. Its operations are executed atomically if all of its conditions hold. The
+// field names are part of the codec's description and must not change.
 type Command struct {
-	Type  uint64  // Digest of the RowType of the program; zero: the command has no rows
-	Since uint64  // condition: no change after this position; zero: no condition
-	If    []Check // conditions on rows
-	Do    []Op
+	// Type is the digest of the writer's RowType. Zero means that the command does not depend on the schema.
+	Type uint64
+	// Since requires that the collection has not changed after this position; see [Replica.Since]. Zero means no
+	// condition.
+	Since uint64
+	// If holds conditions on individual rows.
+	If []Check
+	Do []Op
 
-	// History is a further condition of a command with Since: the command is in the log of this history, see
-	// [History.Of]. Zero: no condition. It needs V3.
+	// History additionally requires that a command with Since is in the log of this history; see [History.Of]. Zero
+	// means no condition. It requires V3.
 	History uint64
 
-	// Turn is the place of the caller in the line of those who try until a command has an effect: lower ones are first, see
-	// [NewTurn]. Zero: it is not in the line. Without operations the command gives the place up, and the answer has the
-	// Token that the caller was granted, if it was the latest. Programs with version 2 do not have the field.
+	// Turn is the caller's position in the wait queue. Lower turns go first; see [NewTurn]. Zero means that the command
+	// bypasses the wait queue. A command with a Turn and no operations leaves the wait queue; its result has the latest
+	// granted token if that token was granted to the caller. Version 2 replicas do not have this field.
 	Turn uint64
 
-	// V3 is set if the command needs what version 3 of the replica does: later actions, see [Action], and values that
-	// keep what the writer's type lacks, see [Replica.over]. Lists have a capacity then, too. Programs with version 2 do
-	// not have the field. The group refuses such a command with groups.ErrNotKnownYet until all members know it, so no
-	// member executes it in another way. A later version that adds to the replica adds another field.
+	// V3 is set if the command needs version 3 of the replica: the actions after lastV2, the preservation of fields
+	// that the writer's type lacks (see [Replica.preserveFields]), and the capacity of lists. Version 2 replicas do not
+	// have this field. The group rejects such a command with groups.ErrNotKnownYet until all members support it, so no
+	// member executes it differently. A later version must add another field.
 	V3 bool
 }
 
-// NewCommand returns a command for operations of rows with a type, see [Command.Type].
+// NewCommand returns a command with the operations and sets V3 if they need it. typ is the [Command.Type].
 func NewCommand(typ uint64, ops ...Op) Command {
 	c := Command{Type: typ, Do: ops}
 	for i := range ops {
@@ -85,7 +91,7 @@ func NewCommand(typ uint64, ops ...Op) Command {
 	return c
 }
 
-// writes reports whether an operation may put a value in place of another one.
+// overwrites reports whether an action may replace an existing value.
 func (a Action) writes() bool {
 	switch a {
 	case Put, Insert, Replace, Push, Revalue:
@@ -95,8 +101,8 @@ func (a Action) writes() bool {
 	}
 }
 
-// Older returns what does nearly the same for programs with version 2 of the replica. The result is false if there is
-// nothing like it.
+// Downgrade returns the closest equivalent of the command for version 2 replicas. It returns false if there is no
+// equivalent, or if the command needs no downgrade.
 func (c *Command) Older() (Command, bool) {
 	old := *c
 	old.V3, old.History, old.Turn = false, 0, 0
@@ -116,11 +122,16 @@ func (c *Command) Older() (Command, bool) {
 
 // Check is a condition on a row.
 type Check struct {
-	Key   Text
-	Value *Text // the expected value; nil: there must be no such row
+	Key Text
+	// Value is the expected value. If it is nil, the row must not exist.
+	Value *Text
 }
 
-// Op is an operation. The comment of its [Action] lists the fields that it uses.
+// Op is an operation. Each [Action] lists the fields that it uses. The field names are part of the codec's description
+// and must not change.
+//
+// The meaning of At and With depends on the action. Do not use them directly; use the constructors and accessors in
+// op.go.
 type Op struct {
 	Act   Action
 	Key   Text
@@ -128,13 +139,13 @@ type Op struct {
 	Value Text
 	At    uint64
 	With  uint64
-	TTL   int64 // nanoseconds until the row expires; zero: never
+	// TTL is the time to live of a row, a lease or a delay, in nanoseconds. Zero means that a row never expires.
+	TTL int64
 }
 
-// Size returns the length of the operation's texts in bytes.
+// Size returns the total length of the operation's strings in bytes.
 func (o *Op) Size() int { return len(o.Key) + len(o.To) + len(o.Value) }
 
-// operation is an Op with plain strings.
 type operation struct {
 	act            Action
 	key, to, value string
@@ -146,7 +157,7 @@ func (o *Op) plain() operation {
 	return operation{o.Act, string(o.Key), string(o.To), string(o.Value), o.At, o.With, o.TTL}
 }
 
-// Text is an immutable byte sequence. Package codec requires strings to be UTF-8; a Text may have any bytes.
+// Text is an immutable byte sequence. Package codec requires strings to be UTF-8, but a Text may contain any bytes.
 type Text string
 
 // AppendBinary implements encoding.BinaryAppender.
@@ -161,35 +172,35 @@ func (t *Text) UnmarshalBinary(src []byte) error {
 // Problem is the reason why a command had no effect.
 type Problem uint8
 
-// The problems.
+// The reasons for a command to have no effect.
 const (
 	None         Problem = iota
-	UnknownTypes         // the schema does not have Command.Type: declare it and retry
+	UnknownTypes         // the schema lacks Command.Type; declare it and retry
 	Changed              // the collection has changed after Command.Since
-	Differs              // a Check does not hold: the answer has the existing value
-	OtherTypes           // the types of a Declare do not fit the schema, see Schema.Misfit
-	ManyTypes            // the schema has no room for the type of a Declare
-	Unfit                // the program that wants to remove or change a row cannot hold its value
-	Waits                // another caller has its turn before, see Command.Turn
-	NotNumbers           // of Add: the values cannot be added
-	Overflow             // of Add: the sum does not fit the type
+	Differs              // a Check failed; the result has the existing value
+	OtherTypes           // the types of a Declare are incompatible; see Schema.CheckTypes
+	ManyTypes            // the schema has no room for the types of a Declare
+	Unfit                // the writer's type cannot hold the value that it would remove or change
+	Waits                // another caller is ahead in the wait queue; see Command.Turn
+	NotNumbers           // the values of an Add are not numbers
+	Overflow             // the sum of an Add does not fit the type
 )
 
-// Answer is the result of a command. After several operations, only the counts are meaningful.
+// Result is the result of a command. For a command with several operations, only the counts are meaningful.
 type Answer struct {
 	Problem Problem
-	OK      bool   // there was a row before; for lists: the position was in range
-	Value   Value  // of the row before
-	Key     string // of a popped row
-	Rank    string // priority of a popped row
+	OK      bool   // the row existed; for lists, the index was in range
+	Value   Value  // previous value of the row
+	Key     string // key of a popped or claimed row
+	Rank    string // priority of a popped or claimed row
 	Count   int    // number of rows that were added, changed or removed
 	Added   int    // number of rows that were added
-	Evicted bool   // a full queue has evicted a row in the operation that pushed it
-	Token   uint64 // the granted token, or that of a Take; zero: none
-	Turn    uint64 // of a command that gives places up: who was granted Token
+	Evicted bool   // a full queue evicted a row in the operation that pushed it
+	Token   uint64 // token of a Grant or a Claim; zero if there is none
+	Turn    uint64 // when leaving the wait queue: the turn that was granted Token
 }
 
-// Lost reports whether a command had no effect because another one was faster.
+// Conflicted reports whether the command had no effect because of a concurrent command.
 func (a *Answer) Lost() bool {
 	return a.Problem == Changed || a.Problem == Differs || a.Problem == Waits
 }

@@ -6,27 +6,29 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// History is the history of the group that a collection is part of. A version names a write in one history only: two
-// histories can have other writes at the same version. It is not part of the state, since members learn of it at
-// different times. It is immutable.
+// History identifies the Raft history that a collection belongs to. A version identifies a write only within one
+// history, because two histories can have different writes at the same version. History is not part of the replicated
+// state, since members learn of it at different times. It is immutable.
 type History struct {
 	name  uint64
 	forks []Fork
 }
 
-// Fork is a history that another one continues.
+// Fork is an ancestor of a history.
 type Fork struct {
-	History  string
-	Commands uint64 // versions up to here were taken over
-	Lossy    bool   // what members have seen at some of these versions may not have been
+	History string
+	// Commands is the last version that the descendant inherited.
+	Commands uint64
+	// Lossy reports that members may have seen writes up to that version that the descendant did not inherit.
+	Lossy bool
 
 	name uint64
 }
 
-// forksMost is how many forks a history knows. The farthest are forgotten.
+// maxForks is the number of ancestors that a history remembers. The oldest are forgotten.
 const forksMost = 64
 
-// NewHistory returns a history that continues others, the nearest first.
+// NewHistory returns a history with the given ancestors, nearest first.
 func NewHistory(name string, from []Fork) *History {
 	h := &History{name: historyNumber(name), forks: from}
 	for i := range from {
@@ -35,13 +37,14 @@ func NewHistory(name string, from []Fork) *History {
 	return h
 }
 
-// historyNumber returns a number that stands for the name of a history. It is never zero.
+// historyNumber hashes the name of a history. It never returns zero.
 func historyNumber(name string) uint64 {
 	sum := blake3.Sum256([]byte(name))
 	return binary.BigEndian.Uint64(sum[:8]) | 1
 }
 
-// Number returns the number for [Command.History]. If the history is not known, it is that of no history.
+// Number returns the value for [Command.History]. For an unknown (nil) history, it returns a number that matches no
+// history.
 func (h *History) Number() uint64 {
 	if h == nil {
 		return 1
@@ -49,8 +52,8 @@ func (h *History) Number() uint64 {
 	return h.name
 }
 
-// Of returns the number of the history in which the command with a version was first put into the log. It is the same
-// on all members, whichever later history they have joined. It is zero if it is not known.
+// Of returns the number of the history that first logged the command with a version, or zero if that is unknown. The
+// number is the same on all members, regardless of which later history they have joined.
 func (h *History) Of(version uint64) uint64 {
 	if h == nil {
 		return 0
@@ -63,24 +66,24 @@ func (h *History) Of(version uint64) uint64 {
 		name = h.forks[i].name
 	}
 	if len(h.forks) >= forksMost {
-		return 0 // it may be one that is forgotten
+		return 0 // it may belong to a forgotten ancestor
 	}
 	return name
 }
 
-// A position is a version with a mark of its history:
+// A position is a version with a mark that identifies its history:
 //
-//	20 bits  mark; zero: a plain version
-//	1 bit    set; programs with version 2 of the replica made the mark of something else, and did not set it
+//	20 bits  mark; zero means a plain version
+//	1 bit    always set; version 2 replicas derived the mark differently and left this bit clear
 //	43 bits  version
 const (
 	markShift  = 44
-	markMost   = 1<<(64-markShift) - 2 // the next one is that of NoPosition
+	markMost   = 1<<(64-markShift) - 2 // the next mark is reserved for NoPosition
 	markedBit  = 1 << (markShift - 1)
 	versionMax = markedBit - 1
 )
 
-// NoPosition is a position of no history.
+// NoPosition is a position that belongs to no history.
 const NoPosition = 1<<64 - 1
 
 func mark(name uint64) uint64 { return name%markMost + 1 }
@@ -96,8 +99,9 @@ func (h *History) Position(version uint64) uint64 {
 	return mark(h.name)<<markShift | markedBit | version
 }
 
-// version returns the version of a position. The result is false if it is of another history, unless that has the same
-// changes up to there. Before the first command the history is not known, and every position is taken for one of it.
+// version returns the version of a position. It returns false if the position belongs to another history, unless that
+// history is an ancestor with the same changes up to the position. Before the first command the history is unknown, and
+// every position is assumed to belong to it.
 func (h *History) version(position uint64) (uint64, bool) {
 	m, version := position>>markShift, position&versionMax
 	switch {

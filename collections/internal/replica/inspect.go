@@ -8,24 +8,24 @@ import (
 // The functions in this file only read the state. A node uses them to choose commands that every released replica
 // applies in the same way.
 
-// TopRank is higher than every encoded priority. A command gives it to a row so that the following Take selects that
-// row, and then sets the real priority. No row has it between commands.
+// TopPriority is higher than every encoded priority. A command assigns it to a row so that the following Claim selects
+// that row, and then sets the real priority. No row has it between commands.
 var TopRank = Text(strings.Repeat("\xff", 16))
 
-// Overfull reports whether a list has more elements than its capacity. Only commands without [Command.V3] cause that, and
-// an Insert with V3 would remove all the excess elements.
+// Overfull reports whether a list exceeds its capacity. Only commands without [Command.V3] cause that, and an Insert
+// with V3 would remove all excess elements.
 func (r *Replica) Overfull() bool {
 	return r.kind == KindList && r.schema.Bound > 0 && uint64(r.Len()) > r.schema.Bound
 }
 
-// Readable reports whether a program whose types have a digest can decode a stored value.
+// Readable reports whether a program whose types have the given digest can decode a stored value.
 func (r *Replica) Readable(v Value, digest uint64) bool {
 	var ignored Answer
 	return r.schema.fits(v, r.schema.find(digest), &ignored)
 }
 
-// Takeable is [Queue.Available] for a program whose types have a digest. It counts only the rows that the program can
-// decode, and at most limit of them. unreadable reports whether it has found other rows.
+// Claimable is like [Queue.Available], but counts only the rows that the types with the given digest can decode, up to
+// limit. unreadable reports whether it found other rows.
 func (r *Replica) Takeable(now int64, digest uint64, limit int) (n int, next int64, unreadable bool) {
 	q := r.Queue()
 	if n, next = q.Available(now); len(r.schema.Types) < 2 {
@@ -52,7 +52,8 @@ func (r *Replica) Takeable(now int64, digest uint64, limit int) (n int, next int
 	return min(n, limit), next, unreadable
 }
 
-// Blocking returns the number of ready rows that Take would select before the first one that a program can decode.
+// Blocking returns the number of ready rows that Claim would select before the first row that the given types can
+// decode.
 func (r *Replica) Blocking(digest uint64) (n int) {
 	q := r.Queue()
 	for key := range takeOrder(q.available()) {
@@ -64,7 +65,7 @@ func (r *Replica) Blocking(digest uint64) (n int) {
 	return n
 }
 
-// TakenSince returns the token and the key of each job whose latest Take was by a worker and after a log position.
+// ClaimedSince returns the token and key of each job whose latest claim was made by worker after a log position.
 func (q *Queue) TakenSince(worker string, since At) iter.Seq2[uint64, string] {
 	return func(yield func(uint64, string) bool) {
 		q.keys.Scan(func(key string, p place) bool {
@@ -74,7 +75,7 @@ func (q *Queue) TakenSince(worker string, since At) iter.Seq2[uint64, string] {
 	}
 }
 
-// protected reports whether a row must not be evicted at a time: a worker has it, or it is a dead letter.
+// protected reports whether a row must not be evicted at the given time, because it is a taken or failed job.
 func (p place) protected(now int64) bool {
 	if p.job == nil {
 		return false
@@ -84,7 +85,7 @@ func (p place) protected(now int64) bool {
 }
 
 // evictionOrder returns the rows in the order in which a full queue evicts them: from the lowest priority to the
-// highest, and the latest first within a priority.
+// highest, and newest first within a priority.
 func (q *Queue) evictionOrder() iter.Seq2[string, place] {
 	return func(yield func(string, place) bool) {
 		first, _, ok := q.order.Min()
@@ -108,20 +109,20 @@ func (q *Queue) evictionOrder() iter.Seq2[string, place] {
 	}
 }
 
-// Admission is how a new row gets into a queue without evicting a taken or failed job.
+// Admission describes how to add a row to a queue without evicting a taken or failed job.
 type Admission uint8
 
-// The admissions. A waiting row is one that is ready or delayed.
+// The admission decisions. A waiting row is a ready or delayed row.
 const (
 	Admit     Admission = iota // there is room, or the Push evicts a waiting row
 	SelfEvict                  // the Push evicts the new row
-	Displace                   // a waiting row has to be deleted before the Push
-	Drop                       // the new row is the lowest waiting row, but the Push would evict a protected one
+	Displace                   // a waiting row must be deleted before the Push
+	Drop                       // the new row is the lowest waiting row, but the Push would evict a protected row
 	Full                       // the queue is full and no row is waiting
 )
 
-// Admission returns how a row with a key and a priority gets into the queue at a time. For [Displace], victim is the key
-// of the row to delete.
+// Admission decides how to add a row to the queue at the given time. For [Displace], victim is the key of the row to
+// delete.
 func (r *Replica) Admission(key, rank string, now int64) (a Admission, victim string) {
 	q := r.Queue()
 	if _, replaces := q.keys.Get(key); replaces || r.schema.Bound == 0 || uint64(q.Len()) < r.schema.Bound {
@@ -148,8 +149,9 @@ func (r *Replica) Admission(key, rank string, now int64) (a Admission, victim st
 	return Full, ""
 }
 
-// NeedsAdmission reports whether n new rows with priorities up to rank need [Replica.Admission], because pushing them
-// could evict a protected job or find no waiting row. margin is the number of other pushes that may be applied first.
+// NeedsAdmission reports whether n new rows with priorities up to priority need [Replica.Admission], because pushing
+// them could evict a protected job or find no waiting row. margin is the number of other pushes that may be applied
+// first.
 func (r *Replica) NeedsAdmission(rank string, n, margin int) bool {
 	q, bound := r.Queue(), r.schema.Bound
 	protected := q.jobs.in[JobTaken] + q.jobs.in[JobFailed]
@@ -157,7 +159,7 @@ func (r *Replica) NeedsAdmission(rank string, n, margin int) bool {
 	switch {
 	case bound == 0:
 		return false
-	case protected == 0: // a worker may be taking the first row, which is evicted last
+	case protected == 0: // a worker may be claiming the first row, which is evicted last
 		return bound <= uint64(n)
 	case protected == q.Len() && room < uint64(n):
 		return true

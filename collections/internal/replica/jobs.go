@@ -9,30 +9,36 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// JobState says whether a row of a queue can be taken.
+// JobState is the state of a queue row as a job.
 type JobState uint8
 
-// The states. Their numbers are in stored states and must not change.
+// The job states. The numbers are stored in snapshots and must not change.
 const (
-	JobReady   JobState = iota // Take and the pops find the row
-	JobDelayed                 // it becomes ready at Job.Until
-	JobTaken                   // a worker has it; it becomes ready again at Job.Until
-	JobFailed                  // it was taken Job.Limit times without a Finish; only Retry makes it ready
+	JobReady   JobState = iota // available to Claim, PopMin and PopMax
+	JobDelayed                 // becomes ready at Job.Until
+	JobTaken                   // claimed by a worker; the lease expires at Job.Until
+	JobFailed                  // claimed Job.MaxAttempts times without a Complete; only Retry makes it ready
 
 	jobStates
 )
 
-// Job is what a queue knows of a row that was taken, is not due, or has failed. It is immutable.
+// Job is the job state of a queue row. The zero value is a ready row that was never claimed. A stored Job is immutable.
 type Job struct {
-	State    JobState
-	Attempts uint64 // how often the row was taken
-	Limit    uint64 // attempts after which the row has failed, as the latest Take said; zero: none
-	Until    int64  // of delayed and taken rows: the group's time in nanoseconds since 1970
-	Token    uint64 // names the latest Take; zero: the row was given back since, or never taken
-	Worker   string // who took it last
+	State JobState
+	// Attempts is the number of times that the row was claimed.
+	Attempts uint64
+	// MaxAttempts is the attempt limit of the latest Claim. Zero means no limit.
+	Limit uint64
+	// Until is when the delay or lease expires on the group's clock, in Unix nanoseconds. It is zero for ready and
+	// failed rows.
+	Until int64
+	// Token identifies the latest Claim. It is zero if the row was never claimed or has been released since.
+	Token uint64
+	// Worker is the name of the node that last claimed the row.
+	Worker string
 }
 
-// At returns the job as it is at a time, which may be later than that of the last command.
+// AsOf returns the job's state at a time, which may be later than the last command.
 func (j Job) At(now int64) Job {
 	if (j.State == JobDelayed || j.State == JobTaken) && j.Until <= now {
 		j.State, j.Until = j.again(), 0
@@ -40,7 +46,7 @@ func (j Job) At(now int64) Job {
 	return j
 }
 
-// again returns the state after a try that did not finish the row, or after a delay.
+// nextState returns the state after an unsuccessful attempt or after a delay.
 func (j *Job) again() JobState {
 	if j.Limit > 0 && j.Attempts >= j.Limit {
 		return JobFailed
@@ -48,15 +54,19 @@ func (j *Job) again() JobState {
 	return JobReady
 }
 
-// jobs is the part of a queue that tells which rows can be taken. It is empty while all rows can.
+// jobIndex tracks which rows of a queue can be claimed. It is the zero value while no row has a Job.
 type jobs struct {
-	count int                         // rows with a Job
-	in    [jobStates]int              // those, by state
-	ready *btree.Map[string, string]  // the rows of Queue.order that can be taken; nil: all
-	due   btree.Map[string, struct{}] // dueKey of the rows that become ready by themselves
+	// count is the number of rows with a Job.
+	count int
+	// byState counts those rows by state.
+	in [jobStates]int
+	// ready is the subset of Queue.order that can be claimed. Nil means all rows.
+	ready *btree.Map[string, string]
+	// due holds the dueKey of each delayed or taken row.
+	due btree.Map[string, struct{}]
 }
 
-// available returns the rows that can be taken, in the form of Queue.order.
+// available returns the rows that can be claimed, in the form of Queue.order.
 func (q *Queue) available() *btree.Map[string, string] {
 	if q.jobs.ready != nil {
 		return q.jobs.ready
@@ -64,8 +74,8 @@ func (q *Queue) available() *btree.Map[string, string] {
 	return &q.order
 }
 
-// Available returns the number of rows that can be taken at a time, and when the next one becomes ready after that: zero
-// if none does by itself.
+// Available returns the number of rows that can be claimed at now, and the next time at which a delay or lease expires.
+// next is zero if there is no such time.
 func (q *Queue) Available(now int64) (n int, next int64) {
 	n = q.available().Len()
 	q.jobs.due.Scan(func(k string, _ struct{}) bool {
@@ -99,7 +109,7 @@ func (q *Queue) States(now int64) [jobStates]int {
 	return n
 }
 
-// Jobs returns the rows from the highest priority to the lowest, with what is known of them as jobs.
+// Jobs returns the rows and their job states, from the highest priority to the lowest.
 func (q *Queue) Jobs() iter.Seq2[Row, Job] {
 	return func(yield func(Row, Job) bool) {
 		for row := range q.Descend() {
@@ -110,7 +120,7 @@ func (q *Queue) Jobs() iter.Seq2[Row, Job] {
 	}
 }
 
-// Job returns what is known of the row with a key as a job.
+// Job returns the job state of the row with a key.
 func (q *Queue) Job(key string) Job {
 	if p, _ := q.keys.Get(key); p.job != nil {
 		return *p.job
@@ -118,7 +128,7 @@ func (q *Queue) Job(key string) Job {
 	return Job{}
 }
 
-// link adds a row, which must be in keys already, to the orders.
+// link adds a row to the priority order and the job index. The row must already be in q.keys.
 func (q *Queue) link(key string, p place) {
 	q.order.Set(p.text(), key)
 	if p.job == nil {
@@ -142,7 +152,7 @@ func (q *Queue) link(key string, p place) {
 	}
 }
 
-// unlink removes a row from the orders.
+// unlink removes a row from the priority order and the job index.
 func (q *Queue) unlink(key string, p place) {
 	q.order.Delete(p.text())
 	if q.jobs.ready != nil {
@@ -160,8 +170,8 @@ func (q *Queue) unlink(key string, p place) {
 	}
 }
 
-// alter replaces what is known of a row as a job. That changes the answers of later operations, so it counts as a
-// change of the collection, though it is none of the rows.
+// setJob replaces the job state of a row. This affects the results of later operations, so it counts as a change of the
+// collection for Command.Since, although it emits no Change.
 func (q *Queue) alter(r *Replica, key string, p place, j Job) {
 	q.unlink(key, p)
 	p.job = &j
@@ -173,7 +183,7 @@ func (q *Queue) alter(r *Replica, key string, p place, j Job) {
 	r.changed = r.at.Version
 }
 
-// doJob executes the operations on jobs.
+// applyJobOp executes an operation on a job.
 func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	if op.act == Take {
 		q.takeJob(r, op, typ, a)
@@ -202,7 +212,7 @@ func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 		q.alter(r, op.key, p, j)
 	case Return:
 		j.Token = 0
-		if op.at != 0 && j.Attempts > 0 { // the worker never had it
+		if op.at != 0 && j.Attempts > 0 {
 			j.Attempts--
 		}
 		j.State, j.Until = j.again(), 0
@@ -216,7 +226,7 @@ func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	}
 }
 
-// takeJob gives the first ready row of the highest priority to a worker.
+// claim assigns the oldest ready row of the highest priority to a worker.
 func (q *Queue) takeJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	key, ok := highest(q.available())
 	if !ok {
@@ -235,7 +245,7 @@ func (q *Queue) takeJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	a.OK, a.Value, a.Key, a.Rank, a.Token, a.Count = true, p.Value, key, p.rank, j.Token, int(min(j.Attempts, math.MaxInt))
 }
 
-// expire makes the rows ready whose delay or lease is over.
+// expire updates the jobs whose delay or lease has expired.
 func (q *Queue) expire(r *Replica, now int64) {
 	for {
 		k, _, ok := q.jobs.due.Min()
@@ -248,17 +258,17 @@ func (q *Queue) expire(r *Replica, now int64) {
 	}
 }
 
-// after returns the group's time in d nanoseconds, at least one from now.
+// deadline returns the group's time d nanoseconds from now, and at least one nanosecond from now.
 func (r *Replica) after(d int64) int64 {
 	now := max(r.at.Time, 0)
 	return now + min(max(d, 1), math.MaxInt64-1-now)
 }
 
-// ticket returns a number that names a Take. Another history of the collection may have a Take at the same version, but
-// hardly in the same millisecond too.
+// newClaimToken returns a number that identifies a Claim. Another history may have a Claim at the same version, but is
+// unlikely to have it in the same millisecond.
 func (r *Replica) ticket() uint64 { return tokenAt(At{r.at.Version + r.step, r.at.Time}) }
 
-// A token has the group's time in milliseconds, followed by the lowest bits of the version.
+// A claim token consists of the group's time in milliseconds, followed by the low bits of the version.
 const (
 	versionBits = 22
 	versionMask = 1<<versionBits - 1
@@ -278,7 +288,7 @@ func tokenAfter(token uint64, at At) bool {
 	return ahead > 0 && ahead <= versionMask/2
 }
 
-// jobFields is what is known of rows as jobs. It follows the rows.
+// jobFields reads or writes the job states, which follow the rows in a snapshot.
 func (q *Queue) jobFields(c *wirefmt.Cursor) {
 	type row struct {
 		key string
@@ -300,7 +310,7 @@ func (q *Queue) jobFields(c *wirefmt.Cursor) {
 		p, ok := q.keys.Get(r.key)
 		timed := r.State == JobDelayed || r.State == JobTaken
 		if !ok || q.jobs.count > 0 && r.key <= last || r.State >= jobStates || r.Job == (Job{}) || timed != (r.Until > 0) {
-			c.Fail("the job %q", r.key)
+			c.Fail("invalid job %q", r.key)
 			return
 		}
 		last = r.key

@@ -7,23 +7,24 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// Programs with different versions of the value type write the same rows while a new version is rolled out. A write must
-// not remove fields that the writer's type does not have. So a command with V3 takes them over from the value that it
-// replaces: that of the same key or position, or of a row that the command has removed before.
+// During a rolling upgrade, programs with different versions of the value type write the same rows. A write must not
+// drop fields that the writer's type lacks. A command with V3 therefore copies those fields from the value that it
+// replaces: the value at the same key or index, or a value that the same command removed earlier.
 
-// left is a value that the current command has removed.
+// removedValue is a value that the current command has removed.
 type left struct {
 	key string // empty in lists
 	Value
 }
 
-// removedMost is how many of the rows that a command removes it looks for.
+// maxRemoved is the number of removed values that a command remembers.
 const removedMost = 64
 
-// keeps reports whether a write may have to take over what its value lacks.
+// preservesFields reports whether the current command may need to preserve unknown fields.
 func (r *Replica) keeps() bool { return r.v3 && len(r.schema.Types) > 1 }
 
-// over returns the value to store where a command writes now in place of old. old has no type if there is no value.
+// preserveFields returns the value to store when a command replaces old with next. old.Type is zero if there is no
+// previous value.
 func (r *Replica) over(key string, old, now Value) Value {
 	if !r.keeps() || now.Type == 0 {
 		return now
@@ -41,8 +42,8 @@ func (r *Replica) over(key string, old, now Value) Value {
 	return r.schema.keep(old, now)
 }
 
-// keep returns now with what old has and the type of now has no place for. The result has a type that has a place for
-// all. If there is none, it is now.
+// mergeFields returns next, extended by the fields of old that the type of next cannot hold. The result has a type that
+// can hold all fields. If the schema has no such type, mergeFields returns next unchanged.
 func (s *Schema) keep(old, now Value) Value {
 	was, own := s.Type(old.Type), s.Type(now.Type)
 	if seen := relationOf(was, own); old.Type == now.Type || seen.err != nil || seen.fits(old.Data) {
@@ -51,7 +52,7 @@ func (s *Schema) keep(old, now Value) Value {
 	for i := len(s.Types); i >= 0; i-- {
 		typ := uint16(i)
 		if i == len(s.Types) {
-			typ = old.Type // first
+			typ = old.Type // try the old type first
 		} else if typ++; typ == old.Type || typ == now.Type {
 			continue
 		}
@@ -78,18 +79,18 @@ func (s *Schema) keep(old, now Value) Value {
 	return now
 }
 
-// relation is how values of one type become values of another one.
+// conversion converts values from one type to another.
 type relation struct {
 	compare *codec.Comparison
 	convert *codec.Converter
-	merge   *codec.Merger // nil if there is none, although values can be converted
-	err     error         // the types have nothing in common
+	merge   *codec.Merger // nil if values can be converted but not merged
+	err     error         // set if the types are incompatible
 }
 
-// fits reports whether the other type can hold all of a value.
+// fits reports whether the target type can hold a value without loss.
 func (r *relation) fits(data string) bool { return r.compare.Check([]byte(data)) == nil }
 
-// relations holds the relations of pairs of types, which take longer to make than to use.
+// conversions caches conversions by pair of types, because building a conversion is slower than using it.
 var relations struct {
 	sync.Mutex
 	of map[[2]string]*relation

@@ -9,41 +9,50 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// A caller of Update, Tx or Acquire sends a command until it has an effect. When another caller was faster, the next
-// command has a Turn, and its caller a place in the line of the collection. Commands with a Turn that depend on the same
-// rows take effect in the order of their turns, so no caller loses for ever because its node is further from the leader.
+// Update, Tx and Acquire retry a command until it succeeds. After a conflict, the next command carries a Turn, which
+// puts its caller into the collection's wait queue. Commands with a Turn that depend on the same rows are executed in
+// the order of their turns, so a caller does not starve because its node is far from the leader.
 //
-// Commands without a Turn pass the line by. So those callers look at the line first, and join it if it holds a caller who
-// waits for the same rows.
+// Commands without a Turn bypass the wait queue. Callers therefore check the wait queue first, and join it if another
+// caller is waiting for the same rows.
 
-// waiter is a caller in the line.
+// waiter is a caller in the wait queue.
 type waiter struct {
-	turn  uint64   // see Command.Turn
-	wants []uint64 // hashes of the keys of the rows that its commands depend on; none: all rows
-	asked int64    // group's time at which a caller behind it asked whether it is still there; zero: none has since it was
+	// turn is the caller's Command.Turn.
+	turn uint64
+	// deps holds the key hashes of the rows that the caller's command depends on. Empty means all rows.
+	wants []uint64
+	// probedAt is the group's time, in Unix nanoseconds, at which a later caller probed this waiter. Zero means that no
+	// probe is outstanding.
+	asked int64
 }
 
-// granted is the latest grant to a caller with a Turn. It is no part of the state: a copy that was restored does not know
-// it until the next.
+// lastGrant is the latest grant to a caller with a Turn. It is not stored in snapshots, so a restored replica does not
+// know it until the next grant.
 type granted struct{ turn, token uint64 }
 
-// tokenMost bounds what a caller can ask tokens to be higher than, so that there is always a higher one. Tokens are made of
-// the group's time and stay far below it.
+// maxTokenFloor limits the token floor that a caller can request, so that a higher token always exists. Tokens are
+// derived from the group's time and stay far below it.
 const tokenMost = 1 << 63
 
 const (
-	lineMost  = 4096                          // callers in the line; further ones have no place, and try from time to time
-	wantsMost = 16                            // keys of a waiter; with more it depends on all rows
-	silence   = int64(400 * time.Millisecond) // a waiter that was asked so long ago loses its place, see heldUp
+	// maxWaiters limits the length of the wait queue. Further callers are not queued and retry periodically.
+	lineMost = 4096
+	// maxDeps limits the keys of a waiter. A waiter with more keys depends on all rows.
+	wantsMost = 16
+	// probeTimeout is how long a probed handle has to respond before its waiters are removed; see probeWaiters.
+	silence = int64(400 * time.Millisecond)
 
-	handleBits = 12 // the lowest bits of a Turn, which all callers of a handle share
+	// handleBits is the number of low bits of a Turn that identify the caller's handle.
+	handleBits = 12
 )
 
-// NewTurn returns the Turn of a caller that began to wait at a time in microseconds since 1970. handle is a random number
-// of its handle. The result is not zero. With time zero it stands for all callers of the handle, if they give up.
+// NewTurn returns the Turn of a caller that started waiting at micros, in Unix microseconds. handle is the random
+// number of its handle. The result is never zero. A Turn with micros zero is a wildcard that removes all callers of the
+// handle from the wait queue.
 func NewTurn(micros, handle uint64) uint64 { return micros<<handleBits | handle&(1<<handleBits-1) | 1 }
 
-// covers reports whether a Turn is another one, or stands for all callers of its handle.
+// covers reports whether turn equals other, or is the wildcard for the handle of other.
 func covers(turn, other uint64) bool {
 	return turn == other || turn>>handleBits == 0 && sameHandle(turn, other)
 }
@@ -52,7 +61,7 @@ func handleOf(turn uint64) uint64 { return turn & (1<<handleBits - 1) }
 
 func sameHandle(a, b uint64) bool { return handleOf(a) == handleOf(b) }
 
-// wants returns what a command depends on, see waiter.
+// deps returns the rows that a command depends on; see waiter.deps.
 func (c *Command) wants() []uint64 {
 	if c.Since != 0 || len(c.If) > wantsMost {
 		return nil
@@ -72,7 +81,7 @@ func (c *Command) wants() []uint64 {
 	return keys
 }
 
-// before reports whether a waiter is to have its turn before a command with a turn and these wants.
+// precedes reports whether the waiter must go before a command with the given turn and dependencies.
 func (w *waiter) before(turn uint64, wants []uint64) bool {
 	if turn != 0 && w.turn >= turn {
 		return false
@@ -80,26 +89,28 @@ func (w *waiter) before(turn uint64, wants []uint64) bool {
 	return len(w.wants) == 0 || len(wants) == 0 || slices.ContainsFunc(w.wants, func(k uint64) bool { return slices.Contains(wants, k) })
 }
 
-// Ahead is who is to have its turn before a command.
+// WaitStatus describes the waiters ahead of a command. Times are on the group's clock, in Unix nanoseconds.
 type Ahead struct {
-	First    uint64 // turn of the first caller, zero if there is none
-	Handles  int    // of how many handles such callers are
-	Deadline int64  // group's time from which the first one loses its place if another caller asks; zero: none has yet
+	// First is the turn of the first waiter ahead. Zero means that no waiter is ahead.
+	First uint64
+	// Handles is the number of distinct handles among the waiters ahead.
+	Handles int
+	// Deadline is the time from which another probe removes the first waiter. Zero means that it has not been probed.
+	Deadline int64
 
-	// Answer is the group's time at which the caller of the command is to send it again, to keep its place and those of
-	// its handle. Zero: it need not. Mostly the caller that was to have its turn has had it by then.
+	// RespondAt is when the caller must send its command again to answer a probe, so that its handle's waiters stay in
+	// the queue. Zero means that no response is needed. Usually the first waiter has proceeded by then.
 	Answer int64
 }
 
-// Before returns the callers in the line that are to have their turns before a command. Without a Turn, the command comes
-// last.
+// WaitStatus returns the waiters that must go before a command. A command without a Turn goes last.
 func (r *Replica) Before(c *Command) (a Ahead) {
 	if len(r.line) == 0 {
 		return a
 	}
 	wants := c.wants()
 	var seen []uint64
-	answers := c.Turn == 0 // another caller does, or there is no place to keep
+	answers := c.Turn == 0 // set if no response is needed or another caller responds
 	for i := range r.line {
 		w := &r.line[i]
 		if !answers && w.asked != 0 && sameHandle(w.turn, c.Turn) {
@@ -124,7 +135,7 @@ func (r *Replica) Before(c *Command) (a Ahead) {
 	return a
 }
 
-// takeTurn executes a command with a Turn, unless another caller is to have its turn before.
+// executeInTurn executes a command with a Turn, unless another caller must go first.
 func (r *Replica) takeTurn(c *Command) Answer {
 	if len(c.Do) == 0 {
 		r.leave(c.Turn)
@@ -158,11 +169,11 @@ func (r *Replica) taken(key Text) bool {
 	return taken
 }
 
-// heldUp reports whether waiters are to have their turns before a command, and asks all of them whether they are still
-// there. A handle has to answer with any command of a waiter. If it has been silent for too long its callers lose their
-// places, since its node is probably gone. So callers that have died delay the others only once, however many they are.
+// probeWaiters reports whether any waiter must go before a command, and probes all such waiters. A handle responds to a
+// probe with any command of one of its waiters. If it does not respond within probeTimeout, its node has probably
+// failed, and all of its waiters are removed. Any number of crashed callers therefore delays the others only once.
 func (r *Replica) heldUp(turn uint64, wants []uint64) bool {
-	var gone map[uint64]bool // handles
+	var gone map[uint64]bool // handles that timed out
 	held, ask := false, false
 	for i := range r.line {
 		w := &r.line[i]
@@ -194,10 +205,10 @@ func (r *Replica) heldUp(turn uint64, wants []uint64) bool {
 	return held
 }
 
-// enter gives a caller a place in the line, or notes that it and its handle are still there.
+// addWaiter adds a caller to the wait queue or updates its entry, and clears the outstanding probes of its handle.
 func (r *Replica) enter(w waiter) {
 	i, found := slices.BinarySearchFunc(r.line, w.turn, func(o waiter, turn uint64) int { return cmp.Compare(o.turn, turn) })
-	line := slices.Clone(r.line) // copies of the replica share it
+	line := slices.Clone(r.line) // snapshots share the slice
 	switch {
 	case found:
 		line[i] = w
@@ -212,7 +223,8 @@ func (r *Replica) enter(w waiter) {
 	r.line = line
 }
 
-// leave removes a caller from the line. The next one may need some time to take its turn.
+// removeWaiter removes a caller from the wait queue. It clears all outstanding probes, because the next caller needs
+// time to proceed.
 func (r *Replica) leave(turn uint64) {
 	if len(r.line) == 0 {
 		return
@@ -223,7 +235,7 @@ func (r *Replica) leave(turn uint64) {
 	}
 }
 
-// lineFields is the line.
+// waitQueueFields reads or writes the wait queue.
 func (r *Replica) lineFields(c *wirefmt.Cursor) {
 	wirefmt.List(c, &r.line, lineMost, 3, func(w *waiter, c *wirefmt.Cursor) {
 		wirefmt.Uint(c, &w.turn)

@@ -43,7 +43,7 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		l.evict(r, at == 0 && n > 0)
 	case Remove:
 		if at == Last {
-			at = n - 1 // out of range if there is none
+			at = n - 1 // out of range if the list is empty
 		}
 		if at >= n || !r.schema.fits(l.values.Get(int(at)), typ, a) {
 			return
@@ -87,8 +87,8 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 	}
 }
 
-// evict removes elements beyond the capacity: the first ones, or the last ones after an insertion at the front. Programs
-// with version 2 do not know it.
+// evict removes elements beyond the capacity: from the front or, after an insertion at the front, from the back.
+// Commands without V3 evict nothing, as in version 2.
 func (l *List) evict(r *Replica, last bool) {
 	for r.v3 && r.schema.Bound > 0 && uint64(l.values.Len()) > r.schema.Bound {
 		at := 0

@@ -9,24 +9,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Queue holds rows with a key and a priority. Rows of equal priority are in the order of their arrival.
+// Queue holds rows with a key and a priority. Rows of equal priority are in FIFO order.
 type Queue struct {
 	keys  btree.Map[string, place]
-	order btree.Map[string, string] // place.text to key
+	order btree.Map[string, string] // maps queueItem.orderKey to the row's key
 	jobs  jobs
 }
 
-// place is a value with its position in the order of the queue.
+// queueItem is the value of a row and its position in the queue.
 type place struct {
 	Value
 	rank string
 	seq  uint64 // Replica.sequence of the operation that set the priority
-	job  *Job   // nil: the row is ready and was never taken
+	job  *Job   // nil if the row is ready and was never claimed
 }
 
 func (p place) text() string { return p.rank + string(binary.BigEndian.AppendUint64(nil, p.seq)) }
 
-// rankOf returns the priority in a place.text.
+// priorityOf returns the priority in a queueItem.orderKey.
 func rankOf(text string) string { return text[:len(text)-8] }
 
 func (q *Queue) len() int { return q.keys.Len() }
@@ -40,7 +40,7 @@ func (q *Queue) Get(key string) (Row, bool) {
 	return Row{Key: key, Rank: p.rank, Value: p.Value}, ok
 }
 
-// Min returns the first row of the lowest priority.
+// Min returns the oldest row of the lowest priority.
 func (q *Queue) Min() (Row, bool) {
 	_, key, ok := q.order.Min()
 	if !ok {
@@ -49,7 +49,7 @@ func (q *Queue) Min() (Row, bool) {
 	return q.Get(key)
 }
 
-// Max returns the first row of the highest priority.
+// Max returns the oldest row of the highest priority.
 func (q *Queue) Max() (Row, bool) {
 	key, ok := highest(&q.order)
 	if !ok {
@@ -58,7 +58,7 @@ func (q *Queue) Max() (Row, bool) {
 	return q.Get(key)
 }
 
-// highest returns the key of the first row of the highest priority.
+// highest returns the key of the oldest row of the highest priority.
 func highest(order *btree.Map[string, string]) (key string, ok bool) {
 	top, _, ok := order.Max()
 	if ok {
@@ -80,8 +80,7 @@ func (q *Queue) Ascend() iter.Seq[Row] {
 	}
 }
 
-// Descend returns the rows from the highest priority to the lowest. Rows of equal priority are in the order
-// of their arrival.
+// Descend returns the rows from the highest priority to the lowest. Rows of equal priority are in FIFO order.
 func (q *Queue) Descend() iter.Seq[Row] {
 	return func(yield func(Row) bool) {
 		for key := range takeOrder(&q.order) {
@@ -92,7 +91,7 @@ func (q *Queue) Descend() iter.Seq[Row] {
 	}
 }
 
-// takeOrder returns the keys in an order from the highest priority to the lowest, and by arrival within a priority.
+// claimOrder returns the keys in order from the highest priority to the lowest, and in FIFO order within a priority.
 func takeOrder(order *btree.Map[string, string]) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		top, _, ok := order.Max()
@@ -181,8 +180,8 @@ func (q *Queue) put(key string, p place) {
 	q.link(key, p)
 }
 
-// push adds a row or replaces the one with the same key. Then it evicts rows beyond the capacity: the latest
-// of the lowest priority.
+// push adds a row or replaces the row with the same key. It then evicts rows beyond the capacity, starting with the
+// newest row of the lowest priority.
 func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
 	old, had := q.keys.Get(op.key)
 	v = r.over(op.key, old.Value, v)
@@ -193,7 +192,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
 	if had {
 		q.unlink(op.key, old)
 		if old.rank == now.rank {
-			now.seq = old.seq // it keeps its place
+			now.seq = old.seq // the row keeps its position
 		}
 	} else {
 		a.Added++
@@ -210,7 +209,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
 	}
 }
 
-// least returns the key of the latest row of the lowest priority.
+// evictionCandidate returns the key of the newest row of the lowest priority.
 func (q *Queue) least() string {
 	first, key, _ := q.order.Min()
 	rank := rankOf(first)
@@ -221,7 +220,7 @@ func (q *Queue) least() string {
 	return key
 }
 
-// take removes the row with a key, if there is one.
+// remove removes the row with a key if it exists.
 func (q *Queue) take(r *Replica, key string, what What, a *Answer) {
 	p, ok := q.keys.Delete(key)
 	if !ok {
@@ -259,13 +258,13 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 		r.Value.fields(c)
 	}, func(r *row) {
 		if len(r.place) < 8 || r.place <= last {
-			c.Fail("the place %q after %q", r.place, last)
+			c.Fail("order key %q is invalid or not above %q", r.place, last)
 			return
 		}
 		last = r.place
 		p := place{Value: r.Value, rank: rankOf(r.place), seq: binary.BigEndian.Uint64([]byte(r.place[len(r.place)-8:]))}
 		if _, twice := q.keys.Set(r.key, p); twice {
-			c.Fail("the key %q twice", r.key)
+			c.Fail("duplicate key %q", r.key)
 		}
 		q.order.Load(r.place, r.key)
 	})

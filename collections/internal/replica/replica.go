@@ -1,9 +1,9 @@
-// Package replica implements the replicated state of a collection: its rows, the schema of their types, and
-// the latest changes.
+// Package replica implements the replicated state of a collection: its rows, the schema of their types, and the latest
+// changes.
 //
-// The package is pure: it has no clock, no goroutine and no I/O of its own. Replicas that apply the same
-// commands in the same order are equal. Keys, priorities and values are encoded; keys and priorities are in
-// the form of codec.Ordering, so that the order of their bytes is the order of the values.
+// The package is deterministic: it has no clock, goroutines or I/O. Replicas that apply the same commands in the same
+// order are equal. Keys, priorities and values are stored encoded. Keys and priorities use codec.Ordering, so their
+// byte order matches the order of the values.
 package replica
 
 import (
@@ -26,49 +26,55 @@ const (
 // Value is an encoded value.
 type Value struct {
 	Data string
-	Type uint16 // position in Schema.Types, from 1; zero: no value
+	Type uint16 // 1-based index into Schema.Types; zero means no value
 }
 
-// At is the position of a command in the group's log.
+// LogPosition is the position of a command in the group's log.
 type At struct {
 	Version uint64
-	Time    int64 // the group's time in nanoseconds since 1970; zero: not known
+	Time    int64 // the group's time in Unix nanoseconds; zero if unknown
 }
 
-// rows is the interface of the data structures.
+// rows is implemented by Table, List and Queue.
 type rows interface {
 	len() int
-	has(key string) (Value, bool)                        // lists have no keys
+	has(key string) (Value, bool)                        // always false for lists
 	do(r *Replica, op *operation, typ uint16, a *Answer) // executes op, whose value has the type typ
-	expire(r *Replica, now int64)                        // removes rows that expire at now or before
+	expire(r *Replica, now int64)                        // expires everything that is due at or before now
 	frozen() rows                                        // returns an immutable copy, in constant time
-	fields(c *wirefmt.Cursor)                            // reads into an empty structure
+	fields(c *wirefmt.Cursor)                            // writes the rows, or reads them into an empty structure
 }
 
 // Replica is the state of a collection. Apply must not be called concurrently with any method. The other
 // methods may be called concurrently with each other, except for Freeze and Restore.
 type Replica struct {
-	kind    Kind
-	at      At
-	begun   int64  // time of the first command; see Since
-	changed uint64 // version of the latest change
-	token   uint64 // the highest granted token
-	step    uint64 // number of completed operations of the current command
-	size    int64  // see Size
-	quota   int64  // see Quota
-	schema  Schema
-	rows    rows
-	line    []waiter // by turn; immutable, as copies share it
+	kind Kind
+	at   At
+	// createdAt is the time of the first command, in Unix nanoseconds; see Since.
+	begun int64
+	// changed is the version of the latest change.
+	changed uint64
+	// token is the highest granted fencing token.
+	token uint64
+	// step is the number of completed operations of the current command.
+	step   uint64
+	size   int64 // see Size
+	quota  int64 // see Quota
+	schema Schema
+	rows   rows
+	// waiters is the wait queue, ordered by turn. The slice is immutable, because snapshots share it.
+	line    []waiter
 	granted granted
 
 	changes Changes
-	history *History // nil until Continue
+	// history is nil until SetHistory is called.
+	history *History
 
-	// Scratch space of Apply, which saves two allocations for each command.
+	// The following fields are scratch space for Apply, which saves two allocations per command.
 	op      operation
 	answer  Answer
-	v3      bool   // of the command, see Command.V3
-	removed []left // by the command, if that matters
+	v3      bool   // Command.V3 of the current command
+	removed []left // values that the current command removed; see preserveFields
 
 	// Sink is called by Apply for each change, in order. It may be nil. It must not retain or modify the
 	// change.
@@ -86,18 +92,18 @@ func New(kind Kind) *Replica {
 	case KindQueue:
 		r.rows = new(Queue)
 	default:
-		panic("replica: unknown kind") // kinds are constants of the callers
+		panic("replica: unknown kind") // callers pass constants
 	}
 	return r
 }
 
-// Continue says of which history the collection is from now on. It does not change the state.
+// SetHistory sets the history that the collection belongs to. It does not change the replicated state.
 func (r *Replica) Continue(h *History) { r.history = h }
 
-// History returns the history that the collection is part of, nil if it is not known.
+// History returns the history that the collection belongs to, or nil if it is unknown.
 func (r *Replica) History() *History { return r.history }
 
-// At returns the log position of the last applied command.
+// Applied returns the log position of the last applied command.
 func (r *Replica) At() At { return r.at }
 
 // Changed returns the version of the latest change.
@@ -180,7 +186,7 @@ func (r *Replica) execute(c *Command) Answer {
 	return r.answer
 }
 
-// holds reports whether a condition holds. If not, the answer gets the existing value.
+// evalCheck reports whether a check holds. If it does not, the result receives the existing value.
 func (r *Replica) holds(c *Check, typ uint16, a *Answer) bool {
 	v, ok := r.rows.has(string(c.Key))
 	switch {
@@ -206,8 +212,9 @@ func (r *Replica) emit(c Change) {
 	}
 }
 
-// Since returns the [Command.Since] of a command that depends on all changes up to a version. It has the time of the
-// first command as a mark, which histories that began with the same command share; see Command.History.
+// Since returns the [Command.Since] of a command that depends on all changes up to a version. The time of the first
+// command serves as its mark. Histories that share their first command have the same mark, so Command.History tells
+// them apart.
 func (r *Replica) Since(version uint64) uint64 {
 	if r.begun == 0 {
 		return version
@@ -215,7 +222,7 @@ func (r *Replica) Since(version uint64) uint64 {
 	return (uint64(r.begun/1e6)%markMost+1)<<markShift | version
 }
 
-// changedSince reports whether the rows have changed since a command was made, or may have.
+// changedSince reports whether the rows may have changed since a command was created.
 func (r *Replica) changedSince(c *Command) bool {
 	if own := r.history.Of(r.at.Version); c.History != 0 && own != 0 && own != c.History {
 		return true
@@ -224,8 +231,8 @@ func (r *Replica) changedSince(c *Command) bool {
 	return r.changed > v || v != c.Since && r.begun != 0 && r.Since(v) != c.Since
 }
 
-// After returns the changes after a position. The caller must not modify them. The result is false if some of them
-// were dropped, or if the position is of another history.
+// ChangesAfter returns the changes after a position. The caller must not modify them. It returns false if some of them
+// were dropped, or if the position belongs to another history.
 func (r *Replica) After(position uint64) ([]Change, bool) {
 	v, ok := r.history.version(position)
 	if !ok {
@@ -234,7 +241,7 @@ func (r *Replica) After(position uint64) ([]Change, bool) {
 	return r.changes.after(v)
 }
 
-// Reaches reports whether the collection has come as far as a position of its history.
+// Reaches reports whether a position belongs to the replica's history and has been applied.
 func (r *Replica) Reaches(position uint64) bool {
 	v, ok := r.history.version(position)
 	return ok && v <= r.at.Version

@@ -12,26 +12,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// typesMost is the maximum number of value types in one collection. Each is one version of the type in a
-// program.
+// maxTypes is the maximum number of versions of the value type in one collection.
 const typesMost = 256
 
-// Schema holds the types of a collection's rows. The first writer sets the types of keys and priorities.
-// Later writers add versions of the value type, after they have checked that it fits.
+// Schema holds the types of a collection's rows. The first writer sets the key and priority types. Later writers can
+// add compatible versions of the value type.
 type Schema struct {
-	Key   string   // TypeText of the keys; empty for lists
-	Rank  string   // TypeText of the priorities; empty except for queues
-	Types []string // types of the values; Value.Type is a position from 1
-	Bound uint64   // capacity of a queue or a list; zero: unlimited
+	Key   string   // TypeString of the keys; empty for lists
+	Rank  string   // TypeString of the priorities; empty except for queues
+	Types []string // versions of the value type; Value.Type is a 1-based index
+	Bound uint64   // capacity of a queue or a list; zero means unlimited
 
-	// Refused holds the types of the last program whose types did not fit.
-	Refused   RowType
-	RefusedAt int64 // group time in nanoseconds since 1970; zero: there was none
+	// Rejected holds the types of the latest rejected declaration.
+	Refused RowType
+	// RejectedAt is the group's time of that declaration, in Unix nanoseconds. Zero means that no declaration was
+	// rejected.
+	RefusedAt int64
 
-	digests []uint64 // of the rows with each of Types
+	// digests holds the RowType digest for each element of Types.
+	digests []uint64
 }
 
-// RowType is the types of keys, priorities and values in one program, each as a TypeText.
+// RowType holds the key, priority and value types of one program, each as a TypeString.
 type RowType struct{ Key, Rank, Value string }
 
 // Digest returns the number that identifies the types in commands. It is never zero.
@@ -43,7 +45,7 @@ func (t RowType) Digest() uint64 {
 // Declared reports whether a writer has declared the types.
 func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 
-// declare adds the types of a program, if they fit.
+// declare adds the types of a program if they are compatible.
 func (s *Schema) declare(op *operation, now int64) Problem {
 	t := RowType{op.key, op.to, op.value}
 	if !s.Declared() {
@@ -63,7 +65,7 @@ func (s *Schema) declare(op *operation, now int64) Problem {
 	return None
 }
 
-// fields is the schema in a state.
+// fields reads or writes the schema in a snapshot.
 func (s *Schema) fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &s.Bound)
 	moment(c, &s.RefusedAt)
@@ -83,8 +85,8 @@ func (s *Schema) add(value string) {
 	s.Types, s.digests = append(s.Types, value), append(s.digests, RowType{s.Key, s.Rank, value}.Digest())
 }
 
-// Misfit returns an error that names both types if a program with these types cannot use the collection. Each program
-// must be able to read what the others write.
+// CheckTypes returns an error that names both types if t is incompatible with the schema. Every program must be able to
+// read what the other programs write.
 func (s *Schema) Misfit(t RowType) error {
 	if !s.Declared() || s.Knows(t.Digest()) {
 		return nil
@@ -112,7 +114,7 @@ func (s *Schema) Misfit(t RowType) error {
 	return nil
 }
 
-// find returns the position of a value type from 1, or zero if it is not declared.
+// find returns the 1-based index of the types with a digest, or zero if they are not declared.
 func (s *Schema) find(digest uint64) uint16 {
 	for i, d := range s.digests {
 		if d == digest {
@@ -122,16 +124,16 @@ func (s *Schema) find(digest uint64) uint16 {
 	return 0
 }
 
-// TypeText returns the text that identifies a type: the codec's name and the type's description.
+// TypeString returns the string that identifies a type: the codec's name and the type's description.
 func TypeText(codec, description string) string { return codec + " " + description }
 
-// SplitType returns the parts of a TypeText.
+// SplitType returns the parts of a TypeString.
 func SplitType(text string) (codec, description string) {
 	codec, description, _ = strings.Cut(text, " ")
 	return codec, description
 }
 
-// Type returns the TypeText of a stored value, or an empty string if there is no value.
+// Type returns the TypeString of a stored value, or an empty string if there is no value.
 func (s *Schema) Type(typ uint16) string {
 	if typ == 0 || int(typ) > len(s.Types) {
 		return ""
@@ -139,7 +141,7 @@ func (s *Schema) Type(typ uint16) string {
 	return s.Types[typ-1]
 }
 
-// equal compares a stored value with one that a writer has read.
+// equal compares a stored value with the value that a writer expects.
 func (s *Schema) equal(stored, seen Value) bool {
 	if stored.Type == seen.Type || seen.Type == 0 {
 		return stored.Data == seen.Data
@@ -148,8 +150,8 @@ func (s *Schema) equal(stored, seen Value) bool {
 	return err == nil && text == seen.Data
 }
 
-// fits reports whether a program whose values have the type typ can hold a stored value. If not, the answer has
-// [Unfit].
+// canDecode reports whether the type typ can hold a stored value. If it cannot, canDecode sets the result's Problem to
+// [Undecodable].
 func (s *Schema) fits(stored Value, typ uint16, a *Answer) bool {
 	if stored.Type == typ || stored.Type == 0 || typ == 0 {
 		return true
@@ -161,9 +163,9 @@ func (s *Schema) fits(stored Value, typ uint16, a *Answer) bool {
 	return err == nil
 }
 
-// Seen returns the text that stands in a Check for a stored value of the type typ, if the writer has the type own: the
-// value converted to that type. If own has a new field whose zero value only the writer can encode, it is the stored
-// text.
+// ConvertValue converts a stored value from the type typ to the writer's type, which yields the encoding that a Check
+// must contain. If the writer's type has a new field whose zero value only the writer can encode, ConvertValue returns
+// the stored encoding.
 func Seen(typ, stored, own string) (string, error) {
 	c := relationOf(typ, own)
 	if c.err != nil {

@@ -38,9 +38,9 @@ func (c *Command) MaxGrowth() (n int64) {
 	return n
 }
 
-// Trial applies a command to a copy that the caller owns. It returns the size before and after the command, and whether
-// the command's conditions held. Rows that have expired at the time now count in neither size. The command does not wait
-// for its turn, and does not depend on a version.
+// DryRun applies a command to f, which must be a private copy. It returns the size before and after the command, and
+// whether the command's checks held. Neither size includes rows that have expired at now. The command's Since, History
+// and Turn are ignored.
 func (f *Frozen) Trial(c Command, now int64) (before, after int64, held bool) {
 	at := At{Version: f.at.Version + 1, Time: now}
 	f.Apply(at, &Command{})

@@ -50,12 +50,12 @@ func (r *Replica) creations() iter.Seq[Change] {
 	}
 }
 
-// Versions of the format of states. A state is written in the lowest version that can hold it, so that earlier programs
+// Versions of the snapshot format. A snapshot uses the lowest version that can represent it, so that earlier releases
 // can read it.
 const (
 	stateV1 uint8 = 1
-	stateV2 uint8 = 2 // after the rows: the jobs of a queue, then the line
-	stateV3 uint8 = 3 // after the line: the quota
+	stateV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
+	stateV3 uint8 = 3 // adds the quota after the wait queue
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -74,7 +74,7 @@ func (r *Replica) Restore(from io.Reader) error {
 	return err
 }
 
-// Fields implements [wirefmt.Message]. They are those of a state.
+// Fields implements [wirefmt.Message]. It defines the snapshot format.
 func (r *Replica) Fields(c *wirefmt.Cursor) {
 	version, kind := stateV1, r.kind
 	if q, ok := r.rows.(*Queue); ok && q.jobs.count > 0 || len(r.line) > 0 {
@@ -85,7 +85,7 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	}
 	wirefmt.Uint(c, &version)
 	if wirefmt.Uint(c, &kind); version < stateV1 || version > stateV3 || kind != r.kind {
-		c.Fail("version %d of kind %d", version, kind)
+		c.Fail("unexpected version %d or kind %d", version, kind)
 	}
 	wirefmt.Uint(c, &r.at.Version)
 	moment(c, &r.at.Time)
@@ -104,15 +104,15 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	}
 }
 
-// moment is a time of the group, or zero.
+// timeField reads or writes a time on the group's clock, which may be zero.
 func moment(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
-// textMost is the maximum length of a key or a value, in bytes. A command cannot hold a longer one.
+// maxTextSize is the maximum length of a key or a value, in bytes. A command cannot hold more.
 const textMost = 2 << 20
 
 func (v *Value) fields(c *wirefmt.Cursor) {
 	if wirefmt.Uint(c, &v.Type); v.Type > typesMost {
-		c.Fail("type %d", v.Type)
+		c.Fail("invalid type index %d", v.Type)
 	}
 	c.Text(&v.Data, textMost)
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// adders holds what adds two encoded numbers, by TypeText. An empty text is zero.
+// adders maps the TypeString of each number type to a function that adds two encoded numbers. An empty string counts as
+// zero.
 var adders = make(map[string]func(a, b string) (string, Problem))
 
 func init() {
@@ -41,7 +42,7 @@ func adding[N number]() {
 			return "", NotNumbers
 		}
 		sum := x + y
-		// The sum of floats must be finite: processors differ in the bits of NaN, and the members in what they store.
+		// A float sum must be finite: processors produce different NaN bits, so the replicas could diverge.
 		if y > 0 && sum < x || y < 0 && sum > x || math.IsInf(float64(sum), 0) || math.IsNaN(float64(sum)) {
 			return "", Overflow
 		}
@@ -53,8 +54,8 @@ func adding[N number]() {
 	}
 }
 
-// Sum returns the encoded sum of two encoded numbers of the type typ, which is a TypeText. An empty text is zero. The
-// problem is NotNumbers or Overflow.
+// Sum returns the encoded sum of two encoded numbers of the type typ, which is a TypeString. An empty string counts as
+// zero. The problem is None, NotNumbers or Overflow.
 func Sum(typ, a, b string) (string, Problem) {
 	add := adders[typ]
 	if add == nil {
@@ -63,8 +64,8 @@ func Sum(typ, a, b string) (string, Problem) {
 	return add(a, b)
 }
 
-// add adds a number to the value of a row, which keeps its expiry. The answer has the sum, or the existing value if there
-// is a problem.
+// add adds a number to the value of a row and keeps its expiry. The result has the sum or, on failure, the existing
+// value.
 func (t *Table) add(r *Replica, op *operation, typ uint16, a *Answer) {
 	old, had := t.cell(op.key)
 	own, was := r.schema.Type(typ), old.Data

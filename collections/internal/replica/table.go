@@ -19,9 +19,9 @@ type Table struct {
 // Row is a row of a table or a queue.
 type Row struct {
 	Key     string
-	Rank    string // priority, of queues
+	Rank    string // only for queues
 	Value   Value
-	Expires int64 // group's time in nanoseconds since 1970; zero: never
+	Expires int64 // on the group's clock, in Unix nanoseconds; zero means never
 }
 
 func (t *Table) len() int { return t.tree.len }
@@ -32,7 +32,7 @@ func (t *Table) Get(key string) (Row, bool) {
 	return Row{Key: key, Value: c.Value, Expires: c.expires}, ok
 }
 
-// cell returns what the row with a key has.
+// cell returns the value and expiry of the row with a key.
 func (t *Table) cell(key string) (c cell, ok bool) {
 	if row := t.tree.get(key); row != "" {
 		_, c = row.parts()
@@ -44,7 +44,7 @@ func (t *Table) cell(key string) (c cell, ok bool) {
 // Len returns the number of rows.
 func (t *Table) Len() int { return t.tree.len }
 
-// Range returns the rows with from <= key < to in order. An empty to is no bound.
+// Range returns the rows with from <= key < to in order. An empty to means no upper bound.
 func (t *Table) Range(from, to string) iter.Seq[Row] {
 	return func(yield func(Row) bool) {
 		t.tree.ascend(from, func(row packed) bool {
@@ -75,7 +75,7 @@ func (t *Table) Overdue(now int64) (n int) {
 	return n
 }
 
-// dueKey returns a key of Table.due: the expiry as 8 bytes, highest first, then the row's key.
+// dueKey returns a key for Table.due: the expiry as 8 big-endian bytes, followed by the row's key.
 func dueKey(at int64, key string) string {
 	return string(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(key)), uint64(at))) + key
 }
@@ -142,7 +142,8 @@ func (t *Table) put(r *Replica, op *operation, v Value, a *Answer) {
 	t.set(r, op.key, cell{v, r.expiry(op.ttl)}, a)
 }
 
-// expiry returns when a row expires that is written now. A ttl of zero, or one beyond the range of times, means never.
+// expiry returns the expiry of a row that is written now. It returns zero (never) if ttl is zero or too large, or if
+// the time is unknown.
 func (r *Replica) expiry(ttl int64) int64 {
 	if ttl <= 0 || r.at.Time <= 0 || ttl > math.MaxInt64-1-r.at.Time {
 		return 0
@@ -155,7 +156,7 @@ func (t *Table) set(r *Replica, key string, c cell, a *Answer) {
 		t.due.Set(dueKey(c.expires, key), struct{}{})
 	}
 	row := pack(key, c)
-	key, c.Data = row.key(), string(row[len(row)-len(c.Data):]) // the operation has the same as strings of their own
+	key, c.Data = row.key(), string(row[len(row)-len(c.Data):]) // share the row's memory, not the operation's
 	var old cell
 	was := t.tree.set(key, row)
 	had := was != ""

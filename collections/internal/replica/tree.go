@@ -6,21 +6,21 @@ import (
 	"strings"
 )
 
-// packed is a row of a table in one string, which takes half the memory of its parts:
+// packed is a table row packed into one string, which takes half the memory of separate fields:
 //
 //	uvarint  length of the key
 //	         key
-//	uvarint  type of the value, see Value.Type; shifted left by one, the lowest bit says whether the row expires
-//	8 bytes  expiry, if it does
+//	uvarint  Value.Type shifted left by one; the lowest bit is set if the row expires
+//	8 bytes  expiry, if the row expires
 //	         value
 //
-// It is never empty. It exists in memory only.
+// A packed row is never empty. The format is used only in memory.
 type packed string
 
-// cell is what a row has besides its key.
+// cell is the value and expiry of a row.
 type cell struct {
 	Value
-	expires int64 // nanoseconds since 1970; zero: never
+	expires int64 // Unix nanoseconds; zero means never
 }
 
 func pack(key string, c cell) packed {
@@ -43,7 +43,7 @@ func pack(key string, c cell) packed {
 	return packed(b.String())
 }
 
-// uvarint reads a number at the beginning, and returns what follows.
+// uvarint reads a leading uvarint and returns it with the remaining bytes.
 func (p packed) uvarint() (x uint64, rest packed) {
 	for i := 0; ; i++ {
 		x |= uint64(p[i]&0x7f) << (7 * i)
@@ -55,7 +55,7 @@ func (p packed) uvarint() (x uint64, rest packed) {
 
 // key returns the key, which shares the memory of the row.
 func (p packed) key() string {
-	if n := int(p[0]); n < 0x80 { // as most are; searches spend much of their time here
+	if n := int(p[0]); n < 0x80 { // the common case, and the hot path of searches
 		return string(p[1 : 1+n])
 	}
 	n, rest := p.uvarint()
@@ -76,8 +76,8 @@ func (p packed) parts() (key string, c cell) {
 	return string(rest[:n]), c
 }
 
-// tree holds rows in the order of their keys. It is a B+-tree that can be copied in constant time, see package list.
-// The zero value is empty. It must not be changed concurrently with other calls.
+// tree holds rows in key order. It is a copy-on-write B+-tree, like list.List. The zero value is empty. It must not be
+// modified concurrently with other calls.
 type tree struct {
 	root *node // nil if there are no rows
 	own  *owner
@@ -91,7 +91,9 @@ type owner struct{ _ byte }
 type node struct {
 	own  *owner
 	rows []packed
-	keys []string // for each child: its rows have no lower keys, nor the children before it any that are as high; the first does not count
+	// keys holds the separators of an inner node. keys[i] is at most the lowest key of child i, and is above all keys
+	// of the preceding children. keys[0] is not used for searching.
+	keys []string
 	kids []*node
 }
 
@@ -100,7 +102,7 @@ const (
 	innerMost = 64 // maximum number of children of an inner node
 )
 
-// find returns the position of the first row with this key or a higher one, and whether it is this key.
+// find returns the index of the first row whose key is at least key, and whether the keys are equal.
 func (n *node) find(key string) (int, bool) {
 	low, high := 0, len(n.rows)
 	for low < high {
@@ -113,7 +115,7 @@ func (n *node) find(key string) (int, bool) {
 	return low, low < len(n.rows) && n.rows[low].key() == key
 }
 
-// child returns the position of the child that has the key if any does.
+// child returns the index of the child whose range contains key.
 func (n *node) child(key string) int {
 	i, found := slices.BinarySearch(n.keys[1:], key)
 	if found {
@@ -122,7 +124,7 @@ func (n *node) child(key string) int {
 	return i
 }
 
-// get returns the row with a key, empty if there is none.
+// get returns the row with a key, or an empty string if the key is missing.
 func (t *tree) get(key string) packed {
 	n := t.root
 	if n == nil {
@@ -186,7 +188,7 @@ func (t *tree) owned(n *node) *node {
 	}
 }
 
-// set adds the row of a key, or replaces it. It returns the previous one, empty if there was none.
+// set adds or replaces the row with a key. It returns the previous row, or an empty string if the key was missing.
 func (t *tree) set(key string, row packed) (old packed) {
 	t.root = t.owned(t.root)
 	old, more := t.insert(t.root, key, row)
@@ -199,7 +201,7 @@ func (t *tree) set(key string, row packed) (old packed) {
 	return old
 }
 
-// insert is set for a node that the tree owns. If the node was split, it returns the new right neighbour.
+// insert implements set for a node that the tree owns. If the node was split, it returns the new right sibling.
 func (t *tree) insert(n *node, key string, row packed) (old packed, more *node) {
 	if n.kids == nil {
 		return t.insertRow(n, key, row)
@@ -232,7 +234,7 @@ func (t *tree) insertRow(n *node, key string, row packed) (old packed, more *nod
 		return "", nil
 	}
 	more = &node{own: t.own}
-	if i == leafMost { // rows that come in their order fill the leaves
+	if i == leafMost { // do not split at the end, so that ascending inserts fill the leaves
 		more.rows = append(make([]packed, 0, 8), row)
 		return "", more
 	}
@@ -245,22 +247,22 @@ func (t *tree) insertRow(n *node, key string, row packed) (old packed, more *nod
 	return "", more
 }
 
-// halve cuts s at a position. The second part gets memory of its own with the given room.
+// splitSlice splits s at an index. The second part is copied to a new slice with the given capacity.
 func halve[T any](s []T, at, room int) (second, first []T) {
 	second = append(make([]T, 0, room), s[at:]...)
 	clear(s[at:])
 	return second, s[:at]
 }
 
-// least returns the key that n has as a child.
+// separator returns the key that represents n in its parent.
 func (n *node) least() string {
 	if n.kids == nil {
-		return strings.Clone(n.rows[0].key()) // so that it does not keep the value
+		return strings.Clone(n.rows[0].key()) // the clone does not keep the value alive
 	}
 	return n.keys[0]
 }
 
-// remove removes the row with a key and returns it, empty if there is none.
+// remove removes the row with a key and returns it. It returns an empty string if the key is missing.
 func (t *tree) remove(key string) (old packed) {
 	if t.get(key) == "" {
 		return ""
@@ -277,7 +279,7 @@ func (t *tree) remove(key string) (old packed) {
 	return old
 }
 
-// delete removes a row that is there from a node that the tree owns.
+// delete removes an existing row from a node that the tree owns.
 func (t *tree) delete(n *node, key string) (old packed) {
 	if n.kids == nil {
 		i, _ := n.find(key)
@@ -292,7 +294,7 @@ func (t *tree) delete(n *node, key string) (old packed) {
 	return old
 }
 
-// merge removes an empty child, and joins a small one with a neighbour if both fit well into one node.
+// merge removes an empty child, and merges a small child with a sibling if together they fill at most half a node.
 func (t *tree) merge(n *node, at int) {
 	kid := n.kids[at]
 	switch size := len(kid.rows) + len(kid.kids); {
