@@ -63,9 +63,9 @@ func TestAddTypes(t *testing.T) {
 			t.Errorf("texts are added: %v", err)
 		}
 		spans := opened[*collections.Map[string, time.Duration]](t)(collections.NewMap[string, time.Duration](net.Node(0), "spans"))
-		done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.Expire(time.Minute)))
+		done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute)))
 		time.Sleep(40 * time.Second)
-		if o := done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.Expire(time.Minute))); o.Value != 2*time.Second {
+		if o := done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute))); o.Value != 2*time.Second {
 			t.Errorf("%+v", o)
 		}
 		time.Sleep(21 * time.Second)

@@ -326,7 +326,7 @@ func (c *collection) tell(ctx context.Context) error {
 	if own == nil {
 		return refused(errUndeclared)
 	}
-	op := replica.Op{Act: replica.Declare, Key: replica.Text(own.row.Key), To: replica.Text(own.row.Rank), Value: replica.Text(own.row.Value), At: c.bound}
+	op := replica.DeclareOp(own.row, c.bound)
 	cmd := replica.Command{Do: []replica.Op{op}}
 	res, err := c.group.Execute(c.named(ctx, &cmd), cmd)
 	if err != nil && !errors.Is(err, ErrNotApplied) { // the caller's write has not been sent

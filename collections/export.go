@@ -109,7 +109,7 @@ func (e *element) restoreJob(op *replica.Op, now time.Time) error {
 	case timed != (e.Until != nil):
 		return errors.New(`"until" is required for the states delayed and taken, and not allowed for others`)
 	case e.State == JobFailed.String():
-		op.At = asFailed
+		op.MarkFailed()
 	case timed && e.Until.After(now):
 		op.Act, op.TTL = replica.Schedule, int64(e.Until.Sub(now))
 	}
@@ -303,7 +303,7 @@ func (t *texts) op(k kind, e *element) (op replica.Op, err error) {
 	case replica.KindTable:
 		op.Act = replica.Put
 	case replica.KindList:
-		op.Act, op.At = replica.Insert, replica.Last
+		op = replica.ListOp(replica.Insert, replica.Last, op.Value)
 	case replica.KindQueue:
 		op.Act = replica.Push
 	}

@@ -54,7 +54,7 @@ func (c *collection) take(ctx context.Context, lease time.Duration) (*job, error
 	}
 	lease = min(lease, maxLease)
 	for {
-		a, err := c.taker.take(ctx, replica.Op{Act: replica.Take, To: replica.Text(c.taker.worker), At: c.attempts, TTL: int64(lease)})
+		a, err := c.taker.take(ctx, replica.ClaimOp(c.taker.worker, lease, c.attempts))
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func (c *collection) take(ctx context.Context, lease time.Duration) (*job, error
 		if j.confirm(ctx) == nil {
 			return j, nil
 		}
-		c.taker.giveBack(a.Token, a.Key, 0)
+		c.taker.giveBack(a.ref(), 0)
 	}
 }
 
@@ -92,7 +92,7 @@ const undecodableDelay = 10 * time.Second
 func (j *job) skip() {
 	t := j.taker()
 	t.warnUnreadable()
-	t.giveBack(j.token, j.row.key, undecodableDelay)
+	t.giveBack(j.ref(), undecodableDelay)
 }
 
 func (j *job) taker() *taker { return j.of.(*collection).taker }
@@ -126,19 +126,19 @@ func (j *job) Attempt() int { return j.attempt }
 // If ctx is the context of a transaction on the queue, Done becomes part of the transaction: the job is completed if
 // and only if the transaction commits.
 func (j *job) Done(ctx context.Context) error {
-	return j.end(ctx, replica.Op{Act: replica.Finish})
+	return j.end(ctx, replica.CompleteOp(j.ref()))
 }
 
 // Return releases the job. It becomes ready again after the delay, or immediately if the delay is zero, and keeps its
 // position among the jobs of its priority. A job that has reached [MaxAttempts] moves to the failed (dead-letter) state
 // instead. Return reports the same errors as Done.
 func (j *job) Return(ctx context.Context, after time.Duration) error {
-	return j.end(ctx, replica.Op{Act: replica.Return, TTL: int64(max(after, 0))})
+	return j.end(ctx, replica.ReleaseOp(j.ref(), max(after, 0)))
 }
 
 // releaseUntried releases the job without counting the attempt.
 func (j *job) giveBack(ctx context.Context) error {
-	return j.end(ctx, replica.Op{Act: replica.Return, At: 1})
+	return j.end(ctx, replica.ReleaseUntriedOp(j.ref(), 0))
 }
 
 // Extend makes the lease expire after the given duration from now, unless it is extended again. If the error wraps
@@ -162,7 +162,7 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 		j.until, j.shortened = until, make(chan struct{})
 	}
 	j.mu.Unlock()
-	if err := j.taker().send(ctx, j.op(replica.Op{Act: replica.Extend, TTL: int64(lease)})); err != nil {
+	if err := j.taker().send(ctx, replica.ExtendOp(j.ref(), lease)); err != nil {
 		return err
 	}
 	j.mu.Lock()
@@ -171,16 +171,11 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	return nil
 }
 
-// op completes an operation on the job.
-func (j *job) op(op replica.Op) replica.Op {
-	op.Key, op.With = replica.Text(j.row.key), j.token
-	return op
-}
+func (j *job) ref() replica.JobRef { return replica.JobRef{Key: j.row.key, Token: j.token} }
 
 // settle sends the command that completes or releases the job and waits for its result. Repeated calls share one
 // command.
 func (j *job) end(ctx context.Context, op replica.Op) error {
-	op = j.op(op)
 	c := j.of.(*collection)
 	if t := c.within(ctx); t != nil {
 		return c.endWithin(t, j, op)

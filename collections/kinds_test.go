@@ -19,7 +19,7 @@ func TestExpiry(t *testing.T) {
 		m := intMap(t, net.Node(0), "m")
 		other := intMap(t, net.Node(1), "m")
 		r := intMapReader(t, net.Node(2), "m")
-		if _, err := m.Put(t.Context(), 1, 10, collections.Expire(3*time.Second)); err != nil {
+		if _, err := m.Put(t.Context(), 1, 10, collections.TTL(3*time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		o := done[int](t)(m.Put(t.Context(), 2, 20))

@@ -145,14 +145,13 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 		return nil, err
 	}
 	ttl := firstPart(l.ttl)
-	cmd := l.command(replica.Op{Act: replica.Grant, Value: row[8:], TTL: int64(ttl)}) // the replica prepends the token
-	if cmd.Turn = l.newTurn(); !wait {
-		cmd.Do[0].At = 1
-	}
-	l.calling(cmd.Turn, true)
-	defer l.calling(cmd.Turn, false)
+	holder := row[8:] // the replica prepends the token
+	turn := l.newTurn()
+	l.calling(turn, true)
+	defer l.calling(turn, false)
 	for inLine := false; ; inLine = wait {
-		cmd.Do[0].With = l.instance.token.Load()
+		cmd := l.command(replica.GrantOp(holder, ttl, l.instance.token.Load(), wait))
+		cmd.Turn = turn
 		asked, _ := l.clock.Read()
 		a, _, err := l.apply(ctx, cmd)
 		if err == nil && a.Token != 0 {
@@ -161,12 +160,11 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 			}
 			_ = l.free(ctx, a.Token) // the response arrived too late
 			ttl = min(2*ttl, l.ttl)
-			cmd.Do[0].TTL = int64(ttl)
 			continue
 		}
 		if err != nil {
 			if inLine || errors.Is(err, ErrOutcomeUnknown) {
-				l.leave(cmd.Turn)
+				l.leave(turn)
 			}
 			return nil, err
 		}
@@ -174,7 +172,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 			return nil, nil
 		}
 		if err := l.await(ctx, &cmd, heldUntil); err != nil {
-			l.leave(cmd.Turn)
+			l.leave(turn)
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, err)
 		}
 	}

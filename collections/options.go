@@ -208,14 +208,19 @@ type putOptions struct {
 //
 // Update, CompareAndSwap and Add modify an entry and keep its expiry. Put, PutAll and [Set.Add] replace the entry,
 // which then never expires unless this option is given.
-func Expire(after time.Duration) PutOption {
+func TTL(d time.Duration) PutOption {
 	return func(o *putOptions) {
-		o.given, o.ttl = true, after
-		if after != 0 {
-			o.ttl = max(after, time.Millisecond)
+		o.given, o.ttl = true, d
+		if d != 0 {
+			o.ttl = max(d, time.Millisecond)
 		}
 	}
 }
+
+// Expire sets the time to live of the entry.
+//
+// Deprecated: Use [TTL].
+func Expire(after time.Duration) PutOption { return TTL(after) }
 
 func putOptionsOf(opts []PutOption) (o putOptions) {
 	for _, opt := range opts {

@@ -24,8 +24,6 @@ const pushMargin = 256
 // conflict forever.
 const strictAttempts = 3
 
-const asFailed = 1
-
 // push implements core.
 func (c *collection) push(ctx context.Context, r request, value any) (out Outcome[one], err error) {
 	op, err := c.operation(&r)
@@ -95,7 +93,7 @@ func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
 	var highest replica.Text
 	failed := false
 	for i := range ops {
-		highest, failed = max(highest, ops[i].To), failed || ops[i].At == asFailed
+		highest, failed = max(highest, ops[i].To), failed || ops[i].MarkedFailed()
 	}
 	c.see(func(m *machine) {
 		needs = failed && m.data.Schema().Bound > 0 || m.data.NeedsAdmission(string(highest), len(ops), others+pushMargin)
@@ -112,7 +110,7 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, f
 			if _, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.Delete, Key: replica.Text(victim)})); err != nil {
 				return new(wrote), false, err
 			}
-		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.At == asFailed:
+		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.MarkedFailed():
 			sum.Evicted, full = true, full || admission == replica.Full
 			sum.Added++ // counted like a row that evicts itself
 			continue
@@ -131,12 +129,12 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, f
 // for such a job the command pushes the row to the front, claims it with one allowed attempt and the shortest lease,
 // and then sets its real priority.
 func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
-	if op.At != asFailed {
+	if !op.MarkedFailed() {
 		return append(ops, op)
 	}
 	return append(ops,
 		replica.Op{Act: replica.Push, Key: op.Key, To: replica.TopRank, Value: op.Value},
-		replica.Op{Act: replica.Take, At: 1, TTL: 1},
+		replica.ClaimOp("", time.Nanosecond, 1),
 		replica.Op{Act: replica.Rank, Key: op.Key, To: op.To},
 	)
 }

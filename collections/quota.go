@@ -182,7 +182,7 @@ func (c *collection) tryStoreQuota(n *node.Node, quota int64, logger *slog.Logge
 			return fmt.Errorf("%w: %s runs v0.3 or earlier", errQuotaDeferred, m.Peer.Short())
 		}
 	}
-	_, err = c.group.Execute(c.life, replica.NewCommand(0, replica.Op{Act: replica.SetQuota, At: uint64(quota)}))
+	_, err = c.group.Execute(c.life, replica.NewCommand(0, replica.SetQuotaOp(quota)))
 	if err == nil && stored != 0 {
 		logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
 	}

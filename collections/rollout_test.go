@@ -132,7 +132,7 @@ func TestExpiryOfChangedEntries(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, m := t.Context(), intMap(t, net.Node(0), "m")
-		soon := collections.Expire(time.Minute)
+		soon := collections.TTL(time.Minute)
 		for k := range 8 {
 			done[int](t)(m.Put(ctx, k, 1, soon))
 		}
@@ -141,10 +141,10 @@ func TestExpiryOfChangedEntries(t *testing.T) {
 		done[int](t)(m.Update(ctx, 0, more))
 		done[int](t)(m.CompareAndSwap(ctx, 1, 1, 2))
 		done[int](t)(m.CompareAndSwap(ctx, 2, 1, 2, soon))
-		done[int](t)(m.CompareAndSwap(ctx, 3, 1, 2, collections.Expire(0)))
+		done[int](t)(m.CompareAndSwap(ctx, 3, 1, 2, collections.TTL(0)))
 		done[int](t)(m.Put(ctx, 4, 2))
-		done[int](t)(m.Put(ctx, 5, 2, collections.Expire(0)))
-		done[int](t)(m.Put(ctx, 6, 2, collections.Expire(-time.Second)))
+		done[int](t)(m.Put(ctx, 5, 2, collections.TTL(0)))
+		done[int](t)(m.Put(ctx, 6, 2, collections.TTL(-time.Second)))
 		done[int](t)(m.Update(ctx, 8, more)) // new
 		time.Sleep(31 * time.Second)
 		same(t, m.All(), map[int]int{2: 2, 3: 2, 4: 2, 5: 2, 8: 1})

@@ -47,7 +47,14 @@ func (c *collection) valued(value any) (replica.Text, error) {
 
 // encodeRequest converts a request to an operation.
 func (c *collection) operation(r *request) (op replica.Op, err error) {
-	op = replica.Op{Act: r.act, At: r.at, With: r.with, TTL: r.ttl}
+	switch r.act {
+	case replica.Insert, replica.Replace, replica.Remove, replica.Truncate:
+		op = replica.ListOp(r.act, r.at, "")
+	case replica.Swap:
+		op = replica.SwapOp(r.at, r.with)
+	default:
+		op = replica.Op{Act: r.act, TTL: r.ttl}
+	}
 	k, v, err := c.types.texts(r.key, r.value)
 	op.Key, op.Value, err = replica.Text(k), replica.Text(v), c.refuse(err)
 	if err == nil && r.rank != nil {
@@ -143,7 +150,11 @@ func (c *collection) expiry(key replica.Text) (ttl int64) {
 
 // count implements core.
 func (c *collection) count(ctx context.Context, r request) (Outcome[int], error) {
-	a, version, err := c.apply(ctx, c.command(replica.Op{Act: r.act, At: r.at}))
+	op, err := c.operation(&r)
+	if err != nil {
+		return Outcome[int]{}, err
+	}
+	a, version, err := c.apply(ctx, c.command(op))
 	return counted(a.Count, version), err
 }
 

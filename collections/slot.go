@@ -26,7 +26,7 @@ type ask struct {
 	in question // the enclosing slot
 
 	has     bool
-	expires int64
+	expires int64 // Unix nanoseconds; zero means never
 	// rowCount is the number of rows in the table if the lookup found no index, and zero otherwise.
 	rows int
 }

@@ -37,8 +37,8 @@ type taker struct {
 	waiting []*claim
 	// serving reports whether the serve goroutine is running.
 	serving bool
-	// held maps the token of each job that this handle holds to its key.
-	held map[uint64]replica.Text
+	// held contains the jobs that this handle holds, by claim token.
+	held map[uint64]replica.JobRef
 	// handlers holds the cancel function of each running Work handler.
 	running map[*job]func()
 	closed  bool
@@ -49,7 +49,7 @@ type taker struct {
 func newTaker(net *mosaik.Network, c *collection) *taker {
 	t := &taker{
 		c: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
-		held: make(map[uint64]replica.Text), running: make(map[*job]func()),
+		held: make(map[uint64]replica.JobRef), running: make(map[*job]func()),
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}
 	t.open, t.stop = context.WithCancel(c.life)
@@ -72,6 +72,8 @@ type taken struct {
 	asked time.Duration
 	err   error
 }
+
+func (r *taken) ref() replica.JobRef { return replica.JobRef{Key: r.Key, Token: r.Token} }
 
 const (
 	// maxClaimBatch is the maximum number of claims that are proposed together.
@@ -227,7 +229,7 @@ func (t *taker) serveBatch(batch []*claim) (served int) {
 		case m.answer <- a:
 		case <-m.ctx.Done():
 			if a.OK {
-				t.giveBack(a.Token, a.Key, 0)
+				t.giveBack(a.ref(), 0)
 			}
 		}
 	}
@@ -250,7 +252,7 @@ func (t *taker) skipUnreadable() {
 		return
 	}
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
-	take := replica.NewCommand(0, replica.Op{Act: replica.Take, To: replica.Text(t.worker), TTL: int64(settleTime)})
+	take := replica.NewCommand(0, replica.ClaimOp(t.worker, settleTime, 0))
 	answers, _ := t.execute(min(n, takeMost), func(int) replica.Command { return take })
 	for _, a := range answers {
 		if !a.OK {
@@ -262,7 +264,7 @@ func (t *taker) skipUnreadable() {
 				delay = 0
 			}
 		})
-		t.giveBack(a.Token, a.Key, delay)
+		t.giveBack(a.ref(), delay)
 	}
 }
 
@@ -303,7 +305,7 @@ func (t *taker) execute(n int, command func(i int) replica.Command) ([]taken, er
 		answers := make([]taken, n)
 		for i, r := range res.Values {
 			if answers[i] = (taken{wrote: *r, asked: asked}); r.OK {
-				t.hold(r.Token, replica.Text(r.Key))
+				t.hold(answers[i].ref())
 			}
 		}
 		return answers, nil
@@ -325,8 +327,8 @@ func (t *taker) reclaim(since replica.At) {
 		return
 	}
 	for token, key := range f.Queue().TakenSince(t.worker, since) {
-		if t.hold(token, replica.Text(key)) {
-			t.giveBack(token, key, 0)
+		if ref := (replica.JobRef{Key: key, Token: token}); t.hold(ref) {
+			t.giveBack(ref, 0)
 		}
 	}
 }
@@ -334,8 +336,8 @@ func (t *taker) reclaim(since replica.At) {
 // releaseUntried releases a held job that no worker has received. The job becomes ready after delay, and the attempt
 // does not count. The release is retried in the background until the group responds or the handle is closed, in which
 // case shutdown releases the job.
-func (t *taker) giveBack(token uint64, key string, delay time.Duration) {
-	op := replica.Op{Act: replica.Return, Key: replica.Text(key), With: token, At: 1, TTL: int64(delay)}
+func (t *taker) giveBack(ref replica.JobRef, delay time.Duration) {
+	op := replica.ReleaseUntriedOp(ref, delay)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -388,11 +390,11 @@ func (t *taker) drop(token uint64) {
 }
 
 // track records that the handle holds a job. It reports whether the job was not yet tracked.
-func (t *taker) hold(token uint64, key replica.Text) bool {
+func (t *taker) hold(ref replica.JobRef) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, known := t.held[token]
-	t.held[token] = key
+	_, known := t.held[ref.Token]
+	t.held[ref.Token] = ref
 	return !known
 }
 
@@ -430,7 +432,7 @@ func (t *taker) send(ctx context.Context, op replica.Op) error {
 		return err
 	}
 	if op.Act != replica.Extend || !a.OK {
-		t.drop(op.With)
+		t.drop(op.ClaimToken())
 	}
 	if !a.OK {
 		return refused(ErrLost)
@@ -461,8 +463,8 @@ func (t *taker) depart(ctx context.Context) {
 		}
 		t.mu.Lock()
 		ops := make([]replica.Op, 0, len(t.held))
-		for token, key := range t.held {
-			ops = append(ops, replica.Op{Act: replica.Return, Key: key, With: token, At: 1})
+		for _, ref := range t.held {
+			ops = append(ops, replica.ReleaseUntriedOp(ref, 0))
 		}
 		t.mu.Unlock()
 		if len(ops) == 0 {

@@ -168,9 +168,9 @@ func (t *turns) pending() []uint64 {
 
 // retry calls try with backoff until it succeeds. It returns false if ctx is done or the group stops first.
 func (c *collection) persist(ctx context.Context, try func(context.Context) error) bool {
-	backoff := backoff.Exponential(10*time.Millisecond, time.Second)
+	policy := backoff.Exponential(10*time.Millisecond, time.Second)
 	for failures := 1; try(ctx) != nil; failures++ {
-		if !c.pause(ctx, backoff.Delay(failures, rand.Float64())) {
+		if !c.pause(ctx, policy.Delay(failures, rand.Float64())) {
 			return false
 		}
 	}

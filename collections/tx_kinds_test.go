@@ -177,7 +177,7 @@ func TestTxWithoutEffect(t *testing.T) {
 		if _, err := kept.Add(t.Context(), 2); !errors.Is(err, collections.ErrNotApplied) || s.Len() != 0 {
 			t.Errorf("after the end: %v, %d elements", err, s.Len())
 		}
-		done[float64](t)(s.Add(t.Context(), 3, collections.Expire(time.Second)))
+		done[float64](t)(s.Add(t.Context(), 3, collections.TTL(time.Second)))
 		done[float64](t)(s.Add(t.Context(), 4))
 		time.Sleep(time.Second + time.Millisecond)
 		if _, err := s.Tx(t.Context(), func(ctx context.Context, tx *collections.Set[float64]) error {

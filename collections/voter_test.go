@@ -25,7 +25,7 @@ func TestVoterWithoutTypes(t *testing.T) {
 		}
 		online(t, writer)
 		done[int](t)(writer.Put(t.Context(), "stays", 1))
-		o := done[int](t)(writer.Put(t.Context(), "goes", 2, collections.Expire(3*time.Second)))
+		o := done[int](t)(writer.Put(t.Context(), "goes", 2, collections.TTL(3*time.Second)))
 		reach(t, o.Version, keeper)
 		if err := writer.Close(); err != nil {
 			t.Fatal(err)

@@ -7,13 +7,12 @@ import (
 	"reflect"
 	"sync"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // retryBackoff is the backoff before [PriorityQueue.Work] retries a job after a failed attempt.
-const (
-	retryFirst = time.Second
-	retryLast  = 5 * time.Minute
-)
+var retryBackoff = backoff.Policy{Initial: time.Second, Max: 5 * time.Minute, Factor: 2}
 
 // minRenewalInterval is the minimum time between two renewals of a job's lease.
 const minRenewal = 10 * time.Millisecond
@@ -42,10 +41,6 @@ func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, 
 // runJob implements core. It runs do and then settles the job according to the result.
 func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context) error) {
 	lost, err := j.run(ctx, do)
-	backoff := retryLast
-	if n := j.attempt - 1; n < 10 {
-		backoff = min(retryFirst<<n, retryLast)
-	}
 	end := context.WithoutCancel(ctx) // the commands use settleTimeout
 	logger := c.taker.logger.With("job", c.keyName(j.row), "attempt", j.attempt)
 	switch {
@@ -63,8 +58,9 @@ func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context)
 	case ctx.Err() != nil:
 		err = j.giveBack(end)
 	default:
-		logger.Warn("a job failed", "err", err, "retry", backoff)
-		err = j.Return(end, backoff)
+		delay := retryBackoff.Delay(j.attempt, 0)
+		logger.Warn("a job failed", "err", err, "retry", delay)
+		err = j.Return(end, delay)
 	}
 	if err != nil {
 		logger.Warn("a job was lost: another worker may process it again", "err", err)

@@ -243,7 +243,7 @@ func (c *call) keyAndValue(ctx context.Context) (key, value collections.JSON, er
 
 func (c *call) putOptions() []collections.PutOption {
 	if ttl := queryParam(c, "ttl", time.Duration(0)); ttl > 0 {
-		return []collections.PutOption{collections.Expire(ttl)}
+		return []collections.PutOption{collections.TTL(ttl)}
 	}
 	return nil
 }

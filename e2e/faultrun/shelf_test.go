@@ -160,7 +160,7 @@ func (x *shelf) do(ctx context.Context, group int, c command) (answer, groups.In
 		}
 		var opts []collections.PutOption
 		if c.Do == lend {
-			opts = append(opts, collections.Expire(time.Duration(c.Old)*time.Millisecond))
+			opts = append(opts, collections.TTL(time.Duration(c.Old)*time.Millisecond))
 		}
 		o, err := x.set.Add(ctx, c.Key, opts...)
 		return there(!o.OK, o.Version, err)
@@ -211,7 +211,7 @@ func (x *shelf) doMap(ctx context.Context, c command) (answer, groups.Index, err
 	case set:
 		return value(x.cells.Put(ctx, c.Key, c.New))
 	case lend:
-		return value(x.cells.Put(ctx, c.Key, c.New, collections.Expire(time.Duration(c.Old)*time.Millisecond)))
+		return value(x.cells.Put(ctx, c.Key, c.New, collections.TTL(time.Duration(c.Old)*time.Millisecond)))
 	case exchange:
 		var a answer
 		o, err := x.cells.Update(ctx, c.Key, func(was int64, _ bool) (int64, bool) { a.Value = was; return c.New, true })

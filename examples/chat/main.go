@@ -70,7 +70,7 @@ func chat(ctx context.Context, room, name string, in io.Reader, out io.Writer) e
 	renew := time.NewTicker(presence / 3)
 	defer renew.Stop()
 	for {
-		if _, err := here.Add(ctx, name, collections.Expire(presence)); err != nil {
+		if _, err := here.Add(ctx, name, collections.TTL(presence)); err != nil {
 			return err
 		}
 		select {

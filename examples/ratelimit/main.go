@@ -44,7 +44,7 @@ func (l *limiter) allow(ctx context.Context, client string, now time.Time) (bool
 	_, err := l.counts.Tx(ctx, func(tx *collections.Tx[window, int]) error {
 		n, _ := tx.Get(w)
 		if passed = n < l.most; passed {
-			tx.Put(w, n+1, collections.Expire(2*time.Second))
+			tx.Put(w, n+1, collections.TTL(2*time.Second))
 		}
 		return nil
 	})

@@ -146,17 +146,6 @@ type Op struct {
 // Size returns the total length of the operation's strings in bytes.
 func (o *Op) Size() int { return len(o.Key) + len(o.To) + len(o.Value) }
 
-type operation struct {
-	act            Action
-	key, to, value string
-	at, with       uint64
-	ttl            int64
-}
-
-func (o *Op) plain() operation {
-	return operation{o.Act, string(o.Key), string(o.To), string(o.Value), o.At, o.With, o.TTL}
-}
-
 // Text is an immutable byte sequence. Package codec requires strings to be UTF-8, but a Text may contain any bytes.
 type Text string
 

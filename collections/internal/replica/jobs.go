@@ -200,7 +200,7 @@ func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 		}
 		return
 	}
-	if op.with == 0 || op.with != j.Token {
+	if token := op.claimToken(); token == 0 || token != j.Token {
 		return
 	}
 	a.OK = true
@@ -212,7 +212,7 @@ func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 		q.alter(r, op.key, p, j)
 	case Return:
 		j.Token = 0
-		if op.at != 0 && j.Attempts > 0 {
+		if op.untried() && j.Attempts > 0 {
 			j.Attempts--
 		}
 		j.State, j.Until = j.again(), 0
@@ -240,7 +240,10 @@ func (q *Queue) takeJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	if p.job != nil {
 		j = *p.job
 	}
-	j = Job{State: JobTaken, Attempts: j.Attempts + 1, Limit: op.at, Until: r.after(op.ttl), Token: r.ticket(), Worker: op.to}
+	j = Job{
+		State: JobTaken, Attempts: j.Attempts + 1, Limit: op.maxAttempts(),
+		Until: r.after(op.ttl), Token: r.ticket(), Worker: op.worker(),
+	}
 	q.alter(r, key, p, j)
 	a.OK, a.Value, a.Key, a.Rank, a.Token, a.Count = true, p.Value, key, p.rank, j.Token, int(min(j.Attempts, math.MaxInt))
 }

@@ -147,8 +147,8 @@ func (r *Replica) takeTurn(c *Command) Answer {
 	wants, a := c.wants(), Answer{Problem: Waits}
 	grant := len(c.Do) == 1 && c.Do[0].Act == Grant
 	if taken := grant && r.taken(c.Do[0].Key); !taken && !r.heldUp(c.Turn, wants) {
-		if grant && c.Do[0].With < tokenMost {
-			r.token = max(r.token, c.Do[0].With)
+		if grant && c.Do[0].tokenFloor() < tokenMost {
+			r.token = max(r.token, c.Do[0].tokenFloor())
 		}
 		a = r.execute(c)
 	}
@@ -158,7 +158,7 @@ func (r *Replica) takeTurn(c *Command) Answer {
 	switch {
 	case a.Problem == None:
 		r.leave(c.Turn)
-	case a.Lost() && !(grant && c.Do[0].At != 0):
+	case a.Lost() && (!grant || c.Do[0].waits()):
 		r.enter(waiter{turn: c.Turn, wants: wants})
 	}
 	return a

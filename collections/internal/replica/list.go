@@ -25,7 +25,7 @@ func (*List) has(string) (Value, bool) { return Value{}, false }
 
 func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 	n := uint64(l.values.Len())
-	at := op.at
+	at := op.index()
 	switch op.act {
 	case Insert:
 		if at == Last {
@@ -57,10 +57,10 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 			l.replace(r, int(at), r.over("", l.values.Get(int(at)), Value{op.value, typ}), a)
 		}
 	case Swap:
-		if at >= n || op.with >= n {
+		if at >= n || op.otherIndex() >= n {
 			return
 		}
-		i, j := int(at), int(op.with)
+		i, j := int(at), int(op.otherIndex())
 		a.OK = true
 		if i != j {
 			was := l.values.Get(i)

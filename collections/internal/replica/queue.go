@@ -143,7 +143,7 @@ func (q *Queue) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		}
 		now, old := p, p.Value
 		if op.act == Rank {
-			now.rank, now.seq = op.to, r.sequence()
+			now.rank, now.seq = op.priority(), r.sequence()
 		} else {
 			now.Value = r.over(op.key, old, Value{op.value, typ})
 		}
@@ -185,7 +185,7 @@ func (q *Queue) put(key string, p place) {
 func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
 	old, had := q.keys.Get(op.key)
 	v = r.over(op.key, old.Value, v)
-	now := place{Value: v, rank: op.to, seq: r.sequence()}
+	now := place{Value: v, rank: op.priority(), seq: r.sequence()}
 	if op.act == Schedule && op.ttl > 0 {
 		now.job = &Job{State: JobDelayed, Until: r.after(op.ttl)}
 	}
@@ -200,7 +200,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
 	q.put(op.key, now)
 	a.OK, a.Value = had, old.Value
 	a.Count++
-	r.emit(Change{What: WasPut, Key: op.key, Rank: op.to, OldRank: old.rank, New: v, Old: old.Value})
+	r.emit(Change{What: WasPut, Key: op.key, Rank: op.priority(), OldRank: old.rank, New: v, Old: old.Value})
 	for r.schema.Bound > 0 && uint64(q.keys.Len()) > r.schema.Bound {
 		var ignored Answer
 		least := q.least()

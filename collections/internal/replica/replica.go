@@ -8,7 +8,6 @@ package replica
 
 import (
 	"errors"
-	"math"
 
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -177,7 +176,7 @@ func (r *Replica) execute(c *Command) Answer {
 		case Declare:
 			r.answer.Problem = r.schema.declare(&r.op, r.at.Time)
 		case SetQuota:
-			r.quota = int64(min(r.op.at, math.MaxInt64))
+			r.quota = r.op.quota()
 		default:
 			r.rows.do(r, &r.op, typ, &r.answer)
 		}

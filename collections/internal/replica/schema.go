@@ -47,9 +47,9 @@ func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 
 // declare adds the types of a program if they are compatible.
 func (s *Schema) declare(op *operation, now int64) Problem {
-	t := RowType{op.key, op.to, op.value}
+	t := op.rowType()
 	if !s.Declared() {
-		s.Key, s.Rank, s.Bound = t.Key, t.Rank, op.at
+		s.Key, s.Rank, s.Bound = t.Key, t.Rank, op.capacity()
 	}
 	if s.Misfit(t) != nil {
 		s.Refused, s.RefusedAt = t, max(now, 1)

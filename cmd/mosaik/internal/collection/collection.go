@@ -115,7 +115,7 @@ func (k *Kind) Get(ctx context.Context, c Config, args []string) error {
 func (k *Kind) Put(ctx context.Context, c Config, args []string, ttl time.Duration) error {
 	var opts []collections.PutOption
 	if ttl > 0 {
-		opts = append(opts, collections.Expire(ttl))
+		opts = append(opts, collections.TTL(ttl))
 	}
 	return k.withHandle(ctx, c, true, func(h handle) error {
 		args, err := parseArgs(h.Status(), k.PutArgs, args)

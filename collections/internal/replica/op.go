@@ -1,0 +1,116 @@
+package replica
+
+import (
+	"math"
+	"time"
+)
+
+// All actions share the fields of Op, whose encoding is fixed. This file is the only place that knows what At and With
+// mean for each action:
+//
+//	action            At                        With
+//	Declare           capacity
+//	SetQuota          quota in bytes
+//	Grant             not zero: do not wait     token floor
+//	list actions      index                     second index of a Swap
+//	Push              1: import as a failed job
+//	Claim             attempt limit
+//	Complete, Extend                            claim token
+//	Release           not zero: not an attempt  claim token
+
+// DeclareOp returns an operation that adds a writer's types to the schema. The first declaration also sets the
+// capacity of a queue or a list; zero means unlimited.
+func DeclareOp(t RowType, capacity uint64) Op {
+	return Op{Act: Declare, Key: Text(t.Key), To: Text(t.Rank), Value: Text(t.Value), At: capacity}
+}
+
+// SetQuotaOp returns an operation that sets the quota in bytes. Zero removes the quota.
+func SetQuotaOp(bytes int64) Op { return Op{Act: SetQuota, At: uint64(bytes)} }
+
+// GrantOp returns an operation that grants a lock if it is free. The lock's row then holds a new fencing token followed
+// by holder, and expires after the lease.
+//
+// tokenFloor and wait apply only to a command with a Turn. The new token is higher than tokenFloor. If wait is set and
+// the lock cannot be granted, the caller enters the wait queue.
+func GrantOp(holder Text, lease time.Duration, tokenFloor uint64, wait bool) Op {
+	op := Op{Act: Grant, Value: holder, TTL: int64(lease), With: tokenFloor}
+	if !wait {
+		op.At = 1
+	}
+	return op
+}
+
+// ListOp returns an Insert, Replace, Remove or Truncate. For Truncate, index is the new length.
+func ListOp(act Action, index uint64, value Text) Op { return Op{Act: act, At: index, Value: value} }
+
+// SwapOp returns an operation that exchanges two elements of a list.
+func SwapOp(i, j uint64) Op { return Op{Act: Swap, At: i, With: j} }
+
+// ClaimOp returns an operation that assigns the next ready job to a worker for the duration of the lease. The job fails
+// if it is not completed within maxAttempts claims; zero means no limit.
+func ClaimOp(worker string, lease time.Duration, maxAttempts uint64) Op {
+	return Op{Act: Take, To: Text(worker), At: maxAttempts, TTL: int64(lease)}
+}
+
+// JobRef identifies one claim of a job. Operations on it have no effect once the job has been released or claimed again.
+type JobRef struct {
+	Key   string
+	Token uint64 // see Job.Token
+}
+
+// CompleteOp returns an operation that removes a claimed job from the queue.
+func CompleteOp(j JobRef) Op { return Op{Act: Finish, Key: Text(j.Key), With: j.Token} }
+
+// ExtendOp returns an operation that makes the lease of a job expire after the given duration.
+func ExtendOp(j JobRef, lease time.Duration) Op {
+	return Op{Act: Extend, Key: Text(j.Key), With: j.Token, TTL: int64(lease)}
+}
+
+// ReleaseOp returns an operation that makes a claimed job ready after a delay, or failed if it has used all attempts.
+func ReleaseOp(j JobRef, delay time.Duration) Op {
+	return Op{Act: Return, Key: Text(j.Key), With: j.Token, TTL: int64(delay)}
+}
+
+// ReleaseUntriedOp is like ReleaseOp, but the claim does not count as an attempt.
+func ReleaseUntriedOp(j JobRef, delay time.Duration) Op {
+	op := ReleaseOp(j, delay)
+	op.At = 1
+	return op
+}
+
+// ClaimToken returns the token of a Complete, Extend or Release.
+func (o *Op) ClaimToken() uint64 { return o.With }
+
+// MarkFailed marks a Push whose row should be a failed job. Replicas ignore the mark, so the writer must translate such
+// a Push to other operations.
+func (o *Op) MarkFailed() { o.At = 1 }
+
+// MarkedFailed reports whether MarkFailed was called on a Push.
+func (o *Op) MarkedFailed() bool { return o.At == 1 }
+
+// tokenFloor and waits return the arguments of GrantOp.
+func (o *Op) tokenFloor() uint64 { return o.With }
+func (o *Op) waits() bool        { return o.At == 0 }
+
+// operation is an Op with plain strings. Its methods return the arguments of the constructors above.
+type operation struct {
+	act            Action
+	key, to, value string
+	at, with       uint64
+	ttl            int64
+}
+
+func (o *Op) plain() operation {
+	return operation{o.Act, string(o.Key), string(o.To), string(o.Value), o.At, o.With, o.TTL}
+}
+
+func (o *operation) rowType() RowType    { return RowType{o.key, o.to, o.value} }
+func (o *operation) capacity() uint64    { return o.at }
+func (o *operation) quota() int64        { return int64(min(o.at, math.MaxInt64)) }
+func (o *operation) index() uint64       { return o.at }
+func (o *operation) otherIndex() uint64  { return o.with }
+func (o *operation) priority() string    { return o.to }
+func (o *operation) worker() string      { return o.to }
+func (o *operation) maxAttempts() uint64 { return o.at }
+func (o *operation) claimToken() uint64  { return o.with }
+func (o *operation) untried() bool       { return o.at != 0 }
