@@ -39,7 +39,7 @@ func (c *Cell[T]) Add(ctx context.Context, n T) (Outcome[T], error) {
 // add executes an Add and decodes the sum into value. While some member does not support that operation, add falls back
 // to a read-modify-write.
 func (c *collection) add(ctx context.Context, op replica.Op, value any) (had bool, version Version, err error) {
-	if err := c.declare(ctx); err != nil {
+	if err := c.ensureDeclared(ctx); err != nil {
 		return false, 0, err
 	}
 	if cmd := c.command(op); c.group.Takes(cmd) {
@@ -48,25 +48,25 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 			err = c.sumError(a.Problem)
 		}
 		if !errors.Is(err, groups.ErrNotKnownYet) {
-			c.met(a, value)
+			c.decodeResult(a, value)
 			return a.OK, version, err
 		}
 	}
-	own, sum := c.types.own().row.Value, ""
-	_, version, err = c.change(ctx, op.Key, func(row wrote) step {
-		was, err := c.types.seen(row.typ, row.Value.Data)
+	own, sum := c.types.pin().row.Value, ""
+	_, version, err = c.modifyRow(ctx, op.Key, func(row result) updateStep {
+		was, err := c.types.checkValue(row.typ, row.Value.Data)
 		if err != nil {
-			return step{err: refused(err)}
+			return updateStep{err: notApplied(err)}
 		}
 		var problem replica.Problem
 		if sum, problem = replica.Sum(own, string(was), string(op.Value)); problem != replica.None {
-			return step{err: c.sumError(problem)}
+			return updateStep{err: c.sumError(problem)}
 		}
 		had = row.OK
-		return c.setting(op.Key, had, replica.Text(sum))
+		return c.putStep(op.Key, had, replica.Text(sum))
 	})
 	if err == nil {
-		err = c.types.valueAs(own, sum, value)
+		err = c.types.decodeValue(own, sum, value)
 	}
 	return had, version, err
 }
@@ -74,7 +74,7 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 func (c *collection) sumError(p replica.Problem) error {
 	switch p {
 	case replica.NotNumbers:
-		_, typ := replica.SplitType(c.types.own().row.Value)
+		_, typ := replica.SplitType(c.types.pin().row.Value)
 		return fmt.Errorf("%w: their type is %s", ErrNotNumbers, typ)
 	case replica.Overflow:
 		return ErrOverflow

@@ -15,7 +15,7 @@ import (
 )
 
 // refused checks that a write failed with an error that reports that it had no effect.
-func refused(t *testing.T, what string, err error) {
+func notApplied(t *testing.T, what string, err error) {
 	t.Helper()
 	if !errors.Is(err, collections.ErrNotApplied) {
 		t.Errorf("%s: %v", what, err)
@@ -37,9 +37,9 @@ func TestBadWrites(t *testing.T) {
 		const many = 200_000 // elements, in several portions
 
 		_, err := m.Put(ctx, nan, "")
-		refused(t, "a NaN key", err)
+		notApplied(t, "a NaN key", err)
 		_, err = m.Put(ctx, 1, huge)
-		refused(t, "a large value", err)
+		notApplied(t, "a large value", err)
 		_, err = m.PutAll(ctx, func(yield func(float64, string) bool) {
 			for k := range many {
 				if !yield(float64(k), "") {
@@ -48,7 +48,7 @@ func TestBadWrites(t *testing.T) {
 			}
 			yield(nan, "")
 		})
-		refused(t, "a NaN key behind others", err)
+		notApplied(t, "a NaN key behind others", err)
 		_, err = m.PutAll(ctx, func(yield func(float64, string) bool) {
 			for k := range 10 {
 				if !yield(float64(k), huge[:1<<19]) {
@@ -57,39 +57,39 @@ func TestBadWrites(t *testing.T) {
 			}
 			yield(10, huge)
 		})
-		refused(t, "a large value behind others", err)
+		notApplied(t, "a large value behind others", err)
 		_, err = m.DeleteMany(ctx, 1, nan)
-		refused(t, "deleting NaN", err)
+		notApplied(t, "deleting NaN", err)
 		_, err = m.CompareAndSwap(ctx, nan, "", "")
-		refused(t, "swapping NaN", err)
+		notApplied(t, "swapping NaN", err)
 		_, err = m.Tx(ctx, func(tx *collections.Tx[float64, string]) error {
 			tx.Put(1, "")
 			tx.Put(nan, "")
 			return nil
 		})
-		refused(t, "a NaN key in a transaction", err)
+		notApplied(t, "a NaN key in a transaction", err)
 		_, err = m.Tx(ctx, func(tx *collections.Tx[float64, string]) error {
 			tx.Put(1, huge[:1<<19])
 			tx.Put(2, huge[:1<<19])
 			return nil
 		})
-		refused(t, "a large transaction", err)
+		notApplied(t, "a large transaction", err)
 		_, err = m.Update(ctx, 1, func(string, bool) (string, bool) { return huge, true })
-		refused(t, "an update to a large value", err)
+		notApplied(t, "an update to a large value", err)
 		_, err = s.AddAll(ctx, 1, nan)
-		refused(t, "a NaN element", err)
+		notApplied(t, "a NaN element", err)
 		_, err = v.Extend(ctx, "", huge)
-		refused(t, "a large element", err)
+		notApplied(t, "a large element", err)
 		_, err = v.PushBack(ctx, huge)
-		refused(t, "a large element", err)
+		notApplied(t, "a large element", err)
 		_, err = q.Push(ctx, nan, 1, "")
-		refused(t, "a NaN priority", err)
+		notApplied(t, "a NaN priority", err)
 		_, err = q.PushAll(ctx, collections.Entry[float64, int, string]{Priority: 1}, collections.Entry[float64, int, string]{Priority: nan})
-		refused(t, "a NaN priority", err)
+		notApplied(t, "a NaN priority", err)
 		_, err = q.RemoveRange(ctx, nan, nan)
-		refused(t, "a range of NaN", err)
+		notApplied(t, "a range of NaN", err)
 		_, err = c.Store(ctx, huge)
-		refused(t, "a large value", err)
+		notApplied(t, "a large value", err)
 
 		if m.Len()+s.Len()+v.Len()+q.Len()+c.Len() != 0 {
 			t.Errorf("written nevertheless: %d %d %d %d %d", m.Len(), s.Len(), v.Len(), q.Len(), c.Len())
@@ -170,7 +170,7 @@ func TestBadImport(t *testing.T) {
 				}
 				done[int](t)(m.Clear(ctx))
 			} else if len(whole)-cut > first || err != nil {
-				refused(t, fmt.Sprintf("%d bytes less", cut), err)
+				notApplied(t, fmt.Sprintf("%d bytes less", cut), err)
 			}
 		}
 		for what, text := range map[string]string{
@@ -194,19 +194,19 @@ func TestBadImport(t *testing.T) {
 			"a large element":      `{"key":"` + strings.Repeat("x", 1<<20) + `","value":1}`,
 		} {
 			_, err := m.Import(ctx, strings.NewReader(text))
-			refused(t, what, err)
+			notApplied(t, what, err)
 		}
 		for text, want := range map[string]string{
 			"{\"key\":\"a\",\"value\":1}\n{\"key\":\"M\xfcller\",\"value\":1}": "line 2: the text is not UTF-8: byte 10 is 0xfc; in Windows-1252 or Latin-1 it is ü",
-			"[\n  {\n":            "line 1: there must be one element in each line",
-			"{\n  \"key\": \"a\"": "line 1: there must be one element in each line",
+			"[\n  {\n":            "line 1: expected one element per line",
+			"{\n  \"key\": \"a\"": "line 1: expected one element per line",
 		} {
 			if _, err := m.Import(ctx, strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%q: %v, want %q", text, err, want)
 			}
 		}
 		_, err := m.Import(ctx, failing{})
-		refused(t, "a reader that fails", err)
+		notApplied(t, "a reader that fails", err)
 		if m.Len() != 0 {
 			t.Errorf("%d elements were written nevertheless", m.Len())
 		}

@@ -10,26 +10,26 @@ import (
 )
 
 // empty is the key type of collections without keys, and the value type of sets. A cell is a table with a single row.
-type one = struct{}
+type empty = struct{}
 
-// CellReader is a read-only handle to a replicated value, see [MapReader].
+// CellReader is a read-only handle to a replicated value; see [MapReader].
 type CellReader[T any] struct{ handle }
 
 // Cell is a replicated value that this node reads and writes.
 type Cell[T any] struct{ CellReader[T] }
 
-// NewCell opens the cell with this name for reading and writing, see [NewMap].
+// NewCell opens the cell with this name for reading and writing; see [NewMap].
 func NewCell[T any](net *mosaik.Network, name string, opts ...Option) (*Cell[T], error) {
-	c, err := open[one, T](net, kindCell, name, false, opts)
+	c, err := open[empty, T](net, kindCell, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
 	return &Cell[T]{CellReader[T]{c}}, nil
 }
 
-// NewCellReader opens the cell with this name for reading, see [NewMapReader].
+// NewCellReader opens the cell with this name for reading; see [NewMapReader].
 func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*CellReader[T], error) {
-	c, err := open[one, T](net, kindCell, name, true, opts)
+	c, err := open[empty, T](net, kindCell, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -37,11 +37,11 @@ func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*Ce
 }
 
 // Load returns the value. It returns false if the cell is empty.
-func (r *CellReader[T]) Load() (T, bool) { return get[one, T](r.handle, one{}) }
+func (r *CellReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
 
-// Watch returns the changes after a version, see [MapReader.Watch]. They have no Key.
-func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[one, T]] {
-	return watch[one, T](ctx, r.handle, from)
+// Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
+func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+	return watch[empty, T](ctx, r.handle, from)
 }
 
 // Store sets the value. Outcome.Value is the previous value, and OK reports whether the cell had a value.
@@ -77,29 +77,29 @@ func (c *Cell[T]) Clear(ctx context.Context) (Outcome[T], error) {
 	return write[T](ctx, c.handle, request{act: replica.Delete})
 }
 
-// Import adds the elements of an Export, see [Map.Import].
+// Import adds the elements of an Export; see [Map.Import].
 func (c *Cell[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return c.core.importLines(ctx, r)
 }
 
-// OnceReader is a read-only handle to a replicated value that is set once, see [MapReader].
+// OnceReader is a read-only handle to a replicated value that is set once; see [MapReader].
 type OnceReader[T any] struct{ handle }
 
 // Once is a replicated value that is set once: the first write sets it, and later writes have no effect.
 type Once[T any] struct{ OnceReader[T] }
 
-// NewOnce opens the value with this name for reading and writing, see [NewMap].
+// NewOnce opens the value with this name for reading and writing; see [NewMap].
 func NewOnce[T any](net *mosaik.Network, name string, opts ...Option) (*Once[T], error) {
-	c, err := open[one, T](net, kindOnce, name, false, opts)
+	c, err := open[empty, T](net, kindOnce, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
 	return &Once[T]{OnceReader[T]{c}}, nil
 }
 
-// NewOnceReader opens the value with this name for reading, see [NewMapReader].
+// NewOnceReader opens the value with this name for reading; see [NewMapReader].
 func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*OnceReader[T], error) {
-	c, err := open[one, T](net, kindOnce, name, true, opts)
+	c, err := open[empty, T](net, kindOnce, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -107,11 +107,11 @@ func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*On
 }
 
 // Load returns the value. It returns false if the value is not set.
-func (r *OnceReader[T]) Load() (T, bool) { return get[one, T](r.handle, one{}) }
+func (r *OnceReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
 
-// Watch returns the changes after a version, see [MapReader.Watch]. They have no Key.
-func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[one, T]] {
-	return watch[one, T](ctx, r.handle, from)
+// Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
+func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+	return watch[empty, T](ctx, r.handle, from)
 }
 
 // Wait blocks until the value is set and returns it. It fails if ctx is done or the handle is closed.

@@ -6,29 +6,29 @@ import (
 
 // typePair identifies the Go types of keys and values. Its only implementation is typePairOf[K, V], so two pairs are
 // equal if their types are.
-type pair interface {
-	keys() (coder, error)
-	values() (coder, error)
+type typePair interface {
+	keyCoder() (coder, error)
+	valueCoder() (coder, error)
 
 	// appendBound appends the ordered encoding of a range bound, which need not be a valid key; see codec.AppendBound.
 	// c is the key coder.
-	bound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error)
+	appendBound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error)
 
 	// newIndexMap returns an empty index map with capacity for n entries, and a slot of the same types.
-	table(n int) (values, slot)
+	newIndexMap(n int) (indexMap, slot)
 }
 
-type pairOf[K comparable, V any] struct{}
+type typePairOf[K comparable, V any] struct{}
 
-func (pairOf[K, V]) keys() (coder, error)   { return coderFor(codec.Key[K]()) }
-func (pairOf[K, V]) values() (coder, error) { return coderFor(codec.For[V]()) }
+func (typePairOf[K, V]) keyCoder() (coder, error)   { return coderFor(codec.Key[K]()) }
+func (typePairOf[K, V]) valueCoder() (coder, error) { return coderFor(codec.For[V]()) }
 
-func (pairOf[K, V]) bound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error) {
+func (typePairOf[K, V]) appendBound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error) {
 	return codec.AppendBound(dst, c.(coderOf[K]).codec, o, v.(*K))
 }
 
-func (pairOf[K, V]) table(n int) (values, slot) {
-	return &valuesOf[K, V]{all: make(map[K]V, n)}, new(slotOf[K, V])
+func (typePairOf[K, V]) newIndexMap(n int) (indexMap, slot) {
+	return &indexMapOf[K, V]{entries: make(map[K]V, n)}, new(slotOf[K, V])
 }
 
 // coder is a codec without type parameters: it receives values as pointers. Its only implementation is coderOf[T].
@@ -43,7 +43,7 @@ type coder interface {
 	resolve(description string) (decode func(src []byte, v any) error, err error)
 
 	// newValue returns a pointer to a new zero value.
-	fresh() any
+	newValue() any
 }
 
 type coderOf[T any] struct{ codec codec.Codec[T] }
@@ -63,4 +63,4 @@ func (c coderOf[T]) resolve(description string) (func(src []byte, v any) error, 
 	return func(src []byte, v any) error { return d.Decode(src, v.(*T)) }, err
 }
 
-func (coderOf[T]) fresh() any { return new(T) }
+func (coderOf[T]) newValue() any { return new(T) }

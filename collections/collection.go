@@ -38,67 +38,67 @@ type collection struct {
 	kind   kind
 	reader bool
 	// capacity is the limit requested with Bounded. Zero means that the option was not given.
-	bound uint64
-	types *types
+	capacity uint64
+	types    *types
 	// priorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
-	ranks    *types
-	instance *instance
-	service  *service
-	group    *groups.Group[replica.Command, question, *wrote]
+	priorityTypes *types
+	instance      *instance
+	service       *service
+	group         *groups.Group[replica.Command, query, *result]
 	// txn is the transaction that this handle belongs to. It is nil for ordinary handles.
 	txn    *txn
 	tracer *tracing.Tracer
 
 	// declared is set once the schema is known to contain the types of this handle.
-	ready atomic.Bool
+	declared atomic.Bool
 	// lifetime is canceled by close, with the cause ErrClosed.
-	life   context.Context
-	cancel context.CancelFunc
+	lifetime context.Context
+	cancel   context.CancelFunc
 	// mu guards closed, and prevents calls of wg.Go after close.
 	mu     sync.Mutex
 	closed bool
 	// wg tracks the background goroutines of the handle.
-	work  sync.WaitGroup
-	turns turns
-	races races
+	wg      sync.WaitGroup
+	turns   turns
+	updates updateBatcher
 
 	// claimer claims jobs. It is nil unless the handle is a queue writer.
-	taker *taker
+	claimer *claimer
 	// maxAttempts is the value of MaxAttempts. Zero means no limit.
-	attempts uint64
+	maxAttempts uint64
 
 	// pendingQuota is the value of the Quota option until it is stored in the collection, and nil afterwards.
-	newQuota atomic.Pointer[int64]
+	pendingQuota atomic.Pointer[int64]
 
 	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
-	current atomic.Bool
+	lengthConfirmed atomic.Bool
 }
 
 // openCollection joins the group of a collection and starts the handle's background work. It does not wait for other
 // nodes. The key type of priorityPair is the priority type of a queue; priorityPair is nil for other kinds.
-func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair, opts []Option) (*collection, error) {
-	o, err := collect(name, opts)
+func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair, priorityPair typePair, opts []Option) (*collection, error) {
+	o, err := parseOptions(name, opts)
 	if err != nil {
 		return nil, err
 	}
-	given := name
+	rawName := name
 	name = o.name
 	var priorities *types
-	ranked := ""
-	if ranks != nil {
-		if priorities, err = typesOf(ranks, ""); err != nil {
+	priorityType := ""
+	if priorityPair != nil {
+		if priorities, err = typesOf(priorityPair, ""); err != nil {
 			return nil, err
 		}
-		if own := priorities.known.Load(); own != nil {
-			ranked = own.row.Key
+		if own := priorities.current.Load(); own != nil {
+			priorityType = own.row.Key
 		}
 	}
-	t, err := typesOf(of, ranked)
+	t, err := typesOf(pair, priorityType)
 	if err != nil {
 		return nil, err
 	}
 	group := []groups.Option{groups.WithName(k.name + " " + name), groups.WithCodec(replica.Codec())}
-	votes := !reader && (t.known.Load() != nil || o.votes)
+	votes := !reader && (t.current.Load() != nil || o.votes)
 	if !votes {
 		group = append(group, groups.WithPreference(groups.Observer))
 	}
@@ -106,19 +106,19 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 		return nil, fmt.Errorf("collections: %s %q: the network is nil", k.name, name)
 	}
 	own := &instance{kind: k, name: name, secret: o.secret, tickets: o.tickets}
-	own.observes.Store(!votes)
+	own.observer.Store(!votes)
 	logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
 	own.memory.log = logger
-	g, err := groups.Join(net, o.key, func() *machine { return newMachine(k, own) }, append(group, o.groups...)...)
+	g, err := groups.Join(net, o.key, func() *stateMachine { return newStateMachine(k, own) }, append(group, o.groups...)...)
 	if err != nil {
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
-	input.Tell(node.Of(net).Logger, k.name, given, name)
-	c := &collection{name: name, kind: k, reader: reader, bound: o.bound, types: t, ranks: priorities, instance: own, group: g, attempts: o.attempts, tracer: node.Of(net).Tracer}
-	c.see(func(m *machine) {
+	input.Tell(node.Of(net).Logger, k.name, rawName, name)
+	c := &collection{name: name, kind: k, reader: reader, capacity: o.capacity, types: t, priorityTypes: priorities, instance: own, group: g, maxAttempts: o.maxAttempts, tracer: node.Of(net).Tracer}
+	c.inspect(func(m *stateMachine) {
 		c.instance = m.instance // all handles share the instance of the first handle
-		if c.types, err = c.instance.enter(c, t); err == nil {
-			c.types.learn(m.data.Schema())
+		if c.types, err = c.instance.addHandle(c, t); err == nil {
+			c.types.adoptSchema(m.data.Schema())
 		}
 	})
 	if err == nil {
@@ -128,30 +128,30 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 		_ = g.Close()
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
-	c.service.opened(c.instance, g.ID())
-	if p := groups.PreferenceOf(o.groups...); votes && p != groups.Observer && c.instance.observes.CompareAndSwap(true, false) {
+	c.service.register(c.instance, g.ID())
+	if p := groups.PreferenceOf(o.groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = g.SetPreference(p) // fails only if the group has stopped, which later calls report
 	}
 	c.turns.handle = rand.Uint64()
-	life, cancel := context.WithCancelCause(context.Background())
-	c.life, c.cancel = life, func() { cancel(ErrClosed) }
-	if k.ranked && !reader {
-		c.taker = newTaker(net, c)
+	lifetime, cancel := context.WithCancelCause(context.Background())
+	c.lifetime, c.cancel = lifetime, func() { cancel(ErrClosed) }
+	if k.prioritized && !reader {
+		c.claimer = newClaimer(net, c)
 	}
 	if o.quota != nil && !reader && k != kindLock {
-		c.newQuota.Store(o.quota)
-		c.work.Go(func() { c.storeQuota(node.Of(net), *o.quota, logger) })
+		c.pendingQuota.Store(o.quota)
+		c.wg.Go(func() { c.storeQuota(node.Of(net), *o.quota, logger) })
 	}
-	c.work.Go(func() {
-		err := c.when().Online(c.life)
+	c.wg.Go(func() {
+		err := c.when().Online(c.lifetime)
 		if err == nil && len(o.key.Former()) > 0 {
-			tellFormer(net, g.ID(), k.name+" "+name, logger)
+			warnLegacyName(net, g.ID(), k.name+" "+name, logger)
 		}
 		if errors.Is(err, ErrTypeMismatch) {
 			logger.Warn("this program cannot use the collection", "err", err)
-			_ = c.tell(c.life) // makes the other nodes log the mismatch
-		} else if !reader && (t.known.Load() != nil || o.votes) {
-			c.keep(c.life, logger)
+			_ = c.sendDeclare(c.lifetime) // makes the other nodes log the mismatch
+		} else if !reader && (t.current.Load() != nil || o.votes) {
+			c.maintain(c.lifetime, logger)
 		}
 	})
 	return c, nil
@@ -159,17 +159,17 @@ func join(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair,
 
 // inspect calls f with the local state machine. f must not modify it. If the handle is closed, f is not called. In a
 // transaction, f receives the transaction's copy, and the transaction then depends on the whole collection.
-func (c *collection) see(f func(*machine)) {
+func (c *collection) inspect(f func(*stateMachine)) {
 	if t := c.txn; t != nil {
-		t.whole = true
+		t.readsAll = true
 		f(t.copy)
 		return
 	}
-	_ = c.ask(context.Background(), look(f), groups.Weak)
+	_ = c.runQuery(context.Background(), queryFunc(f), groups.Weak)
 }
 
 // runQuery runs a query on the local state machine.
-func (c *collection) ask(ctx context.Context, q question, consistency groups.Consistency) error {
+func (c *collection) runQuery(ctx context.Context, q query, consistency groups.Consistency) error {
 	_, err := c.group.Query(ctx, q, consistency)
 	return err
 }
@@ -178,7 +178,7 @@ func (c *collection) ask(ctx context.Context, q question, consistency groups.Con
 func (c *collection) now() int64 { return c.group.Time().UnixNano() }
 
 func (c *collection) length() (n int) {
-	c.see(func(m *machine) {
+	c.inspect(func(m *stateMachine) {
 		if n = m.data.Len(); m.data.NextDue() != 0 {
 			n -= m.data.Table().Overdue(c.now())
 		}
@@ -189,31 +189,31 @@ func (c *collection) length() (n int) {
 func (c *collection) version() Version { return c.group.Committed() }
 
 func (c *collection) strong(ctx context.Context) error {
-	return c.ask(ctx, look(func(*machine) {}), groups.Strong)
+	return c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Strong)
 }
 
 func (c *collection) close() error {
 	if c.txn != nil {
 		return nil
 	}
-	if c.taker != nil {
-		c.taker.close()
+	if c.claimer != nil {
+		c.claimer.close()
 	}
 	c.mu.Lock()
 	first := !c.closed
 	c.closed = true
 	c.mu.Unlock()
 	c.cancel()
-	c.work.Wait()
+	c.wg.Wait()
 	if first {
-		unused, last := c.instance.leave(c, c.types)
+		unused, last := c.instance.removeHandle(c, c.types)
 		if unused && !last {
-			c.see(func(m *machine) {
+			c.inspect(func(m *stateMachine) {
 				m.dropIndex(func(x *index) bool { return x.types == c.types })
 			})
 		}
 		if last {
-			c.service.closed(c.instance)
+			c.service.unregister(c.instance)
 		}
 	}
 	return c.group.Close()
@@ -224,111 +224,111 @@ func (c *collection) background(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed {
-		c.work.Go(f)
+		c.wg.Go(f)
 	}
 	return !c.closed
 }
 
 // apply executes a command in the group, or on the transaction's copy if the handle belongs to a transaction. The
 // result is never nil.
-func (c *collection) apply(ctx context.Context, cmd replica.Command) (*wrote, Version, error) {
+func (c *collection) apply(ctx context.Context, cmd replica.Command) (*result, Version, error) {
 	if c.txn != nil {
 		w, err := c.txn.apply(&cmd, c.now())
-		if w.Problem == replica.Unfit {
-			err = c.refuse(errUnfit)
+		if w.Problem == replica.Undecodable {
+			err = c.reject(errUndecodable)
 		}
 		return &w, 0, err
 	}
 	w, version, err := c.execute(ctx, cmd)
 	if len(cmd.Do) > 0 {
-		c.instance.numbers.wrote(w, err)
+		c.instance.metrics.recordWrite(w, err)
 	}
 	return w, version, err
 }
 
 // execute executes a command in the group. It first declares the handle's types if the schema does not contain them. It
 // downgrades the command if some member does not support it.
-func (c *collection) execute(ctx context.Context, cmd replica.Command) (*wrote, Version, error) {
-	if t := c.within(ctx); t != nil {
-		t.fail(errOther)
-		return new(wrote), 0, refused(errOther)
+func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result, Version, error) {
+	if t := c.txnOf(ctx); t != nil {
+		t.fail(errWrongHandle)
+		return new(result), 0, notApplied(errWrongHandle)
 	}
-	if err := c.declare(ctx); err != nil {
-		return new(wrote), 0, err
+	if err := c.ensureDeclared(ctx); err != nil {
+		return new(result), 0, err
 	}
-	if err := c.keepOverfull(ctx, &cmd); err != nil {
-		return new(wrote), 0, err
+	if err := c.preserveOverfull(ctx, &cmd); err != nil {
+		return new(result), 0, err
 	}
 	reserved, err := c.checkQuota(ctx, &cmd)
 	if err != nil {
-		return new(wrote), 0, err
+		return new(result), 0, err
 	}
 	defer c.instance.usage.release(reserved)
-	ctx = c.named(ctx, &cmd)
+	ctx = c.withSpanName(ctx, &cmd)
 	for {
 		newer := cmd.V3 || cmd.Turn != 0
 		if newer && !c.group.Takes(replica.Command{V3: true}) {
-			if older, ok := cmd.Older(); ok {
+			if older, ok := cmd.Downgrade(); ok {
 				cmd = older
 			}
 		}
 		res, err := c.group.Execute(ctx, cmd)
 		if newer && errors.Is(err, groups.ErrNotKnownYet) {
-			if older, ok := cmd.Older(); ok {
+			if older, ok := cmd.Downgrade(); ok {
 				cmd = older
 				continue
 			}
 		}
 		if err != nil {
-			return new(wrote), 0, err
+			return new(result), 0, err
 		}
 		switch w := res.Value; w.Problem {
 		case replica.UnknownTypes:
-		case replica.Unfit:
-			return new(wrote), 0, refused(errUnfit)
+		case replica.Undecodable:
+			return new(result), 0, notApplied(errUndecodable)
 		default:
 			return w, res.Index, nil
 		}
-		if err := c.tell(ctx); err != nil { // the group switched to a history that lacks the types
-			return new(wrote), 0, err
+		if err := c.sendDeclare(ctx); err != nil { // the group switched to a history that lacks the types
+			return new(result), 0, err
 		}
 	}
 }
 
 // errUndecodable rejects a write that would remove a value that the caller cannot decode, and so lose it.
-var errUnfit = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
+var errUndecodable = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
 
 // ensureDeclared adds the handle's types to the schema unless it already contains them. It fails if they are
 // incompatible with the schema.
-func (c *collection) declare(ctx context.Context) error {
-	if c.ready.Load() {
+func (c *collection) ensureDeclared(ctx context.Context) error {
+	if c.declared.Load() {
 		return nil
 	}
 	var known bool
 	var err error
-	c.see(func(m *machine) {
-		known, err = m.data.Schema().Knows(c.types.digest()), c.types.fit(m.data.Schema())
+	c.inspect(func(m *stateMachine) {
+		known, err = m.data.Schema().Knows(c.types.digest()), c.types.checkSchema(m.data.Schema())
 	})
 	if err != nil {
-		return refused(err)
+		return notApplied(err)
 	}
 	if !known {
-		return c.tell(ctx)
+		return c.sendDeclare(ctx)
 	}
-	c.ready.Store(true)
+	c.declared.Store(true)
 	return nil
 }
 
 // sendDeclare executes a Declare with the handle's types. If they are incompatible with the schema, it fails and the
 // other nodes log the mismatch.
-func (c *collection) tell(ctx context.Context) error {
-	own := c.types.known.Load()
+func (c *collection) sendDeclare(ctx context.Context) error {
+	own := c.types.current.Load()
 	if own == nil {
-		return refused(errUndeclared)
+		return notApplied(errUndeclared)
 	}
-	op := replica.DeclareOp(own.row, c.bound)
+	op := replica.DeclareOp(own.row, c.capacity)
 	cmd := replica.Command{Do: []replica.Op{op}}
-	res, err := c.group.Execute(c.named(ctx, &cmd), cmd)
+	res, err := c.group.Execute(c.withSpanName(ctx, &cmd), cmd)
 	if err != nil && !errors.Is(err, ErrNotApplied) { // the caller's write has not been sent
 		err = fmt.Errorf("%w: declaring the type: %s", ErrNotApplied, err)
 	}
@@ -336,12 +336,12 @@ func (c *collection) tell(ctx context.Context) error {
 		return err
 	}
 	problem := res.Value.Problem
-	c.ready.Store(problem == replica.None)
+	c.declared.Store(problem == replica.None)
 	switch problem {
-	case replica.OtherTypes:
-		return refused(cmp.Or(c.fit(), ErrTypeMismatch))
-	case replica.ManyTypes:
-		return refused(errManyTypes)
+	case replica.TypeMismatch:
+		return notApplied(cmp.Or(c.checkSchema(), ErrTypeMismatch))
+	case replica.TooManyTypes:
+		return notApplied(errTooManyTypes)
 	default:
 		return nil
 	}

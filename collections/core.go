@@ -35,7 +35,7 @@ type core interface {
 	removeMember(context.Context, mosaik.PeerID) error
 
 	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
-	get(*ask) bool
+	get(*lookup) bool
 
 	// scan calls yield with the rows of a table in a range, in the order of their keys, until yield returns false.
 	scan(keys keyRange, yield func(*row) bool)
@@ -58,7 +58,7 @@ type core interface {
 	count(context.Context, request) (Outcome[int], error)
 
 	// update performs a read-modify-write on the row with a key. keep reports whether the row exists afterwards.
-	update(ctx context.Context, key any, e edit) (keep bool, v Version, err error)
+	update(ctx context.Context, key any, e updateFunc) (keep bool, v Version, err error)
 
 	// transact runs do on a copy of the collection, and retries until its writes commit without a conflict.
 	transact(ctx context.Context, do func(context.Context, core) error) (Version, error)
@@ -72,31 +72,31 @@ type core interface {
 	position(value any) (int, bool)
 
 	// The following methods are for queues.
-	entry(key any) *row    // returns nil if the key is missing
-	end(highest bool) *row // returns nil if the queue is empty
+	entry(key any) *row     // returns nil if the key is missing
+	peek(highest bool) *row // returns nil if the queue is empty
 	queue(descending bool, yield func(*row) bool)
 	jobs(yield func(*row, replica.Job) bool)
 	pop(context.Context, replica.Action) (*row, Version, error) // returns nil if no entry is ready
 	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
-	push(ctx context.Context, r request, value any) (Outcome[one], error) // decodes the replaced value into value
-	take(ctx context.Context, lease time.Duration) (*job, error)
-	doJob(ctx context.Context, j *job, do func(context.Context) error)
+	push(ctx context.Context, r request, value any) (Outcome[empty], error) // decodes the replaced value into value
+	claim(ctx context.Context, lease time.Duration) (*job, error)
+	runJob(ctx context.Context, j *job, do func(context.Context) error)
 }
 
 // request is an operation whose key, priority and value are not yet encoded.
 type request struct {
 	act replica.Action
 	// key, priority and value point to the caller's arguments. They are nil if the action does not use them.
-	key, rank, value any
+	key, priority, value any
 	// index is a list index, or the new length for Truncate. otherIndex is the second index of a Swap.
-	at, with uint64
+	index, otherIndex uint64
 	// ttl is the TTL of an entry or the delay of a job, in nanoseconds. Zero means none.
 	ttl int64
 }
 
 // open joins the group of a collection. It does not wait for other nodes.
 func open[K comparable, V any](net *mosaik.Network, k kind, name string, reader bool, opts []Option) (handle, error) {
-	return openHandle(net, k, name, reader, pairOf[K, V]{}, nil, opts)
+	return openHandle(net, k, name, reader, typePairOf[K, V]{}, nil, opts)
 }
 
 // slotWith returns a pooled slot that holds key. The caller must clear the slot and return it to the pool.
@@ -104,7 +104,7 @@ func slotWith[K comparable, V any](h handle, key K) *slotOf[K, V] {
 	s, _ := h.slots.Get().(*slotOf[K, V])
 	if s == nil {
 		s = new(slotOf[K, V])
-		s.of, s.in = h.core, s
+		s.coll, s.query = h.core, s
 	}
 	s.key = key
 	return s
@@ -113,7 +113,7 @@ func slotWith[K comparable, V any](h handle, key K) *slotOf[K, V] {
 // get returns the value of a key, unless the key is missing or has expired.
 func get[K comparable, V any](h handle, key K) (v V, ok bool) {
 	s := slotWith[K, V](h, key)
-	if ok = h.core.get(&s.ask); ok {
+	if ok = h.core.get(&s.lookup); ok {
 		v = s.value
 	}
 	s.clear()
@@ -135,7 +135,7 @@ func scan[K comparable, V any](h handle, keys keyRange) iter.Seq2[K, V] {
 	}
 }
 
-// watch implements Watch, see [MapReader.Watch].
+// watch implements Watch; see [MapReader.Watch].
 //
 //go:noinline
 func watch[K comparable, V any](ctx context.Context, h handle, from Version) iter.Seq[Change[K, V]] {
@@ -159,9 +159,9 @@ func write[V any](ctx context.Context, h handle, r request) (out Outcome[V], err
 
 // writeIf executes an operation if a condition holds; see core. On success, Outcome.Value is written; otherwise it is
 // the existing value.
-func writeIf[V any](ctx context.Context, h handle, old any, r request, now V) (out Outcome[V], err error) {
+func writeIf[V any](ctx context.Context, h handle, old any, r request, written V) (out Outcome[V], err error) {
 	if out.OK, out.Version, err = h.core.writeIf(ctx, old, r, &out.Value); out.OK {
-		out.Value = now
+		out.Value = written
 	}
 	return out, err
 }
@@ -178,28 +178,28 @@ func deleteMany[K any](ctx context.Context, h handle, keys []K) (Outcome[int], e
 }
 
 // updateFunc is the untyped form of the function passed to Update.
-type edit struct {
+type updateFunc struct {
 	// oldValue points to the function's argument, and newValue to its result.
-	was, now any
+	oldValue, newValue any
 	// call runs the function. had reports whether the row exists, and the result whether it should exist afterwards.
-	change func(had bool) bool
+	call func(had bool) bool
 }
 
 // update replaces the value of a row with the result of change.
 func update[V any](ctx context.Context, h handle, key any, change func(V, bool) (V, bool)) (out Outcome[V], err error) {
-	var was, now V
-	out.OK, out.Version, err = h.core.update(ctx, key, edit{&was, &now, func(had bool) (keep bool) {
-		now, keep = change(was, had)
+	var oldValue, newValue V
+	out.OK, out.Version, err = h.core.update(ctx, key, updateFunc{&oldValue, &newValue, func(had bool) (keep bool) {
+		newValue, keep = change(oldValue, had)
 		return keep
 	}})
 	if err == nil {
-		out.Value = now
+		out.Value = newValue
 	}
 	return out, err
 }
 
 // keysOf returns the first element of each pair.
-func firsts[K, V any](pairs iter.Seq2[K, V]) iter.Seq[K] {
+func keysOf[K, V any](pairs iter.Seq2[K, V]) iter.Seq[K] {
 	return func(yield func(K) bool) {
 		for k := range pairs {
 			if !yield(k) {

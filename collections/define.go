@@ -39,7 +39,7 @@ func (d MapDef[K, V]) Reader(net *mosaik.Network) (*MapReader[K, V], error) {
 // SetDef is the declaration of a [Set].
 type SetDef[T comparable] struct{ definition }
 
-// DefineSet declares a [Set], see [DefineMap].
+// DefineSet declares a [Set]; see [DefineMap].
 func DefineSet[T comparable](name string, opts ...Option) SetDef[T] {
 	return SetDef[T]{definition{name, opts}}
 }
@@ -57,7 +57,7 @@ func (d SetDef[T]) Reader(net *mosaik.Network) (*SetReader[T], error) {
 // VecDef is the declaration of a [Vec].
 type VecDef[T any] struct{ definition }
 
-// DefineVec declares a [Vec], see [DefineMap].
+// DefineVec declares a [Vec]; see [DefineMap].
 func DefineVec[T any](name string, opts ...Option) VecDef[T] {
 	return VecDef[T]{definition{name, opts}}
 }
@@ -75,7 +75,7 @@ func (d VecDef[T]) Reader(net *mosaik.Network) (*VecReader[T], error) {
 // CellDef is the declaration of a [Cell].
 type CellDef[T any] struct{ definition }
 
-// DefineCell declares a [Cell], see [DefineMap].
+// DefineCell declares a [Cell]; see [DefineMap].
 func DefineCell[T any](name string, opts ...Option) CellDef[T] {
 	return CellDef[T]{definition{name, opts}}
 }
@@ -93,7 +93,7 @@ func (d CellDef[T]) Reader(net *mosaik.Network) (*CellReader[T], error) {
 // OnceDef is the declaration of a [Once].
 type OnceDef[T any] struct{ definition }
 
-// DefineOnce declares a [Once], see [DefineMap].
+// DefineOnce declares a [Once]; see [DefineMap].
 func DefineOnce[T any](name string, opts ...Option) OnceDef[T] {
 	return OnceDef[T]{definition{name, opts}}
 }
@@ -111,7 +111,7 @@ func (d OnceDef[T]) Reader(net *mosaik.Network) (*OnceReader[T], error) {
 // PriorityQueueDef is the declaration of a [PriorityQueue].
 type PriorityQueueDef[P cmp.Ordered, K comparable, V any] struct{ definition }
 
-// DefinePriorityQueue declares a [PriorityQueue], see [DefineMap].
+// DefinePriorityQueue declares a [PriorityQueue]; see [DefineMap].
 func DefinePriorityQueue[P cmp.Ordered, K comparable, V any](name string, opts ...Option) PriorityQueueDef[P, K, V] {
 	return PriorityQueueDef[P, K, V]{definition{name, opts}}
 }

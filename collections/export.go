@@ -18,7 +18,7 @@ import (
 
 // exportHeader is the first line of an export, and exportTrailer is the last line.
 type (
-	header struct {
+	exportHeader struct {
 		Collection string `json:"collection"` // kind.name
 		Name       string `json:"name"`
 		Keys       string `json:"keys,omitempty"` // key type; informational only
@@ -27,13 +27,13 @@ type (
 		// More lists the later versions of the value type. Import accepts values of all these types.
 		More []string `json:"more,omitempty"`
 	}
-	trailer struct {
+	exportTrailer struct {
 		Elements *int `json:"elements"`
 	}
 )
 
 // exportElement is one line of an export. The kind of the collection determines which fields are present.
-type element struct {
+type exportElement struct {
 	Priority json.RawMessage `json:"priority,omitempty"`
 	Key      json.RawMessage `json:"key,omitempty"`
 	Value    json.RawMessage `json:"value,omitempty"`
@@ -54,22 +54,22 @@ func (c *collection) export(ctx context.Context, w io.Writer) error {
 	out := bufio.NewWriter(w)
 	enc := json.NewEncoder(out)
 	enc.SetEscapeHTML(false)
-	h := header{Collection: c.kind.name, Name: c.name, Keys: s.Key}
+	h := exportHeader{Collection: c.kind.name, Name: c.name, Keys: s.Key}
 	if s.Declared() {
 		h.Values, h.More = s.Types[0], s.Types[1:]
 	}
 	if err := enc.Encode(h); err != nil {
 		return err
 	}
-	text, now, n := newTexts(s), c.now(), 0
+	conv, now, n := newJSONConverter(s), c.now(), 0
 	for x := range f.Rows() {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
-		e, err := text.element(c.kind, &x)
+		e, err := conv.element(c.kind, &x)
 		if err == nil {
-			if c.kind.ranked {
-				e.setJob(f.Queue().Job(x.Key).At(now))
+			if c.kind.prioritized {
+				e.setJob(f.Queue().Job(x.Key).AsOf(now))
 			}
 			err = enc.Encode(e)
 		}
@@ -81,14 +81,14 @@ func (c *collection) export(ctx context.Context, w io.Writer) error {
 		}
 		n++
 	}
-	if err := enc.Encode(trailer{&n}); err != nil {
+	if err := enc.Encode(exportTrailer{&n}); err != nil {
 		return err
 	}
 	return out.Flush()
 }
 
 // setJob records the state of a job that is not ready.
-func (e *element) setJob(j replica.Job) {
+func (e *exportElement) setJob(j replica.Job) {
 	if j.State != replica.JobReady {
 		e.State = JobState(j.State).String()
 	}
@@ -98,7 +98,7 @@ func (e *element) setJob(j replica.Job) {
 }
 
 // restoreJob adjusts the Push of an imported element so that it restores the job state. now is the group's time.
-func (e *element) restoreJob(op *replica.Op, now time.Time) error {
+func (e *exportElement) restoreJob(op *replica.Op, now time.Time) error {
 	timed := e.State == JobDelayed.String() || e.State == JobTaken.String()
 	switch {
 	case e.State == "" && e.Until == nil:
@@ -118,55 +118,55 @@ func (e *element) restoreJob(op *replica.Op, now time.Time) error {
 
 // importLines implements the Import methods of the writers.
 func (c *collection) importLines(ctx context.Context, r io.Reader) (Outcome[int], error) {
-	if err := c.declare(ctx); err != nil {
+	if err := c.ensureDeclared(ctx); err != nil {
 		return Outcome[int]{}, err
 	}
-	ops, err := c.parse(r)
+	ops, err := c.parseExport(r)
 	if err != nil {
 		return Outcome[int]{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.kind.name, c.name, ErrNotApplied, err)
 	}
-	out, err := c.batches(ctx, ops)
-	if c.kind.ranked && err == nil {
+	out, err := c.writeBatches(ctx, ops)
+	if c.kind.prioritized && err == nil {
 		c.awaitFailed(ctx)
 	}
 	return out, err
 }
 
 // parse reads an export and returns the operations that add its elements.
-func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
-	own := c.types.own()
-	text := newTexts(&replica.Schema{Key: own.row.Key, Rank: own.row.Rank, Types: []string{own.row.Value}})
+func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
+	own := c.types.pin()
+	conv := newJSONConverter(&replica.Schema{Key: own.row.Key, Priority: own.row.Priority, Types: []string{own.row.Value}})
 	lines := bufio.NewScanner(input.Reader(r))
 	lines.Buffer(nil, math.MaxInt) // field names can make a line much larger than the encoded element
-	whole, ended, elements := false, false, 0
+	hasHeader, hasTrailer, elements := false, false, 0
 	for n := 1; lines.Scan(); n++ {
 		line := bytes.TrimSpace(lines.Bytes())
 		if err := input.CheckUTF8(line); err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
-		var h header
-		var t trailer
+		var h exportHeader
+		var t exportTrailer
 		switch {
 		case len(line) == 0:
 			continue
 		case line[0] == '[' || string(line) == "{":
 			return nil, fmt.Errorf("line %d: expected one element per line, not an array or a multi-line object; use jq -c", n)
-		case ended:
+		case hasTrailer:
 			return nil, fmt.Errorf("line %d: unexpected data after the trailer", n)
-		case !whole && elements == 0 && json.Unmarshal(line, &h) == nil && h.Collection != "":
+		case !hasHeader && elements == 0 && json.Unmarshal(line, &h) == nil && h.Collection != "":
 			if h.Collection != c.kind.name {
 				return nil, fmt.Errorf("the input is an export of a %s", h.Collection)
 			}
-			whole, text.others = true, append(h.More, h.Values)
+			hasHeader, conv.otherTypes = true, append(h.More, h.Values)
 			continue
-		case whole && json.Unmarshal(line, &t) == nil && t.Elements != nil:
+		case hasHeader && json.Unmarshal(line, &t) == nil && t.Elements != nil:
 			if *t.Elements != elements {
 				return nil, fmt.Errorf("the input has %d elements, but its trailer lists %d", elements, *t.Elements)
 			}
-			ended = true
+			hasTrailer = true
 			continue
 		}
-		var e element
+		var e exportElement
 		dec := json.NewDecoder(bytes.NewReader(line))
 		dec.DisallowUnknownFields()
 		if err := dec.Decode(&e); err != nil {
@@ -176,7 +176,7 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 			return nil, fmt.Errorf("line %d: unexpected data after the element; put each element on a separate line", n)
 		}
 		elements++
-		op, err := text.op(c.kind, &e)
+		op, err := conv.op(c.kind, &e)
 		if err == nil {
 			err = e.restoreJob(&op, c.group.Time())
 		}
@@ -197,26 +197,26 @@ func (c *collection) parse(r io.Reader) (ops []replica.Op, err error) {
 	if err := lines.Err(); err != nil {
 		return nil, err
 	}
-	if whole && !ended {
+	if hasHeader && !hasTrailer {
 		return nil, errors.New("the input is truncated: the trailer is missing")
 	}
 	return ops, nil
 }
 
 // jsonConverter converts elements to and from JSON, using the type descriptions of a schema.
-type texts struct {
+type jsonConverter struct {
 	schema *replica.Schema
 	codecs map[string]codec.Codec[json.RawMessage]
 	// otherTypes lists the value types from the header of an import. They are tried if a value does not match the
 	// schema.
-	others []string
+	otherTypes []string
 }
 
-func newTexts(s *replica.Schema) *texts {
-	return &texts{schema: s, codecs: make(map[string]codec.Codec[json.RawMessage])}
+func newJSONConverter(s *replica.Schema) *jsonConverter {
+	return &jsonConverter{schema: s, codecs: make(map[string]codec.Codec[json.RawMessage])}
 }
 
-func (t *texts) codec(typ string) (codec.Codec[json.RawMessage], error) {
+func (t *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error) {
 	c := t.codecs[typ]
 	if c == nil {
 		var err error
@@ -228,14 +228,14 @@ func (t *texts) codec(typ string) (codec.Codec[json.RawMessage], error) {
 	return c, nil
 }
 
-func (t *texts) element(k kind, x *replica.Change) (e element, err error) {
+func (t *jsonConverter) element(k kind, x *replica.Change) (e exportElement, err error) {
 	if k.keyed {
-		if e.Key, err = t.key(t.schema.Key, x.Key); err != nil {
+		if e.Key, err = t.decodeKey(t.schema.Key, x.Key); err != nil {
 			return e, err
 		}
 	}
-	if k.ranked {
-		if e.Priority, err = t.key(t.schema.Rank, x.Rank); err != nil {
+	if k.prioritized {
+		if e.Priority, err = t.decodeKey(t.schema.Priority, x.Priority); err != nil {
 			return e, err
 		}
 	}
@@ -256,7 +256,7 @@ func (t *texts) element(k kind, x *replica.Change) (e element, err error) {
 }
 
 // decodeKey converts the ordered encoding of a key or a priority to JSON.
-func (t *texts) key(typ, ordered string) (out json.RawMessage, err error) {
+func (t *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, err error) {
 	c, err := t.codec(typ)
 	if err != nil {
 		return nil, err
@@ -273,25 +273,25 @@ func (t *texts) key(typ, ordered string) (out json.RawMessage, err error) {
 }
 
 // op returns the operation that adds an element.
-func (t *texts) op(k kind, e *element) (op replica.Op, err error) {
+func (t *jsonConverter) op(k kind, e *exportElement) (op replica.Op, err error) {
 	for _, part := range []struct {
-		name string
-		text json.RawMessage
-		want bool
-		typ  string
-		into *replica.Text
-		key  bool
+		name      string
+		text      json.RawMessage
+		want      bool
+		typ       string
+		into      *replica.Text
+		decodeKey bool
 	}{
 		{"key", e.Key, k.keyed, t.schema.Key, &op.Key, true},
-		{"priority", e.Priority, k.ranked, t.schema.Rank, &op.To, true},
+		{"priority", e.Priority, k.prioritized, t.schema.Priority, &op.To, true},
 		{"value", e.Value, k.valued, t.schema.Types[0], &op.Value, false},
 	} {
 		if part.want != (part.text != nil) {
 			return op, fmt.Errorf("%q is missing, or not allowed in this kind of collection", part.name)
 		}
 		if part.want {
-			*part.into, err = t.encode(part.typ, part.text, part.key)
-			if err != nil && !part.key {
+			*part.into, err = t.encode(part.typ, part.text, part.decodeKey)
+			if err != nil && !part.decodeKey {
 				*part.into, err = t.convert(part.text, part.typ, err)
 			}
 			if err != nil {
@@ -312,8 +312,8 @@ func (t *texts) op(k kind, e *element) (op replica.Op, err error) {
 
 // convert encodes a value that was exported with another version of the value type. If no version matches, it returns
 // cause, the error from encoding the value as typ.
-func (t *texts) convert(text json.RawMessage, typ string, why error) (replica.Text, error) {
-	for _, other := range t.others {
+func (t *jsonConverter) convert(text json.RawMessage, typ string, cause error) (replica.Text, error) {
+	for _, other := range t.otherTypes {
 		b, err := t.encode(other, text, false)
 		if err != nil {
 			continue
@@ -328,10 +328,10 @@ func (t *texts) convert(text json.RawMessage, typ string, why error) (replica.Te
 			return replica.Text(as), nil
 		}
 	}
-	return "", why
+	return "", cause
 }
 
-func (t *texts) encode(typ string, text json.RawMessage, key bool) (replica.Text, error) {
+func (t *jsonConverter) encode(typ string, text json.RawMessage, key bool) (replica.Text, error) {
 	c, err := t.codec(typ)
 	if err != nil {
 		return "", err

@@ -19,8 +19,8 @@ type handle struct {
 func handleOf(c core) handle { return handle{c, new(sync.Pool)} }
 
 // openHandle opens a collection and wraps it in a handle.
-func openHandle(net *mosaik.Network, k kind, name string, reader bool, of, ranks pair, opts []Option) (handle, error) {
-	c, err := join(net, k, name, reader, of, ranks, opts)
+func openHandle(net *mosaik.Network, k kind, name string, reader bool, pair, priorityPair typePair, opts []Option) (handle, error) {
+	c, err := openCollection(net, k, name, reader, pair, priorityPair, opts)
 	if err != nil {
 		return handle{}, err
 	}

@@ -196,16 +196,16 @@ func TestFullListWithOlderMember(t *testing.T) {
 				return err
 			}
 			_, err := tx.Set(ctx, 0, 9)
-			saw = values(tx)
+			saw = indexMap(tx)
 			return err
 		})
-		if got := values(v); err != nil || !slices.Equal(got, saw) {
+		if got := indexMap(v); err != nil || !slices.Equal(got, saw) {
 			t.Errorf("the function saw %v, and the list is %v: %v", saw, got, err)
 		}
 	})
 }
 
-func values(v *collections.Vec[int]) (all []int) {
+func indexMap(v *collections.Vec[int]) (all []int) {
 	for _, x := range v.All() {
 		all = append(all, x)
 	}

@@ -24,7 +24,7 @@ func TestIndexIsMadeDuringWrites(t *testing.T) {
 	}
 	defer json.Close()
 	indexes := func() (all []*index) {
-		json.core.(*collection).see(func(m *machine) { all = m.indexes() })
+		json.core.(*collection).inspect(func(m *stateMachine) { all = m.indexes() })
 		return all
 	}
 	entries := func(yield func(int, int) bool) {
@@ -51,7 +51,7 @@ func TestIndexIsMadeDuringWrites(t *testing.T) {
 	}()
 	whole := func() bool {
 		all := indexes()
-		return len(all) == 1 && all[0].whole.Load()
+		return len(all) == 1 && all[0].complete.Load()
 	}
 	for end := time.Now().Add(time.Minute); !whole(); {
 		m.Get(1)

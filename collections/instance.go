@@ -19,33 +19,33 @@ type instance struct {
 	// tickets reports whether the collection was opened with [RequireTicket].
 	tickets bool
 	// observer is set until a voting handle is opened. An observer has no vote and cannot bootstrap the collection.
-	observes atomic.Bool
+	observer atomic.Bool
 
 	// token is the highest fencing token that this node has seen in any history of the collection.
 	token   atomic.Uint64
-	numbers numbers
+	metrics instanceMetrics
 	usage   usage
 	memory  memoryWatch
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
-	pushing atomic.Int64
+	pushesInFlight atomic.Int64
 	// claimSem serializes the claims of all handles; see claimer.execute.
-	taking chan struct{}
+	claimSem chan struct{}
 
 	// mu guards open, types.handles and writes to handleTypes.
 	mu sync.Mutex
 	// handleTypes holds the distinct types of the open handles. It is nil until the first handle is opened.
-	views atomic.Pointer[[]*types]
-	open  map[*collection]struct{}
+	handleTypes atomic.Pointer[[]*types]
+	open        map[*collection]struct{}
 }
 
 // observeToken raises the highest known fencing token to token.
-func (i *instance) saw(token uint64) {
+func (i *instance) observeToken(token uint64) {
 	for known := i.token.Load(); token > known && !i.token.CompareAndSwap(known, token); known = i.token.Load() {
 	}
 }
 
 // typesOrNil dereferences a value of instance.handleTypes.
-func viewsOf(p *[]*types) []*types {
+func typesOrNil(p *[]*types) []*types {
 	if p == nil {
 		return nil
 	}
@@ -54,14 +54,14 @@ func viewsOf(p *[]*types) []*types {
 
 // addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
 // value and one index. addHandle fails if another handle on this node has incompatible types.
-func (i *instance) enter(handle *collection, t *types) (*types, error) {
+func (i *instance) addHandle(handle *collection, t *types) (*types, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	all, own, use := viewsOf(i.views.Load()), t.row(), t
+	all, own, use := typesOrNil(i.handleTypes.Load()), t.row(), t
 	for _, v := range all {
 		if other := v.row(); own != nil && other != nil {
-			s := replica.Schema{Key: other.Key, Rank: other.Rank, Types: []string{other.Value}}
-			if err := s.Misfit(*own); err != nil {
+			s := replica.Schema{Key: other.Key, Priority: other.Priority, Types: []string{other.Value}}
+			if err := s.CheckTypes(*own); err != nil {
 				return nil, fmt.Errorf("%w on this node: %w", ErrTypeMismatch, err)
 			}
 		}
@@ -70,25 +70,25 @@ func (i *instance) enter(handle *collection, t *types) (*types, error) {
 		}
 	}
 	if i.open == nil {
-		i.open, i.taking = make(map[*collection]struct{}), make(chan struct{}, 1)
+		i.open, i.claimSem = make(map[*collection]struct{}), make(chan struct{}, 1)
 	}
 	i.open[handle] = struct{}{}
 	if use.handles++; use.handles == 1 {
 		all = append(slices.Clip(all), use)
-		i.views.Store(&all)
+		i.handleTypes.Store(&all)
 	}
 	return use, nil
 }
 
 // removeHandle unregisters a handle. It reports whether the handle was the last user of its types, and whether it was
 // the last handle.
-func (i *instance) leave(handle *collection, t *types) (unused, last bool) {
+func (i *instance) removeHandle(handle *collection, t *types) (unused, last bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	delete(i.open, handle)
 	if t.handles--; t.handles == 0 {
-		rest := slices.DeleteFunc(slices.Clone(viewsOf(i.views.Load())), func(v *types) bool { return v == t })
-		i.views.Store(&rest)
+		rest := slices.DeleteFunc(slices.Clone(typesOrNil(i.handleTypes.Load())), func(v *types) bool { return v == t })
+		i.handleTypes.Store(&rest)
 	}
 	return t.handles == 0, len(i.open) == 0
 }
@@ -101,12 +101,12 @@ func (i *instance) inUse() bool {
 }
 
 // publish copies the schema, fencing token and sizes from the replica to the instance and its handles.
-func (m *machine) teach() {
-	for _, v := range viewsOf(m.instance.views.Load()) {
-		v.learn(m.data.Schema())
+func (m *stateMachine) publish() {
+	for _, v := range typesOrNil(m.instance.handleTypes.Load()) {
+		v.adoptSchema(m.data.Schema())
 	}
-	m.instance.saw(m.data.Token())
-	m.instance.numbers.elements.Set(int64(m.data.Len()))
+	m.instance.observeToken(m.data.Token())
+	m.instance.metrics.elements.Set(int64(m.data.Len()))
 	m.instance.usage.size.Set(m.data.Size())
 	m.instance.usage.quota.Set(m.data.Quota())
 	m.instance.memory.observe(m.data.Size())

@@ -18,7 +18,7 @@ func MaxAttempts(n int) Option {
 		if n < 1 {
 			return fmt.Errorf("collections: MaxAttempts: %d is less than 1", n)
 		}
-		o.attempts = uint64(n)
+		o.maxAttempts = uint64(n)
 		return nil
 	}
 }
@@ -48,7 +48,7 @@ type Job[P cmp.Ordered, K comparable, V any] struct {
 // a short delay, and use no attempt.
 func (q *PriorityQueue[P, K, V]) Take(ctx context.Context, lease time.Duration) (*Job[P, K, V], error) {
 	for {
-		j, err := q.core.take(ctx, lease)
+		j, err := q.core.claim(ctx, lease)
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func (j *Job[P, K, V]) Entry() Entry[P, K, V] { return j.entry }
 // PushAfter is like Push, but the job becomes ready only after a delay, measured on the group's clock. Reads show the
 // entry immediately; Take, PopMin and PopMax skip it until it is ready.
 func (q *PriorityQueue[P, K, V]) PushAfter(ctx context.Context, delay time.Duration, priority P, key K, value V) (Outcome[V], error) {
-	r := request{act: replica.Push, rank: &priority, key: &key, value: &value}
+	r := request{act: replica.Push, priority: &priority, key: &key, value: &value}
 	if delay > 0 {
 		r.act, r.ttl = replica.Schedule, int64(delay)
 	}

@@ -20,13 +20,13 @@ type Lease struct {
 	// mu guards the following fields.
 	mu sync.Mutex
 	// deadline is the reading of the lock's clock until which the lock is guaranteed to be held.
-	until time.Duration
+	deadline time.Duration
 	// doneClosed reports whether done is closed.
-	over bool
+	doneClosed bool
 	// release is the result of the command that releases the lock. It is nil until the release starts.
-	freed *settled
+	release *future
 	// reported is set once Release has returned the result of that command.
-	told bool
+	reported bool
 }
 
 // ErrLost reports that the lease of a lock or a job is no longer held, for example because it has expired.
@@ -37,28 +37,28 @@ var ErrLost = errors.New("collections: the lease was lost")
 // that is released before that renewal costs no extra command.
 const (
 	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
-	firstLeast = time.Second
+	minInitialLease = time.Second
 	// firstRenewalDelay is the maximum time between the grant and the first renewal.
-	firstRenew = 100 * time.Millisecond
+	firstRenewalDelay = 100 * time.Millisecond
 )
 
 // initialLease returns the duration of the initial lease. It never exceeds the lease time.
-func firstPart(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, firstLeast)) }
+func initialLease(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, minInitialLease)) }
 
 // startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
-func (l *Lock) hold(token uint64, asked, ttl time.Duration) (*Lease, error) {
-	ctx, stop := context.WithCancel(l.life)
-	e := &Lease{lock: l, token: token, stop: stop, done: make(chan struct{}), until: leaseEnd(asked, ttl)}
-	l.held.Lock()
-	closed := l.open.Err() != nil || !l.background(func() { e.keep(ctx, min(l.ttl/3, firstRenew)) })
+func (l *Lock) startLease(token uint64, sentAt, ttl time.Duration) (*Lease, error) {
+	ctx, stop := context.WithCancel(l.lifetime)
+	e := &Lease{lock: l, token: token, stop: stop, done: make(chan struct{}), deadline: leaseDeadline(sentAt, ttl)}
+	l.leaseMu.Lock()
+	closed := l.acquireCtx.Err() != nil || !l.background(func() { e.keepAlive(ctx, min(l.ttl/3, firstRenewalDelay)) })
 	if !closed {
-		l.mine[e] = struct{}{}
-		l.instance.numbers.held.Add(1)
+		l.leases[e] = struct{}{}
+		l.instance.metrics.held.Add(1)
 	}
-	l.held.Unlock()
+	l.leaseMu.Unlock()
 	if closed { // shutdown releases the lock
 		stop()
-		return nil, refused(ErrClosed)
+		return nil, notApplied(ErrClosed)
 	}
 	return e, nil
 }
@@ -67,32 +67,32 @@ func (l *Lock) hold(token uint64, asked, ttl time.Duration) (*Lease, error) {
 // time at which it sent the request. The holder also subtracts a safety margin, because clocks drift and the group's
 // time is corrected in steps.
 const (
-	marginPart = 20 // the drift margin is 1/20 of the lease time
-	marginStep = 15 * time.Millisecond
+	driftMarginDivisor = 20 // the drift margin is 1/20 of the lease time
+	clockStepMargin    = 15 * time.Millisecond
 )
 
 // leaseDeadline returns the clock reading until which a lease of ttl is guaranteed, if it was requested at sentAt.
-func leaseEnd(asked, ttl time.Duration) time.Duration {
-	return asked + ttl - ttl/marginPart - marginStep
+func leaseDeadline(sentAt, ttl time.Duration) time.Duration {
+	return sentAt + ttl - ttl/driftMarginDivisor - clockStepMargin
 }
 
 // remaining returns how much longer the lock is guaranteed to be held. If the deadline has passed, it closes done.
-func (e *Lease) left() time.Duration {
+func (e *Lease) remaining() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now, _ := e.lock.clock.Read()
-	if now >= e.until {
-		e.endLocked()
+	if now >= e.deadline {
+		e.closeDoneLocked()
 	}
-	if e.over {
+	if e.doneClosed {
 		return 0
 	}
-	return e.until - now
+	return e.deadline - now
 }
 
-func (e *Lease) endLocked() {
-	if !e.over {
-		e.over = true
+func (e *Lease) closeDoneLocked() {
+	if !e.doneClosed {
+		e.doneClosed = true
 		close(e.done)
 	}
 }
@@ -105,15 +105,15 @@ func (e *Lease) Token() uint64 { return e.token }
 // is running, the channel is closed before another caller can acquire the lock. Done also checks the clock, so the
 // first call after the process was suspended past the deadline returns a closed channel.
 func (e *Lease) Done() <-chan struct{} {
-	e.left()
+	e.remaining()
 	return e.done
 }
 
 // keepAlive renews the lease until it is lost or released. The first renewal happens after delay.
-func (e *Lease) keep(ctx context.Context, pause time.Duration) {
-	defer e.end()
-	for next := time.Now().Add(pause); ; {
-		if !e.lock.pause(ctx, min(time.Until(next), e.left(), e.lock.ttl/10)) || e.left() == 0 {
+func (e *Lease) keepAlive(ctx context.Context, delay time.Duration) {
+	defer e.finish()
+	for next := time.Now().Add(delay); ; {
+		if !e.lock.sleep(ctx, min(time.Until(next), e.remaining(), e.lock.ttl/10)) || e.remaining() == 0 {
 			return
 		}
 		if time.Now().Before(next) {
@@ -122,37 +122,37 @@ func (e *Lease) keep(ctx context.Context, pause time.Duration) {
 		if lost := e.renew(ctx); lost {
 			return
 		}
-		next = time.Now().Add(max(e.left()/3, 10*time.Millisecond)) // retries sooner after a failed renewal
+		next = time.Now().Add(max(e.remaining()/3, 10*time.Millisecond)) // retries sooner after a failed renewal
 	}
 }
 
 // finish closes done. It also unregisters a lost lease, which needs no release.
-func (e *Lease) end() {
+func (e *Lease) finish() {
 	e.mu.Lock()
-	e.endLocked()
-	lost := e.freed == nil
+	e.closeDoneLocked()
+	lost := e.release == nil
 	e.mu.Unlock()
 	if lost {
-		e.lock.forget(e)
+		e.lock.removeLease(e)
 	}
 }
 
-func (l *Lock) forget(e *Lease) {
-	l.held.Lock()
-	defer l.held.Unlock()
-	if _, held := l.mine[e]; held {
-		delete(l.mine, e)
-		l.instance.numbers.held.Add(-1)
+func (l *Lock) removeLease(e *Lease) {
+	l.leaseMu.Lock()
+	defer l.leaseMu.Unlock()
+	if _, held := l.leases[e]; held {
+		delete(l.leases, e)
+		l.instance.metrics.held.Add(-1)
 	}
 }
 
 // renew renews the lease and reports whether it is lost. If the group is unreachable, renew returns false, because a
 // later renewal may still succeed in time.
 func (e *Lease) renew(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, e.left())
+	ctx, cancel := context.WithTimeout(ctx, e.remaining())
 	defer cancel()
-	asked, _ := e.lock.clock.Read()
-	row, err := e.lock.row(e.token)
+	sentAt, _ := e.lock.clock.Read()
+	row, err := e.lock.encodeRow(e.token)
 	if err != nil {
 		return false
 	}
@@ -167,7 +167,7 @@ func (e *Lease) renew(ctx context.Context) bool {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.until = leaseEnd(asked, e.lock.ttl)
+	e.deadline = leaseDeadline(sentAt, e.lock.ttl)
 	return false
 }
 
@@ -176,31 +176,31 @@ func (e *Lease) renew(ctx context.Context) bool {
 // the lease had already expired or been released. If the group is unreachable, the lock becomes free after the
 // [LeaseTime].
 func (e *Lease) Release(ctx context.Context) error {
-	freed := e.free()
+	release := e.startRelease()
 	select {
-	case <-freed.done:
+	case <-release.done:
 	default:
 		select {
-		case <-freed.done:
+		case <-release.done:
 		case <-ctx.Done():
 			return fmt.Errorf("collections: lock %q: %w: %w", e.lock.name, ErrOutcomeUnknown, context.Cause(ctx))
 		}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if freed.err == nil && e.told {
+	if release.err == nil && e.reported {
 		return fmt.Errorf("collections: lock %q: %w", e.lock.name, ErrLost)
 	}
-	e.told = true
-	return freed.err
+	e.reported = true
+	return release.err
 }
 
 // startRelease stops the renewals and releases the lock in the background. A later call sends another command only if
 // the previous release failed.
-func (e *Lease) free() *settled {
+func (e *Lease) startRelease() *future {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if f := e.freed; f != nil {
+	if f := e.release; f != nil {
 		select {
 		case <-f.done:
 			if f.err == nil || errors.Is(f.err, ErrLost) {
@@ -210,18 +210,18 @@ func (e *Lease) free() *settled {
 			return f
 		}
 	}
-	f := &settled{done: make(chan struct{})}
-	e.freed = f
+	f := &future{done: make(chan struct{})}
+	e.release = f
 	e.stop()
 	if !e.lock.background(func() {
 		defer close(f.done)
-		defer e.lock.forget(e)
+		defer e.lock.removeLease(e)
 		<-e.done // wait for keepAlive, so that no renewal follows the release
-		ctx, cancel := context.WithTimeout(e.lock.life, max(e.lock.ttl, settleTime))
+		ctx, cancel := context.WithTimeout(e.lock.lifetime, max(e.lock.ttl, settleTimeout))
 		defer cancel()
-		f.err = e.lock.free(ctx, e.token)
+		f.err = e.lock.releaseToken(ctx, e.token)
 	}) {
-		f.err = refused(ErrClosed)
+		f.err = notApplied(ErrClosed)
 		close(f.done)
 	}
 	return f

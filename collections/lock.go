@@ -17,7 +17,7 @@ import (
 )
 
 // defaultLeaseTime is the default of [LeaseTime].
-const leaseTime = 10 * time.Second
+const defaultLeaseTime = 10 * time.Second
 
 // Lock is a distributed lock. At any time, at most one of its leases is valid.
 //
@@ -41,16 +41,16 @@ type lock struct {
 	clock *monotime.Clock
 
 	// acquireCtx is canceled when the lock starts closing, before the lifetime of the collection is.
-	open context.Context
-	stop context.CancelFunc
+	acquireCtx  context.Context
+	stopAcquire context.CancelFunc
 	// unregister removes the shutdown hook.
-	parted func()
+	unregister func()
 
 	// leaseMu guards the following fields.
-	held sync.Mutex
-	mine map[*Lease]struct{}
+	leaseMu sync.Mutex
+	leases  map[*Lease]struct{}
 	// activeTurns holds the turns of the Acquire and TryAcquire calls in progress.
-	calls map[uint64]bool
+	activeTurns map[uint64]bool
 }
 
 // holding is the row of a held lock. Its field names are part of the schema.
@@ -78,33 +78,33 @@ func LeaseTime(d time.Duration) Option {
 // NewLock opens the lock with this name. Set [ExpectMembers] to prevent split brain: without it, two nodes that cannot
 // reach each other may both bootstrap the lock and both hold it until they meet.
 func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
-	o, err := collect(name, opts)
+	o, err := parseOptions(name, opts)
 	if err != nil {
 		return nil, err
 	}
-	c, err := join(net, kindLock, name, false, pairOf[one, holding]{}, nil, opts)
+	c, err := openCollection(net, kindLock, name, false, typePairOf[empty, holding]{}, nil, opts)
 	if err != nil {
 		return nil, err
 	}
-	l := &Lock{&lock{handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: monotime.New(0), mine: make(map[*Lease]struct{}), calls: make(map[uint64]bool)}}
+	l := &Lock{&lock{handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: monotime.New(0), leases: make(map[*Lease]struct{}), activeTurns: make(map[uint64]bool)}}
 	open, stop := context.WithCancelCause(context.Background())
-	l.open, l.stop = open, func() { stop(ErrClosed) }
+	l.acquireCtx, l.stopAcquire = open, func() { stop(ErrClosed) }
 	// on failure, the lease expires
-	c.turns.granted = func(ctx context.Context, token uint64) { _ = l.free(ctx, token) }
-	l.parted = c.service.onDeparture(l.depart)
+	c.turns.releaseGrant = func(ctx context.Context, token uint64) { _ = l.releaseToken(ctx, token) }
+	l.unregister = c.service.onShutdown(l.shutdown)
 	return l, nil
 }
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.
 func (l *Lock) Holder() (string, bool) {
-	h, ok := get[one, holding](l.handle, one{})
+	h, ok := get[empty, holding](l.handle, empty{})
 	return h.Holder, ok
 }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. Each grant and each renewal is a Put. A Deleted or
 // Expired change means that the lock is free.
-func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[one, holding]] {
-	return watch[one, holding](ctx, l.handle, from)
+func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, holding]] {
+	return watch[empty, holding](ctx, l.handle, from)
 }
 
 // RaiseToken makes later leases receive fencing tokens higher than seen. It applies to this node immediately, and to
@@ -112,7 +112,7 @@ func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[one, hold
 // lease because it has already accepted a higher token. That can happen if all members of an in-memory lock have
 // stopped and their clocks were set back, or if the resource previously received tokens from another source. RaiseToken
 // has no effect while a member runs v0.2.
-func (l *Lock) RaiseToken(seen uint64) { l.instance.saw(seen) }
+func (l *Lock) RaiseToken(seen uint64) { l.instance.observeToken(seen) }
 
 // Acquire waits until the lock is free and acquires it. Callers on all nodes are served in FIFO order. Callers that
 // crash while waiting delay the remaining callers by about a second in total.
@@ -135,64 +135,64 @@ func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
 func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(l.open, func() { cancel(ErrClosed) })()
+	defer context.AfterFunc(l.acquireCtx, func() { cancel(ErrClosed) })()
 
-	if err := l.declare(ctx); err != nil { // afterwards the group's time is known, which newTurn needs
+	if err := l.ensureDeclared(ctx); err != nil { // afterwards the group's time is known, which newTurn needs
 		return nil, err
 	}
-	row, err := l.row(0)
+	row, err := l.encodeRow(0)
 	if err != nil {
 		return nil, err
 	}
-	ttl := firstPart(l.ttl)
+	ttl := initialLease(l.ttl)
 	holder := row[8:] // the replica prepends the token
 	turn := l.newTurn()
-	l.calling(turn, true)
-	defer l.calling(turn, false)
-	for inLine := false; ; inLine = wait {
+	l.trackCall(turn, true)
+	defer l.trackCall(turn, false)
+	for queued := false; ; queued = wait {
 		cmd := l.command(replica.GrantOp(holder, ttl, l.instance.token.Load(), wait))
 		cmd.Turn = turn
-		asked, _ := l.clock.Read()
+		sentAt, _ := l.clock.Read()
 		a, _, err := l.apply(ctx, cmd)
 		if err == nil && a.Token != 0 {
-			if now, _ := l.clock.Read(); now < leaseEnd(asked, ttl) || ttl == l.ttl {
-				return l.hold(a.Token, asked, ttl)
+			if now, _ := l.clock.Read(); now < leaseDeadline(sentAt, ttl) || ttl == l.ttl {
+				return l.startLease(a.Token, sentAt, ttl)
 			}
-			_ = l.free(ctx, a.Token) // the response arrived too late
+			_ = l.releaseToken(ctx, a.Token) // the response arrived too late
 			ttl = min(2*ttl, l.ttl)
 			continue
 		}
 		if err != nil {
-			if inLine || errors.Is(err, ErrOutcomeUnknown) {
-				l.leave(turn)
+			if queued || errors.Is(err, ErrOutcomeUnknown) {
+				l.abandonTurn(turn)
 			}
 			return nil, err
 		}
 		if !wait {
 			return nil, nil
 		}
-		if err := l.await(ctx, &cmd, heldUntil); err != nil {
-			l.leave(turn)
+		if err := l.awaitTurn(ctx, &cmd, heldUntil); err != nil {
+			l.abandonTurn(turn)
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, err)
 		}
 	}
 }
 
 // trackCall records that the call with a turn has started or, if active is false, returned.
-func (l *Lock) calling(turn uint64, now bool) {
-	l.held.Lock()
-	defer l.held.Unlock()
-	if now {
-		l.calls[turn] = true
-		l.instance.numbers.waiting.Add(1)
+func (l *Lock) trackCall(turn uint64, active bool) {
+	l.leaseMu.Lock()
+	defer l.leaseMu.Unlock()
+	if active {
+		l.activeTurns[turn] = true
+		l.instance.metrics.waiting.Add(1)
 	} else {
-		delete(l.calls, turn)
-		l.instance.numbers.waiting.Add(-1)
+		delete(l.activeTurns, turn)
+		l.instance.metrics.waiting.Add(-1)
 	}
 }
 
 // heldUntil returns the group's time at which the current lease expires, or zero if the lock is free.
-func heldUntil(m *machine) int64 {
+func heldUntil(m *stateMachine) int64 {
 	row, held := m.data.Table().Get("")
 	if held && row.Expires == 0 { // the group's time is unknown
 		return math.MaxInt64
@@ -202,17 +202,17 @@ func heldUntil(m *machine) int64 {
 
 // abandonAll removes all callers of the handle from the wait queue, and releases the lock if it was granted to a turn
 // in calls. The turn must be checked because another handle can have the same handle number.
-func (l *Lock) leaveAll(ctx context.Context, calls map[uint64]bool) {
+func (l *Lock) abandonAll(ctx context.Context, calls map[uint64]bool) {
 	// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
 	a, _, err := l.apply(ctx, replica.Command{Turn: replica.NewTurn(0, l.turns.handle)})
 	if err == nil && a.Token != 0 && calls[a.Turn] {
-		_ = l.free(ctx, a.Token)
+		_ = l.releaseToken(ctx, a.Token)
 	}
 }
 
 // releaseToken releases the lock if it is held with token. Otherwise it fails with [ErrLost].
-func (l *Lock) free(ctx context.Context, token uint64) error {
-	row, err := l.row(token)
+func (l *Lock) releaseToken(ctx context.Context, token uint64) error {
+	row, err := l.encodeRow(token)
 	if err != nil {
 		return err
 	}
@@ -226,43 +226,43 @@ func (l *Lock) free(ctx context.Context, token uint64) error {
 }
 
 // encodeRow returns the encoded row of the lock while this node holds it with token.
-func (l *Lock) row(token uint64) (replica.Text, error) {
+func (l *Lock) encodeRow(token uint64) (replica.Text, error) {
 	h := holding{Holder: l.self}
 	binary.BigEndian.PutUint64(h.Token[:], token)
-	return l.valued(&h)
+	return l.encodeValue(&h)
 }
 
 // shutdownTimeout limits how long closing a lock or the network waits for the group to release locks and jobs.
-const closeTime = 2 * time.Second
+const shutdownTimeout = 2 * time.Second
 
 // Close releases the lock if this handle holds it, and closes the handle. Waiting callers fail with [ErrClosed]. If the
 // group is unreachable for two seconds, the lock becomes free after the [LeaseTime]. Closing the network has the same
 // effect.
 func (l Lock) Close() error {
-	l.parted()
-	ctx, cancel := context.WithTimeout(context.Background(), closeTime)
+	l.unregister()
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
-	l.depart(ctx)
+	l.shutdown(ctx)
 	return l.collection.close()
 }
 
 // shutdown releases the handle's leases and rejects further acquisitions.
-func (l *Lock) depart(ctx context.Context) {
-	l.held.Lock()
-	waiting := maps.Clone(l.calls)
-	l.stop()
-	var freed []*settled
-	for e := range l.mine {
-		freed = append(freed, e.free())
+func (l *Lock) shutdown(ctx context.Context) {
+	l.leaseMu.Lock()
+	waiting := maps.Clone(l.activeTurns)
+	l.stopAcquire()
+	var releases []*future
+	for e := range l.leases {
+		releases = append(releases, e.startRelease())
 	}
-	l.held.Unlock()
+	l.leaseMu.Unlock()
 	for _, turn := range l.turns.pending() {
 		waiting[turn] = true
 	}
 	if len(waiting) > 0 {
-		l.leaveAll(ctx, waiting)
+		l.abandonAll(ctx, waiting)
 	}
-	for _, f := range freed {
+	for _, f := range releases {
 		select {
 		case <-f.done:
 		case <-ctx.Done():

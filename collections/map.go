@@ -69,7 +69,7 @@ func (r *MapReader[K, V]) Prefix(p K) iter.Seq2[K, V] {
 }
 
 // Keys returns the keys in order, as of the start of the loop.
-func (r *MapReader[K, V]) Keys() iter.Seq[K] { return firsts(r.All()) }
+func (r *MapReader[K, V]) Keys() iter.Seq[K] { return keysOf(r.All()) }
 
 // Values returns the values in key order, as of the start of the loop.
 func (r *MapReader[K, V]) Values() iter.Seq[V] {
@@ -100,9 +100,9 @@ func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chang
 func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
 	s := slotWith[K, V](m.handle, key) // saves three allocations
 	s.value = value
-	had, version, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.was)
-	out := Outcome[V]{Value: s.was, OK: had, Version: version}
-	s.was = *new(V)
+	had, version, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.prev)
+	out := Outcome[V]{Value: s.prev, OK: had, Version: version}
+	s.prev = *new(V)
 	s.clear()
 	m.slots.Put(s)
 	return out, err
@@ -144,7 +144,7 @@ func (m *Map[K, V]) DeleteMany(ctx context.Context, keys ...K) (Outcome[int], er
 // expiry unless [TTL] is given.
 func (m *Map[K, V]) CompareAndSwap(ctx context.Context, key K, old, new V, opts ...PutOption) (Outcome[V], error) {
 	r := request{act: replica.Edit, key: &key, value: &new}
-	if o := putOptionsOf(opts); o.given {
+	if o := putOptionsOf(opts); o.hasTTL {
 		r.act, r.ttl = replica.Put, int64(o.ttl)
 	}
 	return writeIf(ctx, m.handle, &old, r, new)

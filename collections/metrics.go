@@ -14,7 +14,7 @@ import (
 )
 
 // instanceMetrics holds the metrics of one collection on this node. It is safe for concurrent use.
-type numbers struct {
+type instanceMetrics struct {
 	elements         metric.Number // as of the latest command
 	writes           [len(outcomes)]metric.Number
 	watchers, resets metric.Number
@@ -25,40 +25,40 @@ type numbers struct {
 var outcomes = [...]string{"applied", "unmet", "failed", "unknown"}
 
 const (
-	applied = iota
-	unmet   // a condition failed, or the write lost a conflict
-	failed  // the write had no effect
-	unknown
+	outcomeApplied = iota
+	outcomeUnmet   // a condition failed, or the write lost a conflict
+	outcomeFailed  // the write had no effect
+	outcomeUnknown
 )
 
 // recordWrite counts a command that this node has sent.
-func (n *numbers) wrote(w *wrote, err error) {
-	outcome := applied
+func (n *instanceMetrics) recordWrite(w *result, err error) {
+	outcome := outcomeApplied
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown):
-		outcome = unknown
+		outcome = outcomeUnknown
 	case err != nil:
-		outcome = failed
-	case w.Lost():
-		outcome = unmet
+		outcome = outcomeFailed
+	case w.Conflicted():
+		outcome = outcomeUnmet
 	case w.Problem != 0:
-		outcome = failed
+		outcome = outcomeFailed
 	}
 	n.writes[outcome].Inc()
 }
 
 // scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
-const lookTime = 100 * time.Millisecond
+const scrapeTimeout = 100 * time.Millisecond
 
 // newMetricSet describes the metrics of collections.
-func series(part *metric.Part) *metric.Set[instance] {
+func newMetricSet(part *metric.Part) *metric.Set[instance] {
 	s := metric.NewSet[instance](part, "collection")
-	s.Largest("elements", "Number of elements in the local replica.", func(i *instance) *metric.Number { return &i.numbers.elements })
+	s.Largest("elements", "Number of elements in the local replica.", func(i *instance) *metric.Number { return &i.metrics.elements })
 	s.Largest("size_bytes", "Total size of the encoded keys, priorities and values in the local replica.", func(i *instance) *metric.Number { return &i.usage.size })
 	s.Largest("quota_bytes", "Limit on size_bytes; zero if there is none.", func(i *instance) *metric.Number { return &i.usage.quota })
-	s.Gauge("watchers", "Number of active Watch loops.", func(i *instance) *metric.Number { return &i.numbers.watchers })
+	s.Gauge("watchers", "Number of active Watch loops.", func(i *instance) *metric.Number { return &i.metrics.watchers })
 	s.Counter("watch_resets_total", "Number of times a Watch loop missed changes and was reset to the current elements.",
-		func(i *instance) *metric.Number { return &i.numbers.resets })
+		func(i *instance) *metric.Number { return &i.metrics.resets })
 
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
@@ -73,12 +73,12 @@ func series(part *metric.Part) *metric.Set[instance] {
 			out <- prometheus.MustNewConstMetric(desc, kind, float64(sum), append([]string{is.Name, is.ID}, labels...)...)
 		}
 		for o, name := range outcomes {
-			show(writes, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.numbers.writes[o] }, name)
+			show(writes, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.writes[o] }, name)
 		}
 		switch all[0].kind.name {
 		case kindLock.name:
-			show(held, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.numbers.held })
-			show(waiting, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.numbers.waiting })
+			show(held, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.held })
+			show(waiting, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.waiting })
 		case kindQueue.name: // all replicas report the same counts
 			for state, n := range all[0].jobs() {
 				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), is.Name, is.ID, JobState(state).String())
@@ -90,14 +90,14 @@ func series(part *metric.Part) *metric.Set[instance] {
 
 // jobs returns the number of jobs in each state. It returns nil if the state machine is busy.
 func (i *instance) jobs() (states []int) {
-	ctx, cancel := context.WithTimeout(context.Background(), lookTime)
+	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	i.mu.Lock()
 	all := slices.Collect(maps.Keys(i.open))
 	i.mu.Unlock()
 	for _, h := range all {
 		now := h.now()
-		if h.ask(ctx, look(func(m *machine) {
+		if h.runQuery(ctx, queryFunc(func(m *stateMachine) {
 			n := m.data.Queue().States(now)
 			states = n[:]
 		}), groups.Weak) == nil {

@@ -28,12 +28,12 @@ func (m olderMachine) Signature() id.ID {
 	return id.ID{}.Derive([]byte("mosaik collection v1"), []byte(m.kind))
 }
 
-func (m olderMachine) Apply(ctx groups.ApplyContext, c olderCommand) replica.Answer {
-	at := replica.At{Version: uint64(ctx.Index), Time: ctx.Time.UnixNano()}
+func (m olderMachine) Apply(ctx groups.ApplyContext, c olderCommand) replica.Result {
+	at := replica.LogPosition{Version: uint64(ctx.Index), Time: ctx.Time.UnixNano()}
 	return m.Replica.Apply(at, &replica.Command{Type: c.Type, Since: c.Since, If: c.If, Do: c.Do})
 }
 
-func (m olderMachine) Query(struct{}) (none replica.Answer) { return none }
+func (m olderMachine) Query(struct{}) (none replica.Result) { return none }
 
 func (m olderMachine) Snapshot() (groups.View, error) { return olderView{m.Freeze()}, nil }
 
@@ -44,7 +44,7 @@ type olderView struct{ *replica.Frozen }
 func (olderView) Release() {}
 
 // older has a node take part in a collection as a program with version 2 of the replica.
-func older(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[olderCommand, struct{}, replica.Answer] {
+func older(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[olderCommand, struct{}, replica.Result] {
 	t.Helper()
 	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() olderMachine { return olderMachine{kind, replica.New(rows)} })
 	if err != nil {

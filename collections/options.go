@@ -32,25 +32,25 @@ var (
 type Option func(*options) error
 
 type options struct {
-	name     string // normalized name
-	key      groups.Key
-	secret   bool          // key is derived from a secret
-	changes  bool          // key was set by WithChangingSecret or WithChangedSecret
-	bound    uint64        // see Bounded; zero if not set
-	lease    time.Duration // see LeaseTime
-	quota    *int64        // see Quota; nil if the option is not given
-	attempts uint64        // see MaxAttempts; zero: no limit
-	votes    bool          // see Voter
-	tickets  bool          // see RequireTicket
-	groups   []groups.Option
+	name          string // normalized name
+	key           groups.Key
+	secret        bool          // key is derived from a secret
+	rotatesSecret bool          // key was set by WithChangingSecret or WithChangedSecret
+	capacity      uint64        // see Bounded; zero if not set
+	lease         time.Duration // see LeaseTime
+	quota         *int64        // see Quota; nil if the option is not given
+	maxAttempts   uint64        // see MaxAttempts; zero: no limit
+	votes         bool          // see Voter
+	tickets       bool          // see RequireTicket
+	groups        []groups.Option
 
-	given          string // name before normalization
+	rawName        string // name before normalization
 	twoSecrets     bool   // see WithChangingSecret
 	secretOptional bool   // see WithSecretOptional
 }
 
-func collect(name string, opts []Option) (options, error) {
-	o := options{name: input.Text(name), given: name, lease: leaseTime}
+func parseOptions(name string, opts []Option) (options, error) {
+	o := options{name: input.Text(name), rawName: name, lease: defaultLeaseTime}
 	o.key = groups.OpenKey("collection " + o.name).FormerlySpelled(groups.OpenKey("collection " + name))
 	if o.name == "" {
 		return o, errors.New("collections: the name is empty")
@@ -70,16 +70,16 @@ func collect(name string, opts []Option) (options, error) {
 
 // WithSecret restricts the collection to nodes that know a secret. Without this option, every node of the network can
 // join. Collections with the same name and different secrets are independent. To change the secret of an existing
-// collection, see [WithChangingSecret] and [CreatedWith].
+// collection; see [WithChangingSecret] and [CreatedWith].
 func WithSecret(secret string) Option {
 	return func(o *options) error {
 		if input.Setting(secret) == "" {
 			return errors.New("collections: WithSecret: the secret is empty")
 		}
-		if o.changes {
+		if o.rotatesSecret {
 			return errTwoSecrets
 		}
-		o.keepWith(groups.KeyFrom(secret))
+		o.requireKey(groups.KeyFrom(secret))
 		return nil
 	}
 }
@@ -116,14 +116,14 @@ func changeSecret(option, old, next string, change func(old, next groups.Key) gr
 		if o.secret {
 			return errTwoSecrets
 		}
-		o.keepWith(change(groups.KeyFrom(old), groups.KeyFrom(next)))
-		o.changes = true
+		o.requireKey(change(groups.KeyFrom(old), groups.KeyFrom(next)))
+		o.rotatesSecret = true
 		return nil
 	}
 }
 
 // requireKey restricts the collection to nodes that know k.
-func (o *options) keepWith(k groups.Key) {
+func (o *options) requireKey(k groups.Key) {
 	o.secret = true
 	key := k.Derive(o.key.String())
 	for _, before := range o.key.Former() {
@@ -134,7 +134,7 @@ func (o *options) keepWith(k groups.Key) {
 
 // RequireTicket makes this node accept only members whose ticket the validator accepts. If the option is given several
 // times, all validators must accept. All nodes must pass the same validators in the same order; otherwise they open
-// different collections. To change the validators of an existing collection, see [CreatedWith].
+// different collections. To change the validators of an existing collection; see [CreatedWith].
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
 		o.tickets = true
@@ -187,7 +187,7 @@ func Bounded(n int) Option {
 		if n < 1 {
 			return fmt.Errorf("collections: Bounded: %d is less than 1", n)
 		}
-		o.bound = uint64(n)
+		o.capacity = uint64(n)
 		return nil
 	}
 }
@@ -196,8 +196,8 @@ func Bounded(n int) Option {
 type PutOption func(*putOptions)
 
 type putOptions struct {
-	given bool // TTL was given
-	ttl   time.Duration
+	hasTTL bool // TTL was given
+	ttl    time.Duration
 }
 
 // TTL sets the time to live of the entry, measured on the group's clock from the time the write is applied. Zero means
@@ -210,7 +210,7 @@ type putOptions struct {
 // which then never expires unless this option is given.
 func TTL(d time.Duration) PutOption {
 	return func(o *putOptions) {
-		o.given, o.ttl = true, d
+		o.hasTTL, o.ttl = true, d
 		if d != 0 {
 			o.ttl = max(d, time.Millisecond)
 		}

@@ -11,11 +11,11 @@ import (
 // former one, so that stores of it open.
 func TestKeyAsWritten(t *testing.T) {
 	t.Parallel()
-	clean, err := collect("café", []Option{WithSecret("s")})
+	clean, err := parseOptions("café", []Option{WithSecret("s")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	given, err := collect("cafe\u0301", []Option{WithSecret("s\n")})
+	given, err := parseOptions("cafe\u0301", []Option{WithSecret("s\n")})
 	if err != nil || given.key.String() != clean.key.String() || given.name != "café" {
 		t.Errorf("%q has the key %v, want %v, %v", given.name, given.key, clean.key, err)
 	}
@@ -24,7 +24,7 @@ func TestKeyAsWritten(t *testing.T) {
 		t.Errorf("the former keys are %v, want %s", former, before)
 	}
 	for _, bad := range [][2]string{{" \n", "s"}, {"café", "\r\n"}} {
-		if _, err := collect(bad[0], []Option{WithSecret(bad[1])}); err == nil {
+		if _, err := parseOptions(bad[0], []Option{WithSecret(bad[1])}); err == nil {
 			t.Errorf("%q was taken", bad)
 		}
 	}
@@ -35,11 +35,11 @@ func TestTwoSecretOptions(t *testing.T) {
 	t.Parallel()
 	set, changing, changed := WithSecret("a"), WithChangingSecret("a", "b"), WithChangedSecret("a", "b")
 	for _, both := range [][]Option{{set, changing}, {changing, set}, {set, changed}, {changing, changed}} {
-		if o, err := collect("x", both); err == nil {
+		if o, err := parseOptions("x", both); err == nil {
 			t.Errorf("%v is made of two options", o.key)
 		}
 	}
-	if _, err := collect("x", []Option{set, WithSecret("b")}); err != nil { // as ever: a secret of both
+	if _, err := parseOptions("x", []Option{set, WithSecret("b")}); err != nil { // as ever: a secret of both
 		t.Error(err)
 	}
 }

@@ -12,24 +12,24 @@ import (
 
 // preserveOverfull clears V3 in a command that inserts into a list that exceeds its capacity. Transactions make this
 // decision in txn.compatible.
-func (c *collection) keepOverfull(ctx context.Context, cmd *replica.Command) error {
+func (c *collection) preserveOverfull(ctx context.Context, cmd *replica.Command) error {
 	inserts := func(op replica.Op) bool { return op.Act == replica.Insert }
 	if c.kind.rows != replica.KindList || cmd.Since != 0 || !slices.ContainsFunc(cmd.Do, inserts) {
 		return nil
 	}
 	var bounded, overfull bool
-	inspect := look(func(m *machine) { bounded, overfull = m.data.Schema().Bound > 0, m.data.Overfull() })
-	c.see(inspect)
+	readLength := queryFunc(func(m *stateMachine) { bounded, overfull = m.data.Schema().Capacity > 0, m.data.Overfull() })
+	c.inspect(readLength)
 	switch {
 	case !bounded:
 	case !c.group.Takes(replica.Command{V3: true}): // v0.2 members can still grow the list
 		cmd.V3 = false
-	case !c.current.Load(): // this node may not have applied the whole log yet
+	case !c.lengthConfirmed.Load(): // this node may not have applied the whole log yet
 		if err := c.strong(ctx); err != nil {
 			return err
 		}
-		c.current.Store(true)
-		c.see(inspect)
+		c.lengthConfirmed.Store(true)
+		c.inspect(readLength)
 	}
 	cmd.V3 = cmd.V3 && !overfull
 	return nil

@@ -69,7 +69,7 @@ func (p cellPlayer[T]) play(ctx context.Context, verb string, args []string) (st
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return unknown(verb)
+	return outcomeUnknown(verb)
 }
 
 func (p cellPlayer[T]) show() (string, error) {

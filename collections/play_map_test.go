@@ -55,7 +55,7 @@ func (p mapPlayer[K, V]) play(ctx context.Context, verb string, args []string) (
 		return came(p.w.PutAll(ctx, pairs[K, V](args)))
 	case "fill": // the value is ten times the key
 		var all []string
-		for _, n := range numbers(args) {
+		for _, n := range instanceMetrics(args) {
 			all = append(all, n+"="+n+"0")
 		}
 		return came(p.w.PutAll(ctx, pairs[K, V](all)))
@@ -74,7 +74,7 @@ func (p mapPlayer[K, V]) play(ctx context.Context, verb string, args []string) (
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return unknown(verb)
+	return outcomeUnknown(verb)
 }
 
 func (p mapPlayer[K, V]) show() (string, error) {

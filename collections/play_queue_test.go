@@ -48,7 +48,7 @@ func (p queuePlayer[P, K, V]) play(ctx context.Context, verb string, args []stri
 		return came(p.w.PushAll(ctx, entriesOf[P, K, V](args)...))
 	case "fill": // the priority is ten times the key
 		var all []string
-		for _, n := range numbers(args) {
+		for _, n := range instanceMetrics(args) {
 			all = append(all, n+"0:"+n+"="+n)
 		}
 		return came(p.w.PushAll(ctx, entriesOf[P, K, V](all)...))
@@ -80,7 +80,7 @@ func (p queuePlayer[P, K, V]) play(ctx context.Context, verb string, args []stri
 	case "remove":
 		return came(p.w.Remove(ctx, k))
 	}
-	return unknown(verb)
+	return outcomeUnknown(verb)
 }
 
 func (p queuePlayer[P, K, V]) show() (string, error) {
@@ -100,8 +100,8 @@ func (p queuePlayer[P, K, V]) show() (string, error) {
 	var out []string
 	for _, e := range up {
 		v, ok := p.Get(e.Key)
-		if rank, _ := p.Priority(e.Key); !ok || v != e.Value || rank != e.Priority || !p.Has(e.Key) {
-			return "", fmt.Errorf("%v, but Get says %v %v, Priority %v", e, v, ok, rank)
+		if priority, _ := p.Priority(e.Key); !ok || v != e.Value || priority != e.Priority || !p.Has(e.Key) {
+			return "", fmt.Errorf("%v, but Get says %v %v, Priority %v", e, v, ok, priority)
 		}
 		out = append(out, fmt.Sprintf("%v:%v=%v", e.Priority, e.Key, e.Value))
 	}

@@ -35,7 +35,7 @@ func (p setPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "addall":
 		return came(p.w.AddAll(ctx, wordsOf[T](args)...))
 	case "fill":
-		return came(p.w.AddAll(ctx, wordsOf[T](numbers(args))...))
+		return came(p.w.AddAll(ctx, wordsOf[T](instanceMetrics(args))...))
 	case "remove":
 		return came(p.w.Remove(ctx, word[T](args[0])))
 	case "removeall":
@@ -43,7 +43,7 @@ func (p setPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return unknown(verb)
+	return outcomeUnknown(verb)
 }
 
 func (p setPlayer[T]) show() (string, error) {

@@ -162,14 +162,14 @@ func came[T any](o collections.Outcome[T], err error) (string, collections.Versi
 }
 
 // numbers returns those from one to before another.
-func numbers(args []string) (out []string) {
+func instanceMetrics(args []string) (out []string) {
 	for i := word[int](args[0]); i < word[int](args[1]); i++ {
 		out = append(out, strconv.Itoa(i))
 	}
 	return out
 }
 
-func unknown(verb string) (string, collections.Version, error) {
+func outcomeUnknown(verb string) (string, collections.Version, error) {
 	return "", 0, fmt.Errorf("there is no %q", verb)
 }
 

@@ -37,7 +37,7 @@ func (p vecPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "extend":
 		return came(p.w.Extend(ctx, wordsOf[T](args)...))
 	case "fill":
-		return came(p.w.Extend(ctx, wordsOf[T](numbers(args))...))
+		return came(p.w.Extend(ctx, wordsOf[T](instanceMetrics(args))...))
 	case "insert":
 		return came(p.w.Insert(ctx, at(0), word[T](args[1])))
 	case "set":
@@ -55,7 +55,7 @@ func (p vecPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return unknown(verb)
+	return outcomeUnknown(verb)
 }
 
 func (p vecPlayer[T]) show() (string, error) {

@@ -17,17 +17,17 @@ type Entry[P cmp.Ordered, K comparable, V any] struct {
 	Value    V
 }
 
-// PriorityQueueReader is a read-only handle to a replicated priority queue, see [MapReader].
+// PriorityQueueReader is a read-only handle to a replicated priority queue; see [MapReader].
 type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ handle }
 
 // PriorityQueue is a replicated priority queue that this node reads and writes. Entries can be popped from both ends
 // and looked up by key. Entries of equal priority are in FIFO order.
 //
-// To use it as a job queue, see [PriorityQueue.Take]. Reads show all entries, while PopMin and PopMax skip jobs that
+// To use it as a job queue; see [PriorityQueue.Take]. Reads show all entries, while PopMin and PopMax skip jobs that
 // are taken, delayed or failed.
 type PriorityQueue[P cmp.Ordered, K comparable, V any] struct{ PriorityQueueReader[P, K, V] }
 
-// NewPriorityQueue opens the queue with this name for reading and writing, see [NewMap]. [Bounded] limits its
+// NewPriorityQueue opens the queue with this name for reading and writing; see [NewMap]. [Bounded] limits its
 // length.
 func NewPriorityQueue[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*PriorityQueue[P, K, V], error) {
 	r, err := openQueue[P, K, V](net, name, false, opts)
@@ -37,13 +37,13 @@ func NewPriorityQueue[P cmp.Ordered, K comparable, V any](net *mosaik.Network, n
 	return &PriorityQueue[P, K, V]{*r}, nil
 }
 
-// NewPriorityQueueReader opens the queue with this name for reading, see [NewMapReader].
+// NewPriorityQueueReader opens the queue with this name for reading; see [NewMapReader].
 func NewPriorityQueueReader[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*PriorityQueueReader[P, K, V], error) {
 	return openQueue[P, K, V](net, name, true, opts)
 }
 
 func openQueue[P cmp.Ordered, K comparable, V any](net *mosaik.Network, name string, reader bool, opts []Option) (*PriorityQueueReader[P, K, V], error) {
-	c, err := openHandle(net, kindQueue, name, reader, pairOf[K, V]{}, pairOf[P, one]{}, opts)
+	c, err := openHandle(net, kindQueue, name, reader, typePairOf[K, V]{}, typePairOf[P, empty]{}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -76,12 +76,12 @@ func (r *PriorityQueueReader[P, K, V]) Priority(key K) (P, bool) {
 
 // Min returns the oldest entry of the lowest priority. It returns false if the queue is empty.
 func (r *PriorityQueueReader[P, K, V]) Min() (Entry[P, K, V], bool) {
-	return r.entry(r.core.end(false))
+	return r.entry(r.core.peek(false))
 }
 
 // Max returns the oldest entry of the highest priority. It returns false if the queue is empty.
 func (r *PriorityQueueReader[P, K, V]) Max() (Entry[P, K, V], bool) {
-	return r.entry(r.core.end(true))
+	return r.entry(r.core.peek(true))
 }
 
 // Ascend returns the entries from the lowest priority to the highest, as of the start of the loop.
@@ -103,7 +103,7 @@ func (r *PriorityQueueReader[P, K, V]) all(descending bool) iter.Seq[Entry[P, K,
 	}
 }
 
-// Watch returns the changes after a version, see [MapReader.Watch]. New and Old are whole entries.
+// Watch returns the changes after a version; see [MapReader.Watch]. New and Old are whole entries.
 func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, Entry[P, K, V]]] {
 	return func(yield func(Change[K, Entry[P, K, V]]) bool) {
 		r.core.watch(ctx, from, func(e *event) bool {
@@ -111,10 +111,10 @@ func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) 
 			if !e.read(&out.Key, &out.New.Value, &out.Old.Value) {
 				return true
 			}
-			if out.Kind = e.kind; out.Kind == Put && e.now.read(nil, &out.New.Priority, nil) {
+			if out.Kind = e.kind; out.Kind == Put && e.new.read(nil, &out.New.Priority, nil) {
 				out.New.Key = out.Key
 			}
-			if e.was.typ != "" && e.was.read(nil, &out.Old.Priority, nil) {
+			if e.old.typ != "" && e.old.read(nil, &out.Old.Priority, nil) {
 				out.Old.Key = out.Key
 			}
 			return yield(out)
@@ -128,7 +128,7 @@ func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) 
 // If a [Bounded] queue is full and does not keep the new entry, Outcome.Evicted is set. If all entries of the full
 // queue are taken or failed jobs, Push also fails with [ErrQueueFull].
 func (q *PriorityQueue[P, K, V]) Push(ctx context.Context, priority P, key K, value V) (Outcome[V], error) {
-	return q.push(ctx, request{act: replica.Push, rank: &priority, key: &key, value: &value})
+	return q.push(ctx, request{act: replica.Push, priority: &priority, key: &key, value: &value})
 }
 
 func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r request) (out Outcome[V], err error) {
@@ -144,7 +144,7 @@ func (q *PriorityQueue[P, K, V]) PushAll(ctx context.Context, entries ...Entry[P
 	return q.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range entries {
 			e := &entries[i]
-			if !yield(request{act: replica.Push, rank: &e.Priority, key: &e.Key, value: &e.Value}) {
+			if !yield(request{act: replica.Push, priority: &e.Priority, key: &e.Key, value: &e.Value}) {
 				return
 			}
 		}
@@ -183,19 +183,19 @@ func (q *PriorityQueue[P, K, V]) RemoveMany(ctx context.Context, keys ...K) (Out
 
 // SetPriority changes the priority of a key. OK reports whether the key exists.
 func (q *PriorityQueue[P, K, V]) SetPriority(ctx context.Context, key K, priority P) (Outcome[V], error) {
-	return write[V](ctx, q.handle, request{act: replica.Rank, key: &key, rank: &priority})
+	return write[V](ctx, q.handle, request{act: replica.SetPriority, key: &key, priority: &priority})
 }
 
 // SetValue changes the value of a key and keeps its priority. Outcome.Value is the previous value, and OK reports
 // whether the key exists.
 func (q *PriorityQueue[P, K, V]) SetValue(ctx context.Context, key K, value V) (Outcome[V], error) {
-	return write[V](ctx, q.handle, request{act: replica.Revalue, key: &key, value: &value})
+	return write[V](ctx, q.handle, request{act: replica.SetValue, key: &key, value: &value})
 }
 
 // CompareAndSwap replaces the value of a key if it equals old, and keeps its priority. OK reports whether it did; if
 // not, Outcome.Value is the existing value, or the zero value if the key is missing.
 func (q *PriorityQueue[P, K, V]) CompareAndSwap(ctx context.Context, key K, old, new V) (Outcome[V], error) {
-	return writeIf(ctx, q.handle, &old, request{act: replica.Revalue, key: &key, value: &new}, new)
+	return writeIf(ctx, q.handle, &old, request{act: replica.SetValue, key: &key, value: &new}, new)
 }
 
 // CompareAndRemove removes the entry with a key if its value equals old. OK reports whether it did; if not,

@@ -8,37 +8,37 @@ import (
 )
 
 // adoptPriorityType sets the priority type of a [JSON] handle from the schema.
-func (c *collection) learnRanks(s *replica.Schema) {
-	if c.ranks != nil && c.ranks.known.Load() == nil && s.Declared() {
-		c.ranks.learn(&replica.Schema{Key: s.Rank, Types: s.Types[:1]})
+func (c *collection) adoptPriorityType(s *replica.Schema) {
+	if c.priorityTypes != nil && c.priorityTypes.current.Load() == nil && s.Declared() {
+		c.priorityTypes.adoptSchema(&replica.Schema{Key: s.Priority, Types: s.Types[:1]})
 	}
 }
 
 // encodePriority returns the ordered encoding of a priority.
-func (c *collection) ranked(p any) (replica.Text, error) {
-	c.see(func(m *machine) { c.learnRanks(m.data.Schema()) })
-	text, err := c.ranks.keyText(p)
-	return replica.Text(text), c.refuse(err)
+func (c *collection) encodePriority(p any) (replica.Text, error) {
+	c.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
+	text, err := c.priorityTypes.encodeKey(p)
+	return replica.Text(text), c.reject(err)
 }
 
 // encodePriorityBound returns the ordered encoding of a range bound, which need not be a valid priority.
-func (c *collection) rankBound(p any) (replica.Text, error) {
-	c.see(func(m *machine) { c.learnRanks(m.data.Schema()) })
-	text, err := c.ranks.bound(p)
-	return replica.Text(text), c.refuse(err)
+func (c *collection) encodePriorityBound(p any) (replica.Text, error) {
+	c.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
+	text, err := c.priorityTypes.encodeBound(p)
+	return replica.Text(text), c.reject(err)
 }
 
 // queueRow is rowOf for a row of a queue.
-func (c *collection) rankedRow(s *replica.Schema, x replica.Row) *row {
-	r := c.rowOf(s, x.Key, x.Rank, x.Value)
+func (c *collection) queueRow(s *replica.Schema, x replica.Row) *row {
+	r := c.rowOf(s, x.Key, x.Priority, x.Value)
 	return &r
 }
 
 // findInQueue returns the row that pick selects, or nil if pick finds no row.
-func (c *collection) find(which func(*replica.Queue) (replica.Row, bool)) (r *row) {
-	c.see(func(m *machine) {
-		if x, has := which(m.data.Queue()); has {
-			r = c.rankedRow(m.data.Schema(), x)
+func (c *collection) findInQueue(pick func(*replica.Queue) (replica.Row, bool)) (r *row) {
+	c.inspect(func(m *stateMachine) {
+		if x, has := pick(m.data.Queue()); has {
+			r = c.queueRow(m.data.Schema(), x)
 		}
 	})
 	return r
@@ -46,19 +46,19 @@ func (c *collection) find(which func(*replica.Queue) (replica.Row, bool)) (r *ro
 
 // entry implements core.
 func (c *collection) entry(key any) *row {
-	k, err := c.types.keyText(key)
+	k, err := c.types.encodeKey(key)
 	if err != nil {
 		return nil
 	}
-	return c.find(func(q *replica.Queue) (replica.Row, bool) { return q.Get(k) })
+	return c.findInQueue(func(q *replica.Queue) (replica.Row, bool) { return q.Get(k) })
 }
 
 // peek implements core.
-func (c *collection) end(highest bool) *row {
+func (c *collection) peek(highest bool) *row {
 	if highest {
-		return c.find((*replica.Queue).Max)
+		return c.findInQueue((*replica.Queue).Max)
 	}
-	return c.find((*replica.Queue).Min)
+	return c.findInQueue((*replica.Queue).Min)
 }
 
 // queue implements core.
@@ -72,7 +72,7 @@ func (c *collection) queue(descending bool, yield func(*row) bool) {
 		rows = f.Queue().Descend()
 	}
 	for x := range rows {
-		if !yield(c.rankedRow(f.Schema(), x)) {
+		if !yield(c.queueRow(f.Schema(), x)) {
 			return
 		}
 	}
@@ -86,7 +86,7 @@ func (c *collection) jobs(yield func(*row, replica.Job) bool) {
 	}
 	now := c.now()
 	for x, job := range f.Queue().Jobs() {
-		if !yield(c.rankedRow(f.Schema(), x), job.At(now)) {
+		if !yield(c.queueRow(f.Schema(), x), job.AsOf(now)) {
 			return
 		}
 	}
@@ -98,13 +98,13 @@ func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Version
 	if err != nil || !a.OK {
 		return nil, version, err
 	}
-	return c.answered(a), version, nil
+	return c.resultRow(a), version, nil
 }
 
 // resultRow returns the queue row in the result of a pop or a claim.
-func (c *collection) answered(a *wrote) *row {
-	c.see(func(m *machine) { c.learnRanks(m.data.Schema()) })
-	return &row{of: c, key: a.Key, rank: a.Rank, value: a.Value.Data, typ: a.typ}
+func (c *collection) resultRow(a *result) *row {
+	c.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
+	return &row{coll: c, key: a.Key, priority: a.Priority, value: a.Value.Data, typ: a.typ}
 }
 
 // removeRange implements core. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
@@ -112,7 +112,7 @@ func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bo
 	op := replica.Op{Act: replica.DeleteRange}
 	var err error
 	if from != nil {
-		if op.Key, err = c.rankBound(from); err != nil {
+		if op.Key, err = c.encodePriorityBound(from); err != nil {
 			return Outcome[int]{}, err
 		}
 		if exclusive {
@@ -120,7 +120,7 @@ func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bo
 		}
 	}
 	if to != nil {
-		if op.To, err = c.rankBound(to); err != nil {
+		if op.To, err = c.encodePriorityBound(to); err != nil {
 			return Outcome[int]{}, err
 		}
 		if !exclusive {
@@ -128,5 +128,5 @@ func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bo
 		}
 	}
 	a, version, err := c.apply(ctx, c.command(op))
-	return counted(a.Count, version), err
+	return countOutcome(a.Count, version), err
 }

@@ -103,21 +103,21 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 	// may just have deleted elements or raised the quota.
 	for consistency := groups.Weak; ; {
 		var own *replica.Frozen
-		if err := c.ask(ctx, look(func(m *machine) { own = m.clone() }), consistency); err != nil {
+		if err := c.runQuery(ctx, queryFunc(func(m *stateMachine) { own = m.clone() }), consistency); err != nil {
 			if !errors.Is(err, ErrNotApplied) {
-				err = refused(err)
+				err = notApplied(err)
 			}
 			return 0, err
 		}
 		seen := own.Size()
-		before, after, held := own.Trial(*cmd, c.now())
+		before, after, held := own.DryRun(*cmd, c.now())
 		switch quota := c.effectiveQuota(); {
 		case quota == 0, after <= before && (held || consistency == groups.Strong):
 			return 0, nil
 		case consistency == groups.Weak && (!held || after > quota):
 			consistency = groups.Strong
 		case after > quota:
-			return 0, refused(fmt.Errorf("%w: %s %q holds %d of %d bytes, and the write adds %d; delete elements or raise the quota",
+			return 0, notApplied(fmt.Errorf("%w: %s %q holds %d of %d bytes, and the write adds %d; delete elements or raise the quota",
 				ErrQuotaExceeded, c.kind.name, c.name, before, quota, after-before))
 		default:
 			retry := u.reserve(after-before, quota)
@@ -131,7 +131,7 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 			select {
 			case <-retry:
 			case <-ctx.Done():
-				return 0, refused(context.Cause(ctx))
+				return 0, notApplied(context.Cause(ctx))
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 
 // effectiveQuota returns the handle's own quota until it has been stored, and then the quota of the collection.
 func (c *collection) effectiveQuota() int64 {
-	if own := c.newQuota.Load(); own != nil {
+	if own := c.pendingQuota.Load(); own != nil {
 		return *own
 	}
 	return c.instance.usage.quota.Get()
@@ -150,14 +150,14 @@ func (c *collection) storeQuota(n *node.Node, quota int64, logger *slog.Logger) 
 	for warned := false; ; {
 		err := c.tryStoreQuota(n, quota, logger)
 		if err == nil {
-			c.newQuota.Store(nil)
+			c.pendingQuota.Store(nil)
 			return
 		}
 		if errors.Is(err, errQuotaDeferred) && !warned {
 			warned = true
 			logger.Warn("the quota does not apply to other nodes yet", "err", err)
 		}
-		if !c.pause(c.life, keepPause) {
+		if !c.sleep(c.lifetime, pollInterval) {
 			return
 		}
 	}
@@ -166,7 +166,7 @@ func (c *collection) storeQuota(n *node.Node, quota int64, logger *slog.Logger) 
 var errQuotaDeferred = errors.New("a member may not support quotas")
 
 func (c *collection) tryStoreQuota(n *node.Node, quota int64, logger *slog.Logger) error {
-	err := c.strong(c.life)
+	err := c.strong(c.lifetime)
 	stored := c.instance.usage.quota.Get()
 	if err != nil || stored == quota {
 		return err
@@ -176,13 +176,13 @@ func (c *collection) tryStoreQuota(n *node.Node, quota int64, logger *slog.Logge
 		if stored != 0 {
 			break
 		}
-		if version, err := n.VersionOf(c.life, m.Peer); err != nil {
+		if version, err := n.VersionOf(c.lifetime, m.Peer); err != nil {
 			return fmt.Errorf("%w: %s cannot be reached: %w", errQuotaDeferred, m.Peer.Short(), err)
 		} else if version < transport.VersionQuota {
 			return fmt.Errorf("%w: %s runs v0.3 or earlier", errQuotaDeferred, m.Peer.Short())
 		}
 	}
-	_, err = c.group.Execute(c.life, replica.NewCommand(0, replica.SetQuotaOp(quota)))
+	_, err = c.group.Execute(c.lifetime, replica.NewCommand(0, replica.SetQuotaOp(quota)))
 	if err == nil && stored != 0 {
 		logger.Warn("this node has changed the quota of a collection", "from", stored, "to", quota)
 	}

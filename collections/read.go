@@ -6,29 +6,29 @@ import (
 
 // row is an encoded element.
 type row struct {
-	of               core // handle whose types decode the row
-	key, rank, value string
-	typ              string // type string of the value
+	coll                 core // handle whose types decode the row
+	key, priority, value string
+	typ                  string // type string of the value
 }
 
 // rowOf builds a row and resolves the type of its value in the schema.
-func (c *collection) rowOf(s *replica.Schema, key, rank string, value replica.Value) row {
-	c.learnRanks(s)
-	return row{of: c, key: key, rank: rank, value: value.Data, typ: s.Type(value.Type)}
+func (c *collection) rowOf(s *replica.Schema, key, priority string, value replica.Value) row {
+	c.adoptPriorityType(s)
+	return row{coll: c, key: key, priority: priority, value: value.Data, typ: s.Type(value.Type)}
 }
 
 // read decodes the key, priority and value into the pointers that are not nil. It returns false if the handle's types
 // cannot decode a part.
-func (r *row) read(key, rank, value any) bool {
-	c := r.of.(*collection)
-	return (key == nil || c.types.keyOf(r.key, key) == nil) &&
-		(rank == nil || c.ranks.keyOf(r.rank, rank) == nil) &&
-		(value == nil || c.types.valueAs(r.typ, r.value, value) == nil)
+func (r *row) read(key, priority, value any) bool {
+	c := r.coll.(*collection)
+	return (key == nil || c.types.decodeKey(r.key, key) == nil) &&
+		(priority == nil || c.priorityTypes.decodeKey(r.priority, priority) == nil) &&
+		(value == nil || c.types.decodeValue(r.typ, r.value, value) == nil)
 }
 
 // scan implements core. It skips expired rows.
 func (c *collection) scan(keys keyRange, yield func(*row) bool) {
-	from, to, ok := c.types.between(keys)
+	from, to, ok := c.types.encodeRange(keys)
 	if !ok {
 		return
 	}
@@ -49,7 +49,7 @@ func (c *collection) scan(keys keyRange, yield func(*row) bool) {
 
 // at implements core.
 func (c *collection) at(i uint64) (r *row) {
-	c.see(func(m *machine) {
+	c.inspect(func(m *stateMachine) {
 		l := m.data.List()
 		n := uint64(l.Len())
 		if i == replica.Last {
@@ -78,7 +78,7 @@ func (c *collection) list(yield func(int, *row) bool) {
 
 // position implements core. The search is linear.
 func (c *collection) position(value any) (int, bool) {
-	want, err := c.types.valueText(value)
+	want, err := c.types.encodeValue(value)
 	f := c.frozen()
 	if err != nil || f == nil {
 		return 0, false

@@ -20,7 +20,7 @@ import (
 // [groups.ErrAccessMismatch]. See docs/secrets.md.
 func CreatedWith(opts ...Option) Option {
 	return func(o *options) error {
-		first, err := collect(o.given, opts)
+		first, err := parseOptions(o.rawName, opts)
 		if err != nil {
 			return fmt.Errorf("collections: CreatedWith: %w", err)
 		}

@@ -13,18 +13,18 @@ import (
 
 // service holds the state that all collections of a node share.
 type service struct {
-	departures
+	shutdownHooks
 	metrics *metric.Set[instance]
 
-	known  sync.Mutex // guards groups
-	groups map[id.ID]*instance
+	groupsMu sync.Mutex // guards groups
+	groups   map[id.ID]*instance
 }
 
 // serviceOf returns the service of a node. It is attached after the groups service, so it is closed first.
 func serviceOf(net *mosaik.Network) (*service, error) {
 	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*service, error) {
 		part := metric.Of(n.Metrics, "collections", metric.Label(n.Called, n.Network))
-		s := &service{groups: make(map[id.ID]*instance), metrics: metric.Register(part, series(part))}
+		s := &service{groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
 		if err := part.Err(); err != nil {
 			return nil, fmt.Errorf("collections: %w", err)
 		}
@@ -33,18 +33,18 @@ func serviceOf(net *mosaik.Network) (*service, error) {
 }
 
 // register adds a collection with an open handle to the node's status and metrics.
-func (s *service) opened(i *instance, group id.ID) {
-	s.known.Lock()
-	defer s.known.Unlock()
+func (s *service) register(i *instance, group id.ID) {
+	s.groupsMu.Lock()
+	defer s.groupsMu.Unlock()
 	s.groups[group] = i
 	s.metrics.Add(metric.Thing{Name: metric.Label(i.kind.name+" "+i.name, group), ID: group.Short()}, i)
 }
 
 // unregister removes a collection from the node's status and metrics, unless another handle has been opened in the
 // meantime.
-func (s *service) closed(i *instance) {
-	s.known.Lock()
-	defer s.known.Unlock()
+func (s *service) unregister(i *instance) {
+	s.groupsMu.Lock()
+	defer s.groupsMu.Unlock()
 	if i.inUse() {
 		return
 	}
@@ -61,8 +61,8 @@ func (*service) Kill() {}
 
 // Describe implements node.Service. It marks the groups that are collections.
 func (s *service) Describe(n *status.Node) {
-	s.known.Lock()
-	defer s.known.Unlock()
+	s.groupsMu.Lock()
+	defer s.groupsMu.Unlock()
 	for g := range n.Groups {
 		i := s.groups[n.Groups[g].ID]
 		if i == nil {
@@ -70,7 +70,7 @@ func (s *service) Describe(n *status.Node) {
 		}
 		c := status.Collection{Kind: i.kind.name, Name: i.name, Secret: i.secret, Tickets: i.tickets}
 		if !c.Secret && !c.Tickets {
-			c.Elements = int(i.numbers.elements.Get())
+			c.Elements = int(i.metrics.elements.Get())
 		}
 		n.Groups[g].Collection = c
 	}

@@ -15,7 +15,7 @@ func TestOpenedWhileTheLastIsClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	types, err := typesOf(pairOf[int, int]{}, "")
+	types, err := typesOf(typePairOf[int, int]{}, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,23 +27,23 @@ func TestOpenedWhileTheLastIsClosed(t *testing.T) {
 	}
 	open := func() *collection {
 		c := new(collection)
-		if c.types, err = i.enter(c, types); err != nil {
+		if c.types, err = i.addHandle(c, types); err != nil {
 			t.Fatal(err)
 		}
-		s.opened(i, group)
+		s.register(i, group)
 		return c
 	}
 	first := open()
-	if _, last := i.leave(first, first.types); !last {
+	if _, last := i.removeHandle(first, first.types); !last {
 		t.Error("another handle is open")
 	}
 	second := open()
-	s.closed(i) // for the first
+	s.unregister(i) // for the first
 	if got := told(); got.Name != "m" {
 		t.Errorf("with a handle the status has %+v", got)
 	}
-	i.leave(second, second.types)
-	s.closed(i)
+	i.removeHandle(second, second.types)
+	s.unregister(i)
 	if got := told(); got.Name != "" {
 		t.Errorf("without a handle the status has %+v", got)
 	}

@@ -9,25 +9,25 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// SetReader is a read-only handle to a replicated set, see [MapReader].
+// SetReader is a read-only handle to a replicated set; see [MapReader].
 type SetReader[T comparable] struct{ handle }
 
 // Set is a replicated set that this node reads and writes. Its elements have the types and the order of [Map]
 // keys.
 type Set[T comparable] struct{ SetReader[T] }
 
-// NewSet opens the set with this name for reading and writing, see [NewMap].
+// NewSet opens the set with this name for reading and writing; see [NewMap].
 func NewSet[T comparable](net *mosaik.Network, name string, opts ...Option) (*Set[T], error) {
-	c, err := open[T, one](net, kindSet, name, false, opts)
+	c, err := open[T, empty](net, kindSet, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
 	return &Set[T]{SetReader[T]{c}}, nil
 }
 
-// NewSetReader opens the set with this name for reading, see [NewMapReader].
+// NewSetReader opens the set with this name for reading; see [NewMapReader].
 func NewSetReader[T comparable](net *mosaik.Network, name string, opts ...Option) (*SetReader[T], error) {
-	c, err := open[T, one](net, kindSet, name, true, opts)
+	c, err := open[T, empty](net, kindSet, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -36,21 +36,21 @@ func NewSetReader[T comparable](net *mosaik.Network, name string, opts ...Option
 
 // Has reports whether the set contains an element.
 func (r *SetReader[T]) Has(v T) bool {
-	_, ok := get[T, one](r.handle, v)
+	_, ok := get[T, empty](r.handle, v)
 	return ok
 }
 
 // All returns the elements in order, as of the start of the loop.
-func (r *SetReader[T]) All() iter.Seq[T] { return firsts(scan[T, one](r.handle, keyRange{})) }
+func (r *SetReader[T]) All() iter.Seq[T] { return keysOf(scan[T, empty](r.handle, keyRange{})) }
 
 // Range returns the elements with from <= element < to in order, with the bounds of [MapReader.Range].
 func (r *SetReader[T]) Range(from, to T) iter.Seq[T] {
-	return firsts(scan[T, one](r.handle, keyRange{from: &from, to: &to}))
+	return keysOf(scan[T, empty](r.handle, keyRange{from: &from, to: &to}))
 }
 
 // Prefix returns the elements that start with p, in order; see [MapReader.Prefix].
 func (r *SetReader[T]) Prefix(p T) iter.Seq[T] {
-	return firsts(scan[T, one](r.handle, keyRange{from: &p, prefix: true}))
+	return keysOf(scan[T, empty](r.handle, keyRange{from: &p, prefix: true}))
 }
 
 // SubsetOf reports whether other contains all elements of this set. It compares the local replicas.
@@ -63,9 +63,9 @@ func (r *SetReader[T]) SubsetOf(other interface{ Has(T) bool }) bool {
 	return true
 }
 
-// Watch returns the changes after a version, see [MapReader.Watch]. Their Key is the element.
-func (r SetReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T, one]] {
-	return watch[T, one](ctx, r.handle, from)
+// Watch returns the changes after a version; see [MapReader.Watch]. Their Key is the element.
+func (r SetReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T, empty]] {
+	return watch[T, empty](ctx, r.handle, from)
 }
 
 // Add adds an element. OK reports whether it is new.
@@ -102,7 +102,7 @@ func (s *Set[T]) Clear(ctx context.Context) (Outcome[int], error) {
 	return s.core.count(ctx, request{act: replica.Clear})
 }
 
-// Import adds the elements of an Export, see [Map.Import].
+// Import adds the elements of an Export; see [Map.Import].
 func (s *Set[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return s.core.importLines(ctx, r)
 }

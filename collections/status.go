@@ -33,23 +33,23 @@ func (c *collection) status() Status {
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
 	var schema replica.Schema
 	var overfull bool
-	c.see(func(m *machine) { schema, overfull = *m.data.Schema(), m.data.Overfull() })
-	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Rank, schema.Types, int(schema.Bound)
-	if !s.Online && s.Group.History == "" && c.instance.observes.Load() {
+	c.inspect(func(m *stateMachine) { schema, overfull = *m.data.Schema(), m.data.Overfull() })
+	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Priority, schema.Types, int(schema.Capacity)
+	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason
 	}
 	if len(schema.Types) > 1 && !c.group.Takes(replica.Command{V3: true}) {
 		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
 	}
-	s.Refused = c.refusal()
-	if err := c.types.fit(&schema); err != nil {
+	s.Refused = c.lastRejection()
+	if err := c.types.checkSchema(&schema); err != nil {
 		s.Reason = err.Error()
 	}
-	if schema.Declared() && c.bound != 0 && c.bound != schema.Bound {
-		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Bound, c.bound)
+	if schema.Declared() && c.capacity != 0 && c.capacity != schema.Capacity {
+		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Capacity, c.capacity)
 	}
 	if overfull {
-		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Bound)
+		s.Note = fmt.Sprintf("the limit of %d elements is not enforced while the list is larger, because v0.2 ignored it; remove elements to enable it", schema.Capacity)
 	}
 	return s
 }

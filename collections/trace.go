@@ -18,22 +18,22 @@ const (
 	dbBatchSize  = attribute.Key("db.operation.batch.size")
 )
 
-var operations = map[replica.Action]string{
+var operationNames = map[replica.Action]string{
 	replica.Declare: "declare", replica.Put: "put", replica.Delete: "delete", replica.DeleteRange: "delete range", replica.Clear: "clear",
 	replica.Grant: "lock", replica.Insert: "insert", replica.Replace: "replace", replica.Remove: "remove", replica.Swap: "swap",
-	replica.Truncate: "truncate", replica.Push: "push", replica.PopMin: "pop min", replica.PopMax: "pop max", replica.Rank: "rank",
-	replica.Revalue: "revalue", replica.Schedule: "schedule", replica.Take: "take", replica.Finish: "finish", replica.Extend: "extend",
-	replica.Return: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
+	replica.Truncate: "truncate", replica.Push: "push", replica.PopMin: "pop min", replica.PopMax: "pop max", replica.SetPriority: "rank",
+	replica.SetValue: "revalue", replica.Schedule: "schedule", replica.Claim: "take", replica.Complete: "finish", replica.Extend: "extend",
+	replica.Release: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
 }
 
 // operationName returns the name of a command in spans.
-func operation(cmd *replica.Command) string {
+func operationName(cmd *replica.Command) string {
 	if len(cmd.Do) == 0 {
 		return "leave line"
 	}
-	name := operations[cmd.Do[0].Act]
+	name := operationNames[cmd.Do[0].Act]
 	for i := range cmd.Do {
-		if operations[cmd.Do[i].Act] != name {
+		if operationNames[cmd.Do[i].Act] != name {
 			return "batch"
 		}
 	}
@@ -46,11 +46,11 @@ func (c *collection) attributes(operation string) []attribute.KeyValue {
 
 // withSpanName returns a context that names the span of a write after its operation. It returns ctx if the call is not
 // traced.
-func (c *collection) named(ctx context.Context, cmd *replica.Command) context.Context {
+func (c *collection) withSpanName(ctx context.Context, cmd *replica.Command) context.Context {
 	if !c.tracer.Traces(ctx) {
 		return ctx
 	}
-	do := operation(cmd)
+	do := operationName(cmd)
 	attrs := c.attributes(do)
 	if n := len(cmd.Do); n > 1 {
 		attrs = append(attrs, dbBatchSize.Int(n))
@@ -60,11 +60,11 @@ func (c *collection) named(ctx context.Context, cmd *replica.Command) context.Co
 
 // batchContext returns the context for a command that several Update calls share. The command joins the trace of the
 // first traced call. Each call also has a separate span for its duration.
-func (c *collection) shared(calls []*racer) context.Context {
+func (c *collection) batchContext(calls []*updateCall) context.Context {
 	for _, x := range calls {
 		if c.tracer.Traces(x.ctx) {
-			return trace.ContextWithSpan(c.life, trace.SpanFromContext(x.ctx))
+			return trace.ContextWithSpan(c.lifetime, trace.SpanFromContext(x.ctx))
 		}
 	}
-	return c.life
+	return c.lifetime
 }

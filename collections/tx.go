@@ -52,9 +52,9 @@ func (tx *Tx[K, V]) Delete(key K) { tx.m.core.put(request{act: replica.Delete, k
 
 // put implements core.
 func (c *collection) put(r request) {
-	if op, err := c.operation(&r); err == nil {
+	if op, err := c.encodeRequest(&r); err == nil {
 		cmd := c.command(op)
-		c.txn.do(&cmd, c.now())
+		c.txn.stage(&cmd, c.now())
 	}
 }
 
@@ -98,36 +98,36 @@ func (q *PriorityQueue[P, K, V]) Tx(ctx context.Context, do func(ctx context.Con
 // they are sent to the group as one command, on the condition that nothing the transaction has read has changed. Only
 // the goroutine that runs the transaction uses it.
 type txn struct {
-	begin *replica.Frozen
-	copy  *machine
+	base  *replica.Frozen
+	copy  *stateMachine
 	types *types
 	// readSet holds the original value of each row that the transaction depends on, or nil for a missing row; see
 	// replica.Check.
-	rows map[string]*replica.Text
+	readSet map[string]*replica.Text
 	// readsAll is set if the transaction depends on the whole collection.
-	whole bool
+	readsAll bool
 	// downgrade is set if some member does not support replica.Command.V3.
-	older  bool
-	writes []replica.Op
+	downgrade bool
+	writes    []replica.Op
 	// err is the reason why the transaction cannot commit, or nil.
 	err error
 	// onCommit holds functions to call after the commit.
-	ended []func()
+	onCommit []func()
 }
 
 var (
-	errNested = errors.New("transactions cannot be nested")
-	errEnded  = errors.New("the transaction has already finished")
-	errOther  = errors.New("writes in a transaction must use the transaction's handle")
+	errNestedTxn   = errors.New("transactions cannot be nested")
+	errTxnFinished = errors.New("the transaction has already finished")
+	errWrongHandle = errors.New("writes in a transaction must use the transaction's handle")
 )
 
 // txnKey is the context key of the current *txn.
 type txnKey struct{}
 
 // txnOf returns the transaction on this collection that ctx belongs to, or nil.
-func (c *collection) within(ctx context.Context) *txn {
+func (c *collection) txnOf(ctx context.Context) *txn {
 	t, _ := ctx.Value(txnKey{}).(*txn)
-	if t == nil || t.err == errEnded || t.copy.instance != c.instance {
+	if t == nil || t.err == errTxnFinished || t.copy.instance != c.instance {
 		return nil
 	}
 	return t
@@ -136,81 +136,81 @@ func (c *collection) within(ctx context.Context) *txn {
 // transact implements core.
 func (c *collection) transact(ctx context.Context, do func(context.Context, core) error) (Version, error) {
 	if c.txn != nil {
-		return 0, c.refuse(errNested)
+		return 0, c.reject(errNestedTxn)
 	}
 	var turn uint64 // zero until the transaction conflicts or finds other callers waiting
-	inLine := false
+	queued := false
 	defer func() {
-		if inLine {
-			c.leave(turn)
+		if queued {
+			c.abandonTurn(turn)
 		}
 	}()
 	for {
-		if err := c.declare(ctx); err != nil {
+		if err := c.ensureDeclared(ctx); err != nil {
 			return 0, err
 		}
 		t := c.beginTx()
 		if t == nil {
-			return 0, refused(ErrClosed)
+			return 0, notApplied(ErrClosed)
 		}
-		t.older = !c.group.Takes(replica.Command{V3: true})
-		if !t.begin.Schema().Knows(c.types.digest()) {
-			c.ready.Store(false) // the group switched to a history that lacks the types
+		t.downgrade = !c.group.Takes(replica.Command{V3: true})
+		if !t.base.Schema().Knows(c.types.digest()) {
+			c.declared.Store(false) // the group switched to a history that lacks the types
 			continue
 		}
-		err := do(context.WithValue(ctx, txnKey{}, t), &collection{name: c.name, kind: c.kind, types: c.types, ranks: c.ranks, instance: c.instance, group: c.group, txn: t})
+		err := do(context.WithValue(ctx, txnKey{}, t), &collection{name: c.name, kind: c.kind, types: c.types, priorityTypes: c.priorityTypes, instance: c.instance, group: c.group, txn: t})
 		if err == nil {
 			err = t.err
 		}
-		t.err = errEnded
+		t.err = errTxnFinished
 		if err != nil {
-			return 0, refused(err)
+			return 0, notApplied(err)
 		}
 		if len(t.writes) == 0 {
-			return Version(t.begin.At().Version), nil
+			return Version(t.base.Applied().Version), nil
 		}
-		cmd := t.command(c.command(t.writes...))
-		if t.begin.Before(&cmd).First != 0 && turn == 0 {
+		cmd := t.addConditions(c.command(t.writes...))
+		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
 			turn = c.newTurn()
 		}
 		cmd.Turn = turn
-		a, version, err := c.apply(ctx, *t.form(&cmd))
-		if err == nil && !a.Lost() {
-			for _, f := range t.ended {
+		a, version, err := c.apply(ctx, *t.compatible(&cmd))
+		if err == nil && !a.Conflicted() {
+			for _, f := range t.onCommit {
 				f()
 			}
 		}
-		if err != nil || !a.Lost() {
+		if err != nil || !a.Conflicted() {
 			// the command may have entered the wait queue
-			inLine = err != nil && (inLine || turn != 0 && errors.Is(err, ErrOutcomeUnknown))
+			queued = err != nil && (queued || turn != 0 && errors.Is(err, ErrOutcomeUnknown))
 			return version, err
 		}
-		if inLine = turn != 0; !inLine {
+		if queued = turn != 0; !queued {
 			turn = c.newTurn()
-		} else if err := c.await(ctx, &cmd, nil); err != nil {
-			return 0, refused(err)
+		} else if err := c.awaitTurn(ctx, &cmd, nil); err != nil {
+			return 0, notApplied(err)
 		}
 	}
 }
 
 // beginTx starts a transaction on the current state. It returns nil if the handle is closed.
 func (c *collection) beginTx() (t *txn) {
-	c.see(func(m *machine) {
-		begin := m.freeze()
-		own := &machine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
-		t = &txn{begin: begin, copy: own, types: c.types, rows: make(map[string]*replica.Text), whole: m.kind.rows != replica.KindTable}
+	c.inspect(func(m *stateMachine) {
+		base := m.freeze()
+		own := &stateMachine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
+		t = &txn{base: base, copy: own, types: c.types, readSet: make(map[string]*replica.Text), readsAll: m.kind.rows != replica.KindTable}
 	})
 	return t
 }
 
 // addConditions makes cmd conditional on everything that the transaction has read.
-func (t *txn) command(cmd replica.Command) replica.Command {
-	if t.whole {
-		cmd.Since = max(t.begin.Since(t.begin.Changed()), 1)
-		cmd.History, cmd.V3 = t.begin.History().Number(), true
+func (t *txn) addConditions(cmd replica.Command) replica.Command {
+	if t.readsAll {
+		cmd.Since = max(t.base.Since(t.base.Changed()), 1)
+		cmd.History, cmd.V3 = t.base.History().Number(), true
 		return cmd
 	}
-	for k, v := range t.rows {
+	for k, v := range t.readSet {
 		cmd.If = append(cmd.If, replica.Check{Key: replica.Text(k), Value: v})
 	}
 	return cmd
@@ -218,32 +218,32 @@ func (t *txn) command(cmd replica.Command) replica.Command {
 
 // dependOn adds a row to the read set.
 func (t *txn) dependOn(key string, now int64) {
-	if _, known := t.rows[key]; known || t.whole {
+	if _, known := t.readSet[key]; known || t.readsAll {
 		return
 	}
-	row, ok := t.begin.Table().Get(key)
+	row, ok := t.base.Table().Get(key)
 	if !ok || row.Expires != 0 && row.Expires <= now { // Apply removes expired rows before it checks conditions
-		t.rows[key] = nil
+		t.readSet[key] = nil
 		return
 	}
-	text, err := t.types.seen(t.begin.Schema().Type(row.Value.Type), row.Value.Data)
+	text, err := t.types.checkValue(t.base.Schema().Type(row.Value.Type), row.Value.Data)
 	if err != nil {
 		t.fail(err)
 	}
-	t.rows[key] = &text
+	t.readSet[key] = &text
 }
 
 // getInTxn looks up the key of a slot in the transaction's copy.
-func (c *collection) getWithin(t *txn, s slot) bool {
+func (c *collection) getInTxn(t *txn, s slot) bool {
 	key, _ := s.pointers()
-	k, err := c.types.keyText(key)
+	k, err := c.types.encodeKey(key)
 	if err != nil {
 		t.fail(err)
 		return false
 	}
 	now := c.now()
 	t.dependOn(k, now)
-	has, expires := t.copy.find(c.types, s)
+	has, expires := t.copy.lookupRow(c.types, s)
 	return has && (expires == 0 || expires > now)
 }
 
@@ -256,7 +256,7 @@ func (t *txn) fail(err error) {
 
 // apply stages a command whose result is visible to the transaction's function, so the transaction depends on the
 // affected rows.
-func (t *txn) apply(cmd *replica.Command, now int64) (wrote, error) {
+func (t *txn) apply(cmd *replica.Command, now int64) (result, error) {
 	for i := range cmd.If {
 		t.dependOn(string(cmd.If[i].Key), now)
 	}
@@ -265,19 +265,19 @@ func (t *txn) apply(cmd *replica.Command, now int64) (wrote, error) {
 		case replica.Put, replica.Delete:
 			t.dependOn(string(cmd.Do[i].Key), now)
 		default:
-			t.whole = true
+			t.readsAll = true
 		}
 	}
-	return t.do(cmd, now), refused(t.err)
+	return t.stage(cmd, now), notApplied(t.err)
 }
 
 // compatible returns the command in the form that the group will execute, so that it has the same effect on the copy as
 // on the collection.
-func (t *txn) form(cmd *replica.Command) *replica.Command {
-	if older, ok := cmd.Older(); t.older && ok {
+func (t *txn) compatible(cmd *replica.Command) *replica.Command {
+	if older, ok := cmd.Downgrade(); t.downgrade && ok {
 		return &older
 	}
-	if t.begin.Overfull() { // see preserveOverfull
+	if t.base.Overfull() { // see preserveOverfull
 		keeping := *cmd
 		keeping.V3 = false
 		return &keeping
@@ -286,12 +286,12 @@ func (t *txn) form(cmd *replica.Command) *replica.Command {
 }
 
 // stage applies a command to the copy and records its writes for the commit.
-func (t *txn) do(cmd *replica.Command, now int64) wrote {
+func (t *txn) stage(cmd *replica.Command, now int64) result {
 	if t.err != nil {
-		return wrote{}
+		return result{}
 	}
-	at := replica.At{Version: t.copy.data.At().Version + 1, Time: now}
-	w := wrote{Answer: t.copy.data.Apply(at, t.form(cmd))}
+	at := replica.LogPosition{Version: t.copy.data.Applied().Version + 1, Time: now}
+	w := result{Result: t.copy.data.Apply(at, t.compatible(cmd))}
 	w.typ = t.copy.data.Schema().Type(w.Value.Type)
 	if w.Problem == replica.None {
 		for _, op := range cmd.Do {

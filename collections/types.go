@@ -14,20 +14,20 @@ import (
 // types encodes and decodes the keys and values of a handle, which it receives as pointers. It is safe for concurrent
 // use.
 type types struct {
-	pair pair
+	pair typePair
 	// key and value are the coders for the Go types in pair.
 	key, value coder
 	// json reports whether the handle uses [JSON].
 	json bool
 	// current holds the codecs in use. For [JSON], it is nil until the collection's schema is known.
-	known atomic.Pointer[codecs]
+	current atomic.Pointer[codecs]
 
 	// mu guards decoders and pinned.
 	mu sync.RWMutex
 	// decoders caches the decoders for other versions of the value type, by type string.
-	older map[string]decoder
+	decoders map[string]decoder
 	// pinned is set once a [JSON] handle has encoded a value. current does not change afterwards.
-	writes bool
+	pinned bool
 
 	// handles is the number of handles that share this value. It is guarded by instance.mu.
 	handles int
@@ -56,28 +56,28 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // typesOf returns the types for a pair. priorityType is the type string of a queue's priorities, and is empty for other
 // kinds.
-func typesOf(p pair, ranks string) (*types, error) {
-	t := &types{pair: p, older: make(map[string]decoder)}
+func typesOf(p typePair, priorityType string) (*types, error) {
+	t := &types{pair: p, decoders: make(map[string]decoder)}
 	var err error
-	if t.key, err = p.keys(); err != nil {
+	if t.key, err = p.keyCoder(); err != nil {
 		return nil, fmt.Errorf("collections: keys: %w", err)
 	}
-	if t.value, err = p.values(); err != nil {
+	if t.value, err = p.valueCoder(); err != nil {
 		return nil, fmt.Errorf("collections: values: %w", err)
 	}
 	if t.json = isJSON(t.key) || isJSON(t.value); t.json {
 		return t, nil
 	}
-	return t, t.use(t.key, t.value, ranks)
+	return t, t.setCodecs(t.key, t.value, priorityType)
 }
 
-func (t *types) use(key, value coder, ranks string) error {
+func (t *types) setCodecs(key, value coder, priorityType string) error {
 	order, err := codec.OrderingOf(key.description())
 	if err != nil {
 		return fmt.Errorf("collections: keys: %w", err)
 	}
-	row := replica.RowType{Key: replica.TypeText(key.description()), Rank: ranks, Value: replica.TypeText(value.description())}
-	t.known.Store(&codecs{key: key, order: order, value: value, decode: value.decode, row: row, digest: row.Digest()})
+	row := replica.RowType{Key: replica.TypeString(key.description()), Priority: priorityType, Value: replica.TypeString(value.description())}
+	t.current.Store(&codecs{key: key, order: order, value: value, decode: value.decode, row: row, digest: row.Digest()})
 	return nil
 }
 
@@ -86,36 +86,36 @@ func (t *types) row() *replica.RowType {
 	if t.json {
 		return nil
 	}
-	return &t.known.Load().row
+	return &t.current.Load().row
 }
 
 var (
 	// errUndeclared reports a [JSON] handle to a collection without a schema.
 	errUndeclared = errors.New("no program has declared the types of the collection")
 
-	errManyTypes = errors.New("the collection has too many versions of its value type; export it and import it into a new collection")
+	errTooManyTypes = errors.New("the collection has too many versions of its value type; export it and import it into a new collection")
 )
 
 // encodeKey returns the ordered encoding of a key.
-func (t *types) keyText(k any) (string, error) {
-	key, _, err := t.texts(k, nil)
+func (t *types) encodeKey(k any) (string, error) {
+	key, _, err := t.encode(k, nil)
 	return key, err
 }
 
 // encodeValue returns the encoding of a value.
-func (t *types) valueText(v any) (string, error) {
-	_, value, err := t.texts(nil, v)
+func (t *types) encodeValue(v any) (string, error) {
+	_, value, err := t.encode(nil, v)
 	return value, err
 }
 
 // encode returns the encodings of a key and a value, which share one allocation. A nil argument yields an empty string.
-func (t *types) texts(k, v any) (key, value string, err error) {
+func (t *types) encode(k, v any) (key, value string, err error) {
 	if k == nil && v == nil {
 		return "", "", nil
 	}
-	c := t.known.Load()
+	c := t.current.Load()
 	if v != nil {
-		c = t.own()
+		c = t.pin()
 	}
 	if c == nil {
 		return "", "", errUndeclared
@@ -144,8 +144,8 @@ func (t *types) texts(k, v any) (key, value string, err error) {
 }
 
 // decodeKey decodes the ordered encoding of a key.
-func (t *types) keyOf(text string, k any) error {
-	c := t.known.Load()
+func (t *types) decodeKey(text string, k any) error {
+	c := t.current.Load()
 	if c == nil {
 		return errUndeclared
 	}
@@ -162,7 +162,7 @@ func (t *types) keyOf(text string, k any) error {
 
 // decodeValue decodes a value that was written with the type typ. An empty typ means that there is no value. In that
 // case, and after an error, *v is zero.
-func (t *types) valueAs(typ, data string, v any) error {
+func (t *types) decodeValue(typ, data string, v any) error {
 	if typ == "" {
 		return nil
 	}
@@ -174,64 +174,64 @@ func (t *types) valueAs(typ, data string, v any) error {
 	defer buffers.Put(buf)
 	*buf = append((*buf)[:0], data...)
 	if err = decode(*buf, v); err != nil {
-		reset(v)
+		setZero(v)
 	}
 	return err
 }
 
 // setZero sets *v to its zero value.
-func reset(v any) { reflect.ValueOf(v).Elem().SetZero() }
+func setZero(v any) { reflect.ValueOf(v).Elem().SetZero() }
 
 // checkValue returns the encoding that a replica.Check must contain to match a stored value. It fails if the handle
 // cannot decode the value.
-func (t *types) seen(typ, data string) (replica.Text, error) {
-	c := t.own()
+func (t *types) checkValue(typ, data string) (replica.Text, error) {
+	c := t.pin()
 	if typ == "" || typ == c.row.Value {
 		return replica.Text(data), nil
 	}
-	if err := t.valueAs(typ, data, c.value.fresh()); err != nil {
+	if err := t.decodeValue(typ, data, c.value.newValue()); err != nil {
 		return "", err
 	}
-	text, err := replica.Seen(typ, data, c.row.Value)
+	text, err := replica.ConvertValue(typ, data, c.row.Value)
 	return replica.Text(text), err
 }
 
 // equals reports whether a stored value equals a value that this handle has encoded.
 func (t *types) equals(typ, data, encoded string) bool {
-	c := t.known.Load()
+	c := t.current.Load()
 	if c == nil || typ == c.row.Value {
 		return data == encoded
 	}
-	text, err := t.seen(typ, data)
+	text, err := t.checkValue(typ, data)
 	if err != nil || string(text) == encoded {
 		return err == nil
 	}
-	v := c.value.fresh()
-	if err := t.valueAs(typ, data, v); err != nil {
+	v := c.value.newValue()
+	if err := t.decodeValue(typ, data, v); err != nil {
 		return false
 	}
-	again, err := t.valueText(v)
+	again, err := t.encodeValue(v)
 	return err == nil && again == encoded
 }
 
 // decoder returns the decoder for values of a type in the schema.
-func (t *types) decoder(text string) (decoder, error) {
-	c := t.known.Load()
+func (t *types) decoder(typ string) (decoder, error) {
+	c := t.current.Load()
 	if c == nil {
 		return nil, errUndeclared
 	}
-	if text == c.row.Value {
+	if typ == c.row.Value {
 		return c.decode, nil
 	}
 	t.mu.RLock()
-	d := t.older[text]
+	d := t.decoders[typ]
 	t.mu.RUnlock()
 	if d != nil {
 		return d, nil
 	}
-	format, description := replica.SplitType(text)
+	format, description := replica.SplitType(typ)
 	if own, _ := c.value.description(); format != own {
-		return nil, fmt.Errorf("%w: values are %s, not %s", ErrTypeMismatch, text, c.row.Value)
+		return nil, fmt.Errorf("%w: values are %s, not %s", ErrTypeMismatch, typ, c.row.Value)
 	}
 	d, err := c.value.resolve(description)
 	if err != nil {
@@ -239,25 +239,25 @@ func (t *types) decoder(text string) (decoder, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.older[text] = d // the schema bounds the number of types
+	t.decoders[typ] = d // the schema bounds the number of types
 	return d, nil
 }
 
 // digest returns the digest of the types for commands.
 func (t *types) digest() uint64 {
-	if c := t.known.Load(); c != nil {
+	if c := t.current.Load(); c != nil {
 		return c.digest
 	}
 	return 0
 }
 
 // checkSchema returns an error if these types are incompatible with the schema.
-func (t *types) fit(s *replica.Schema) error {
-	c := t.known.Load()
+func (t *types) checkSchema(s *replica.Schema) error {
+	c := t.current.Load()
 	if c == nil {
 		return nil
 	}
-	if err := s.Misfit(c.row); err != nil {
+	if err := s.CheckTypes(c.row); err != nil {
 		return fmt.Errorf("%w: %w", ErrTypeMismatch, err)
 	}
 	return nil
@@ -282,17 +282,17 @@ func isJSON(c coder) bool {
 }
 
 // adoptSchema makes a [JSON] handle use the latest types of the schema, unless its types are pinned.
-func (t *types) learn(s *replica.Schema) {
+func (t *types) adoptSchema(s *replica.Schema) {
 	if !t.json || !s.Declared() {
 		return
 	}
-	latest := replica.RowType{Key: s.Key, Rank: s.Rank, Value: s.Types[len(s.Types)-1]}
-	if c := t.known.Load(); c != nil && c.row == latest {
+	latest := replica.RowType{Key: s.Key, Priority: s.Priority, Value: s.Types[len(s.Types)-1]}
+	if c := t.current.Load(); c != nil && c.row == latest {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.writes {
+	if t.pinned {
 		return
 	}
 	key, err := jsonCoder(t.key, s.Key)
@@ -303,28 +303,28 @@ func (t *types) learn(s *replica.Schema) {
 	if err != nil {
 		return
 	}
-	_ = t.use(key, value, s.Rank)
+	_ = t.setCodecs(key, value, s.Priority)
 }
 
 // pin returns the codecs for a write. They do not change afterwards.
-func (t *types) own() *codecs {
+func (t *types) pin() *codecs {
 	if t.json {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.writes = t.known.Load() != nil
+		t.pinned = t.current.Load() != nil
 	}
-	return t.known.Load()
+	return t.current.Load()
 }
 
 // jsonCoder returns a coder that encodes [JSON] as the type typ. It returns other coders unchanged, such as the coder
 // for the struct{} keys of a cell.
-func jsonCoder(c coder, text string) (coder, error) {
+func jsonCoder(c coder, typ string) (coder, error) {
 	if !isJSON(c) {
 		return c, nil
 	}
-	j, err := codec.JSON(replica.SplitType(text))
+	j, err := codec.JSON(replica.SplitType(typ))
 	if err != nil {
 		return nil, err
 	}
-	return coderOf[JSON]{jsonText{j}}, nil
+	return coderOf[JSON]{jsonCodec{j}}, nil
 }

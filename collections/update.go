@@ -7,34 +7,34 @@ import (
 )
 
 // update implements core.
-func (c *collection) update(ctx context.Context, key any, e edit) (keep bool, version Version, err error) {
-	k, err := c.keyed(key)
+func (c *collection) update(ctx context.Context, key any, e updateFunc) (keep bool, version Version, err error) {
+	k, err := c.encodeKey(key)
 	if err != nil {
 		return false, 0, err
 	}
-	return c.change(ctx, k, func(row wrote) step { return c.step(k, row, &e) })
+	return c.modifyRow(ctx, k, func(row result) updateStep { return c.computeStep(k, row, &e) })
 }
 
 // modifyRow performs a read-modify-write on a row. It tries once on its own. If that attempt conflicts, or other
 // callers are waiting for the row, the call joins the row's batch; see updateBatcher.
-func (c *collection) change(ctx context.Context, key replica.Text, change func(wrote) step) (keep bool, version Version, err error) {
-	on := []replica.Check{{Key: key}}
-	row, free := c.row(on)
-	if !free || c.races.has(key) {
-		return c.join(ctx, key, change)
+func (c *collection) modifyRow(ctx context.Context, key replica.Text, change func(result) updateStep) (keep bool, version Version, err error) {
+	checks := []replica.Check{{Key: key}}
+	row, free := c.readRow(checks)
+	if !free || c.updates.has(key) {
+		return c.batchUpdate(ctx, key, change)
 	}
 	s := change(row)
 	if s.err == nil {
-		s.err = c.expect(&on[0], row)
+		s.err = c.expectRow(&checks[0], row)
 	}
 	if s.err != nil {
 		return false, 0, s.err
 	}
 	cmd := c.command(s.op)
-	cmd.If = on
+	cmd.If = checks
 	a, version, err := c.apply(ctx, cmd)
-	if err == nil && a.Lost() {
-		return c.join(ctx, key, change)
+	if err == nil && a.Conflicted() {
+		return c.batchUpdate(ctx, key, change)
 	}
 	if err != nil {
 		return false, 0, err
@@ -43,59 +43,59 @@ func (c *collection) change(ctx context.Context, key replica.Text, change func(w
 }
 
 // readRow returns the row that a check refers to. free is false if other callers are waiting for the row.
-func (c *collection) row(on []replica.Check) (row wrote, free bool) {
-	c.see(func(m *machine) {
-		row.Value, row.OK = m.data.Value(string(on[0].Key))
+func (c *collection) readRow(checks []replica.Check) (row result, free bool) {
+	c.inspect(func(m *stateMachine) {
+		row.Value, row.OK = m.data.Value(string(checks[0].Key))
 		row.typ = m.data.Schema().Type(row.Value.Type)
-		free = m.data.Before(&replica.Command{If: on}).First == 0
+		free = m.data.WaitStatus(&replica.Command{If: checks}).First == 0
 	})
 	return row, free
 }
 
 // expectRow makes a check require that the row is unchanged.
-func (c *collection) expect(on *replica.Check, row wrote) error {
+func (c *collection) expectRow(check *replica.Check, row result) error {
 	if !row.OK {
 		return nil
 	}
-	seen, err := c.types.seen(row.typ, row.Value.Data)
-	on.Value = &seen
-	return refused(err)
+	seen, err := c.types.checkValue(row.typ, row.Value.Data)
+	check.Value = &seen
+	return notApplied(err)
 }
 
 // updateStep is the write that the function of an Update has produced.
-type step struct {
+type updateStep struct {
 	op   replica.Op
 	keep bool // whether the row exists afterwards
 	err  error
 }
 
-func (c *collection) step(key replica.Text, row wrote, e *edit) step {
-	reset(e.was) // it may hold the value from an earlier attempt
-	if err := c.types.valueAs(row.typ, row.Value.Data, e.was); err != nil {
-		return step{err: refused(err)}
+func (c *collection) computeStep(key replica.Text, row result, e *updateFunc) updateStep {
+	setZero(e.oldValue) // it may hold the value from an earlier attempt
+	if err := c.types.decodeValue(row.typ, row.Value.Data, e.oldValue); err != nil {
+		return updateStep{err: notApplied(err)}
 	}
-	if !e.change(row.OK) { // the function may modify what oldValue points to
-		return step{op: replica.Op{Act: replica.Delete, Key: key}}
+	if !e.call(row.OK) { // the function may modify what oldValue points to
+		return updateStep{op: replica.Op{Act: replica.Delete, Key: key}}
 	}
-	value, err := c.valued(e.now)
-	s := c.setting(key, row.OK, value)
+	value, err := c.encodeValue(e.newValue)
+	s := c.putStep(key, row.OK, value)
 	s.err = err
 	return s
 }
 
 // putStep returns the step that sets the value of a row. An existing row keeps its expiry.
-func (c *collection) setting(key replica.Text, exists bool, value replica.Text) step {
+func (c *collection) putStep(key replica.Text, exists bool, value replica.Text) updateStep {
 	op := replica.Op{Act: replica.Put, Key: key, Value: value}
 	if exists {
-		op.Act, op.TTL = replica.Edit, c.expiry(key)
+		op.Act, op.TTL = replica.Edit, c.remainingTTL(key)
 	}
-	return step{op: op, keep: true}
+	return updateStep{op: op, keep: true}
 }
 
 // rowAfter returns the row that results from a step.
-func (c *collection) after(s *step) (row wrote) {
+func (c *collection) rowAfter(s *updateStep) (row result) {
 	if row.OK = s.keep; s.keep {
-		row.Value.Data, row.typ = string(s.op.Value), c.types.own().row.Value
+		row.Value.Data, row.typ = string(s.op.Value), c.types.pin().row.Value
 	}
 	return row
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// VecReader is a read-only handle to a replicated list, see [MapReader]. Its changes have the position in At
+// VecReader is a read-only handle to a replicated list; see [MapReader]. Its changes have the position in At
 // and no Key.
 type VecReader[T any] struct{ handle }
 
@@ -20,16 +20,16 @@ type Vec[T any] struct{ VecReader[T] }
 // NewVec opens the list with this name for reading and writing; see [NewMap]. With [Bounded], the list keeps only the
 // latest elements.
 func NewVec[T any](net *mosaik.Network, name string, opts ...Option) (*Vec[T], error) {
-	c, err := open[one, T](net, kindVec, name, false, opts)
+	c, err := open[empty, T](net, kindVec, name, false, opts)
 	if err != nil {
 		return nil, err
 	}
 	return &Vec[T]{VecReader[T]{c}}, nil
 }
 
-// NewVecReader opens the list with this name for reading, see [NewMapReader].
+// NewVecReader opens the list with this name for reading; see [NewMapReader].
 func NewVecReader[T any](net *mosaik.Network, name string, opts ...Option) (*VecReader[T], error) {
-	c, err := open[one, T](net, kindVec, name, true, opts)
+	c, err := open[empty, T](net, kindVec, name, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func NewVecReader[T any](net *mosaik.Network, name string, opts ...Option) (*Vec
 }
 
 // Get returns the element at a position. It returns false if the position is out of range.
-func (r *VecReader[T]) Get(i int) (v T, ok bool) { return r.value(position(i)) }
+func (r *VecReader[T]) Get(i int) (v T, ok bool) { return r.value(listIndex(i)) }
 
 // value decodes the element at an index, which may be replica.Last.
 func (r *VecReader[T]) value(i uint64) (v T, ok bool) {
@@ -66,20 +66,20 @@ func (r *VecReader[T]) All() iter.Seq2[int, T] {
 // their encodings. The search is linear.
 func (r *VecReader[T]) Index(v T) (int, bool) { return r.core.position(&v) }
 
-// Contains reports whether an element equals v, see [VecReader.Index].
+// Contains reports whether an element equals v; see [VecReader.Index].
 func (r *VecReader[T]) Contains(v T) bool {
 	_, ok := r.Index(v)
 	return ok
 }
 
-// Watch returns the changes after a version, see [MapReader.Watch]. They have the position in At and no Key.
-func (r VecReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[one, T]] {
-	return watch[one, T](ctx, r.handle, from)
+// Watch returns the changes after a version; see [MapReader.Watch]. They have the position in At and no Key.
+func (r VecReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+	return watch[empty, T](ctx, r.handle, from)
 }
 
 // listIndex converts a position to the index in an operation. A negative position becomes an index that is out of
 // range.
-func position(i int) uint64 {
+func listIndex(i int) uint64 {
 	if i < 0 {
 		return replica.Last - 1
 	}
@@ -88,7 +88,7 @@ func position(i int) uint64 {
 
 // put inserts or replaces an element.
 func (v *Vec[T]) put(ctx context.Context, act replica.Action, at uint64, x T) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: act, at: at, value: &x})
+	return write[T](ctx, v.handle, request{act: act, index: at, value: &x})
 }
 
 // PushBack adds an element at the end. OK is always true.
@@ -104,13 +104,13 @@ func (v *Vec[T]) PushFront(ctx context.Context, x T) (Outcome[T], error) {
 // Insert inserts an element at a position and moves the following elements up by one. If the position is out
 // of range, OK is false and the list does not change.
 func (v *Vec[T]) Insert(ctx context.Context, i int, x T) (Outcome[T], error) {
-	return v.put(ctx, replica.Insert, position(i), x)
+	return v.put(ctx, replica.Insert, listIndex(i), x)
 }
 
 // Set replaces the element at a position. Outcome.Value is the previous element. If the position is out of range, OK is
 // false and the list does not change.
 func (v *Vec[T]) Set(ctx context.Context, i int, x T) (Outcome[T], error) {
-	return v.put(ctx, replica.Replace, position(i), x)
+	return v.put(ctx, replica.Replace, listIndex(i), x)
 }
 
 // Extend appends elements in order and in batches, like [Map.PutAll]. Elements of other writers may be inserted between
@@ -118,7 +118,7 @@ func (v *Vec[T]) Set(ctx context.Context, i int, x T) (Outcome[T], error) {
 func (v *Vec[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error) {
 	return v.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range elements {
-			if !yield(request{act: replica.Insert, at: replica.Last, value: &elements[i]}) {
+			if !yield(request{act: replica.Insert, index: replica.Last, value: &elements[i]}) {
 				return
 			}
 		}
@@ -129,7 +129,7 @@ func (v *Vec[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error
 // version of the program wrote an element that T cannot hold, the element stays in the list and the error wraps
 // [ErrTypeMismatch].
 func (v *Vec[T]) PopBack(ctx context.Context) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Remove, at: replica.Last})
+	return write[T](ctx, v.handle, request{act: replica.Remove, index: replica.Last})
 }
 
 // PopFront is like [Vec.PopBack] for the first element.
@@ -140,17 +140,17 @@ func (v *Vec[T]) PopFront(ctx context.Context) (Outcome[T], error) {
 // Remove removes the element at a position and moves the following elements down by one. Outcome.Value is the removed
 // element. If the position is out of range, OK is false and the list does not change.
 func (v *Vec[T]) Remove(ctx context.Context, i int) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Remove, at: position(i)})
+	return write[T](ctx, v.handle, request{act: replica.Remove, index: listIndex(i)})
 }
 
 // Swap exchanges two elements. If a position is out of range, OK is false and the list does not change.
 func (v *Vec[T]) Swap(ctx context.Context, i, j int) (Outcome[T], error) {
-	return write[T](ctx, v.handle, request{act: replica.Swap, at: position(i), with: position(j)})
+	return write[T](ctx, v.handle, request{act: replica.Swap, index: listIndex(i), otherIndex: listIndex(j)})
 }
 
 // Truncate removes all elements from position n on. Outcome.Value is the number of removed elements.
 func (v *Vec[T]) Truncate(ctx context.Context, n int) (Outcome[int], error) {
-	return v.core.count(ctx, request{act: replica.Truncate, at: uint64(max(n, 0))})
+	return v.core.count(ctx, request{act: replica.Truncate, index: uint64(max(n, 0))})
 }
 
 // Clear removes all elements. Outcome.Value is the number of removed elements.
@@ -158,7 +158,7 @@ func (v *Vec[T]) Clear(ctx context.Context) (Outcome[int], error) {
 	return v.core.count(ctx, request{act: replica.Clear})
 }
 
-// Import adds the elements of an Export, see [Map.Import].
+// Import adds the elements of an Export; see [Map.Import].
 func (v *Vec[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
 	return v.core.importLines(ctx, r)
 }

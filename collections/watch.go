@@ -20,7 +20,7 @@ const (
 	Put                 // Key was set to New; Old is the previous value
 	Deleted             // Key with the value Old was removed by a write
 	Expired             // Key with the value Old has expired; see [TTL]
-	Evicted             // Key with the value Old was evicted from a full queue, see [Bounded]
+	Evicted             // Key with the value Old was evicted from a full queue; see [Bounded]
 	Cleared             // all elements were removed
 	Inserted            // New was inserted at position At of a Vec
 	Replaced            // New has replaced Old at position At of a Vec
@@ -63,22 +63,22 @@ type event struct {
 	kind            ChangeKind
 	at              int
 	version, resume Version
-	now, was        row // typ is empty if there is no value
+	new, old        row // typ is empty if there is no value
 }
 
 // read decodes a change with the handle's types, which may turn a Put into a Deleted. It returns false if the change
 // cannot be represented and must be skipped.
-func (e *event) read(key, now, was any) bool {
-	if e.kind >= Put && e.kind <= Evicted && !e.now.read(key, nil, nil) {
+func (e *event) read(key, newValue, oldValue any) bool {
+	if e.kind >= Put && e.kind <= Evicted && !e.new.read(key, nil, nil) {
 		return false
 	}
-	c := e.now.of.(*collection)
-	before := c.types.valueAs(e.was.typ, e.was.value, was)
-	err := c.types.valueAs(e.now.typ, e.now.value, now)
+	c := e.new.coll.(*collection)
+	before := c.types.decodeValue(e.old.typ, e.old.value, oldValue)
+	err := c.types.decodeValue(e.new.typ, e.new.value, newValue)
 	switch {
 	case errors.Is(err, codec.ErrLoss) && e.kind == Put: // reads omit the row from now on
 		e.kind = Deleted
-		return e.was.typ != "" && before == nil
+		return e.old.typ != "" && before == nil
 	case errors.Is(err, codec.ErrLoss): // keeps the positions in a list correct
 		return true
 	default:
@@ -89,76 +89,76 @@ func (e *event) read(key, now, was any) bool {
 // watch implements core.
 func (c *collection) watch(ctx context.Context, from Version, yield func(*event) bool) {
 	var hidden *replica.Change // first of the two changes that import a failed job; see appendPush
-	c.follow(ctx, from, func(s *replica.Schema, x *replica.Change, resume Version) bool {
-		switch top := string(replica.TopRank); {
-		case x.Rank == top:
+	c.streamChanges(ctx, from, func(s *replica.Schema, x *replica.Change, resume Version) bool {
+		switch top := string(replica.TopPriority); {
+		case x.Priority == top:
 			hidden = x
 			return true
-		case x.OldRank == top && hidden != nil:
+		case x.OldPriority == top && hidden != nil:
 			both := *x
-			both.Old, both.OldRank = hidden.Old, hidden.OldRank
+			both.Old, both.OldPriority = hidden.Old, hidden.OldPriority
 			x, hidden = &both, nil
 		}
 		return yield(&event{
-			kind: ChangeKind(x.What) + 1, at: x.At, version: Version(x.Version), resume: resume,
-			now: c.rowOf(s, x.Key, x.Rank, x.New), was: c.rowOf(s, x.Key, x.OldRank, x.Old),
+			kind: ChangeKind(x.Kind) + 1, at: x.Index, version: Version(x.Version), resume: resume,
+			new: c.rowOf(s, x.Key, x.Priority, x.New), old: c.rowOf(s, x.Key, x.OldPriority, x.Old),
 		})
 	})
 }
 
 // resume implements core.
 func (c *collection) resume() Version {
-	at := again // returned if the handle is closed
-	c.see(func(m *machine) { at = Version(m.data.History().Position(m.data.At().Version)) })
+	at := resumeWithReset // returned if the handle is closed
+	c.inspect(func(m *stateMachine) { at = Version(m.data.History().Position(m.data.Applied().Version)) })
 	return at
 }
 
 // resumeWithReset is the Resume of initial elements other than the last. Resuming from it causes a Reset.
-const again Version = replica.NoPosition
+const resumeWithReset Version = replica.NoPosition
 
 // changeReset is the replica.ChangeKind of a Reset. The replica itself never emits it.
-const wasReset replica.What = 0
+const changeReset replica.ChangeKind = 0
 
 // streamChanges calls yield with the changes after a version, until yield returns false, ctx is done or the handle is
 // closed.
-func (c *collection) follow(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) {
-	n := &c.instance.numbers
+func (c *collection) streamChanges(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) {
+	n := &c.instance.metrics
 	n.watchers.Add(1)
 	defer n.watchers.Add(-1)
-	var last *machine // state machine of the previous iteration
+	var last *stateMachine // state machine of the previous iteration
 	for {
 		committed := c.group.When().Committed()
-		var seen *machine
+		var current *stateMachine
 		var frozen *replica.Frozen
 		var changes []replica.Change
 		var schema replica.Schema
 		var history *replica.History
 		var ahead bool
-		c.see(func(m *machine) {
+		c.inspect(func(m *stateMachine) {
 			var ok bool
-			seen, schema, history = m, *m.data.Schema(), m.data.History()
-			changes, ok = m.data.After(uint64(from))
+			current, schema, history = m, *m.data.Schema(), m.data.History()
+			changes, ok = m.data.ChangesAfter(uint64(from))
 			ahead = ok && !m.data.Reaches(uint64(from))
-			begins := last == nil && from == 0
+			fromStart := last == nil && from == 0
 			replaced := last != nil && last != m // the node has installed a snapshot
-			if !ok || begins || replaced {
+			if !ok || fromStart || replaced {
 				frozen = m.freeze()
 			}
 		})
 		switch {
-		case seen == nil:
+		case current == nil:
 			return
 		case frozen != nil:
 			if from != 0 {
 				n.resets.Inc()
 			}
-			if !c.reset(frozen, from, yield) {
+			if !c.yieldSnapshot(frozen, from, yield) {
 				return
 			}
-			from = Version(history.Position(frozen.At().Version))
+			from = Version(history.Position(frozen.Applied().Version))
 		default:
 			if from == 0 && len(changes) > 0 {
-				from = again // resuming from zero would deliver the elements without a Reset
+				from = resumeWithReset // resuming from zero would deliver the elements without a Reset
 			}
 			for i := range changes {
 				if i == len(changes)-1 || changes[i+1].Version != changes[i].Version {
@@ -169,7 +169,7 @@ func (c *collection) follow(ctx context.Context, from Version, yield func(*repli
 				}
 			}
 		}
-		last = seen
+		last = current
 		if !awaitChange(ctx, committed, ahead) {
 			return
 		}
@@ -182,7 +182,7 @@ func (c *collection) follow(ctx context.Context, from Version, yield func(*repli
 func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 	wait, cancel := ctx, func() {}
 	if ahead {
-		wait, cancel = context.WithTimeout(ctx, keepPause)
+		wait, cancel = context.WithTimeout(ctx, pollInterval)
 	}
 	defer cancel()
 	_, err := committed.Changed(wait)
@@ -190,18 +190,18 @@ func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 }
 
 // yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
-func (c *collection) reset(f *replica.Frozen, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) bool {
-	version := f.At().Version
+func (c *collection) yieldSnapshot(f *replica.Frozen, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) bool {
+	version := f.Applied().Version
 	// one element is held back, because the last has a different Resume
-	next, now := replica.Change{What: wasReset, Version: version}, c.now()
+	next, now := replica.Change{Kind: changeReset, Version: version}, c.now()
 	for x := range f.Rows() {
 		if x.Expires != 0 && x.Expires <= now {
 			continue
 		}
-		if (next.What != wasReset || from != 0) && !yield(f.Schema(), &next, again) {
+		if (next.Kind != changeReset || from != 0) && !yield(f.Schema(), &next, resumeWithReset) {
 			return false
 		}
 		next, next.Version = x, version
 	}
-	return next.What == wasReset && from == 0 || yield(f.Schema(), &next, Version(f.History().Position(version)))
+	return next.Kind == changeReset && from == 0 || yield(f.Schema(), &next, Version(f.History().Position(version)))
 }

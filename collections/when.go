@@ -9,21 +9,21 @@ import (
 // When waits for conditions of a collection on this node. Each method returns immediately if its condition holds, and
 // fails if ctx is done or the handle is closed.
 type When struct {
-	group   *groups.When
-	fit     func() error
-	changed func() Version
+	group       *groups.When
+	checkSchema func() error
+	changed     func() Version
 }
 
 func (c *collection) when() *When {
-	return &When{c.group.When(), c.fit, func() (v Version) {
-		c.see(func(m *machine) { v = Version(m.data.Changed()) })
+	return &When{c.group.When(), c.checkSchema, func() (v Version) {
+		c.inspect(func(m *stateMachine) { v = Version(m.data.Changed()) })
 		return v
 	}}
 }
 
 // checkSchema returns an error if the handle's types are incompatible with the collection.
-func (c *collection) fit() (err error) {
-	c.see(func(m *machine) { err = c.types.fit(m.data.Schema()) })
+func (c *collection) checkSchema() (err error) {
+	c.inspect(func(m *stateMachine) { err = c.types.checkSchema(m.data.Schema()) })
 	return err
 }
 
@@ -33,7 +33,7 @@ func (w *When) Online(ctx context.Context) error {
 	if err := w.group.Online(ctx); err != nil {
 		return err
 	}
-	return w.fit()
+	return w.checkSchema()
 }
 
 // Offline waits until the collection does not accept writes from this node.

@@ -15,7 +15,7 @@ import (
 var retryBackoff = backoff.Policy{Initial: time.Second, Max: 5 * time.Minute, Factor: 2}
 
 // minRenewalInterval is the minimum time between two renewals of a job's lease.
-const minRenewal = 10 * time.Millisecond
+const minRenewalInterval = 10 * time.Millisecond
 
 // Work claims one job at a time and calls do for it, until ctx is done or Take fails. It returns the error that stopped
 // it. Call Work from several goroutines to process jobs concurrently.
@@ -34,33 +34,33 @@ func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, 
 		if err != nil {
 			return err
 		}
-		q.core.doJob(ctx, job.job, func(ctx context.Context) error { return do(ctx, job) })
+		q.core.runJob(ctx, job.job, func(ctx context.Context) error { return do(ctx, job) })
 	}
 }
 
 // runJob implements core. It runs do and then settles the job according to the result.
-func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context) error) {
+func (c *collection) runJob(ctx context.Context, j *job, do func(context.Context) error) {
 	lost, err := j.run(ctx, do)
-	end := context.WithoutCancel(ctx) // the commands use settleTimeout
-	logger := c.taker.logger.With("job", c.keyName(j.row), "attempt", j.attempt)
+	settleCtx := context.WithoutCancel(ctx) // the commands use settleTimeout
+	logger := c.claimer.logger.With("job", c.keyName(j.row), "attempt", j.attempt)
 	switch {
-	case j.isEnded():
+	case j.settleStarted():
 		if err != nil {
 			logger.Warn("a job failed", "err", err)
 		}
 		return
 	case err == nil:
-		err = j.Done(end)
+		err = j.Done(settleCtx)
 	case lost: // the lease has expired or will expire
-		if c.taker.open.Err() == nil { // otherwise Close releases the job
-			c.taker.drop(j.token)
+		if c.claimer.claimCtx.Err() == nil { // otherwise Close releases the job
+			c.claimer.untrack(j.token)
 		}
 	case ctx.Err() != nil:
-		err = j.giveBack(end)
+		err = j.releaseUntried(settleCtx)
 	default:
 		delay := retryBackoff.Delay(j.attempt, 0)
 		logger.Warn("a job failed", "err", err, "retry", delay)
-		err = j.Return(end, delay)
+		err = j.Return(settleCtx, delay)
 	}
 	if err != nil {
 		logger.Warn("a job was lost: another worker may process it again", "err", err)
@@ -69,7 +69,7 @@ func (c *collection) doJob(ctx context.Context, j *job, do func(context.Context)
 
 // keyName returns the key of a row for logs.
 func (c *collection) keyName(r *row) string {
-	key := c.types.known.Load().key.fresh()
+	key := c.types.current.Load().key.newValue()
 	r.read(key, nil, nil)
 	return fmt.Sprint(reflect.ValueOf(key).Elem())
 }
@@ -86,7 +86,7 @@ func (j *job) run(ctx context.Context, do func(context.Context) error) (lost boo
 		cancel(ErrLost)
 		release()
 	}
-	t := j.taker()
+	t := j.claimer()
 	if !t.cancelOnClose(j, lose) {
 		return true, ErrLost
 	}
@@ -101,9 +101,9 @@ func (j *job) run(ctx context.Context, do func(context.Context) error) (lost boo
 // the network.
 func (j *job) watchLease(ctx context.Context, lose func()) {
 	for ctx.Err() == nil {
-		left, shortened := j.left()
+		left, shortened := j.remaining()
 		if left == 0 {
-			if _, ended := j.ending(); !ended {
+			if _, settled := j.settleStatus(); !settled {
 				lose()
 			}
 			return
@@ -116,21 +116,21 @@ func (j *job) watchLease(ctx context.Context, lose func()) {
 // calls lose if the group reports that the job is lost.
 func (j *job) renew(ctx context.Context, lose func()) {
 	for retry := false; ; {
-		left, shortened := j.left()
-		wait := left - (leaseEnd(0, j.lease) - j.lease/4)
+		left, shortened := j.remaining()
+		wait := left - (leaseDeadline(0, j.lease) - j.lease/4)
 		if retry {
 			wait = left / 3
 		}
-		sleep(ctx, max(min(wait, j.lease/4), minRenewal), shortened)
-		inFlight, ended := j.ending()
-		if ctx.Err() != nil || ended {
+		sleep(ctx, max(min(wait, j.lease/4), minRenewalInterval), shortened)
+		inFlight, settled := j.settleStatus()
+		if ctx.Err() != nil || settled {
 			return
 		}
 		if retry = inFlight; retry { // Done or Return can still fail
 			continue
 		}
 		err := j.Extend(ctx, j.lease)
-		if inFlight, ended := j.ending(); !inFlight && !ended && (errors.Is(err, ErrLost) || errors.Is(err, ErrClosed)) {
+		if inFlight, settled := j.settleStatus(); !inFlight && !settled && (errors.Is(err, ErrLost) || errors.Is(err, ErrClosed)) {
 			lose()
 			return
 		}

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	leafMost  = 64 // maximum number of elements in a leaf
-	innerMost = 32 // maximum number of children of an inner node
+	maxLeafSize = 64 // maximum number of elements in a leaf
+	maxChildren = 32 // maximum number of children of an inner node
 )
 
 // List is a list of elements. The zero value is empty. A list must not be modified concurrently with other
 // calls. A Snapshot is independent of its origin and may be read concurrently with it. Positions out of range
 // panic, as for slices.
 type List[T any] struct {
-	root *node[T]
-	own  *owner
+	root  *node[T]
+	owner *owner
 }
 
 // owner identifies the list that may modify a node. Other lists copy the node first.
@@ -26,10 +26,10 @@ type owner struct{ _ byte }
 
 // node is a leaf with elements or an inner node with children. Only the root may be empty.
 type node[T any] struct {
-	own   *owner
-	size  int // number of elements in the node and below it
-	elems []T
-	kids  []*node[T]
+	owner    *owner
+	size     int // number of elements in the node and below it
+	elems    []T
+	children []*node[T]
 }
 
 // Len returns the number of elements.
@@ -42,44 +42,44 @@ func (l *List[T]) Len() int {
 
 // Snapshot returns a copy of the list, in constant time.
 func (l *List[T]) Snapshot() *List[T] {
-	l.own = new(owner)
-	return &List[T]{root: l.root, own: new(owner)}
+	l.owner = new(owner)
+	return &List[T]{root: l.root, owner: new(owner)}
 }
 
 // find returns the child that holds position i, and the position within that child. A position at the end of
 // the node belongs to the last child.
-func (n *node[T]) find(i int) (kid, within int) {
-	for last := len(n.kids) - 1; kid < last && i >= n.kids[kid].size; kid++ {
-		i -= n.kids[kid].size
+func (n *node[T]) find(i int) (child, within int) {
+	for last := len(n.children) - 1; child < last && i >= n.children[child].size; child++ {
+		i -= n.children[child].size
 	}
-	return kid, i
+	return child, i
 }
 
 // Get returns the element at a position.
 func (l *List[T]) Get(i int) T {
 	n := l.root
-	for n.kids != nil {
-		var kid int
-		kid, i = n.find(i)
-		n = n.kids[kid]
+	for n.children != nil {
+		var child int
+		child, i = n.find(i)
+		n = n.children[child]
 	}
 	return n.elems[i]
 }
 
 // owned returns n, or a copy of it if the list may not modify n.
 func (l *List[T]) owned(n *node[T]) *node[T] {
-	if l.own == nil {
-		l.own = new(owner)
+	if l.owner == nil {
+		l.owner = new(owner)
 	}
 	switch {
 	case n == nil:
-		return &node[T]{own: l.own}
-	case n.own == l.own:
+		return &node[T]{owner: l.owner}
+	case n.owner == l.owner:
 		return n
-	case n.kids == nil:
-		return &node[T]{own: l.own, size: n.size, elems: append(make([]T, 0, min(len(n.elems)+8, leafMost)), n.elems...)}
+	case n.children == nil:
+		return &node[T]{owner: l.owner, size: n.size, elems: append(make([]T, 0, min(len(n.elems)+8, maxLeafSize)), n.elems...)}
 	default:
-		return &node[T]{own: l.own, size: n.size, kids: append(make([]*node[T], 0, min(len(n.kids)+4, innerMost)), n.kids...)}
+		return &node[T]{owner: l.owner, size: n.size, children: append(make([]*node[T], 0, min(len(n.children)+4, maxChildren)), n.children...)}
 	}
 }
 
@@ -87,11 +87,11 @@ func (l *List[T]) owned(n *node[T]) *node[T] {
 func (l *List[T]) Set(i int, v T) (old T) {
 	l.root = l.owned(l.root)
 	n := l.root
-	for n.kids != nil {
-		var kid int
-		kid, i = n.find(i)
-		n.kids[kid] = l.owned(n.kids[kid])
-		n = n.kids[kid]
+	for n.children != nil {
+		var child int
+		child, i = n.find(i)
+		n.children[child] = l.owned(n.children[child])
+		n = n.children[child]
 	}
 	old, n.elems[i] = n.elems[i], v
 	return old
@@ -100,44 +100,44 @@ func (l *List[T]) Set(i int, v T) (old T) {
 // Insert inserts an element at a position, which may be the end, and moves the following elements up by one.
 func (l *List[T]) Insert(i int, v T) {
 	l.root = l.owned(l.root)
-	if more := l.insert(l.root, i, v); more != nil {
-		l.root = &node[T]{own: l.own, size: l.root.size + more.size, kids: []*node[T]{l.root, more}}
+	if sibling := l.insert(l.root, i, v); sibling != nil {
+		l.root = &node[T]{owner: l.owner, size: l.root.size + sibling.size, children: []*node[T]{l.root, sibling}}
 	}
 }
 
 // insert inserts an element into a node that the list owns. If the node was split, it returns the new right sibling.
 func (l *List[T]) insert(n *node[T], i int, v T) *node[T] {
-	if n.kids == nil {
-		if len(n.elems) < leafMost {
+	if n.children == nil {
+		if len(n.elems) < maxLeafSize {
 			n.elems = slices.Insert(n.elems, i, v)
 			n.size++
 			return nil
 		}
 		switch i { // do not split at the ends, so that a list that grows there has full leaves
-		case leafMost:
-			return &node[T]{own: l.own, size: 1, elems: append(make([]T, 0, 8), v)}
+		case maxLeafSize:
+			return &node[T]{owner: l.owner, size: 1, elems: append(make([]T, 0, 8), v)}
 		case 0:
-			more := &node[T]{own: l.own, size: n.size, elems: n.elems}
+			sibling := &node[T]{owner: l.owner, size: n.size, elems: n.elems}
 			n.elems, n.size = append(make([]T, 0, 8), v), 1
-			return more
+			return sibling
 		}
-		more := l.split(n)
+		sibling := l.split(n)
 		if i <= n.size {
 			l.insert(n, i, v)
 		} else {
-			l.insert(more, i-n.size, v)
+			l.insert(sibling, i-n.size, v)
 		}
-		return more
+		return sibling
 	}
-	kid, within := n.find(i)
-	n.kids[kid] = l.owned(n.kids[kid])
+	child, within := n.find(i)
+	n.children[child] = l.owned(n.children[child])
 	n.size++
-	more := l.insert(n.kids[kid], within, v)
-	if more == nil {
+	sibling := l.insert(n.children[child], within, v)
+	if sibling == nil {
 		return nil
 	}
-	n.kids = slices.Insert(n.kids, kid+1, more)
-	if len(n.kids) <= innerMost {
+	n.children = slices.Insert(n.children, child+1, sibling)
+	if len(n.children) <= maxChildren {
 		return nil
 	}
 	return l.split(n)
@@ -145,24 +145,24 @@ func (l *List[T]) insert(n *node[T], i int, v T) *node[T] {
 
 // split moves the second half of a node to a new node and returns that node.
 func (l *List[T]) split(n *node[T]) *node[T] {
-	more := &node[T]{own: l.own}
-	if n.kids == nil {
+	sibling := &node[T]{owner: l.owner}
+	if n.children == nil {
 		half := len(n.elems) / 2
-		more.elems = append(make([]T, 0, leafMost), n.elems[half:]...)
+		sibling.elems = append(make([]T, 0, maxLeafSize), n.elems[half:]...)
 		clear(n.elems[half:])
 		n.elems = n.elems[:half]
-		more.size = len(more.elems)
+		sibling.size = len(sibling.elems)
 	} else {
-		half := len(n.kids) / 2
-		more.kids = append(make([]*node[T], 0, innerMost+1), n.kids[half:]...)
-		clear(n.kids[half:])
-		n.kids = n.kids[:half]
-		for _, k := range more.kids {
-			more.size += k.size
+		half := len(n.children) / 2
+		sibling.children = append(make([]*node[T], 0, maxChildren+1), n.children[half:]...)
+		clear(n.children[half:])
+		n.children = n.children[:half]
+		for _, k := range sibling.children {
+			sibling.size += k.size
 		}
 	}
-	n.size -= more.size
-	return more
+	n.size -= sibling.size
+	return sibling
 }
 
 // Remove removes the element at a position and returns it. The following elements move down by one.
@@ -175,8 +175,8 @@ func (l *List[T]) Remove(i int) T {
 
 // trim removes roots with a single child, and an empty root.
 func (l *List[T]) trim() {
-	for len(l.root.kids) == 1 {
-		l.root = l.root.kids[0]
+	for len(l.root.children) == 1 {
+		l.root = l.root.children[0]
 	}
 	if l.root.size == 0 {
 		l.root = nil
@@ -185,42 +185,42 @@ func (l *List[T]) trim() {
 
 func (l *List[T]) remove(n *node[T], i int) (old T) {
 	n.size--
-	if n.kids == nil {
+	if n.children == nil {
 		old = n.elems[i]
 		n.elems = slices.Delete(n.elems, i, i+1)
 		return old
 	}
-	kid, within := n.find(i)
-	n.kids[kid] = l.owned(n.kids[kid])
-	old = l.remove(n.kids[kid], within)
-	l.merge(n, kid)
+	child, within := n.find(i)
+	n.children[child] = l.owned(n.children[child])
+	old = l.remove(n.children[child], within)
+	l.merge(n, child)
 	return old
 }
 
 // merge removes an empty child, and merges a small child with a sibling if both fit into one node.
-func (l *List[T]) merge(n *node[T], kid int) {
-	k := n.kids[kid]
+func (l *List[T]) merge(n *node[T], child int) {
+	k := n.children[child]
 	if k.size == 0 {
-		n.kids = slices.Delete(n.kids, kid, kid+1)
+		n.children = slices.Delete(n.children, child, child+1)
 		return
 	}
-	if len(k.elems) > leafMost/4 || len(k.kids) > innerMost/4 {
+	if len(k.elems) > maxLeafSize/4 || len(k.children) > maxChildren/4 {
 		return
 	}
-	if kid == len(n.kids)-1 {
-		kid--
+	if child == len(n.children)-1 {
+		child--
 	}
-	if kid < 0 {
+	if child < 0 {
 		return
 	}
-	a, b := n.kids[kid], n.kids[kid+1]
-	if len(a.elems)+len(b.elems) > leafMost || len(a.kids)+len(b.kids) > innerMost {
+	a, b := n.children[child], n.children[child+1]
+	if len(a.elems)+len(b.elems) > maxLeafSize || len(a.children)+len(b.children) > maxChildren {
 		return
 	}
 	a = l.owned(a)
-	a.elems, a.kids, a.size = append(a.elems, b.elems...), append(a.kids, b.kids...), a.size+b.size
-	n.kids[kid] = a
-	n.kids = slices.Delete(n.kids, kid+1, kid+2)
+	a.elems, a.children, a.size = append(a.elems, b.elems...), append(a.children, b.children...), a.size+b.size
+	n.children[child] = a
+	n.children = slices.Delete(n.children, child+1, child+2)
 }
 
 // Truncate removes all elements from position n on.
@@ -236,22 +236,22 @@ func (l *List[T]) Truncate(n int) {
 	for at := l.root; ; {
 		drop := at.size - n
 		at.size = n
-		if at.kids == nil {
+		if at.children == nil {
 			clear(at.elems[n:])
 			at.elems = at.elems[:n]
 			break
 		}
-		last := len(at.kids) - 1
-		for ; drop >= at.kids[last].size; last-- {
-			drop -= at.kids[last].size
+		last := len(at.children) - 1
+		for ; drop >= at.children[last].size; last-- {
+			drop -= at.children[last].size
 		}
-		clear(at.kids[last+1:])
-		at.kids = at.kids[:last+1]
+		clear(at.children[last+1:])
+		at.children = at.children[:last+1]
 		if drop == 0 {
 			break
 		}
-		at.kids[last] = l.owned(at.kids[last])
-		at = at.kids[last]
+		at.children[last] = l.owned(at.children[last])
+		at = at.children[last]
 		n = at.size - drop
 	}
 	l.trim()
@@ -277,7 +277,7 @@ func (n *node[T]) each(yield func(T) bool) bool {
 			return false
 		}
 	}
-	for _, k := range n.kids {
+	for _, k := range n.children {
 		if !k.each(yield) {
 			return false
 		}

@@ -20,16 +20,16 @@ func collect(l *List[int]) []int {
 
 // check holds the tree against its rules.
 func (n *node[T]) check(t interface{ Fatalf(string, ...any) }, root bool) (size, depth int) {
-	if n.kids == nil {
-		if len(n.elems) != n.size || n.size == 0 || n.size > leafMost {
+	if n.children == nil {
+		if len(n.elems) != n.size || n.size == 0 || n.size > maxLeafSize {
 			t.Fatalf("a leaf has %d elements, and says %d", len(n.elems), n.size)
 		}
 		return n.size, 1
 	}
-	if len(n.kids) > innerMost || len(n.elems) > 0 || root && len(n.kids) < 2 {
-		t.Fatalf("an inner node has %d nodes and %d elements", len(n.kids), len(n.elems))
+	if len(n.children) > maxChildren || len(n.elems) > 0 || root && len(n.children) < 2 {
+		t.Fatalf("an inner node has %d nodes and %d elements", len(n.children), len(n.elems))
 	}
-	for i, k := range n.kids {
+	for i, k := range n.children {
 		s, d := k.check(t, false)
 		if size += s; i > 0 && d != depth {
 			t.Fatalf("leaves are at depths %d and %d", d, depth)

@@ -66,7 +66,7 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	}
 	first := texts[0].from
 	all := Text(src[first:texts[2].to])
-	do := oneOp(len(all))
+	do := allocOp(len(all))
 	op := &do[0]
 	op.Act, op.At, op.With, op.TTL = Action(act), at, with, int64(ttl>>1)^-int64(ttl&1)
 	for i, text := range []*Text{&op.Key, &op.To, &op.Value} {
@@ -77,27 +77,27 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 }
 
 // opPool holds preallocated operations. Allocating them in batches is faster.
-var spares = sync.Pool{New: func() any { return new([]Op) }}
+var opPool = sync.Pool{New: func() any { return new([]Op) }}
 
 const (
-	sparesMost = 16
+	opBatchSize = 16
 	// maxPooledOpSize is the size in bytes above which an operation is allocated separately, so that the rest of its
 	// batch does not keep its strings alive.
-	spareText = 1 << 10
+	maxPooledOpSize = 1 << 10
 )
 
 // allocOp returns a slice with one empty operation, whose strings will total size bytes.
-func oneOp(size int) []Op {
-	if size > spareText {
+func allocOp(size int) []Op {
+	if size > maxPooledOpSize {
 		return make([]Op, 1)
 	}
-	s := spares.Get().(*[]Op)
+	s := opPool.Get().(*[]Op)
 	if len(*s) == 0 {
-		*s = make([]Op, sparesMost)
+		*s = make([]Op, opBatchSize)
 	}
 	op := (*s)[:1:1]
 	*s = (*s)[1:]
-	spares.Put(s)
+	opPool.Put(s)
 	return op
 }
 

@@ -24,20 +24,20 @@ const (
 	Truncate Action = 11 // the index is the new length
 
 	// Operations on queues.
-	Push    Action = 12 // Key, Value; To: the priority
-	PopMin  Action = 13
-	PopMax  Action = 14
-	Rank    Action = 15 // Key; To: the new priority
-	Revalue Action = 16 // Key, Value
+	Push        Action = 12 // Key, Value; To: the priority
+	PopMin      Action = 13
+	PopMax      Action = 14
+	SetPriority Action = 15 // Key; To: the new priority
+	SetValue    Action = 16 // Key, Value
 
-	lastV2 = Revalue // later actions need Command.V3
+	lastV2 = SetValue // later actions need Command.V3
 
 	// Operations on the jobs of queues.
 	Schedule Action = 17 // as Push; TTL: delay until the row is ready
-	Take     Action = 18 // see ClaimOp
-	Finish   Action = 19 // see CompleteOp
+	Claim    Action = 18 // see ClaimOp
+	Complete Action = 19 // see CompleteOp
 	Extend   Action = 20 // see ExtendOp
-	Return   Action = 21 // see ReleaseOp and ReleaseUntriedOp
+	Release  Action = 21 // see ReleaseOp and ReleaseUntriedOp
 	Retry    Action = 22 // Key; makes a failed or delayed row ready and resets its attempts
 
 	// Operations on numbers.
@@ -86,15 +86,15 @@ type Command struct {
 func NewCommand(typ uint64, ops ...Op) Command {
 	c := Command{Type: typ, Do: ops}
 	for i := range ops {
-		c.V3 = c.V3 || ops[i].Act > lastV2 || ops[i].Act.writes()
+		c.V3 = c.V3 || ops[i].Act > lastV2 || ops[i].Act.overwrites()
 	}
 	return c
 }
 
 // overwrites reports whether an action may replace an existing value.
-func (a Action) writes() bool {
+func (a Action) overwrites() bool {
 	switch a {
-	case Put, Insert, Replace, Push, Revalue:
+	case Put, Insert, Replace, Push, SetValue:
 		return true
 	default:
 		return false
@@ -103,7 +103,7 @@ func (a Action) writes() bool {
 
 // Downgrade returns the closest equivalent of the command for version 2 replicas. It returns false if there is no
 // equivalent, or if the command needs no downgrade.
-func (c *Command) Older() (Command, bool) {
+func (c *Command) Downgrade() (Command, bool) {
 	old := *c
 	old.V3, old.History, old.Turn = false, 0, 0
 	for i := range c.Do {
@@ -163,33 +163,33 @@ type Problem uint8
 
 // The reasons for a command to have no effect.
 const (
-	None         Problem = iota
-	UnknownTypes         // the schema lacks Command.Type; declare it and retry
-	Changed              // the collection has changed after Command.Since
-	Differs              // a Check failed; the result has the existing value
-	OtherTypes           // the types of a Declare are incompatible; see Schema.CheckTypes
-	ManyTypes            // the schema has no room for the types of a Declare
-	Unfit                // the writer's type cannot hold the value that it would remove or change
-	Waits                // another caller is ahead in the wait queue; see Command.Turn
-	NotNumbers           // the values of an Add are not numbers
-	Overflow             // the sum of an Add does not fit the type
+	None            Problem = iota
+	UnknownTypes            // the schema lacks Command.Type; declare it and retry
+	VersionConflict         // the collection has changed after Command.Since
+	CheckFailed             // a Check failed; the result has the existing value
+	TypeMismatch            // the types of a Declare are incompatible; see Schema.CheckTypes
+	TooManyTypes            // the schema has no room for the types of a Declare
+	Undecodable             // the writer's type cannot hold the value that it would remove or change
+	MustWait                // another caller is ahead in the wait queue; see Command.Turn
+	NotNumbers              // the values of an Add are not numbers
+	Overflow                // the sum of an Add does not fit the type
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.
-type Answer struct {
-	Problem Problem
-	OK      bool   // the row existed; for lists, the index was in range
-	Value   Value  // previous value of the row
-	Key     string // key of a popped or claimed row
-	Rank    string // priority of a popped or claimed row
-	Count   int    // number of rows that were added, changed or removed
-	Added   int    // number of rows that were added
-	Evicted bool   // a full queue evicted a row in the operation that pushed it
-	Token   uint64 // token of a Grant or a Claim; zero if there is none
-	Turn    uint64 // when leaving the wait queue: the turn that was granted Token
+type Result struct {
+	Problem  Problem
+	OK       bool   // the row existed; for lists, the index was in range
+	Value    Value  // previous value of the row
+	Key      string // key of a popped or claimed row
+	Priority string // priority of a popped or claimed row
+	Count    int    // number of rows that were added, changed or removed
+	Added    int    // number of rows that were added
+	Evicted  bool   // a full queue evicted a row in the operation that pushed it
+	Token    uint64 // token of a Grant or a Claim; zero if there is none
+	Turn     uint64 // when leaving the wait queue: the turn that was granted Token
 }
 
 // Conflicted reports whether the command had no effect because of a concurrent command.
-func (a *Answer) Lost() bool {
-	return a.Problem == Changed || a.Problem == Differs || a.Problem == Waits
+func (a *Result) Conflicted() bool {
+	return a.Problem == VersionConflict || a.Problem == CheckFailed || a.Problem == MustWait
 }

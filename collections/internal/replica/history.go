@@ -26,7 +26,7 @@ type Fork struct {
 }
 
 // maxForks is the number of ancestors that a history remembers. The oldest are forgotten.
-const forksMost = 64
+const maxForks = 64
 
 // NewHistory returns a history with the given ancestors, nearest first.
 func NewHistory(name string, from []Fork) *History {
@@ -65,7 +65,7 @@ func (h *History) Of(version uint64) uint64 {
 		}
 		name = h.forks[i].name
 	}
-	if len(h.forks) >= forksMost {
+	if len(h.forks) >= maxForks {
 		return 0 // it may belong to a forgotten ancestor
 	}
 	return name
@@ -78,15 +78,15 @@ func (h *History) Of(version uint64) uint64 {
 //	43 bits  version
 const (
 	markShift  = 44
-	markMost   = 1<<(64-markShift) - 2 // the next mark is reserved for NoPosition
+	maxMark    = 1<<(64-markShift) - 2 // the next mark is reserved for NoPosition
 	markedBit  = 1 << (markShift - 1)
-	versionMax = markedBit - 1
+	maxVersion = markedBit - 1
 )
 
 // NoPosition is a position that belongs to no history.
 const NoPosition = 1<<64 - 1
 
-func mark(name uint64) uint64 { return name%markMost + 1 }
+func mark(name uint64) uint64 { return name%maxMark + 1 }
 
 // Position returns the position of a version.
 func (h *History) Position(version uint64) uint64 {
@@ -103,11 +103,11 @@ func (h *History) Position(version uint64) uint64 {
 // history is an ancestor with the same changes up to the position. Before the first command the history is unknown, and
 // every position is assumed to belong to it.
 func (h *History) version(position uint64) (uint64, bool) {
-	m, version := position>>markShift, position&versionMax
+	m, version := position>>markShift, position&maxVersion
 	switch {
 	case m == 0:
 		return position, true
-	case m > markMost || position&markedBit == 0:
+	case m > maxMark || position&markedBit == 0:
 		return 0, false
 	case h == nil || m == mark(h.name):
 		return version, true

@@ -11,7 +11,7 @@ func TestHistoryPositions(t *testing.T) {
 	third := NewHistory("third", []Fork{{History: "second", Commands: 20}, {History: "first", Commands: 10}})
 	short := NewHistory("short", []Fork{{History: "second", Commands: 5}, {History: "first", Commands: 10}})
 	old := New(KindTable) // a program with version 2 of the replica gave out the same for positions and conditions
-	old.Apply(At{Version: 1, Time: 1e18}, new(Command))
+	old.Apply(LogPosition{Version: 1, Time: 1e18}, new(Command))
 	for _, test := range []struct {
 		what     string
 		in       *History
@@ -46,7 +46,7 @@ func TestHistoryPositions(t *testing.T) {
 func TestHistoryOfCommands(t *testing.T) {
 	t.Parallel()
 	a, b, c := NewHistory("a", nil), NewHistory("b", []Fork{{History: "a", Commands: 10}}), NewHistory("c", []Fork{{History: "b", Commands: 5}, {History: "a", Commands: 10}})
-	many := make([]Fork, forksMost)
+	many := make([]Fork, maxForks)
 	for i := range many {
 		many[i] = Fork{History: "m", Commands: uint64(100 - i)}
 	}
@@ -69,10 +69,10 @@ func TestSinceInAnotherHistory(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"read", "other"} {
 		r, typ := declared(KindList, 0)
-		r.Continue(NewHistory(name, nil))
+		r.SetHistory(NewHistory(name, nil))
 		cmd := NewCommand(typ, Op{Act: Insert, At: Last})
-		cmd.Since, cmd.History = r.Since(r.At().Version), historyNumber("read")
-		if a := r.Apply(At{Version: 2}, &cmd); (a.Problem == None) != (name == "read") {
+		cmd.Since, cmd.History = r.Since(r.Applied().Version), historyNumber("read")
+		if a := r.Apply(LogPosition{Version: 2}, &cmd); (a.Problem == None) != (name == "read") {
 			t.Errorf("in history %s: problem %d", name, a.Problem)
 		}
 	}

@@ -33,7 +33,7 @@ func TestHostileCommands(t *testing.T) {
 						TTL: int64(one(0, 1, 50, math.MaxInt64-100, math.MaxInt64, 1<<63, math.MaxUint64)),
 					})
 				}
-				r.Apply(At{v, int64(one(0, v, 10*v))}, &c)
+				r.Apply(LogPosition{v, int64(one(0, v, 10*v))}, &c)
 			}
 			state := text(t, r)
 			again := New(kind)

@@ -10,29 +10,29 @@ import (
 
 // TopPriority is higher than every encoded priority. A command assigns it to a row so that the following Claim selects
 // that row, and then sets the real priority. No row has it between commands.
-var TopRank = Text(strings.Repeat("\xff", 16))
+var TopPriority = Text(strings.Repeat("\xff", 16))
 
 // Overfull reports whether a list exceeds its capacity. Only commands without [Command.V3] cause that, and an Insert
 // with V3 would remove all excess elements.
 func (r *Replica) Overfull() bool {
-	return r.kind == KindList && r.schema.Bound > 0 && uint64(r.Len()) > r.schema.Bound
+	return r.kind == KindList && r.schema.Capacity > 0 && uint64(r.Len()) > r.schema.Capacity
 }
 
 // Readable reports whether a program whose types have the given digest can decode a stored value.
 func (r *Replica) Readable(v Value, digest uint64) bool {
-	var ignored Answer
-	return r.schema.fits(v, r.schema.find(digest), &ignored)
+	var ignored Result
+	return r.schema.canDecode(v, r.schema.find(digest), &ignored)
 }
 
 // Claimable is like [Queue.Available], but counts only the rows that the types with the given digest can decode, up to
 // limit. unreadable reports whether it found other rows.
-func (r *Replica) Takeable(now int64, digest uint64, limit int) (n int, next int64, unreadable bool) {
+func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next int64, unreadable bool) {
 	q := r.Queue()
 	if n, next = q.Available(now); len(r.schema.Types) < 2 {
 		return min(n, limit), next, false
 	}
 	n = 0
-	count := func(p place) bool {
+	count := func(p queueItem) bool {
 		if r.Readable(p.Value, digest) {
 			n++
 		} else {
@@ -47,7 +47,7 @@ func (r *Replica) Takeable(now int64, digest uint64, limit int) (n int, next int
 	q.jobs.due.Scan(func(k string, _ struct{}) bool {
 		at, key := splitDue(k)
 		p, _ := q.keys.Get(key)
-		return n < limit && at <= now && (p.job.again() != JobReady || count(p))
+		return n < limit && at <= now && (p.job.nextState() != JobReady || count(p))
 	})
 	return min(n, limit), next, unreadable
 }
@@ -56,7 +56,7 @@ func (r *Replica) Takeable(now int64, digest uint64, limit int) (n int, next int
 // decode.
 func (r *Replica) Blocking(digest uint64) (n int) {
 	q := r.Queue()
-	for key := range takeOrder(q.available()) {
+	for key := range claimOrder(q.available()) {
 		if p, _ := q.keys.Get(key); r.Readable(p.Value, digest) {
 			break
 		}
@@ -66,9 +66,9 @@ func (r *Replica) Blocking(digest uint64) (n int) {
 }
 
 // ClaimedSince returns the token and key of each job whose latest claim was made by worker after a log position.
-func (q *Queue) TakenSince(worker string, since At) iter.Seq2[uint64, string] {
+func (q *Queue) ClaimedSince(worker string, since LogPosition) iter.Seq2[uint64, string] {
 	return func(yield func(uint64, string) bool) {
-		q.keys.Scan(func(key string, p place) bool {
+		q.keys.Scan(func(key string, p queueItem) bool {
 			j := p.job
 			return j == nil || j.Token == 0 || j.Worker != worker || !tokenAfter(j.Token, since) || yield(j.Token, key)
 		})
@@ -76,24 +76,24 @@ func (q *Queue) TakenSince(worker string, since At) iter.Seq2[uint64, string] {
 }
 
 // protected reports whether a row must not be evicted at the given time, because it is a taken or failed job.
-func (p place) protected(now int64) bool {
+func (p queueItem) protected(now int64) bool {
 	if p.job == nil {
 		return false
 	}
-	state := p.job.At(now).State
+	state := p.job.AsOf(now).State
 	return state == JobTaken || state == JobFailed
 }
 
 // evictionOrder returns the rows in the order in which a full queue evicts them: from the lowest priority to the
 // highest, and newest first within a priority.
-func (q *Queue) evictionOrder() iter.Seq2[string, place] {
-	return func(yield func(string, place) bool) {
+func (q *Queue) evictionOrder() iter.Seq2[string, queueItem] {
+	return func(yield func(string, queueItem) bool) {
 		first, _, ok := q.order.Min()
 		for more := true; ok && more; {
-			rank := rankOf(first)
-			end := rank + "\xff\xff\xff\xff\xff\xff\xff\xff"
+			priority := priorityOf(first)
+			end := priority + "\xff\xff\xff\xff\xff\xff\xff\xff"
 			q.order.Descend(end, func(text, key string) bool {
-				if rankOf(text) != rank {
+				if priorityOf(text) != priority {
 					return false
 				}
 				p, _ := q.keys.Get(key)
@@ -123,15 +123,15 @@ const (
 
 // Admission decides how to add a row to the queue at the given time. For [Displace], victim is the key of the row to
 // delete.
-func (r *Replica) Admission(key, rank string, now int64) (a Admission, victim string) {
+func (r *Replica) Admission(key, priority string, now int64) (a Admission, victim string) {
 	q := r.Queue()
-	if _, replaces := q.keys.Get(key); replaces || r.schema.Bound == 0 || uint64(q.Len()) < r.schema.Bound {
+	if _, replaces := q.keys.Get(key); replaces || r.schema.Capacity == 0 || uint64(q.Len()) < r.schema.Capacity {
 		return Admit, ""
 	}
 	first, lowest := true, false
 	for k, p := range q.evictionOrder() {
 		if first {
-			lowest = rank <= p.rank
+			lowest = priority <= p.priority
 		}
 		switch {
 		case p.protected(now):
@@ -140,7 +140,7 @@ func (r *Replica) Admission(key, rank string, now int64) (a Admission, victim st
 			return SelfEvict, ""
 		case first:
 			return Admit, ""
-		case rank <= p.rank:
+		case priority <= p.priority:
 			return Drop, ""
 		default:
 			return Displace, k
@@ -152,9 +152,9 @@ func (r *Replica) Admission(key, rank string, now int64) (a Admission, victim st
 // NeedsAdmission reports whether n new rows with priorities up to priority need [Replica.Admission], because pushing
 // them could evict a protected job or find no waiting row. margin is the number of other pushes that may be applied
 // first.
-func (r *Replica) NeedsAdmission(rank string, n, margin int) bool {
-	q, bound := r.Queue(), r.schema.Bound
-	protected := q.jobs.in[JobTaken] + q.jobs.in[JobFailed]
+func (r *Replica) NeedsAdmission(priority string, n, margin int) bool {
+	q, bound := r.Queue(), r.schema.Capacity
+	protected := q.jobs.byState[JobTaken] + q.jobs.byState[JobFailed]
 	room := bound - min(bound, uint64(q.Len()))
 	switch {
 	case bound == 0:
@@ -165,7 +165,7 @@ func (r *Replica) NeedsAdmission(rank string, n, margin int) bool {
 		return true
 	}
 	for _, p := range q.evictionOrder() {
-		if room >= uint64(n+margin) || rank <= p.rank {
+		if room >= uint64(n+margin) || priority <= p.priority {
 			break
 		}
 		if p.protected(0) {

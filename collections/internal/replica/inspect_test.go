@@ -6,16 +6,16 @@ func TestTokenAfter(t *testing.T) {
 	t.Parallel()
 	const ms = 1e6
 	for _, c := range []struct {
-		token, since At
+		token, since LogPosition
 		want         bool
 	}{
-		{At{6, ms}, At{5, ms}, true},
-		{At{5, ms}, At{5, ms}, false},
-		{At{4, ms}, At{5, ms}, false},
-		{At{versionMask + 1, ms}, At{versionMask, ms}, true},
-		{At{versionMask, ms}, At{versionMask + 1, ms}, false},
-		{At{versionMask + 1, 2 * ms}, At{5, ms}, true},
-		{At{versionMask, ms}, At{versionMask + 1, 2 * ms}, false},
+		{LogPosition{6, ms}, LogPosition{5, ms}, true},
+		{LogPosition{5, ms}, LogPosition{5, ms}, false},
+		{LogPosition{4, ms}, LogPosition{5, ms}, false},
+		{LogPosition{versionMask + 1, ms}, LogPosition{versionMask, ms}, true},
+		{LogPosition{versionMask, ms}, LogPosition{versionMask + 1, ms}, false},
+		{LogPosition{versionMask + 1, 2 * ms}, LogPosition{5, ms}, true},
+		{LogPosition{versionMask, ms}, LogPosition{versionMask + 1, 2 * ms}, false},
 	} {
 		if got := tokenAfter(tokenAt(c.token), c.since); got != c.want {
 			t.Errorf("a token of %v is after %v: %t", c.token, c.since, got)
@@ -27,9 +27,9 @@ func TestTokenAfter(t *testing.T) {
 func TestNeedsAdmission(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindQueue, 10)
-	for v, op := range []Op{{Act: Push, Key: "taken", To: "2"}, {Act: Take, TTL: 1e9}, {Act: Push, Key: "low", To: "1"}, {Act: Push, Key: "high", To: "3"}} {
+	for v, op := range []Op{{Act: Push, Key: "taken", To: "2"}, {Act: Claim, TTL: 1e9}, {Act: Push, Key: "low", To: "1"}, {Act: Push, Key: "high", To: "3"}} {
 		cmd := NewCommand(typ, op)
-		r.Apply(At{uint64(v + 2), int64(v + 1)}, &cmd)
+		r.Apply(LogPosition{uint64(v + 2), int64(v + 1)}, &cmd)
 	}
 	for _, c := range []struct {
 		rank      string

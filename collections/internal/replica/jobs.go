@@ -19,7 +19,7 @@ const (
 	JobTaken                   // claimed by a worker; the lease expires at Job.Until
 	JobFailed                  // claimed Job.MaxAttempts times without a Complete; only Retry makes it ready
 
-	jobStates
+	numJobStates
 )
 
 // Job is the job state of a queue row. The zero value is a ready row that was never claimed. A stored Job is immutable.
@@ -28,7 +28,7 @@ type Job struct {
 	// Attempts is the number of times that the row was claimed.
 	Attempts uint64
 	// MaxAttempts is the attempt limit of the latest Claim. Zero means no limit.
-	Limit uint64
+	MaxAttempts uint64
 	// Until is when the delay or lease expires on the group's clock, in Unix nanoseconds. It is zero for ready and
 	// failed rows.
 	Until int64
@@ -39,27 +39,27 @@ type Job struct {
 }
 
 // AsOf returns the job's state at a time, which may be later than the last command.
-func (j Job) At(now int64) Job {
+func (j Job) AsOf(now int64) Job {
 	if (j.State == JobDelayed || j.State == JobTaken) && j.Until <= now {
-		j.State, j.Until = j.again(), 0
+		j.State, j.Until = j.nextState(), 0
 	}
 	return j
 }
 
 // nextState returns the state after an unsuccessful attempt or after a delay.
-func (j *Job) again() JobState {
-	if j.Limit > 0 && j.Attempts >= j.Limit {
+func (j *Job) nextState() JobState {
+	if j.MaxAttempts > 0 && j.Attempts >= j.MaxAttempts {
 		return JobFailed
 	}
 	return JobReady
 }
 
 // jobIndex tracks which rows of a queue can be claimed. It is the zero value while no row has a Job.
-type jobs struct {
+type jobIndex struct {
 	// count is the number of rows with a Job.
 	count int
 	// byState counts those rows by state.
-	in [jobStates]int
+	byState [numJobStates]int
 	// ready is the subset of Queue.order that can be claimed. Nil means all rows.
 	ready *btree.Map[string, string]
 	// due holds the dueKey of each delayed or taken row.
@@ -84,7 +84,7 @@ func (q *Queue) Available(now int64) (n int, next int64) {
 			next = at
 			return false
 		}
-		if p, _ := q.keys.Get(key); p.job.again() == JobReady {
+		if p, _ := q.keys.Get(key); p.job.nextState() == JobReady {
 			n++
 		}
 		return true
@@ -93,8 +93,8 @@ func (q *Queue) Available(now int64) (n int, next int64) {
 }
 
 // States returns how many rows are in each [JobState] at a time.
-func (q *Queue) States(now int64) [jobStates]int {
-	n := q.jobs.in
+func (q *Queue) States(now int64) [numJobStates]int {
+	n := q.jobs.byState
 	n[JobReady] += q.keys.Len() - q.jobs.count
 	q.jobs.due.Scan(func(k string, _ struct{}) bool {
 		at, key := splitDue(k)
@@ -103,7 +103,7 @@ func (q *Queue) States(now int64) [jobStates]int {
 		}
 		p, _ := q.keys.Get(key)
 		n[p.job.State]--
-		n[p.job.again()]++
+		n[p.job.nextState()]++
 		return true
 	})
 	return n
@@ -129,23 +129,23 @@ func (q *Queue) Job(key string) Job {
 }
 
 // link adds a row to the priority order and the job index. The row must already be in q.keys.
-func (q *Queue) link(key string, p place) {
-	q.order.Set(p.text(), key)
+func (q *Queue) link(key string, p queueItem) {
+	q.order.Set(p.orderKey(), key)
 	if p.job == nil {
 		if q.jobs.ready != nil {
-			q.jobs.ready.Set(p.text(), key)
+			q.jobs.ready.Set(p.orderKey(), key)
 		}
 		return
 	}
 	q.jobs.count++
-	q.jobs.in[p.job.State]++
+	q.jobs.byState[p.job.State]++
 	if q.jobs.ready == nil {
 		q.jobs.ready = q.order.Copy()
 	}
 	if p.job.State == JobReady {
-		q.jobs.ready.Set(p.text(), key)
+		q.jobs.ready.Set(p.orderKey(), key)
 	} else {
-		q.jobs.ready.Delete(p.text())
+		q.jobs.ready.Delete(p.orderKey())
 	}
 	if p.job.Until != 0 {
 		q.jobs.due.Set(dueKey(p.job.Until, key), struct{}{})
@@ -153,10 +153,10 @@ func (q *Queue) link(key string, p place) {
 }
 
 // unlink removes a row from the priority order and the job index.
-func (q *Queue) unlink(key string, p place) {
-	q.order.Delete(p.text())
+func (q *Queue) unlink(key string, p queueItem) {
+	q.order.Delete(p.orderKey())
 	if q.jobs.ready != nil {
-		q.jobs.ready.Delete(p.text())
+		q.jobs.ready.Delete(p.orderKey())
 	}
 	if p.job == nil {
 		return
@@ -164,15 +164,15 @@ func (q *Queue) unlink(key string, p place) {
 	if p.job.Until != 0 {
 		q.jobs.due.Delete(dueKey(p.job.Until, key))
 	}
-	q.jobs.in[p.job.State]--
+	q.jobs.byState[p.job.State]--
 	if q.jobs.count--; q.jobs.count == 0 {
-		q.jobs = jobs{}
+		q.jobs = jobIndex{}
 	}
 }
 
 // setJob replaces the job state of a row. This affects the results of later operations, so it counts as a change of the
 // collection for Command.Since, although it emits no Change.
-func (q *Queue) alter(r *Replica, key string, p place, j Job) {
+func (q *Queue) setJob(r *Replica, key string, p queueItem, j Job) {
 	q.unlink(key, p)
 	p.job = &j
 	if j == (Job{}) {
@@ -180,13 +180,13 @@ func (q *Queue) alter(r *Replica, key string, p place, j Job) {
 	}
 	q.keys.Set(key, p)
 	q.link(key, p)
-	r.changed = r.at.Version
+	r.changed = r.applied.Version
 }
 
 // applyJobOp executes an operation on a job.
-func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
-	if op.act == Take {
-		q.takeJob(r, op, typ, a)
+func (q *Queue) applyJobOp(r *Replica, op *operation, typ uint16, a *Result) {
+	if op.act == Claim {
+		q.claim(r, op, typ, a)
 		return
 	}
 	p, ok := q.keys.Get(op.key)
@@ -196,7 +196,7 @@ func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	j := *p.job
 	if op.act == Retry {
 		if a.OK = j.State == JobFailed || j.State == JobDelayed; a.OK {
-			q.alter(r, op.key, p, Job{})
+			q.setJob(r, op.key, p, Job{})
 		}
 		return
 	}
@@ -205,35 +205,35 @@ func (q *Queue) doJob(r *Replica, op *operation, typ uint16, a *Answer) {
 	}
 	a.OK = true
 	switch op.act {
-	case Finish:
-		q.take(r, op.key, WasDeleted, a)
+	case Complete:
+		q.remove(r, op.key, ChangeDeleted, a)
 	case Extend:
-		j.State, j.Until = JobTaken, r.after(op.ttl)
-		q.alter(r, op.key, p, j)
-	case Return:
+		j.State, j.Until = JobTaken, r.deadline(op.ttl)
+		q.setJob(r, op.key, p, j)
+	case Release:
 		j.Token = 0
 		if op.untried() && j.Attempts > 0 {
 			j.Attempts--
 		}
-		j.State, j.Until = j.again(), 0
+		j.State, j.Until = j.nextState(), 0
 		if j.State == JobReady && op.ttl > 0 {
-			j.State, j.Until = JobDelayed, r.after(op.ttl)
+			j.State, j.Until = JobDelayed, r.deadline(op.ttl)
 		}
 		if j.State == JobReady && j.Attempts == 0 {
 			j = Job{}
 		}
-		q.alter(r, op.key, p, j)
+		q.setJob(r, op.key, p, j)
 	}
 }
 
 // claim assigns the oldest ready row of the highest priority to a worker.
-func (q *Queue) takeJob(r *Replica, op *operation, typ uint16, a *Answer) {
+func (q *Queue) claim(r *Replica, op *operation, typ uint16, a *Result) {
 	key, ok := highest(q.available())
 	if !ok {
 		return
 	}
 	p, _ := q.keys.Get(key)
-	if !r.schema.fits(p.Value, typ, a) {
+	if !r.schema.canDecode(p.Value, typ, a) {
 		return
 	}
 	var j Job
@@ -241,11 +241,11 @@ func (q *Queue) takeJob(r *Replica, op *operation, typ uint16, a *Answer) {
 		j = *p.job
 	}
 	j = Job{
-		State: JobTaken, Attempts: j.Attempts + 1, Limit: op.maxAttempts(),
-		Until: r.after(op.ttl), Token: r.ticket(), Worker: op.worker(),
+		State: JobTaken, Attempts: j.Attempts + 1, MaxAttempts: op.maxAttempts(),
+		Until: r.deadline(op.ttl), Token: r.newClaimToken(), Worker: op.worker(),
 	}
-	q.alter(r, key, p, j)
-	a.OK, a.Value, a.Key, a.Rank, a.Token, a.Count = true, p.Value, key, p.rank, j.Token, int(min(j.Attempts, math.MaxInt))
+	q.setJob(r, key, p, j)
+	a.OK, a.Value, a.Key, a.Priority, a.Token, a.Count = true, p.Value, key, p.priority, j.Token, int(min(j.Attempts, math.MaxInt))
 }
 
 // expire updates the jobs whose delay or lease has expired.
@@ -257,19 +257,21 @@ func (q *Queue) expire(r *Replica, now int64) {
 			return
 		}
 		p, _ := q.keys.Get(key)
-		q.alter(r, key, p, p.job.At(now))
+		q.setJob(r, key, p, p.job.AsOf(now))
 	}
 }
 
 // deadline returns the group's time d nanoseconds from now, and at least one nanosecond from now.
-func (r *Replica) after(d int64) int64 {
-	now := max(r.at.Time, 0)
+func (r *Replica) deadline(d int64) int64 {
+	now := max(r.applied.Time, 0)
 	return now + min(max(d, 1), math.MaxInt64-1-now)
 }
 
 // newClaimToken returns a number that identifies a Claim. Another history may have a Claim at the same version, but is
 // unlikely to have it in the same millisecond.
-func (r *Replica) ticket() uint64 { return tokenAt(At{r.at.Version + r.step, r.at.Time}) }
+func (r *Replica) newClaimToken() uint64 {
+	return tokenAt(LogPosition{r.applied.Version + r.step, r.applied.Time})
+}
 
 // A claim token consists of the group's time in milliseconds, followed by the low bits of the version.
 const (
@@ -277,12 +279,12 @@ const (
 	versionMask = 1<<versionBits - 1
 )
 
-func tokenAt(at At) uint64 {
+func tokenAt(at LogPosition) uint64 {
 	return max(uint64(max(at.Time, 0)/1e6)<<versionBits|at.Version&versionMask, 1)
 }
 
 // tokenAfter reports whether a token was issued after a log position.
-func tokenAfter(token uint64, at At) bool {
+func tokenAfter(token uint64, at LogPosition) bool {
 	floor := tokenAt(at)
 	if token>>versionBits != floor>>versionBits {
 		return token > floor
@@ -298,21 +300,21 @@ func (q *Queue) jobFields(c *wirefmt.Cursor) {
 		Job
 	}
 	all := func(yield func(row) bool) {
-		q.keys.Scan(func(key string, p place) bool { return p.job == nil || yield(row{key, *p.job}) })
+		q.keys.Scan(func(key string, p queueItem) bool { return p.job == nil || yield(row{key, *p.job}) })
 	}
 	last := ""
 	wirefmt.Each(c, q.jobs.count, all, func(r *row, c *wirefmt.Cursor) {
-		c.Text(&r.key, textMost)
+		c.Text(&r.key, maxTextSize)
 		wirefmt.Uint(c, &r.State)
 		wirefmt.Uint(c, &r.Attempts)
-		wirefmt.Uint(c, &r.Limit)
-		moment(c, &r.Until)
+		wirefmt.Uint(c, &r.MaxAttempts)
+		timeField(c, &r.Until)
 		wirefmt.Uint(c, &r.Token)
-		c.Text(&r.Worker, textMost)
+		c.Text(&r.Worker, maxTextSize)
 	}, func(r *row) {
 		p, ok := q.keys.Get(r.key)
 		timed := r.State == JobDelayed || r.State == JobTaken
-		if !ok || q.jobs.count > 0 && r.key <= last || r.State >= jobStates || r.Job == (Job{}) || timed != (r.Until > 0) {
+		if !ok || q.jobs.count > 0 && r.key <= last || r.State >= numJobStates || r.Job == (Job{}) || timed != (r.Until > 0) {
 			c.Fail("invalid job %q", r.key)
 			return
 		}

@@ -38,9 +38,9 @@ func (q plainQueue) first(sign int) int {
 }
 
 // apply executes an operation and returns the key and the token of the answer.
-func (q *plainQueue) apply(at At, op Op, token uint64) (key string) {
+func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 	for i, j := range *q {
-		(*q)[i].Job = j.Job.At(at.Time)
+		(*q)[i].Job = j.Job.AsOf(at.Time)
 	}
 	i := q.find(string(op.Key))
 	mine := i >= 0 && op.With != 0 && (*q)[i].Token == op.With
@@ -58,7 +58,7 @@ func (q *plainQueue) apply(at At, op Op, token uint64) (key string) {
 			j.seq = (*q)[i].seq
 		}
 		(*q)[i] = j
-	case PopMin, PopMax, Take:
+	case PopMin, PopMax, Claim:
 		sign := -1
 		if op.Act == PopMin {
 			sign = 1
@@ -68,16 +68,16 @@ func (q *plainQueue) apply(at At, op Op, token uint64) (key string) {
 		}
 		j := &(*q)[i]
 		key = j.key
-		if op.Act != Take {
+		if op.Act != Claim {
 			*q = slices.Delete(*q, i, i+1)
 			break
 		}
-		j.Job = Job{State: JobTaken, Attempts: j.Attempts + 1, Limit: op.At, Until: at.Time + op.TTL, Token: token, Worker: string(op.To)}
+		j.Job = Job{State: JobTaken, Attempts: j.Attempts + 1, MaxAttempts: op.At, Until: at.Time + op.TTL, Token: token, Worker: string(op.To)}
 	case Delete:
 		if i >= 0 {
 			*q = slices.Delete(*q, i, i+1)
 		}
-	case Finish:
+	case Complete:
 		if mine {
 			*q = slices.Delete(*q, i, i+1)
 		}
@@ -85,7 +85,7 @@ func (q *plainQueue) apply(at At, op Op, token uint64) (key string) {
 		if mine {
 			(*q)[i].State, (*q)[i].Until = JobTaken, at.Time+op.TTL
 		}
-	case Return:
+	case Release:
 		if mine {
 			j := &(*q)[i]
 			j.Token, j.Until = 0, 0
@@ -93,7 +93,7 @@ func (q *plainQueue) apply(at At, op Op, token uint64) (key string) {
 				j.Attempts--
 			}
 			switch {
-			case j.Limit > 0 && j.Attempts >= j.Limit:
+			case j.MaxAttempts > 0 && j.Attempts >= j.MaxAttempts:
 				j.State = JobFailed
 			case op.TTL > 0:
 				j.State, j.Until = JobDelayed, at.Time+op.TTL
@@ -123,27 +123,27 @@ func TestJobsAreAsModel(t *testing.T) {
 		for v := uint64(2); v < 60; v++ {
 			now += rapid.Int64Range(0, 4).Draw(t, "time")
 			op := Op{
-				Act: rapid.SampledFrom([]Action{Push, Push, Schedule, Take, Take, Take, Finish, Extend, Return, Return, Retry, PopMin, PopMax, Delete}).Draw(t, "act"),
+				Act: rapid.SampledFrom([]Action{Push, Push, Schedule, Claim, Claim, Claim, Complete, Extend, Release, Release, Retry, PopMin, PopMax, Delete}).Draw(t, "act"),
 				Key: rapid.SampledFrom([]Text{"a", "b", "c", "d"}).Draw(t, "key"),
 			}
 			switch op.Act {
 			case Push, Schedule:
 				op.To, op.TTL = rapid.SampledFrom([]Text{"1", "2"}).Draw(t, "rank"), rapid.Int64Range(0, 5).Draw(t, "delay")
-			case Take:
+			case Claim:
 				op.To, op.At, op.TTL = "worker", rapid.Uint64Range(0, 2).Draw(t, "limit"), rapid.Int64Range(1, 8).Draw(t, "lease")
-			case Finish, Extend, Return:
+			case Complete, Extend, Release:
 				op.With, op.TTL = tokens[max(0, len(tokens)-1-rapid.IntRange(0, 3).Draw(t, "token"))], rapid.Int64Range(1, 5).Draw(t, "lease")
 				if i := slices.IndexFunc(q, func(j plainJob) bool { return j.Token == op.With }); i >= 0 {
 					op.Key = Text(q[i].key)
 				}
-				if op.Act == Return {
+				if op.Act == Release {
 					op.At = rapid.Uint64Range(0, 1).Draw(t, "unused")
 				}
 			}
-			at := At{v, now}
+			at := LogPosition{v, now}
 			cmd := NewCommand(typ, op)
 			a := r.Apply(at, &cmd)
-			if key := q.apply(at, op, a.Token); a.Key != key || cmd.V3 != (op.Act > Revalue || op.Act == Push) {
+			if key := q.apply(at, op, a.Token); a.Key != key || cmd.V3 != (op.Act > SetValue || op.Act == Push) {
 				t.Fatalf("%+v gives %+v, want %q", op, a, key)
 			}
 			if a.Token != 0 {
@@ -153,7 +153,7 @@ func TestJobsAreAsModel(t *testing.T) {
 			var got, want []string
 			ready := 0
 			for row, j := range r.Freeze().Queue().Jobs() {
-				got = append(got, fmt.Sprint(row.Key, row.Rank, j))
+				got = append(got, fmt.Sprint(row.Key, row.Priority, j))
 			}
 			for _, j := range q {
 				want = append(want, fmt.Sprint(j.key, j.rank, j.Job))
@@ -180,16 +180,16 @@ func TestJobsAreAsModel(t *testing.T) {
 func TestStateWithoutJobs(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindQueue, 0)
-	for v, op := range []Op{{Act: Push, Key: "a", To: "1", Value: "x"}, {Act: Take, TTL: 10}, {Act: Push, Key: "b", To: "1", Value: "y"}} {
+	for v, op := range []Op{{Act: Push, Key: "a", To: "1", Value: "x"}, {Act: Claim, TTL: 10}, {Act: Push, Key: "b", To: "1", Value: "y"}} {
 		cmd := NewCommand(typ, op)
-		r.Apply(At{uint64(v + 2), int64(v + 1)}, &cmd)
+		r.Apply(LogPosition{uint64(v + 2), int64(v + 1)}, &cmd)
 	}
-	if whole := text(t, r); whole[0] != stateV2 {
+	if whole := text(t, r); whole[0] != snapshotV2 {
 		t.Errorf("with a job the version is %d", whole[0])
 	}
 	cmd := NewCommand(typ, Op{Act: Delete, Key: "a"})
-	r.Apply(At{9, 9}, &cmd)
-	if whole := text(t, r); whole[0] != stateV1 || !strings.HasSuffix(whole, "y") {
+	r.Apply(LogPosition{9, 9}, &cmd)
+	if whole := text(t, r); whole[0] != snapshotV1 || !strings.HasSuffix(whole, "y") {
 		t.Errorf("without jobs the state is %q", whole)
 	}
 }

@@ -23,7 +23,7 @@ func (l *List) All() iter.Seq2[int, Value] { return l.values.All() }
 
 func (*List) has(string) (Value, bool) { return Value{}, false }
 
-func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
+func (l *List) apply(r *Replica, op *operation, typ uint16, a *Result) {
 	n := uint64(l.values.Len())
 	at := op.index()
 	switch op.act {
@@ -34,27 +34,27 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		if at > n {
 			return
 		}
-		v := r.over("", Value{}, Value{op.value, typ})
+		v := r.preserveFields("", Value{}, Value{op.value, typ})
 		l.values.Insert(int(at), v)
 		a.OK = true
 		a.Count++
 		a.Added++
-		r.emit(Change{What: WasInserted, At: int(at), New: v})
+		r.emit(Change{Kind: ChangeInserted, Index: int(at), New: v})
 		l.evict(r, at == 0 && n > 0)
 	case Remove:
 		if at == Last {
 			at = n - 1 // out of range if the list is empty
 		}
-		if at >= n || !r.schema.fits(l.values.Get(int(at)), typ, a) {
+		if at >= n || !r.schema.canDecode(l.values.Get(int(at)), typ, a) {
 			return
 		}
 		old := l.values.Remove(int(at))
 		a.OK, a.Value = true, old
 		a.Count++
-		r.emit(Change{What: WasRemoved, At: int(at), Old: old})
+		r.emit(Change{Kind: ChangeRemoved, Index: int(at), Old: old})
 	case Replace:
 		if at < n {
-			l.replace(r, int(at), r.over("", l.values.Get(int(at)), Value{op.value, typ}), a)
+			l.replace(r, int(at), r.preserveFields("", l.values.Get(int(at)), Value{op.value, typ}), a)
 		}
 	case Swap:
 		if at >= n || op.otherIndex() >= n {
@@ -73,7 +73,7 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 			return
 		}
 		for i := int(n) - 1; i >= int(at); i-- {
-			r.emit(Change{What: WasRemoved, At: i, Old: l.values.Get(i)})
+			r.emit(Change{Kind: ChangeRemoved, Index: i, Old: l.values.Get(i)})
 		}
 		l.values.Truncate(int(at))
 		a.OK = true
@@ -82,7 +82,7 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		if n > 0 {
 			a.Count += int(n)
 			*l = List{}
-			r.emit(Change{What: WasCleared})
+			r.emit(Change{Kind: ChangeCleared})
 		}
 	}
 }
@@ -90,20 +90,20 @@ func (l *List) do(r *Replica, op *operation, typ uint16, a *Answer) {
 // evict removes elements beyond the capacity: from the front or, after an insertion at the front, from the back.
 // Commands without V3 evict nothing, as in version 2.
 func (l *List) evict(r *Replica, last bool) {
-	for r.v3 && r.schema.Bound > 0 && uint64(l.values.Len()) > r.schema.Bound {
+	for r.v3 && r.schema.Capacity > 0 && uint64(l.values.Len()) > r.schema.Capacity {
 		at := 0
 		if last {
 			at = l.values.Len() - 1
 		}
-		r.emit(Change{What: WasRemoved, At: at, Old: l.values.Remove(at)})
+		r.emit(Change{Kind: ChangeRemoved, Index: at, Old: l.values.Remove(at)})
 	}
 }
 
-func (l *List) replace(r *Replica, i int, v Value, a *Answer) {
+func (l *List) replace(r *Replica, i int, v Value, a *Result) {
 	old := l.values.Set(i, v)
 	a.OK, a.Value = true, old
 	a.Count++
-	r.emit(Change{What: WasReplaced, At: i, New: v, Old: old})
+	r.emit(Change{Kind: ChangeReplaced, Index: i, New: v, Old: old})
 }
 
 func (*List) expire(*Replica, int64) {}

@@ -21,7 +21,7 @@ import (
 // DeclareOp returns an operation that adds a writer's types to the schema. The first declaration also sets the
 // capacity of a queue or a list; zero means unlimited.
 func DeclareOp(t RowType, capacity uint64) Op {
-	return Op{Act: Declare, Key: Text(t.Key), To: Text(t.Rank), Value: Text(t.Value), At: capacity}
+	return Op{Act: Declare, Key: Text(t.Key), To: Text(t.Priority), Value: Text(t.Value), At: capacity}
 }
 
 // SetQuotaOp returns an operation that sets the quota in bytes. Zero removes the quota.
@@ -49,7 +49,7 @@ func SwapOp(i, j uint64) Op { return Op{Act: Swap, At: i, With: j} }
 // ClaimOp returns an operation that assigns the next ready job to a worker for the duration of the lease. The job fails
 // if it is not completed within maxAttempts claims; zero means no limit.
 func ClaimOp(worker string, lease time.Duration, maxAttempts uint64) Op {
-	return Op{Act: Take, To: Text(worker), At: maxAttempts, TTL: int64(lease)}
+	return Op{Act: Claim, To: Text(worker), At: maxAttempts, TTL: int64(lease)}
 }
 
 // JobRef identifies one claim of a job. Operations on it have no effect once the job has been released or claimed again.
@@ -59,7 +59,7 @@ type JobRef struct {
 }
 
 // CompleteOp returns an operation that removes a claimed job from the queue.
-func CompleteOp(j JobRef) Op { return Op{Act: Finish, Key: Text(j.Key), With: j.Token} }
+func CompleteOp(j JobRef) Op { return Op{Act: Complete, Key: Text(j.Key), With: j.Token} }
 
 // ExtendOp returns an operation that makes the lease of a job expire after the given duration.
 func ExtendOp(j JobRef, lease time.Duration) Op {
@@ -68,7 +68,7 @@ func ExtendOp(j JobRef, lease time.Duration) Op {
 
 // ReleaseOp returns an operation that makes a claimed job ready after a delay, or failed if it has used all attempts.
 func ReleaseOp(j JobRef, delay time.Duration) Op {
-	return Op{Act: Return, Key: Text(j.Key), With: j.Token, TTL: int64(delay)}
+	return Op{Act: Release, Key: Text(j.Key), With: j.Token, TTL: int64(delay)}
 }
 
 // ReleaseUntriedOp is like ReleaseOp, but the claim does not count as an attempt.

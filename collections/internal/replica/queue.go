@@ -11,23 +11,25 @@ import (
 
 // Queue holds rows with a key and a priority. Rows of equal priority are in FIFO order.
 type Queue struct {
-	keys  btree.Map[string, place]
+	keys  btree.Map[string, queueItem]
 	order btree.Map[string, string] // maps queueItem.orderKey to the row's key
-	jobs  jobs
+	jobs  jobIndex
 }
 
 // queueItem is the value of a row and its position in the queue.
-type place struct {
+type queueItem struct {
 	Value
-	rank string
-	seq  uint64 // Replica.sequence of the operation that set the priority
-	job  *Job   // nil if the row is ready and was never claimed
+	priority string
+	seq      uint64 // Replica.sequence of the operation that set the priority
+	job      *Job   // nil if the row is ready and was never claimed
 }
 
-func (p place) text() string { return p.rank + string(binary.BigEndian.AppendUint64(nil, p.seq)) }
+func (p queueItem) orderKey() string {
+	return p.priority + string(binary.BigEndian.AppendUint64(nil, p.seq))
+}
 
 // priorityOf returns the priority in a queueItem.orderKey.
-func rankOf(text string) string { return text[:len(text)-8] }
+func priorityOf(orderKey string) string { return orderKey[:len(orderKey)-8] }
 
 func (q *Queue) len() int { return q.keys.Len() }
 
@@ -37,7 +39,7 @@ func (q *Queue) Len() int { return q.keys.Len() }
 // Get returns the row with a key.
 func (q *Queue) Get(key string) (Row, bool) {
 	p, ok := q.keys.Get(key)
-	return Row{Key: key, Rank: p.rank, Value: p.Value}, ok
+	return Row{Key: key, Priority: p.priority, Value: p.Value}, ok
 }
 
 // Min returns the oldest row of the lowest priority.
@@ -62,7 +64,7 @@ func (q *Queue) Max() (Row, bool) {
 func highest(order *btree.Map[string, string]) (key string, ok bool) {
 	top, _, ok := order.Max()
 	if ok {
-		order.Ascend(rankOf(top), func(_, k string) bool {
+		order.Ascend(priorityOf(top), func(_, k string) bool {
 			key = k
 			return false
 		})
@@ -83,7 +85,7 @@ func (q *Queue) Ascend() iter.Seq[Row] {
 // Descend returns the rows from the highest priority to the lowest. Rows of equal priority are in FIFO order.
 func (q *Queue) Descend() iter.Seq[Row] {
 	return func(yield func(Row) bool) {
-		for key := range takeOrder(&q.order) {
+		for key := range claimOrder(&q.order) {
 			if row, _ := q.Get(key); !yield(row) {
 				return
 			}
@@ -92,13 +94,13 @@ func (q *Queue) Descend() iter.Seq[Row] {
 }
 
 // claimOrder returns the keys in order from the highest priority to the lowest, and in FIFO order within a priority.
-func takeOrder(order *btree.Map[string, string]) iter.Seq[string] {
+func claimOrder(order *btree.Map[string, string]) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		top, _, ok := order.Max()
 		for ok {
-			rank, more := rankOf(top), true
-			order.Ascend(rank, func(text, key string) bool {
-				if rankOf(text) != rank {
+			priority, more := priorityOf(top), true
+			order.Ascend(priority, func(text, key string) bool {
+				if priorityOf(text) != priority {
 					return false
 				}
 				more = yield(key)
@@ -108,7 +110,7 @@ func takeOrder(order *btree.Map[string, string]) iter.Seq[string] {
 				return
 			}
 			ok = false
-			order.Descend(rank, func(text, _ string) bool { // the last row of the next lower priority
+			order.Descend(priority, func(text, _ string) bool { // the last row of the next lower priority
 				top, ok = text, true
 				return false
 			})
@@ -121,7 +123,7 @@ func (q *Queue) has(key string) (Value, bool) {
 	return p.Value, ok
 }
 
-func (q *Queue) do(r *Replica, op *operation, typ uint16, a *Answer) {
+func (q *Queue) apply(r *Replica, op *operation, typ uint16, a *Result) {
 	switch op.act {
 	case Push, Schedule:
 		q.push(r, op, Value{op.value, typ}, a)
@@ -130,90 +132,90 @@ func (q *Queue) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		if op.act == PopMax {
 			key, ok = highest(q.available())
 		}
-		if row, _ := q.Get(key); ok && r.schema.fits(row.Value, typ, a) {
-			q.take(r, row.Key, WasDeleted, a)
-			a.Key, a.Rank = row.Key, row.Rank
+		if row, _ := q.Get(key); ok && r.schema.canDecode(row.Value, typ, a) {
+			q.remove(r, row.Key, ChangeDeleted, a)
+			a.Key, a.Priority = row.Key, row.Priority
 		}
 	case Delete:
-		q.take(r, op.key, WasDeleted, a)
-	case Rank, Revalue:
+		q.remove(r, op.key, ChangeDeleted, a)
+	case SetPriority, SetValue:
 		p, ok := q.keys.Get(op.key)
 		if !ok {
 			break
 		}
-		now, old := p, p.Value
-		if op.act == Rank {
-			now.rank, now.seq = op.priority(), r.sequence()
+		item, old := p, p.Value
+		if op.act == SetPriority {
+			item.priority, item.seq = op.priority(), r.sequence()
 		} else {
-			now.Value = r.over(op.key, old, Value{op.value, typ})
+			item.Value = r.preserveFields(op.key, old, Value{op.value, typ})
 		}
 		q.unlink(op.key, p)
-		q.put(op.key, now)
+		q.put(op.key, item)
 		a.OK, a.Value = true, old
 		a.Count++
-		r.emit(Change{What: WasPut, Key: op.key, Rank: now.rank, OldRank: p.rank, New: now.Value, Old: old})
+		r.emit(Change{Kind: ChangePut, Key: op.key, Priority: item.priority, OldPriority: p.priority, New: item.Value, Old: old})
 	case DeleteRange:
 		var keys []string
 		q.order.Ascend(op.key, func(text, key string) bool {
-			if op.to != "" && rankOf(text) >= op.to {
+			if op.to != "" && priorityOf(text) >= op.to {
 				return false
 			}
 			keys = append(keys, key)
 			return true
 		})
 		for _, k := range keys {
-			q.take(r, k, WasDeleted, a)
+			q.remove(r, k, ChangeDeleted, a)
 		}
 	case Clear:
 		if q.keys.Len() > 0 {
 			a.Count += q.keys.Len()
 			*q = Queue{}
-			r.emit(Change{What: WasCleared})
+			r.emit(Change{Kind: ChangeCleared})
 		}
-	case Take, Finish, Extend, Return, Retry:
-		q.doJob(r, op, typ, a)
+	case Claim, Complete, Extend, Release, Retry:
+		q.applyJobOp(r, op, typ, a)
 	}
 }
 
-func (q *Queue) put(key string, p place) {
+func (q *Queue) put(key string, p queueItem) {
 	q.keys.Set(key, p)
 	q.link(key, p)
 }
 
 // push adds a row or replaces the row with the same key. It then evicts rows beyond the capacity, starting with the
 // newest row of the lowest priority.
-func (q *Queue) push(r *Replica, op *operation, v Value, a *Answer) {
+func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) {
 	old, had := q.keys.Get(op.key)
-	v = r.over(op.key, old.Value, v)
-	now := place{Value: v, rank: op.priority(), seq: r.sequence()}
+	v = r.preserveFields(op.key, old.Value, v)
+	item := queueItem{Value: v, priority: op.priority(), seq: r.sequence()}
 	if op.act == Schedule && op.ttl > 0 {
-		now.job = &Job{State: JobDelayed, Until: r.after(op.ttl)}
+		item.job = &Job{State: JobDelayed, Until: r.deadline(op.ttl)}
 	}
 	if had {
 		q.unlink(op.key, old)
-		if old.rank == now.rank {
-			now.seq = old.seq // the row keeps its position
+		if old.priority == item.priority {
+			item.seq = old.seq // the row keeps its position
 		}
 	} else {
 		a.Added++
 	}
-	q.put(op.key, now)
+	q.put(op.key, item)
 	a.OK, a.Value = had, old.Value
 	a.Count++
-	r.emit(Change{What: WasPut, Key: op.key, Rank: op.priority(), OldRank: old.rank, New: v, Old: old.Value})
-	for r.schema.Bound > 0 && uint64(q.keys.Len()) > r.schema.Bound {
-		var ignored Answer
-		least := q.least()
-		a.Evicted = a.Evicted || least == op.key
-		q.take(r, least, WasEvicted, &ignored)
+	r.emit(Change{Kind: ChangePut, Key: op.key, Priority: op.priority(), OldPriority: old.priority, New: v, Old: old.Value})
+	for r.schema.Capacity > 0 && uint64(q.keys.Len()) > r.schema.Capacity {
+		var ignored Result
+		victim := q.evictionCandidate()
+		a.Evicted = a.Evicted || victim == op.key
+		q.remove(r, victim, ChangeEvicted, &ignored)
 	}
 }
 
 // evictionCandidate returns the key of the newest row of the lowest priority.
-func (q *Queue) least() string {
+func (q *Queue) evictionCandidate() string {
 	first, key, _ := q.order.Min()
-	rank := rankOf(first)
-	q.order.Descend(rank+"\xff\xff\xff\xff\xff\xff\xff\xff", func(text, k string) bool {
+	priority := priorityOf(first)
+	q.order.Descend(priority+"\xff\xff\xff\xff\xff\xff\xff\xff", func(text, k string) bool {
 		key = k
 		return false
 	})
@@ -221,7 +223,7 @@ func (q *Queue) least() string {
 }
 
 // remove removes the row with a key if it exists.
-func (q *Queue) take(r *Replica, key string, what What, a *Answer) {
+func (q *Queue) remove(r *Replica, key string, kind ChangeKind, a *Result) {
 	p, ok := q.keys.Delete(key)
 	if !ok {
 		return
@@ -229,11 +231,11 @@ func (q *Queue) take(r *Replica, key string, what What, a *Answer) {
 	q.unlink(key, p)
 	a.OK, a.Value = true, p.Value
 	a.Count++
-	r.emit(Change{What: what, Key: key, OldRank: p.rank, Old: p.Value})
+	r.emit(Change{Kind: kind, Key: key, OldPriority: p.priority, Old: p.Value})
 }
 
 func (q *Queue) frozen() rows {
-	f := &Queue{*q.keys.Copy(), *q.order.Copy(), jobs{count: q.jobs.count, in: q.jobs.in, due: *q.jobs.due.Copy()}}
+	f := &Queue{*q.keys.Copy(), *q.order.Copy(), jobIndex{count: q.jobs.count, byState: q.jobs.byState, due: *q.jobs.due.Copy()}}
 	if q.jobs.ready != nil {
 		f.jobs.ready = q.jobs.ready.Copy()
 	}
@@ -253,8 +255,8 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 	}
 	last := ""
 	wirefmt.Each(c, q.order.Len(), all, func(r *row, c *wirefmt.Cursor) {
-		c.Text(&r.place, textMost)
-		c.Text(&r.key, textMost)
+		c.Text(&r.place, maxTextSize)
+		c.Text(&r.key, maxTextSize)
 		r.Value.fields(c)
 	}, func(r *row) {
 		if len(r.place) < 8 || r.place <= last {
@@ -262,7 +264,7 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 			return
 		}
 		last = r.place
-		p := place{Value: r.Value, rank: rankOf(r.place), seq: binary.BigEndian.Uint64([]byte(r.place[len(r.place)-8:]))}
+		p := queueItem{Value: r.Value, priority: priorityOf(r.place), seq: binary.BigEndian.Uint64([]byte(r.place[len(r.place)-8:]))}
 		if _, twice := q.keys.Set(r.key, p); twice {
 			c.Fail("duplicate key %q", r.key)
 		}

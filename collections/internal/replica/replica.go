@@ -29,7 +29,7 @@ type Value struct {
 }
 
 // LogPosition is the position of a command in the group's log.
-type At struct {
+type LogPosition struct {
 	Version uint64
 	Time    int64 // the group's time in Unix nanoseconds; zero if unknown
 }
@@ -37,20 +37,20 @@ type At struct {
 // rows is implemented by Table, List and Queue.
 type rows interface {
 	len() int
-	has(key string) (Value, bool)                        // always false for lists
-	do(r *Replica, op *operation, typ uint16, a *Answer) // executes op, whose value has the type typ
-	expire(r *Replica, now int64)                        // expires everything that is due at or before now
-	frozen() rows                                        // returns an immutable copy, in constant time
-	fields(c *wirefmt.Cursor)                            // writes the rows, or reads them into an empty structure
+	has(key string) (Value, bool)                           // always false for lists
+	apply(r *Replica, op *operation, typ uint16, a *Result) // executes op, whose value has the type typ
+	expire(r *Replica, now int64)                           // expires everything that is due at or before now
+	frozen() rows                                           // returns an immutable copy, in constant time
+	fields(c *wirefmt.Cursor)                               // writes the rows, or reads them into an empty structure
 }
 
 // Replica is the state of a collection. Apply must not be called concurrently with any method. The other
 // methods may be called concurrently with each other, except for Freeze and Restore.
 type Replica struct {
-	kind Kind
-	at   At
+	kind    Kind
+	applied LogPosition
 	// createdAt is the time of the first command, in Unix nanoseconds; see Since.
-	begun int64
+	createdAt int64
 	// changed is the version of the latest change.
 	changed uint64
 	// token is the highest granted fencing token.
@@ -62,18 +62,18 @@ type Replica struct {
 	schema Schema
 	rows   rows
 	// waiters is the wait queue, ordered by turn. The slice is immutable, because snapshots share it.
-	line    []waiter
-	granted granted
+	waiters   []waiter
+	lastGrant lastGrant
 
-	changes Changes
+	changes changeLog
 	// history is nil until SetHistory is called.
 	history *History
 
 	// The following fields are scratch space for Apply, which saves two allocations per command.
 	op      operation
-	answer  Answer
-	v3      bool   // Command.V3 of the current command
-	removed []left // values that the current command removed; see preserveFields
+	result  Result
+	v3      bool           // Command.V3 of the current command
+	removed []removedValue // values that the current command removed; see preserveFields
 
 	// Sink is called by Apply for each change, in order. It may be nil. It must not retain or modify the
 	// change.
@@ -97,13 +97,13 @@ func New(kind Kind) *Replica {
 }
 
 // SetHistory sets the history that the collection belongs to. It does not change the replicated state.
-func (r *Replica) Continue(h *History) { r.history = h }
+func (r *Replica) SetHistory(h *History) { r.history = h }
 
 // History returns the history that the collection belongs to, or nil if it is unknown.
 func (r *Replica) History() *History { return r.history }
 
 // Applied returns the log position of the last applied command.
-func (r *Replica) At() At { return r.at }
+func (r *Replica) Applied() LogPosition { return r.applied }
 
 // Changed returns the version of the latest change.
 func (r *Replica) Changed() uint64 { return r.changed }
@@ -138,55 +138,55 @@ func (r *Replica) List() *List { return r.rows.(*List) }
 func (r *Replica) Queue() *Queue { return r.rows.(*Queue) }
 
 // Apply removes the expired rows. Then it executes the operations of the command if all its conditions hold.
-func (r *Replica) Apply(at At, c *Command) Answer {
-	if r.at.Version == 0 {
-		r.begun = at.Time
+func (r *Replica) Apply(at LogPosition, c *Command) Result {
+	if r.applied.Version == 0 {
+		r.createdAt = at.Time
 	}
-	at.Time = max(at.Time, r.at.Time)
-	r.at, r.step = at, 0
+	at.Time = max(at.Time, r.applied.Time)
+	r.applied, r.step = at, 0
 	if at.Time > 0 {
 		r.rows.expire(r, at.Time)
 	}
 	if c.Turn != 0 {
-		return r.takeTurn(c)
+		return r.executeInTurn(c)
 	}
 	return r.execute(c)
 }
 
 // execute executes the operations of a command if all its conditions hold.
-func (r *Replica) execute(c *Command) Answer {
+func (r *Replica) execute(c *Command) Result {
 	var typ uint16
 	if c.Type != 0 {
 		if typ = r.schema.find(c.Type); typ == 0 {
-			return Answer{Problem: UnknownTypes}
+			return Result{Problem: UnknownTypes}
 		}
 	}
 	if c.Since != 0 && r.changedSince(c) {
-		return Answer{Problem: Changed}
+		return Result{Problem: VersionConflict}
 	}
-	r.answer, r.v3, r.removed = Answer{}, c.V3, nil
+	r.result, r.v3, r.removed = Result{}, c.V3, nil
 	for i := range c.If {
-		if !r.holds(&c.If[i], typ, &r.answer) {
-			return r.answer
+		if !r.evalCheck(&c.If[i], typ, &r.result) {
+			return r.result
 		}
 	}
 	for i := range c.Do {
 		r.op = c.Do[i].plain()
 		switch r.op.act {
 		case Declare:
-			r.answer.Problem = r.schema.declare(&r.op, r.at.Time)
+			r.result.Problem = r.schema.declare(&r.op, r.applied.Time)
 		case SetQuota:
 			r.quota = r.op.quota()
 		default:
-			r.rows.do(r, &r.op, typ, &r.answer)
+			r.rows.apply(r, &r.op, typ, &r.result)
 		}
 		r.step++
 	}
-	return r.answer
+	return r.result
 }
 
 // evalCheck reports whether a check holds. If it does not, the result receives the existing value.
-func (r *Replica) holds(c *Check, typ uint16, a *Answer) bool {
+func (r *Replica) evalCheck(c *Check, typ uint16, a *Result) bool {
 	v, ok := r.rows.has(string(c.Key))
 	switch {
 	case !ok && c.Value == nil:
@@ -194,15 +194,15 @@ func (r *Replica) holds(c *Check, typ uint16, a *Answer) bool {
 	case ok && c.Value != nil && r.schema.equal(v, Value{string(*c.Value), typ}):
 		return true
 	}
-	*a = Answer{Problem: Differs, OK: ok, Value: v}
+	*a = Result{Problem: CheckFailed, OK: ok, Value: v}
 	return false
 }
 
 // emit records a change and passes it to Sink.
 func (r *Replica) emit(c Change) {
-	c.Version, r.changed = r.at.Version, r.at.Version
-	if r.v3 && len(r.schema.Types) > 1 && (c.What == WasDeleted || c.What == WasRemoved) && len(r.removed) < removedMost {
-		r.removed = append(r.removed, left{c.Key, c.Old})
+	c.Version, r.changed = r.applied.Version, r.applied.Version
+	if r.v3 && len(r.schema.Types) > 1 && (c.Kind == ChangeDeleted || c.Kind == ChangeRemoved) && len(r.removed) < maxRemoved {
+		r.removed = append(r.removed, removedValue{c.Key, c.Old})
 	}
 	r.account(&c)
 	kept := r.changes.add(c)
@@ -215,24 +215,24 @@ func (r *Replica) emit(c Change) {
 // command serves as its mark. Histories that share their first command have the same mark, so Command.History tells
 // them apart.
 func (r *Replica) Since(version uint64) uint64 {
-	if r.begun == 0 {
+	if r.createdAt == 0 {
 		return version
 	}
-	return (uint64(r.begun/1e6)%markMost+1)<<markShift | version
+	return (uint64(r.createdAt/1e6)%maxMark+1)<<markShift | version
 }
 
 // changedSince reports whether the rows may have changed since a command was created.
 func (r *Replica) changedSince(c *Command) bool {
-	if own := r.history.Of(r.at.Version); c.History != 0 && own != 0 && own != c.History {
+	if own := r.history.Of(r.applied.Version); c.History != 0 && own != 0 && own != c.History {
 		return true
 	}
 	v := c.Since & (1<<markShift - 1)
-	return r.changed > v || v != c.Since && r.begun != 0 && r.Since(v) != c.Since
+	return r.changed > v || v != c.Since && r.createdAt != 0 && r.Since(v) != c.Since
 }
 
 // ChangesAfter returns the changes after a position. The caller must not modify them. It returns false if some of them
 // were dropped, or if the position belongs to another history.
-func (r *Replica) After(position uint64) ([]Change, bool) {
+func (r *Replica) ChangesAfter(position uint64) ([]Change, bool) {
 	v, ok := r.history.version(position)
 	if !ok {
 		return nil, false
@@ -243,10 +243,10 @@ func (r *Replica) After(position uint64) ([]Change, bool) {
 // Reaches reports whether a position belongs to the replica's history and has been applied.
 func (r *Replica) Reaches(position uint64) bool {
 	v, ok := r.history.version(position)
-	return ok && v <= r.at.Version
+	return ok && v <= r.applied.Version
 }
 
 // sequence returns a number that increases with every operation in the log.
-func (r *Replica) sequence() uint64 { return r.at.Version<<20 | r.step&(1<<20-1) }
+func (r *Replica) sequence() uint64 { return r.applied.Version<<20 | r.step&(1<<20-1) }
 
-var errDamaged = errors.New("replica: the state is damaged")
+var errCorrupt = errors.New("replica: the state is damaged")

@@ -14,7 +14,7 @@ import (
 // declared returns a replica that knows one type of values, and the type's digest.
 func declared(kind Kind, bound uint64) (*Replica, uint64) {
 	r := New(kind)
-	r.Apply(At{Version: 1}, &Command{Do: []Op{{Act: Declare, Key: "string", Value: "postcard/1 string", At: bound}}})
+	r.Apply(LogPosition{Version: 1}, &Command{Do: []Op{{Act: Declare, Key: "string", Value: "postcard/1 string", At: bound}}})
 	return r, RowType{Key: "string", Value: "postcard/1 string"}.Digest()
 }
 
@@ -30,7 +30,7 @@ func text(t interface{ Fatal(...any) }, r *Replica) string {
 // rowOf describes a row for comparisons.
 func rowsOf(f *Frozen) (out []string) {
 	for c := range f.Rows() {
-		out = append(out, fmt.Sprintf("%s/%s=%s", c.Key, c.Rank, c.New.Data))
+		out = append(out, fmt.Sprintf("%s/%s=%s", c.Key, c.Priority, c.New.Data))
 	}
 	return out
 }
@@ -60,9 +60,9 @@ func (m *model) remove(i int) {
 	m.expires = slices.Delete(m.expires, i, i+1)
 }
 
-func (m *model) insert(i int, key, value, rank string, expires int64) {
+func (m *model) insert(i int, key, value, priority string, expires int64) {
 	m.keys, m.values = slices.Insert(m.keys, i, key), slices.Insert(m.values, i, value)
-	m.ranks, m.seqs = slices.Insert(m.ranks, i, rank), slices.Insert(m.seqs, i, m.seq)
+	m.ranks, m.seqs = slices.Insert(m.ranks, i, priority), slices.Insert(m.seqs, i, m.seq)
 	m.expires = slices.Insert(m.expires, i, expires)
 }
 
@@ -169,11 +169,11 @@ func (m *model) apply(now int64, o Op) {
 		if i := m.extreme(op.act == PopMax, false); i >= 0 {
 			m.remove(i)
 		}
-	case Rank:
+	case SetPriority:
 		if i := m.at(op.key); i >= 0 {
 			m.ranks[i], m.seqs[i] = op.to, m.seq
 		}
-	case Revalue:
+	case SetValue:
 		if i := m.at(op.key); i >= 0 {
 			m.values[i] = op.value
 		}
@@ -203,7 +203,7 @@ func (m *model) rows() (out []string) {
 var actions = map[Kind][]Action{
 	KindTable: {Put, Put, Put, Delete, DeleteRange, Clear},
 	KindList:  {Insert, Insert, Insert, Remove, Replace, Swap, Truncate, Clear},
-	KindQueue: {Push, Push, Push, PopMin, PopMax, Delete, Rank, Revalue, DeleteRange, Clear},
+	KindQueue: {Push, Push, Push, PopMin, PopMax, Delete, SetPriority, SetValue, DeleteRange, Clear},
 }
 
 // Whatever is done, a replica has what a plain model has; so does one that was restored from its state, with equal
@@ -234,7 +234,7 @@ func TestReplicaIsAsModel(t *testing.T) {
 				switch op.Act {
 				case Put:
 					op.TTL = rapid.Int64Range(0, 5).Draw(t, "ttl")
-				case Push, Rank, DeleteRange:
+				case Push, SetPriority, DeleteRange:
 					op.To = name.Draw(t, "to")
 				case Insert, Remove:
 					op.At = rapid.OneOf(position, rapid.Just(uint64(Last))).Draw(t, "at")
@@ -244,7 +244,7 @@ func TestReplicaIsAsModel(t *testing.T) {
 				if op.Act == Clear && v%4 != 0 {
 					continue
 				}
-				r.Apply(At{v, now}, &Command{Type: typ, Do: []Op{op}})
+				r.Apply(LogPosition{v, now}, &Command{Type: typ, Do: []Op{op}})
 				m.apply(now, op)
 				f := r.Freeze()
 				if got, want := rowsOf(f), m.rows(); !slices.Equal(got, want) {
@@ -254,7 +254,7 @@ func TestReplicaIsAsModel(t *testing.T) {
 			}
 			for _, p := range kept {
 				if got := rowsOf(p.frozen); !slices.Equal(got, p.rows) {
-					t.Fatalf("what was frozen at %d is %q, was %q", p.frozen.At().Version, got, p.rows)
+					t.Fatalf("what was frozen at %d is %q, was %q", p.frozen.Applied().Version, got, p.rows)
 				}
 			}
 			whole := text(t, r)
@@ -280,17 +280,17 @@ func TestConditions(t *testing.T) {
 	put := func(key, value Text) Op { return Op{Act: Put, Key: key, Value: value} }
 	for i, c := range []struct {
 		cmd  Command
-		want Answer
+		want Result
 	}{
-		{Command{Type: 99, Do: []Op{put("a", "1")}}, Answer{Problem: UnknownTypes}},
-		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}}, Do: []Op{put("a", "2")}}, Answer{Problem: Differs}},
-		{Command{Type: typ, If: []Check{{Key: "a"}}, Do: []Op{put("a", "1"), put("b", "2")}}, Answer{Count: 2, Added: 2}},
-		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b"}}, Do: []Op{put("a", "3")}}, Answer{Problem: Differs, OK: true, Value: Value{"2", 1}}},
-		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b", Value: &two}}, Do: []Op{put("a", "3")}}, Answer{OK: true, Value: Value{"1", 1}, Count: 1}},
-		{Command{Type: typ, Since: 12, Do: []Op{put("a", "4")}}, Answer{Problem: Changed}},
-		{Command{Type: typ, Since: 14, Do: []Op{{Act: Delete, Key: "a"}}}, Answer{OK: true, Value: Value{"3", 1}, Count: 1}},
+		{Command{Type: 99, Do: []Op{put("a", "1")}}, Result{Problem: UnknownTypes}},
+		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}}, Do: []Op{put("a", "2")}}, Result{Problem: CheckFailed}},
+		{Command{Type: typ, If: []Check{{Key: "a"}}, Do: []Op{put("a", "1"), put("b", "2")}}, Result{Count: 2, Added: 2}},
+		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b"}}, Do: []Op{put("a", "3")}}, Result{Problem: CheckFailed, OK: true, Value: Value{"2", 1}}},
+		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b", Value: &two}}, Do: []Op{put("a", "3")}}, Result{OK: true, Value: Value{"1", 1}, Count: 1}},
+		{Command{Type: typ, Since: 12, Do: []Op{put("a", "4")}}, Result{Problem: VersionConflict}},
+		{Command{Type: typ, Since: 14, Do: []Op{{Act: Delete, Key: "a"}}}, Result{OK: true, Value: Value{"3", 1}, Count: 1}},
 	} {
-		if got := r.Apply(At{Version: uint64(10 + i)}, &c.cmd); got != c.want {
+		if got := r.Apply(LogPosition{Version: uint64(10 + i)}, &c.cmd); got != c.want {
 			t.Errorf("command %d: %+v, want %+v", i, got, c.want)
 		}
 	}
@@ -306,15 +306,15 @@ func TestTokensGrow(t *testing.T) {
 	last := uint64(0)
 	for i, now := range []int64{0, 0, 500, 500, 100, 501} {
 		grant := Command{Type: typ, Do: []Op{{Act: Grant, Value: "me", TTL: 1000}}}
-		a := r.Apply(At{uint64(10 + 2*i), now}, &grant)
+		a := r.Apply(LogPosition{uint64(10 + 2*i), now}, &grant)
 		if a.Token <= last {
 			t.Fatalf("token %d after %d", a.Token, last)
 		}
 		last = a.Token
-		if again := r.Apply(At{uint64(10 + 2*i), now}, &grant); again.Token != 0 {
+		if again := r.Apply(LogPosition{uint64(10 + 2*i), now}, &grant); again.Token != 0 {
 			t.Fatal("a lock that is held was granted")
 		}
-		r.Apply(At{uint64(11 + 2*i), now}, &Command{Do: []Op{{Act: Delete}}})
+		r.Apply(LogPosition{uint64(11 + 2*i), now}, &Command{Do: []Op{{Act: Delete}}})
 		next := New(KindTable)
 		if err := next.Restore(strings.NewReader(text(t, r))); err != nil {
 			t.Fatal(err)
@@ -328,13 +328,13 @@ func TestTypesAreBounded(t *testing.T) {
 	t.Parallel()
 	r := New(KindTable)
 	version := func(i uint64) string { return fmt.Sprintf("postcard/1 {A i64, B%d i64}", i) }
-	for i := range uint64(typesMost + 10) {
-		a := r.Apply(At{Version: i + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(version(i))}}})
-		if full := i >= typesMost; full != (a.Problem == ManyTypes) {
+	for i := range uint64(maxTypes + 10) {
+		a := r.Apply(LogPosition{Version: i + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(version(i))}}})
+		if full := i >= maxTypes; full != (a.Problem == TooManyTypes) {
 			t.Fatalf("with %d types: %+v", i, a)
 		}
 	}
-	if n := len(r.Schema().Types); n != typesMost || r.Schema().Knows(RowType{Value: version(256)}.Digest()) || !r.Schema().Knows(RowType{Value: version(255)}.Digest()) {
+	if n := len(r.Schema().Types); n != maxTypes || r.Schema().Knows(RowType{Value: version(256)}.Digest()) || !r.Schema().Knows(RowType{Value: version(255)}.Digest()) {
 		t.Errorf("%d types", n)
 	}
 }
@@ -342,13 +342,13 @@ func TestTypesAreBounded(t *testing.T) {
 // The latest changes are kept by whole commands, in bounded memory.
 func TestChanges(t *testing.T) {
 	t.Parallel()
-	var c Changes
-	for v := uint64(1); v <= 3*changesMost; v++ {
+	var c changeLog
+	for v := uint64(1); v <= 3*maxChanges; v++ {
 		for range 1 + v%3 {
-			c.add(Change{Version: v, What: WasPut})
+			c.add(Change{Version: v, Kind: ChangePut})
 		}
 	}
-	if c.len > changesMost || c.size > changesSize {
+	if c.len > maxChanges || c.size > maxChangeBytes {
 		t.Errorf("%d changes of %d bytes are kept", c.len, c.size)
 	}
 	if _, ok := c.after(c.floor - 1); ok {
@@ -358,11 +358,11 @@ func TestChanges(t *testing.T) {
 	if !ok || len(got) != c.len || got[0].Version != c.floor+1 {
 		t.Errorf("after %d: %d changes of %d from %d on", c.floor, len(got), c.len, got[0].Version)
 	}
-	if got, ok := c.after(3 * changesMost); !ok || len(got) != 0 {
+	if got, ok := c.after(3 * maxChanges); !ok || len(got) != 0 {
 		t.Errorf("after the last one: %d", len(got))
 	}
-	c.add(Change{Version: 3*changesMost + 1, New: Value{Data: strings.Repeat("x", changesSize)}})
-	if got, ok := c.after(3*changesMost + 1); !ok || len(got) != 0 || c.len != 0 {
+	c.add(Change{Version: 3*maxChanges + 1, New: Value{Data: strings.Repeat("x", maxChangeBytes)}})
+	if got, ok := c.after(3*maxChanges + 1); !ok || len(got) != 0 || c.len != 0 {
 		t.Errorf("a change that is too large is kept: %v %d %d", ok, len(got), c.len)
 	}
 }
@@ -371,7 +371,7 @@ func FuzzRestore(f *testing.F) {
 	for kind := KindTable; kind <= KindQueue; kind++ {
 		r, typ := declared(kind, 5)
 		for v := uint64(2); v < 6; v++ {
-			r.Apply(At{v, int64(v)}, &Command{Type: typ, Do: []Op{
+			r.Apply(LogPosition{v, int64(v)}, &Command{Type: typ, Do: []Op{
 				{Act: Put, Key: Text(fmt.Sprint(v)), Value: "x", TTL: 100}, {Act: Insert, Value: "y"}, {Act: Push, Key: Text(fmt.Sprint(v)), To: "r", Value: "z"}}})
 		}
 		f.Add([]byte(text(f, r)))

@@ -13,32 +13,32 @@ import (
 )
 
 // maxTypes is the maximum number of versions of the value type in one collection.
-const typesMost = 256
+const maxTypes = 256
 
 // Schema holds the types of a collection's rows. The first writer sets the key and priority types. Later writers can
 // add compatible versions of the value type.
 type Schema struct {
-	Key   string   // TypeString of the keys; empty for lists
-	Rank  string   // TypeString of the priorities; empty except for queues
-	Types []string // versions of the value type; Value.Type is a 1-based index
-	Bound uint64   // capacity of a queue or a list; zero means unlimited
+	Key      string   // TypeString of the keys; empty for lists
+	Priority string   // TypeString of the priorities; empty except for queues
+	Types    []string // versions of the value type; Value.Type is a 1-based index
+	Capacity uint64   // capacity of a queue or a list; zero means unlimited
 
 	// Rejected holds the types of the latest rejected declaration.
-	Refused RowType
+	Rejected RowType
 	// RejectedAt is the group's time of that declaration, in Unix nanoseconds. Zero means that no declaration was
 	// rejected.
-	RefusedAt int64
+	RejectedAt int64
 
 	// digests holds the RowType digest for each element of Types.
 	digests []uint64
 }
 
 // RowType holds the key, priority and value types of one program, each as a TypeString.
-type RowType struct{ Key, Rank, Value string }
+type RowType struct{ Key, Priority, Value string }
 
 // Digest returns the number that identifies the types in commands. It is never zero.
 func (t RowType) Digest() uint64 {
-	sum := blake3.Sum256([]byte(t.Key + "\x00" + t.Rank + "\x00" + t.Value))
+	sum := blake3.Sum256([]byte(t.Key + "\x00" + t.Priority + "\x00" + t.Value))
 	return binary.BigEndian.Uint64(sum[:8]) | 1
 }
 
@@ -49,16 +49,16 @@ func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 func (s *Schema) declare(op *operation, now int64) Problem {
 	t := op.rowType()
 	if !s.Declared() {
-		s.Key, s.Rank, s.Bound = t.Key, t.Rank, op.capacity()
+		s.Key, s.Priority, s.Capacity = t.Key, t.Priority, op.capacity()
 	}
-	if s.Misfit(t) != nil {
-		s.Refused, s.RefusedAt = t, max(now, 1)
-		return OtherTypes
+	if s.CheckTypes(t) != nil {
+		s.Rejected, s.RejectedAt = t, max(now, 1)
+		return TypeMismatch
 	}
 	switch {
 	case s.Knows(t.Digest()):
-	case len(s.Types) == typesMost:
-		return ManyTypes
+	case len(s.Types) == maxTypes:
+		return TooManyTypes
 	default:
 		s.add(t.Value)
 	}
@@ -67,13 +67,13 @@ func (s *Schema) declare(op *operation, now int64) Problem {
 
 // fields reads or writes the schema in a snapshot.
 func (s *Schema) fields(c *wirefmt.Cursor) {
-	wirefmt.Uint(c, &s.Bound)
-	moment(c, &s.RefusedAt)
-	for _, t := range []*string{&s.Key, &s.Rank, &s.Refused.Key, &s.Refused.Rank, &s.Refused.Value} {
-		c.Text(t, textMost)
+	wirefmt.Uint(c, &s.Capacity)
+	timeField(c, &s.RejectedAt)
+	for _, t := range []*string{&s.Key, &s.Priority, &s.Rejected.Key, &s.Rejected.Priority, &s.Rejected.Value} {
+		c.Text(t, maxTextSize)
 	}
 	types := s.Types
-	if wirefmt.List(c, &types, typesMost, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, textMost) }); c.Writes() {
+	if wirefmt.List(c, &types, maxTypes, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, maxTextSize) }); c.Writes() {
 		return
 	}
 	for _, t := range types {
@@ -82,20 +82,20 @@ func (s *Schema) fields(c *wirefmt.Cursor) {
 }
 
 func (s *Schema) add(value string) {
-	s.Types, s.digests = append(s.Types, value), append(s.digests, RowType{s.Key, s.Rank, value}.Digest())
+	s.Types, s.digests = append(s.Types, value), append(s.digests, RowType{s.Key, s.Priority, value}.Digest())
 }
 
 // CheckTypes returns an error that names both types if t is incompatible with the schema. Every program must be able to
 // read what the other programs write.
-func (s *Schema) Misfit(t RowType) error {
+func (s *Schema) CheckTypes(t RowType) error {
 	if !s.Declared() || s.Knows(t.Digest()) {
 		return nil
 	}
 	if s.Key != t.Key {
 		return fmt.Errorf("keys are %s, not %s", s.Key, t.Key)
 	}
-	if s.Rank != t.Rank {
-		return fmt.Errorf("priorities are %s, not %s", s.Rank, t.Rank)
+	if s.Priority != t.Priority {
+		return fmt.Errorf("priorities are %s, not %s", s.Priority, t.Priority)
 	}
 	other, own := SplitType(t.Value)
 	for _, typ := range s.Types {
@@ -125,7 +125,7 @@ func (s *Schema) find(digest uint64) uint16 {
 }
 
 // TypeString returns the string that identifies a type: the codec's name and the type's description.
-func TypeText(codec, description string) string { return codec + " " + description }
+func TypeString(codec, description string) string { return codec + " " + description }
 
 // SplitType returns the parts of a TypeString.
 func SplitType(text string) (codec, description string) {
@@ -142,23 +142,23 @@ func (s *Schema) Type(typ uint16) string {
 }
 
 // equal compares a stored value with the value that a writer expects.
-func (s *Schema) equal(stored, seen Value) bool {
-	if stored.Type == seen.Type || seen.Type == 0 {
-		return stored.Data == seen.Data
+func (s *Schema) equal(stored, expected Value) bool {
+	if stored.Type == expected.Type || expected.Type == 0 {
+		return stored.Data == expected.Data
 	}
-	text, err := Seen(s.Type(stored.Type), stored.Data, s.Type(seen.Type))
-	return err == nil && text == seen.Data
+	text, err := ConvertValue(s.Type(stored.Type), stored.Data, s.Type(expected.Type))
+	return err == nil && text == expected.Data
 }
 
 // canDecode reports whether the type typ can hold a stored value. If it cannot, canDecode sets the result's Problem to
 // [Undecodable].
-func (s *Schema) fits(stored Value, typ uint16, a *Answer) bool {
+func (s *Schema) canDecode(stored Value, typ uint16, a *Result) bool {
 	if stored.Type == typ || stored.Type == 0 || typ == 0 {
 		return true
 	}
-	_, err := Seen(s.Type(stored.Type), stored.Data, s.Type(typ))
+	_, err := ConvertValue(s.Type(stored.Type), stored.Data, s.Type(typ))
 	if err != nil {
-		a.Problem = Unfit
+		a.Problem = Undecodable
 	}
 	return err == nil
 }
@@ -166,8 +166,8 @@ func (s *Schema) fits(stored Value, typ uint16, a *Answer) bool {
 // ConvertValue converts a stored value from the type typ to the writer's type, which yields the encoding that a Check
 // must contain. If the writer's type has a new field whose zero value only the writer can encode, ConvertValue returns
 // the stored encoding.
-func Seen(typ, stored, own string) (string, error) {
-	c := relationOf(typ, own)
+func ConvertValue(typ, stored, writerType string) (string, error) {
+	c := conversionOf(typ, writerType)
 	if c.err != nil {
 		return "", c.err
 	}

@@ -10,15 +10,15 @@ func (r *Replica) Quota() int64 { return r.quota }
 
 // account adds the effect of a change to the size.
 func (r *Replica) account(c *Change) {
-	if c.What == WasCleared {
+	if c.Kind == ChangeCleared {
 		r.size = 0
 		return
 	}
 	if c.New.Type != 0 {
-		r.size += int64(len(c.Key) + len(c.Rank) + len(c.New.Data))
+		r.size += int64(len(c.Key) + len(c.Priority) + len(c.New.Data))
 	}
 	if c.Old.Type != 0 {
-		r.size -= int64(len(c.Key) + len(c.OldRank) + len(c.Old.Data))
+		r.size -= int64(len(c.Key) + len(c.OldPriority) + len(c.Old.Data))
 	}
 }
 
@@ -29,7 +29,7 @@ const maxNumberSize = 10
 func (c *Command) MaxGrowth() (n int64) {
 	for i := range c.Do {
 		switch op := &c.Do[i]; op.Act {
-		case Put, Edit, Insert, Replace, Push, Schedule, Rank, Revalue:
+		case Put, Edit, Insert, Replace, Push, Schedule, SetPriority, SetValue:
 			n += int64(op.Size())
 		case Add:
 			n += int64(len(op.Key) + maxNumberSize)
@@ -41,8 +41,8 @@ func (c *Command) MaxGrowth() (n int64) {
 // DryRun applies a command to f, which must be a private copy. It returns the size before and after the command, and
 // whether the command's checks held. Neither size includes rows that have expired at now. The command's Since, History
 // and Turn are ignored.
-func (f *Frozen) Trial(c Command, now int64) (before, after int64, held bool) {
-	at := At{Version: f.at.Version + 1, Time: now}
+func (f *Frozen) DryRun(c Command, now int64) (before, after int64, held bool) {
+	at := LogPosition{Version: f.applied.Version + 1, Time: now}
 	f.Apply(at, &Command{})
 	before = f.size
 	c.Since, c.History, c.Turn = 0, 0, 0

@@ -13,22 +13,22 @@ func TestSize(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	text := func() Text { return Text(strings.Repeat("x", rng.IntN(5))) }
-	rank := func() Text { return Text(strings.Repeat("x", rng.IntN(3))) + "\x00" }
+	priority := func() Text { return Text(strings.Repeat("x", rng.IntN(3))) + "\x00" }
 	for kind, actions := range map[Kind][]Action{
 		KindTable: {Put, Put, Put, Put, Edit, Delete, DeleteRange, Clear, SetQuota},
 		KindList:  {Insert, Insert, Insert, Insert, Insert, Replace, Remove, Swap, Truncate, Clear, SetQuota},
-		KindQueue: {Push, Push, Push, Schedule, PopMin, PopMax, Rank, Revalue, Delete, DeleteRange, Take, Retry, Clear, SetQuota},
+		KindQueue: {Push, Push, Push, Schedule, PopMin, PopMax, SetPriority, SetValue, Delete, DeleteRange, Claim, Retry, Clear, SetQuota},
 	} {
 		r, typ := New(kind), RowType{Value: "v"}
-		r.Apply(At{Version: 1, Time: 1}, &Command{Do: []Op{{Act: Declare, Value: "v", At: 4}}})
+		r.Apply(LogPosition{Version: 1, Time: 1}, &Command{Do: []Op{{Act: Declare, Value: "v", At: 4}}})
 		for v := uint64(2); v < 1000; v++ {
-			op := Op{Act: actions[rng.IntN(len(actions))], Key: text(), To: rank(), Value: text(), At: rng.Uint64N(4), With: rng.Uint64N(4), TTL: rng.Int64N(9)}
+			op := Op{Act: actions[rng.IntN(len(actions))], Key: text(), To: priority(), Value: text(), At: rng.Uint64N(4), With: rng.Uint64N(4), TTL: rng.Int64N(9)}
 			cmd := NewCommand(typ.Digest(), op)
-			before, predicted, _ := r.Freeze().Trial(cmd, int64(v))
-			r.Apply(At{Version: v, Time: int64(v)}, &cmd)
+			before, predicted, _ := r.Freeze().DryRun(cmd, int64(v))
+			r.Apply(LogPosition{Version: v, Time: int64(v)}, &cmd)
 			var sum int64
 			for row := range r.Freeze().Rows() {
-				sum += int64(len(row.Key) + len(row.Rank) + len(row.New.Data))
+				sum += int64(len(row.Key) + len(row.Priority) + len(row.New.Data))
 			}
 			if r.Size() != sum || predicted != sum || sum-before > cmd.MaxGrowth() {
 				t.Fatalf("after %+v the size is %d, want %d; the trial went from %d to %d", op, r.Size(), sum, before, predicted)

@@ -12,23 +12,23 @@ import (
 var adders = make(map[string]func(a, b string) (string, Problem))
 
 func init() {
-	adding[uint8]()
-	adding[uint16]()
-	adding[uint32]()
-	adding[uint64]()
-	adding[int8]()
-	adding[int16]()
-	adding[int32]()
-	adding[int64]()
-	adding[float32]()
-	adding[float64]()
+	registerAdder[uint8]()
+	registerAdder[uint16]()
+	registerAdder[uint32]()
+	registerAdder[uint64]()
+	registerAdder[int8]()
+	registerAdder[int16]()
+	registerAdder[int32]()
+	registerAdder[int64]()
+	registerAdder[float32]()
+	registerAdder[float64]()
 }
 
 type number interface {
 	uint8 | uint16 | uint32 | uint64 | int8 | int16 | int32 | int64 | float32 | float64
 }
 
-func adding[N number]() {
+func registerAdder[N number]() {
 	c := codec.Must(codec.For[N]())
 	decode := func(text string, n *N) error {
 		if text == "" {
@@ -36,7 +36,7 @@ func adding[N number]() {
 		}
 		return c.Decode([]byte(text), n)
 	}
-	adders[TypeText(c.Name(), codec.Description(c))] = func(a, b string) (string, Problem) {
+	adders[TypeString(c.Name(), codec.Description(c))] = func(a, b string) (string, Problem) {
 		var x, y N
 		if errors.Join(decode(a, &x), decode(b, &y)) != nil {
 			return "", NotNumbers
@@ -66,23 +66,23 @@ func Sum(typ, a, b string) (string, Problem) {
 
 // add adds a number to the value of a row and keeps its expiry. The result has the sum or, on failure, the existing
 // value.
-func (t *Table) add(r *Replica, op *operation, typ uint16, a *Answer) {
+func (t *Table) add(r *Replica, op *operation, typ uint16, a *Result) {
 	old, had := t.cell(op.key)
-	own, was := r.schema.Type(typ), old.Data
+	own, data := r.schema.Type(typ), old.Data
 	if a.OK, a.Value = had, old.Value; had && old.Type != typ {
 		var err error
-		if was, err = Seen(r.schema.Type(old.Type), was, own); err != nil {
-			a.Problem = Unfit
+		if data, err = ConvertValue(r.schema.Type(old.Type), data, own); err != nil {
+			a.Problem = Undecodable
 			return
 		}
 	}
-	now := cell{Value{"", typ}, old.expires}
-	if now.Data, a.Problem = Sum(own, was, op.value); a.Problem != None {
+	next := cell{Value{"", typ}, old.expires}
+	if next.Data, a.Problem = Sum(own, data, op.value); a.Problem != None {
 		return
 	}
 	if !had {
-		now.expires = r.expiry(op.ttl)
+		next.expires = r.expiry(op.ttl)
 	}
-	t.set(r, op.key, now, a)
-	a.Value = now.Value
+	t.set(r, op.key, next, a)
+	a.Value = next.Value
 }

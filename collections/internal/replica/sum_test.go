@@ -20,7 +20,7 @@ func TestSum(t *testing.T) {
 
 func sumOf[N uint8 | int8 | uint64 | int64](t *testing.T, numbers *rapid.Generator[N]) {
 	c := codec.Must(codec.For[N]())
-	typ := TypeText(c.Name(), codec.Description(c))
+	typ := TypeString(c.Name(), codec.Description(c))
 	text := func(n N) string {
 		b, err := c.Append(nil, &n)
 		if err != nil {

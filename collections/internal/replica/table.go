@@ -18,10 +18,10 @@ type Table struct {
 
 // Row is a row of a table or a queue.
 type Row struct {
-	Key     string
-	Rank    string // only for queues
-	Value   Value
-	Expires int64 // on the group's clock, in Unix nanoseconds; zero means never
+	Key      string
+	Priority string // only for queues
+	Value    Value
+	Expires  int64 // on the group's clock, in Unix nanoseconds; zero means never
 }
 
 func (t *Table) len() int { return t.tree.len }
@@ -93,7 +93,7 @@ func (t *Table) has(key string) (Value, bool) {
 	return c.Value, ok
 }
 
-func (t *Table) do(r *Replica, op *operation, typ uint16, a *Answer) {
+func (t *Table) apply(r *Replica, op *operation, typ uint16, a *Result) {
 	switch op.act {
 	case Put:
 		t.put(r, op, Value{op.value, typ}, a)
@@ -101,19 +101,19 @@ func (t *Table) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		if t.tree.get(op.key) != "" {
 			break
 		}
-		r.token = max(r.token+1, uint64(r.at.Time))
+		r.token = max(r.token+1, uint64(r.applied.Time))
 		a.Token = r.token
 		t.put(r, op, Value{string(binary.BigEndian.AppendUint64(nil, r.token)) + op.value, typ}, a)
 	case Edit:
 		old, _ := t.cell(op.key)
-		t.set(r, op.key, cell{r.over(op.key, old.Value, Value{op.value, typ}), old.expires}, a)
+		t.set(r, op.key, cell{r.preserveFields(op.key, old.Value, Value{op.value, typ}), old.expires}, a)
 	case Add:
 		t.add(r, op, typ, a)
 	case Delete:
 		if old, ok := t.remove(op.key); ok {
 			a.OK, a.Value = true, old
 			a.Count++
-			r.emit(Change{What: WasDeleted, Key: op.key, Old: old})
+			r.emit(Change{Kind: ChangeDeleted, Key: op.key, Old: old})
 		}
 	case DeleteRange:
 		var keys []string
@@ -122,22 +122,22 @@ func (t *Table) do(r *Replica, op *operation, typ uint16, a *Answer) {
 		}
 		for _, k := range keys {
 			old, _ := t.remove(k)
-			r.emit(Change{What: WasDeleted, Key: k, Old: old})
+			r.emit(Change{Kind: ChangeDeleted, Key: k, Old: old})
 		}
 		a.Count += len(keys)
 	case Clear:
 		if t.tree.len > 0 {
 			a.Count += t.tree.len
 			*t = Table{}
-			r.emit(Change{What: WasCleared})
+			r.emit(Change{Kind: ChangeCleared})
 		}
 	}
 }
 
-func (t *Table) put(r *Replica, op *operation, v Value, a *Answer) {
-	if r.keeps() {
+func (t *Table) put(r *Replica, op *operation, v Value, a *Result) {
+	if r.preservesFields() {
 		old, _ := t.cell(op.key)
-		v = r.over(op.key, old.Value, v)
+		v = r.preserveFields(op.key, old.Value, v)
 	}
 	t.set(r, op.key, cell{v, r.expiry(op.ttl)}, a)
 }
@@ -145,13 +145,13 @@ func (t *Table) put(r *Replica, op *operation, v Value, a *Answer) {
 // expiry returns the expiry of a row that is written now. It returns zero (never) if ttl is zero or too large, or if
 // the time is unknown.
 func (r *Replica) expiry(ttl int64) int64 {
-	if ttl <= 0 || r.at.Time <= 0 || ttl > math.MaxInt64-1-r.at.Time {
+	if ttl <= 0 || r.applied.Time <= 0 || ttl > math.MaxInt64-1-r.applied.Time {
 		return 0
 	}
-	return r.at.Time + ttl
+	return r.applied.Time + ttl
 }
 
-func (t *Table) set(r *Replica, key string, c cell, a *Answer) {
+func (t *Table) set(r *Replica, key string, c cell, a *Result) {
 	if c.expires != 0 {
 		t.due.Set(dueKey(c.expires, key), struct{}{})
 	}
@@ -171,7 +171,7 @@ func (t *Table) set(r *Replica, key string, c cell, a *Answer) {
 		a.Added++
 	}
 	a.OK, a.Value = had, old.Value
-	r.emit(Change{What: WasPut, Key: key, New: c.Value, Old: old.Value, Expires: c.expires})
+	r.emit(Change{Kind: ChangePut, Key: key, New: c.Value, Old: old.Value, Expires: c.expires})
 }
 
 func (t *Table) remove(key string) (Value, bool) {
@@ -194,7 +194,7 @@ func (t *Table) expire(r *Replica, now int64) {
 		}
 		k, _, _ := t.due.Min()
 		old, _ := t.remove(k[8:])
-		r.emit(Change{What: WasExpired, Key: k[8:], Old: old})
+		r.emit(Change{Kind: ChangeExpired, Key: k[8:], Old: old})
 	}
 }
 
@@ -204,9 +204,9 @@ func (t *Table) frozen() rows { return &Table{t.tree.copy(), *t.due.Copy()} }
 func (t *Table) fields(c *wirefmt.Cursor) {
 	last := ""
 	wirefmt.Each(c, t.tree.len, t.Range("", ""), func(r *Row, c *wirefmt.Cursor) {
-		c.Text(&r.Key, textMost)
+		c.Text(&r.Key, maxTextSize)
 		r.Value.fields(c)
-		moment(c, &r.Expires)
+		timeField(c, &r.Expires)
 	}, func(r *Row) {
 		if t.tree.len > 0 && r.Key <= last {
 			c.Fail("the key %q after %q", r.Key, last)

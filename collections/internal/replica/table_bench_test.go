@@ -19,7 +19,7 @@ func BenchmarkTable(b *testing.B) {
 	}
 	const n = 300_000
 	before := heap()
-	r, at := New(KindTable), At{Time: 1}
+	r, at := New(KindTable), LogPosition{Time: 1}
 	key := func(i int) Text { // as codec.Ordering encodes a number
 		k := binary.BigEndian.AppendUint32(nil, uint32(i))
 		for k[0] == 0 && len(k) > 1 {
@@ -39,7 +39,7 @@ func BenchmarkTable(b *testing.B) {
 	for i := range n {
 		put(i)
 	}
-	perRow := float64(heap()-before-changesSize) / n
+	perRow := float64(heap()-before-maxChangeBytes) / n
 	b.ReportAllocs()
 	for b.Loop() {
 		put(rand.IntN(n))

@@ -79,9 +79,9 @@ func (p packed) parts() (key string, c cell) {
 // tree holds rows in key order. It is a copy-on-write B+-tree, like list.List. The zero value is empty. It must not be
 // modified concurrently with other calls.
 type tree struct {
-	root *node // nil if there are no rows
-	own  *owner
-	len  int
+	root  *node // nil if there are no rows
+	owner *owner
+	len   int
 }
 
 // owner identifies the tree that may modify a node. Other trees copy the node first.
@@ -89,17 +89,17 @@ type owner struct{ _ byte }
 
 // node is a leaf with rows or an inner node with children. Only a leaf that is the root may be empty.
 type node struct {
-	own  *owner
-	rows []packed
+	owner *owner
+	rows  []packed
 	// keys holds the separators of an inner node. keys[i] is at most the lowest key of child i, and is above all keys
 	// of the preceding children. keys[0] is not used for searching.
-	keys []string
-	kids []*node
+	keys     []string
+	children []*node
 }
 
 const (
-	leafMost  = 64 // maximum number of rows in a leaf
-	innerMost = 64 // maximum number of children of an inner node
+	maxLeafSize = 64 // maximum number of rows in a leaf
+	maxChildren = 64 // maximum number of children of an inner node
 )
 
 // find returns the index of the first row whose key is at least key, and whether the keys are equal.
@@ -130,8 +130,8 @@ func (t *tree) get(key string) packed {
 	if n == nil {
 		return ""
 	}
-	for n.kids != nil {
-		n = n.kids[n.child(key)]
+	for n.children != nil {
+		n = n.children[n.child(key)]
 	}
 	if i, found := n.find(key); found {
 		return n.rows[i]
@@ -147,7 +147,7 @@ func (t *tree) ascend(from string, yield func(packed) bool) {
 }
 
 func (n *node) ascend(from string, yield func(packed) bool) bool {
-	if n.kids == nil {
+	if n.children == nil {
 		i, _ := n.find(from)
 		for _, p := range n.rows[i:] {
 			if !yield(p) {
@@ -156,8 +156,8 @@ func (n *node) ascend(from string, yield func(packed) bool) bool {
 		}
 		return true
 	}
-	for _, kid := range n.kids[n.child(from):] {
-		if !kid.ascend(from, yield) {
+	for _, child := range n.children[n.child(from):] {
+		if !child.ascend(from, yield) {
 			return false
 		}
 	}
@@ -166,34 +166,34 @@ func (n *node) ascend(from string, yield func(packed) bool) bool {
 
 // copy returns an independent copy, which may be read concurrently with changes of its origin.
 func (t *tree) copy() tree {
-	t.own = new(owner)
-	return tree{root: t.root, own: new(owner), len: t.len}
+	t.owner = new(owner)
+	return tree{root: t.root, owner: new(owner), len: t.len}
 }
 
 // owned returns n, or a copy of it if the tree may not modify n.
 func (t *tree) owned(n *node) *node {
-	if t.own == nil {
-		t.own = new(owner)
+	if t.owner == nil {
+		t.owner = new(owner)
 	}
 	switch {
 	case n == nil:
-		return &node{own: t.own}
-	case n.own == t.own:
+		return &node{owner: t.owner}
+	case n.owner == t.owner:
 		return n
-	case n.kids == nil:
-		return &node{own: t.own, rows: append(make([]packed, 0, min(len(n.rows)+8, leafMost)), n.rows...)}
+	case n.children == nil:
+		return &node{owner: t.owner, rows: append(make([]packed, 0, min(len(n.rows)+8, maxLeafSize)), n.rows...)}
 	default:
-		size := min(len(n.kids)+8, innerMost+1)
-		return &node{own: t.own, keys: append(make([]string, 0, size), n.keys...), kids: append(make([]*node, 0, size), n.kids...)}
+		size := min(len(n.children)+8, maxChildren+1)
+		return &node{owner: t.owner, keys: append(make([]string, 0, size), n.keys...), children: append(make([]*node, 0, size), n.children...)}
 	}
 }
 
 // set adds or replaces the row with a key. It returns the previous row, or an empty string if the key was missing.
 func (t *tree) set(key string, row packed) (old packed) {
 	t.root = t.owned(t.root)
-	old, more := t.insert(t.root, key, row)
-	if more != nil {
-		t.root = &node{own: t.own, keys: []string{"", more.least()}, kids: []*node{t.root, more}}
+	old, sibling := t.insert(t.root, key, row)
+	if sibling != nil {
+		t.root = &node{owner: t.owner, keys: []string{"", sibling.separator()}, children: []*node{t.root, sibling}}
 	}
 	if old == "" {
 		t.len++
@@ -202,61 +202,61 @@ func (t *tree) set(key string, row packed) (old packed) {
 }
 
 // insert implements set for a node that the tree owns. If the node was split, it returns the new right sibling.
-func (t *tree) insert(n *node, key string, row packed) (old packed, more *node) {
-	if n.kids == nil {
+func (t *tree) insert(n *node, key string, row packed) (old packed, sibling *node) {
+	if n.children == nil {
 		return t.insertRow(n, key, row)
 	}
 	at := n.child(key)
-	n.kids[at] = t.owned(n.kids[at])
-	old, more = t.insert(n.kids[at], key, row)
-	if more == nil {
+	n.children[at] = t.owned(n.children[at])
+	old, sibling = t.insert(n.children[at], key, row)
+	if sibling == nil {
 		return old, nil
 	}
-	n.keys, n.kids = slices.Insert(n.keys, at+1, more.least()), slices.Insert(n.kids, at+1, more)
-	if len(n.kids) <= innerMost {
+	n.keys, n.children = slices.Insert(n.keys, at+1, sibling.separator()), slices.Insert(n.children, at+1, sibling)
+	if len(n.children) <= maxChildren {
 		return old, nil
 	}
-	half := len(n.kids) / 2
-	more = &node{own: t.own}
-	more.keys, n.keys = halve(n.keys, half, innerMost+1)
-	more.kids, n.kids = halve(n.kids, half, innerMost+1)
-	return old, more
+	half := len(n.children) / 2
+	sibling = &node{owner: t.owner}
+	sibling.keys, n.keys = splitSlice(n.keys, half, maxChildren+1)
+	sibling.children, n.children = splitSlice(n.children, half, maxChildren+1)
+	return old, sibling
 }
 
-func (t *tree) insertRow(n *node, key string, row packed) (old packed, more *node) {
+func (t *tree) insertRow(n *node, key string, row packed) (old packed, sibling *node) {
 	i, found := n.find(key)
 	if found {
 		old, n.rows[i] = n.rows[i], row
 		return old, nil
 	}
-	if len(n.rows) < leafMost {
+	if len(n.rows) < maxLeafSize {
 		n.rows = slices.Insert(n.rows, i, row)
 		return "", nil
 	}
-	more = &node{own: t.own}
-	if i == leafMost { // do not split at the end, so that ascending inserts fill the leaves
-		more.rows = append(make([]packed, 0, 8), row)
-		return "", more
+	sibling = &node{owner: t.owner}
+	if i == maxLeafSize { // do not split at the end, so that ascending inserts fill the leaves
+		sibling.rows = append(make([]packed, 0, 8), row)
+		return "", sibling
 	}
-	more.rows, n.rows = halve(n.rows, leafMost/2, leafMost)
-	if i <= leafMost/2 {
+	sibling.rows, n.rows = splitSlice(n.rows, maxLeafSize/2, maxLeafSize)
+	if i <= maxLeafSize/2 {
 		n.rows = slices.Insert(n.rows, i, row)
 	} else {
-		more.rows = slices.Insert(more.rows, i-leafMost/2, row)
+		sibling.rows = slices.Insert(sibling.rows, i-maxLeafSize/2, row)
 	}
-	return "", more
+	return "", sibling
 }
 
 // splitSlice splits s at an index. The second part is copied to a new slice with the given capacity.
-func halve[T any](s []T, at, room int) (second, first []T) {
-	second = append(make([]T, 0, room), s[at:]...)
+func splitSlice[T any](s []T, at, capacity int) (second, first []T) {
+	second = append(make([]T, 0, capacity), s[at:]...)
 	clear(s[at:])
 	return second, s[:at]
 }
 
 // separator returns the key that represents n in its parent.
-func (n *node) least() string {
-	if n.kids == nil {
+func (n *node) separator() string {
+	if n.children == nil {
 		return strings.Clone(n.rows[0].key()) // the clone does not keep the value alive
 	}
 	return n.keys[0]
@@ -270,8 +270,8 @@ func (t *tree) remove(key string) (old packed) {
 	t.root = t.owned(t.root)
 	old = t.delete(t.root, key)
 	t.len--
-	for len(t.root.kids) == 1 {
-		t.root = t.root.kids[0]
+	for len(t.root.children) == 1 {
+		t.root = t.root.children[0]
 	}
 	if t.len == 0 {
 		t.root = nil
@@ -281,42 +281,42 @@ func (t *tree) remove(key string) (old packed) {
 
 // delete removes an existing row from a node that the tree owns.
 func (t *tree) delete(n *node, key string) (old packed) {
-	if n.kids == nil {
+	if n.children == nil {
 		i, _ := n.find(key)
 		old = n.rows[i]
 		n.rows = slices.Delete(n.rows, i, i+1)
 		return old
 	}
 	at := n.child(key)
-	n.kids[at] = t.owned(n.kids[at])
-	old = t.delete(n.kids[at], key)
+	n.children[at] = t.owned(n.children[at])
+	old = t.delete(n.children[at], key)
 	t.merge(n, at)
 	return old
 }
 
 // merge removes an empty child, and merges a small child with a sibling if together they fill at most half a node.
 func (t *tree) merge(n *node, at int) {
-	kid := n.kids[at]
-	switch size := len(kid.rows) + len(kid.kids); {
+	child := n.children[at]
+	switch size := len(child.rows) + len(child.children); {
 	case size == 0:
-		n.keys, n.kids = slices.Delete(n.keys, at, at+1), slices.Delete(n.kids, at, at+1)
+		n.keys, n.children = slices.Delete(n.keys, at, at+1), slices.Delete(n.children, at, at+1)
 		return
-	case size > leafMost/4 || len(n.kids) == 1:
+	case size > maxLeafSize/4 || len(n.children) == 1:
 		return
 	}
-	if at == len(n.kids)-1 {
+	if at == len(n.children)-1 {
 		at--
 	}
-	a, b := n.kids[at], n.kids[at+1]
-	if len(a.rows)+len(b.rows) > leafMost/2 || len(a.kids)+len(b.kids) > innerMost/2 {
+	a, b := n.children[at], n.children[at+1]
+	if len(a.rows)+len(b.rows) > maxLeafSize/2 || len(a.children)+len(b.children) > maxChildren/2 {
 		return
 	}
 	a = t.owned(a)
 	a.rows = append(a.rows, b.rows...)
-	if b.kids != nil {
+	if b.children != nil {
 		a.keys = append(append(a.keys, n.keys[at+1]), b.keys[1:]...)
-		a.kids = append(a.kids, b.kids...)
+		a.children = append(a.children, b.children...)
 	}
-	n.kids[at] = a
-	n.keys, n.kids = slices.Delete(n.keys, at+1, at+2), slices.Delete(n.kids, at+1, at+2)
+	n.children[at] = a
+	n.keys, n.children = slices.Delete(n.keys, at+1, at+2), slices.Delete(n.children, at+1, at+2)
 }

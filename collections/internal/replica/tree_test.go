@@ -93,7 +93,7 @@ func TestLargeTree(t *testing.T) {
 	for _, i := range r.Perm(n) {
 		tr.set(key(i), pack(key(i), cell{}))
 	}
-	if tr.root.kids[0].kids == nil {
+	if tr.root.children[0].children == nil {
 		t.Fatal("there is only one inner node")
 	}
 	whole, there := tr.copy(), make([]bool, n)

@@ -15,30 +15,30 @@ import (
 // updateBatcher batches the Update calls of one handle on contended rows. All calls that are waiting for a row are
 // applied with one command, and the nodes take turns through the wait queue. A row therefore supports many writers, and
 // no node starves.
-type races struct {
+type updateBatcher struct {
 	// count is len(rows). It can be read without mu.
 	count atomic.Int32
 	mu    sync.Mutex
 	// rows holds the waiting calls by key, and is guarded by mu. A key is present while a goroutine serves its row.
-	rows map[replica.Text][]*racer
+	rows map[replica.Text][]*updateCall
 }
 
 // updateCall is a batched call of Update. Its function runs in the caller's goroutine.
-type racer struct {
+type updateCall struct {
 	ctx  context.Context
-	row  chan wrote  // delivers the current row to the caller
-	step chan step   // delivers the function's result to the batch
-	done chan raced  // delivers the final result to the caller
-	sent atomic.Bool // set while the step may take effect
+	row  chan result       // delivers the current row to the caller
+	step chan updateStep   // delivers the function's result to the batch
+	done chan updateResult // delivers the final result to the caller
+	sent atomic.Bool       // set while the step may take effect
 }
 
-type raced struct {
+type updateResult struct {
 	keep    bool // see updateStep.keep
 	version Version
 	err     error
 }
 
-func (r *races) has(key replica.Text) bool {
+func (r *updateBatcher) has(key replica.Text) bool {
 	if r.count.Load() == 0 {
 		return false
 	}
@@ -50,17 +50,17 @@ func (r *races) has(key replica.Text) bool {
 
 // add queues calls for a row, at the front or at the back. It reports whether the caller must start a goroutine for the
 // row.
-func (r *races) add(key replica.Text, front bool, xs ...*racer) (begins bool) {
+func (r *updateBatcher) add(key replica.Text, front bool, calls ...*updateCall) (first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	waiting, running := r.rows[key]
 	if r.rows == nil {
-		r.rows = make(map[replica.Text][]*racer)
+		r.rows = make(map[replica.Text][]*updateCall)
 	}
 	if front {
-		xs, waiting = waiting, xs
+		calls, waiting = waiting, calls
 	}
-	r.rows[key] = append(waiting, xs...)
+	r.rows[key] = append(waiting, calls...)
 	if !running {
 		r.count.Add(1)
 	}
@@ -68,7 +68,7 @@ func (r *races) add(key replica.Text, front bool, xs ...*racer) (begins bool) {
 }
 
 // drain removes and returns the calls that are waiting for a row. If there are none, it unregisters the row.
-func (r *races) take(key replica.Text) []*racer {
+func (r *updateBatcher) drain(key replica.Text) []*updateCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	waiting := r.rows[key]
@@ -81,22 +81,22 @@ func (r *races) take(key replica.Text) []*racer {
 }
 
 // batchUpdate adds an Update to the batch for a row and waits for its result.
-func (c *collection) join(ctx context.Context, key replica.Text, change func(wrote) step) (keep bool, version Version, err error) {
+func (c *collection) batchUpdate(ctx context.Context, key replica.Text, change func(result) updateStep) (keep bool, version Version, err error) {
 	if c.tracer.Traces(ctx) {
 		var span trace.Span
 		ctx, span = c.tracer.Start(ctx, "update "+c.name, trace.SpanKindInternal, trace.WithAttributes(c.attributes("update")...))
 		defer span.End()
 	}
-	x := &racer{ctx: ctx, row: make(chan wrote), step: make(chan step, 1), done: make(chan raced, 1)}
-	if c.races.add(key, false, x) && !c.background(func() { c.race(key) }) {
-		finish(c.races.take(key), nil, 0, refused(ErrClosed))
+	x := &updateCall{ctx: ctx, row: make(chan result), step: make(chan updateStep, 1), done: make(chan updateResult, 1)}
+	if c.updates.add(key, false, x) && !c.background(func() { c.runUpdates(key) }) {
+		finishUpdates(c.updates.drain(key), nil, 0, notApplied(ErrClosed))
 	}
 	for {
 		select {
 		case row := <-x.row:
 			x.sent.Store(true)
 			func() {
-				s := step{err: errPanicked}
+				s := updateStep{err: errPanicked}
 				defer func() { x.step <- s }()
 				s = change(row)
 			}()
@@ -115,20 +115,20 @@ func (c *collection) join(ctx context.Context, key replica.Text, change func(wro
 var errPanicked = errors.New("the update function panicked")
 
 // runUpdates applies the batched calls for a row until no call is waiting.
-func (c *collection) race(key replica.Text) {
-	turn, inLine := c.newTurn(), false
+func (c *collection) runUpdates(key replica.Text) {
+	turn, queued := c.newTurn(), false
 	for {
-		if inLine {
-			_ = c.await(c.life, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}, nil) // the command reports the error
+		if queued {
+			_ = c.awaitTurn(c.lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}, nil) // the command reports the error
 		}
-		xs := c.races.take(key)
-		if len(xs) == 0 {
-			if inLine {
-				c.leave(turn)
+		calls := c.updates.drain(key)
+		if len(calls) == 0 {
+			if queued {
+				c.abandonTurn(turn)
 			}
 			return
 		}
-		if inLine = c.serve(key, turn, xs); !inLine {
+		if queued = c.commitUpdates(key, turn, calls); !queued {
 			turn = c.newTurn()
 		}
 	}
@@ -136,48 +136,48 @@ func (c *collection) race(key replica.Text) {
 
 // commitUpdates sends one command with the steps of the calls. It reports whether the command lost a conflict, in which
 // case the calls are queued again.
-func (c *collection) serve(key replica.Text, turn uint64, xs []*racer) (lost bool) {
-	on := []replica.Check{{Key: key}}
-	row, _ := c.row(on)
-	if err := c.expect(&on[0], row); err != nil {
-		c.leave(turn)
-		finish(xs, nil, 0, err)
+func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
+	checks := []replica.Check{{Key: key}}
+	row, _ := c.readRow(checks)
+	if err := c.expectRow(&checks[0], row); err != nil {
+		c.abandonTurn(turn)
+		finishUpdates(calls, nil, 0, err)
 		return false
 	}
-	xs, steps := c.steps(key, row, xs)
+	calls, steps := c.collectSteps(key, row, calls)
 	ops := make([]replica.Op, len(steps)) // a command without operations leaves the wait queue
 	for i := range steps {
 		ops[i] = steps[i].op
 	}
 	cmd := c.command(ops...)
-	cmd.If, cmd.Turn = on, turn
-	a, version, err := c.apply(c.shared(xs), cmd)
-	if err == nil && a.Lost() {
-		for _, x := range xs {
+	cmd.If, cmd.Turn = checks, turn
+	a, version, err := c.apply(c.batchContext(calls), cmd)
+	if err == nil && a.Conflicted() {
+		for _, x := range calls {
 			x.sent.Store(false)
 		}
-		c.races.add(key, true, xs...)
+		c.updates.add(key, true, calls...)
 		return true
 	}
-	if len(xs) > 1 && errors.Is(err, ErrQuotaExceeded) {
-		return c.serveSingly(key, turn, xs)
+	if len(calls) > 1 && errors.Is(err, ErrQuotaExceeded) {
+		return c.commitUpdatesSingly(key, turn, calls)
 	}
 	if err != nil {
-		c.leave(turn)
+		c.abandonTurn(turn)
 	}
-	finish(xs, steps, version, err)
+	finishUpdates(calls, steps, version, err)
 	return false
 }
 
 // commitUpdatesSingly is like commitUpdates with one command per call, so that the quota rejects only the calls that
 // exceed it.
-func (c *collection) serveSingly(key replica.Text, turn uint64, xs []*racer) (lost bool) {
-	for _, x := range xs {
+func (c *collection) commitUpdatesSingly(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
+	for _, x := range calls {
 		x.sent.Store(false)
 	}
-	for i := range xs {
-		if c.serve(key, turn, xs[i:i+1]) {
-			c.races.add(key, false, xs[i+1:]...)
+	for i := range calls {
+		if c.commitUpdates(key, turn, calls[i:i+1]) {
+			c.updates.add(key, false, calls[i+1:]...)
 			return true
 		}
 	}
@@ -186,38 +186,38 @@ func (c *collection) serveSingly(key replica.Text, turn uint64, xs []*racer) (lo
 
 // collectSteps runs the function of each call on the row that the previous call produced. It returns the calls that are
 // part of the command, and their steps. Calls that do not fit into the command are queued again.
-func (c *collection) steps(key replica.Text, row wrote, xs []*racer) (in []*racer, steps []step) {
+func (c *collection) collectSteps(key replica.Text, row result, calls []*updateCall) (in []*updateCall, steps []updateStep) {
 	size := len(row.Value.Data)
-	for i, x := range xs {
+	for i, x := range calls {
 		select {
 		case x.row <- row:
 		case <-x.ctx.Done():
 			continue
 		}
-		var s step
+		var s updateStep
 		select {
 		case s = <-x.step:
-		case <-c.life.Done():
-			s.err = refused(ErrClosed)
+		case <-c.lifetime.Done():
+			s.err = notApplied(ErrClosed)
 		}
 		if s.err != nil {
-			finish([]*racer{x}, nil, 0, s.err)
+			finishUpdates([]*updateCall{x}, nil, 0, s.err)
 			continue
 		}
-		if size += s.op.Size() + opSize; size > batchSize && len(in) > 0 {
+		if size += s.op.Size() + opOverhead; size > batchSize && len(in) > 0 {
 			x.sent.Store(false)
-			c.races.add(key, true, xs[i:]...)
+			c.updates.add(key, true, calls[i:]...)
 			break
 		}
-		in, steps, row = append(in, x), append(steps, s), c.after(&s)
+		in, steps, row = append(in, x), append(steps, s), c.rowAfter(&s)
 	}
 	return in, steps
 }
 
 // finishUpdates delivers the result to each call.
-func finish(xs []*racer, steps []step, version Version, err error) {
-	for i, x := range xs {
-		r := raced{err: err}
+func finishUpdates(calls []*updateCall, steps []updateStep, version Version, err error) {
+	for i, x := range calls {
+		r := updateResult{err: err}
 		if err == nil {
 			r.keep, r.version = steps[i].keep, version
 		}

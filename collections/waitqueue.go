@@ -22,7 +22,7 @@ type turns struct {
 	last atomic.Uint64
 
 	// releaseGrant releases a lock that was granted to a caller that has given up. It is nil for other kinds.
-	granted func(ctx context.Context, token uint64)
+	releaseGrant func(ctx context.Context, token uint64)
 
 	// mu guards the following fields.
 	mu sync.Mutex
@@ -48,25 +48,25 @@ func (c *collection) newTurn() uint64 {
 // must respond with a command (see [replica.WaitStatus]), or its callers are removed from the wait queue. Each waiting
 // handle waits probeStagger longer than the handle ahead of it, so that only the first handle probes.
 const (
-	askPause = 500 * time.Millisecond
-	askStep  = 20 * time.Millisecond
+	probeDelay   = 500 * time.Millisecond
+	probeStagger = 20 * time.Millisecond
 )
 
 // awaitTurn waits until a rejected command should be sent again: when no caller is ahead of it, when the callers ahead
 // must be probed, or when a probe must be answered. If busy is not nil, it returns the group's time until which no
 // command can succeed, or zero.
-func (c *collection) await(ctx context.Context, cmd *replica.Command, busy func(*machine) int64) error {
+func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command, busy func(*stateMachine) int64) error {
 	var first uint64    // turn of the first caller ahead
 	var since time.Time // when that caller became able to proceed
 	for {
 		committed := c.group.When().Committed()
 		var until int64
-		var ahead replica.Ahead
-		c.see(func(m *machine) {
+		var ahead replica.WaitStatus
+		c.inspect(func(m *stateMachine) {
 			if busy != nil {
 				until = busy(m)
 			}
-			ahead = m.data.Before(cmd)
+			ahead = m.data.WaitStatus(cmd)
 		})
 		left := time.Duration(0)
 		if until != 0 {
@@ -81,12 +81,12 @@ func (c *collection) await(ctx context.Context, cmd *replica.Command, busy func(
 			if ahead.First != first {
 				first, since = ahead.First, time.Now()
 			}
-			if left = time.Until(since.Add(askPause)); ahead.Deadline != 0 {
+			if left = time.Until(since.Add(probeDelay)); ahead.Deadline != 0 {
 				left = time.Duration(ahead.Deadline - c.now())
 			}
-			left += time.Duration(ahead.Handles-1) * askStep
-			if ahead.Answer != 0 {
-				left = min(left, time.Duration(ahead.Answer-c.now()))
+			left += time.Duration(ahead.Handles-1) * probeStagger
+			if ahead.RespondAt != 0 {
+				left = min(left, time.Duration(ahead.RespondAt-c.now()))
 			}
 			if left <= 0 {
 				return nil
@@ -107,7 +107,7 @@ const maxAbandoned = 4096
 
 // abandonTurn removes a turn from the wait queue in the background. It retries until the group responds, because the
 // handle's other callers keep all of its turns alive, and an abandoned turn would block the wait queue.
-func (c *collection) leave(turn uint64) {
+func (c *collection) abandonTurn(turn uint64) {
 	t := &c.turns
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -135,15 +135,15 @@ func (c *collection) removeAbandoned() {
 		if overflow {
 			cmds = append(cmds, replica.Command{Turn: replica.NewTurn(0, t.handle)})
 		}
-		if !c.persist(c.life, func(ctx context.Context) error {
+		if !c.retry(c.lifetime, func(ctx context.Context) error {
 			// The group applies a node's commands in order, so the callers' commands are applied before these or never.
 			res, err := c.group.ExecuteMany(ctx, cmds...)
 			if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no wait queue
 				return nil
 			}
 			for i, a := range res.Values {
-				if a.Token != 0 && a.Turn == cmds[i].Turn && t.granted != nil {
-					t.granted(ctx, a.Token)
+				if a.Token != 0 && a.Turn == cmds[i].Turn && t.releaseGrant != nil {
+					t.releaseGrant(ctx, a.Token)
 				}
 			}
 			return err
@@ -167,10 +167,10 @@ func (t *turns) pending() []uint64 {
 }
 
 // retry calls try with backoff until it succeeds. It returns false if ctx is done or the group stops first.
-func (c *collection) persist(ctx context.Context, try func(context.Context) error) bool {
+func (c *collection) retry(ctx context.Context, try func(context.Context) error) bool {
 	policy := backoff.Exponential(10*time.Millisecond, time.Second)
 	for failures := 1; try(ctx) != nil; failures++ {
-		if !c.pause(ctx, policy.Delay(failures, rand.Float64())) {
+		if !c.sleep(ctx, policy.Delay(failures, rand.Float64())) {
 			return false
 		}
 	}

@@ -25,8 +25,8 @@ const pushMargin = 256
 const strictAttempts = 3
 
 // push implements core.
-func (c *collection) push(ctx context.Context, r request, value any) (out Outcome[one], err error) {
-	op, err := c.operation(&r)
+func (c *collection) push(ctx context.Context, r request, value any) (out Outcome[empty], err error) {
+	op, err := c.encodeRequest(&r)
 	if err != nil {
 		return out, err
 	}
@@ -35,26 +35,26 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 		return out, err
 	}
 	if full {
-		return Outcome[one]{Evicted: true}, c.refuse(ErrQueueFull)
+		return Outcome[empty]{Evicted: true}, c.reject(ErrQueueFull)
 	}
-	c.met(a, value)
-	return Outcome[one]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
+	c.decodeResult(a, value)
+	return Outcome[empty]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
 }
 
 // pushAll executes Push and Schedule operations as one command. full reports that nothing was executed because the
 // queue has no ready or delayed row to evict. The result is never nil.
-func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, full bool, version Version, err error) {
+func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *result, full bool, version Version, err error) {
 	if c.txn != nil {
 		a, full, err = c.admit(ctx, ops)
 		return a, full, 0, err
 	}
-	if err := c.declare(ctx); err != nil {
-		c.instance.numbers.wrote(new(wrote), err)
-		return new(wrote), false, 0, err
+	if err := c.ensureDeclared(ctx); err != nil {
+		c.instance.metrics.recordWrite(new(result), err)
+		return new(result), false, 0, err
 	}
-	inFlight := int(c.instance.pushing.Add(int64(len(ops))))
-	defer c.instance.pushing.Add(-int64(len(ops)))
-	if c.within(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
+	inFlight := int(c.instance.pushesInFlight.Add(int64(len(ops))))
+	defer c.instance.pushesInFlight.Add(-int64(len(ops)))
+	if c.txnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
 		var all []replica.Op
 		for _, op := range ops {
 			all = appendPush(all, op)
@@ -70,7 +70,7 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, f
 				tx.txn.writes = nil
 			}
 			if attempts++; attempts > strictAttempts {
-				tx.txn.whole = false
+				tx.txn.readsAll = false
 			}
 			written = len(tx.txn.writes) > 0
 			return err
@@ -81,7 +81,7 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *wrote, f
 			}
 		}
 		if err != nil {
-			return new(wrote), false, 0, err
+			return new(result), false, 0, err
 		}
 		return a, full, version, nil
 	}
@@ -95,20 +95,20 @@ func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
 	for i := range ops {
 		highest, failed = max(highest, ops[i].To), failed || ops[i].MarkedFailed()
 	}
-	c.see(func(m *machine) {
-		needs = failed && m.data.Schema().Bound > 0 || m.data.NeedsAdmission(string(highest), len(ops), others+pushMargin)
+	c.inspect(func(m *stateMachine) {
+		needs = failed && m.data.Schema().Capacity > 0 || m.data.NeedsAdmission(string(highest), len(ops), others+pushMargin)
 	})
 	return needs
 }
 
 // admit executes Push and Schedule operations in the handle's transaction. It never evicts a taken or failed job.
-func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, full bool, err error) {
-	sum = new(wrote)
+func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *result, full bool, err error) {
+	sum = new(result)
 	for _, op := range ops {
 		switch admission, victim := c.txn.copy.data.Admission(string(op.Key), string(op.To), c.now()); {
 		case admission == replica.Displace:
 			if _, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.Delete, Key: replica.Text(victim)})); err != nil {
-				return new(wrote), false, err
+				return new(result), false, err
 			}
 		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.MarkedFailed():
 			sum.Evicted, full = true, full || admission == replica.Full
@@ -117,7 +117,7 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *wrote, f
 		}
 		a, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
 		if err != nil {
-			return new(wrote), false, err
+			return new(result), false, err
 		}
 		a.Added, a.Evicted = a.Added+sum.Added, a.Evicted || sum.Evicted
 		sum = a
@@ -133,9 +133,9 @@ func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
 		return append(ops, op)
 	}
 	return append(ops,
-		replica.Op{Act: replica.Push, Key: op.Key, To: replica.TopRank, Value: op.Value},
+		replica.Op{Act: replica.Push, Key: op.Key, To: replica.TopPriority, Value: op.Value},
 		replica.ClaimOp("", time.Nanosecond, 1),
-		replica.Op{Act: replica.Rank, Key: op.Key, To: op.To},
+		replica.Op{Act: replica.SetPriority, Key: op.Key, To: op.To},
 	)
 }
 
@@ -146,7 +146,7 @@ func (c *collection) awaitFailed(ctx context.Context) {
 		return
 	}
 	var applied int64
-	c.see(func(m *machine) { applied = m.data.At().Time })
-	for c.now() <= applied && ctx.Err() == nil && c.pause(ctx, time.Millisecond) {
+	c.inspect(func(m *stateMachine) { applied = m.data.Applied().Time })
+	for c.now() <= applied && ctx.Err() == nil && c.sleep(ctx, time.Millisecond) {
 	}
 }

@@ -21,27 +21,27 @@ type waiter struct {
 	// turn is the caller's Command.Turn.
 	turn uint64
 	// deps holds the key hashes of the rows that the caller's command depends on. Empty means all rows.
-	wants []uint64
+	deps []uint64
 	// probedAt is the group's time, in Unix nanoseconds, at which a later caller probed this waiter. Zero means that no
 	// probe is outstanding.
-	asked int64
+	probedAt int64
 }
 
 // lastGrant is the latest grant to a caller with a Turn. It is not stored in snapshots, so a restored replica does not
 // know it until the next grant.
-type granted struct{ turn, token uint64 }
+type lastGrant struct{ turn, token uint64 }
 
 // maxTokenFloor limits the token floor that a caller can request, so that a higher token always exists. Tokens are
 // derived from the group's time and stay far below it.
-const tokenMost = 1 << 63
+const maxTokenFloor = 1 << 63
 
 const (
 	// maxWaiters limits the length of the wait queue. Further callers are not queued and retry periodically.
-	lineMost = 4096
+	maxWaiters = 4096
 	// maxDeps limits the keys of a waiter. A waiter with more keys depends on all rows.
-	wantsMost = 16
+	maxDeps = 16
 	// probeTimeout is how long a probed handle has to respond before its waiters are removed; see probeWaiters.
-	silence = int64(400 * time.Millisecond)
+	probeTimeout = int64(400 * time.Millisecond)
 
 	// handleBits is the number of low bits of a Turn that identify the caller's handle.
 	handleBits = 12
@@ -62,8 +62,8 @@ func handleOf(turn uint64) uint64 { return turn & (1<<handleBits - 1) }
 func sameHandle(a, b uint64) bool { return handleOf(a) == handleOf(b) }
 
 // deps returns the rows that a command depends on; see waiter.deps.
-func (c *Command) wants() []uint64 {
-	if c.Since != 0 || len(c.If) > wantsMost {
+func (c *Command) deps() []uint64 {
+	if c.Since != 0 || len(c.If) > maxDeps {
 		return nil
 	}
 	keys := make([]uint64, 0, len(c.If)+1)
@@ -82,15 +82,15 @@ func (c *Command) wants() []uint64 {
 }
 
 // precedes reports whether the waiter must go before a command with the given turn and dependencies.
-func (w *waiter) before(turn uint64, wants []uint64) bool {
+func (w *waiter) precedes(turn uint64, deps []uint64) bool {
 	if turn != 0 && w.turn >= turn {
 		return false
 	}
-	return len(w.wants) == 0 || len(wants) == 0 || slices.ContainsFunc(w.wants, func(k uint64) bool { return slices.Contains(wants, k) })
+	return len(w.deps) == 0 || len(deps) == 0 || slices.ContainsFunc(w.deps, func(k uint64) bool { return slices.Contains(deps, k) })
 }
 
 // WaitStatus describes the waiters ahead of a command. Times are on the group's clock, in Unix nanoseconds.
-type Ahead struct {
+type WaitStatus struct {
 	// First is the turn of the first waiter ahead. Zero means that no waiter is ahead.
 	First uint64
 	// Handles is the number of distinct handles among the waiters ahead.
@@ -100,31 +100,31 @@ type Ahead struct {
 
 	// RespondAt is when the caller must send its command again to answer a probe, so that its handle's waiters stay in
 	// the queue. Zero means that no response is needed. Usually the first waiter has proceeded by then.
-	Answer int64
+	RespondAt int64
 }
 
 // WaitStatus returns the waiters that must go before a command. A command without a Turn goes last.
-func (r *Replica) Before(c *Command) (a Ahead) {
-	if len(r.line) == 0 {
+func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
+	if len(r.waiters) == 0 {
 		return a
 	}
-	wants := c.wants()
+	deps := c.deps()
 	var seen []uint64
-	answers := c.Turn == 0 // set if no response is needed or another caller responds
-	for i := range r.line {
-		w := &r.line[i]
-		if !answers && w.asked != 0 && sameHandle(w.turn, c.Turn) {
-			if answers = true; w.turn == c.Turn {
-				a.Answer = w.asked + silence/2
+	responded := c.Turn == 0 // set if no response is needed or another caller responds
+	for i := range r.waiters {
+		w := &r.waiters[i]
+		if !responded && w.probedAt != 0 && sameHandle(w.turn, c.Turn) {
+			if responded = true; w.turn == c.Turn {
+				a.RespondAt = w.probedAt + probeTimeout/2
 			}
 		}
-		if !w.before(c.Turn, wants) {
+		if !w.precedes(c.Turn, deps) {
 			continue
 		}
 		if a.First == 0 {
 			a.First = w.turn
-			if w.asked != 0 {
-				a.Deadline = w.asked + silence
+			if w.probedAt != 0 {
+				a.Deadline = w.probedAt + probeTimeout
 			}
 		}
 		if !slices.ContainsFunc(seen, func(turn uint64) bool { return sameHandle(turn, w.turn) }) {
@@ -136,111 +136,111 @@ func (r *Replica) Before(c *Command) (a Ahead) {
 }
 
 // executeInTurn executes a command with a Turn, unless another caller must go first.
-func (r *Replica) takeTurn(c *Command) Answer {
+func (r *Replica) executeInTurn(c *Command) Result {
 	if len(c.Do) == 0 {
-		r.leave(c.Turn)
-		if covers(c.Turn, r.granted.turn) {
-			return Answer{Token: r.granted.token, Turn: r.granted.turn}
+		r.removeWaiter(c.Turn)
+		if covers(c.Turn, r.lastGrant.turn) {
+			return Result{Token: r.lastGrant.token, Turn: r.lastGrant.turn}
 		}
-		return Answer{}
+		return Result{}
 	}
-	wants, a := c.wants(), Answer{Problem: Waits}
+	deps, a := c.deps(), Result{Problem: MustWait}
 	grant := len(c.Do) == 1 && c.Do[0].Act == Grant
-	if taken := grant && r.taken(c.Do[0].Key); !taken && !r.heldUp(c.Turn, wants) {
-		if grant && c.Do[0].tokenFloor() < tokenMost {
+	if locked := grant && r.hasRow(c.Do[0].Key); !locked && !r.probeWaiters(c.Turn, deps) {
+		if grant && c.Do[0].tokenFloor() < maxTokenFloor {
 			r.token = max(r.token, c.Do[0].tokenFloor())
 		}
 		a = r.execute(c)
 	}
 	if a.Token != 0 {
-		r.granted = granted{c.Turn, a.Token}
+		r.lastGrant = lastGrant{c.Turn, a.Token}
 	}
 	switch {
 	case a.Problem == None:
-		r.leave(c.Turn)
-	case a.Lost() && (!grant || c.Do[0].waits()):
-		r.enter(waiter{turn: c.Turn, wants: wants})
+		r.removeWaiter(c.Turn)
+	case a.Conflicted() && (!grant || c.Do[0].waits()):
+		r.addWaiter(waiter{turn: c.Turn, deps: deps})
 	}
 	return a
 }
 
-func (r *Replica) taken(key Text) bool {
-	_, taken := r.rows.has(string(key))
-	return taken
+func (r *Replica) hasRow(key Text) bool {
+	_, ok := r.rows.has(string(key))
+	return ok
 }
 
 // probeWaiters reports whether any waiter must go before a command, and probes all such waiters. A handle responds to a
 // probe with any command of one of its waiters. If it does not respond within probeTimeout, its node has probably
 // failed, and all of its waiters are removed. Any number of crashed callers therefore delays the others only once.
-func (r *Replica) heldUp(turn uint64, wants []uint64) bool {
-	var gone map[uint64]bool // handles that timed out
-	held, ask := false, false
-	for i := range r.line {
-		w := &r.line[i]
-		if !w.before(turn, wants) {
+func (r *Replica) probeWaiters(turn uint64, deps []uint64) bool {
+	var timedOut map[uint64]bool // handles that timed out
+	blocked, probe := false, false
+	for i := range r.waiters {
+		w := &r.waiters[i]
+		if !w.precedes(turn, deps) {
 			continue
 		}
-		held, ask = true, ask || w.asked == 0
-		if w.asked != 0 && r.at.Time-w.asked >= silence {
-			if gone == nil {
-				gone = make(map[uint64]bool)
+		blocked, probe = true, probe || w.probedAt == 0
+		if w.probedAt != 0 && r.applied.Time-w.probedAt >= probeTimeout {
+			if timedOut == nil {
+				timedOut = make(map[uint64]bool)
 			}
-			gone[handleOf(w.turn)] = true
+			timedOut[handleOf(w.turn)] = true
 		}
 	}
-	if !ask && gone == nil {
-		return held
+	if !probe && timedOut == nil {
+		return blocked
 	}
-	held = false
-	r.line = slices.DeleteFunc(slices.Clone(r.line), func(w waiter) bool { return gone[handleOf(w.turn)] })
-	for i := range r.line {
-		w := &r.line[i]
-		if !w.before(turn, wants) {
+	blocked = false
+	r.waiters = slices.DeleteFunc(slices.Clone(r.waiters), func(w waiter) bool { return timedOut[handleOf(w.turn)] })
+	for i := range r.waiters {
+		w := &r.waiters[i]
+		if !w.precedes(turn, deps) {
 			continue
 		}
-		if held = true; w.asked == 0 {
-			w.asked = r.at.Time
+		if blocked = true; w.probedAt == 0 {
+			w.probedAt = r.applied.Time
 		}
 	}
-	return held
+	return blocked
 }
 
 // addWaiter adds a caller to the wait queue or updates its entry, and clears the outstanding probes of its handle.
-func (r *Replica) enter(w waiter) {
-	i, found := slices.BinarySearchFunc(r.line, w.turn, func(o waiter, turn uint64) int { return cmp.Compare(o.turn, turn) })
-	line := slices.Clone(r.line) // snapshots share the slice
+func (r *Replica) addWaiter(w waiter) {
+	i, found := slices.BinarySearchFunc(r.waiters, w.turn, func(o waiter, turn uint64) int { return cmp.Compare(o.turn, turn) })
+	waiters := slices.Clone(r.waiters) // snapshots share the slice
 	switch {
 	case found:
-		line[i] = w
-	case len(line) < lineMost:
-		line = slices.Insert(line, i, w)
+		waiters[i] = w
+	case len(waiters) < maxWaiters:
+		waiters = slices.Insert(waiters, i, w)
 	}
-	for i := range line {
-		if sameHandle(line[i].turn, w.turn) {
-			line[i].asked = 0
+	for i := range waiters {
+		if sameHandle(waiters[i].turn, w.turn) {
+			waiters[i].probedAt = 0
 		}
 	}
-	r.line = line
+	r.waiters = waiters
 }
 
 // removeWaiter removes a caller from the wait queue. It clears all outstanding probes, because the next caller needs
 // time to proceed.
-func (r *Replica) leave(turn uint64) {
-	if len(r.line) == 0 {
+func (r *Replica) removeWaiter(turn uint64) {
+	if len(r.waiters) == 0 {
 		return
 	}
-	r.line = slices.DeleteFunc(slices.Clone(r.line), func(w waiter) bool { return covers(turn, w.turn) })
-	for i := range r.line {
-		r.line[i].asked = 0
+	r.waiters = slices.DeleteFunc(slices.Clone(r.waiters), func(w waiter) bool { return covers(turn, w.turn) })
+	for i := range r.waiters {
+		r.waiters[i].probedAt = 0
 	}
 }
 
 // waitQueueFields reads or writes the wait queue.
-func (r *Replica) lineFields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &r.line, lineMost, 3, func(w *waiter, c *wirefmt.Cursor) {
+func (r *Replica) waitQueueFields(c *wirefmt.Cursor) {
+	wirefmt.List(c, &r.waiters, maxWaiters, 3, func(w *waiter, c *wirefmt.Cursor) {
 		wirefmt.Uint(c, &w.turn)
-		moment(c, &w.asked)
-		wirefmt.List(c, &w.wants, wantsMost+1, 1, func(key *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, key) })
+		timeField(c, &w.probedAt)
+		wirefmt.List(c, &w.deps, maxDeps+1, 1, func(key *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, key) })
 	})
-	wirefmt.Ascending(c, r.line, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
+	wirefmt.Ascending(c, r.waiters, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
 }

@@ -12,16 +12,16 @@ import (
 
 // stateMachine is the state machine of a collection's group. It consists of a replica and the indexes of its decoded
 // values.
-type machine struct {
+type stateMachine struct {
 	kind     kind
 	data     *replica.Replica
 	instance *instance
 	indexed  atomic.Pointer[[]*index]
 	// results holds preallocated results; see newResult. Only Apply uses it.
-	results []wrote
+	results []result
 	// resultBatch is the size of the latest allocation of results.
-	made   int
-	tables tables
+	resultBatch int
+	target      queryTarget
 
 	// mu guards frozen, calls of data.Freeze and writes to indexed among concurrent queries.
 	mu     sync.Mutex
@@ -37,7 +37,7 @@ type kind struct {
 	indexed bool
 
 	// keyed, prioritized and valued report whether an element has a key, a priority and a value.
-	keyed, ranked, valued bool
+	keyed, prioritized, valued bool
 }
 
 var (
@@ -47,70 +47,70 @@ var (
 	kindOnce  = kind{name: "once", rows: replica.KindTable, indexed: true, valued: true}
 	kindLock  = kind{name: "lock", rows: replica.KindTable, indexed: true, valued: true}
 	kindVec   = kind{name: "vec", rows: replica.KindList, valued: true}
-	kindQueue = kind{name: "queue", rows: replica.KindQueue, keyed: true, ranked: true, valued: true}
+	kindQueue = kind{name: "queue", rows: replica.KindQueue, keyed: true, prioritized: true, valued: true}
 )
 
-func newMachine(k kind, i *instance) *machine {
-	m := &machine{kind: k, data: replica.New(k.rows), instance: i}
-	m.tables.machine = m
+func newStateMachine(k kind, i *instance) *stateMachine {
+	m := &stateMachine{kind: k, data: replica.New(k.rows), instance: i}
+	m.target.stateMachine = m
 	if k.indexed {
-		m.data.Sink = m.note
+		m.data.Sink = m.updateIndexes
 	}
 	return m
 }
 
 // queryFunc adapts a function to the query interface.
-type look func(*machine)
+type queryFunc func(*stateMachine)
 
-func (f look) answer(t *tables) {
-	m := t.machine.(*machine)
-	m.teach() // a handle may have been opened since the last command
+func (f queryFunc) run(t *queryTarget) {
+	m := t.stateMachine.(*stateMachine)
+	m.publish() // a handle may have been opened since the last command
 	f(m)
 }
 
 // result is the result of a command, with the type that is needed to decode its value.
-type wrote struct {
-	replica.Answer
+type result struct {
+	replica.Result
 	// typ is the type string of Result.Value. It is empty if there is no value.
 	typ string
 }
 
 // Signature implements groups.Machine.
-func (m *machine) Signature() id.ID {
+func (m *stateMachine) Signature() id.ID {
 	return id.ID{}.Derive([]byte("mosaik collection v1"), []byte(m.kind.name))
 }
 
 // Apply implements groups.Machine.
-func (m *machine) Apply(ctx groups.ApplyContext, c replica.Command) *wrote {
-	at := replica.At{Version: uint64(ctx.Index)}
+func (m *stateMachine) Apply(ctx groups.ApplyContext, c replica.Command) *result {
+	at := replica.LogPosition{Version: uint64(ctx.Index)}
 	if !ctx.Time.IsZero() {
 		at.Time = ctx.Time.UnixNano()
 	}
 	m.frozen = nil // lets the garbage collector free replaced rows
 	a := m.data.Apply(at, &c)
-	w := m.room(&a)
-	w.Answer, w.typ = a, m.data.Schema().Type(a.Value.Type)
-	m.teach()
+	w := m.newResult(&a)
+	w.Result, w.typ = a, m.data.Schema().Type(a.Value.Type)
+	m.publish()
 	return w
 }
 
 const (
 	// maxResultBatch is the maximum number of results that are allocated together.
-	resultsMost = 32
+	maxResultBatch = 32
 	// largeResultSize is the value size in bytes from which a result is allocated separately, so that the rest of its
 	// batch does not keep the value alive.
-	resultSize = 4 << 10
+	largeResultSize = 4 << 10
 )
 
 // newResult returns an empty result. Every member creates a result for every command, although only the proposer uses
 // it, so a busy collection allocates results in batches.
-func (m *machine) room(a *replica.Answer) *wrote {
-	if len(a.Value.Data) >= resultSize {
-		return new(wrote)
+func (m *stateMachine) newResult(a *replica.Result) *result {
+	if len(a.Value.Data) >= largeResultSize {
+		return new(result)
 	}
 	if len(m.results) == 0 {
-		m.made = min(2*m.made+1, resultsMost)
-		m.results = make([]wrote, m.made)
+		m.resultBatch = min(2*m.resultBatch+1, maxResultBatch)
+		m.results = make([]result, m.resultBatch)
 	}
 	w := &m.results[0]
 	m.results = m.results[1:]
@@ -118,36 +118,36 @@ func (m *machine) room(a *replica.Answer) *wrote {
 }
 
 // Continue implements groups.Historian.
-func (m *machine) Continue(history string, from []groups.Ancestor) {
+func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	forks := make([]replica.Fork, len(from))
 	for i, a := range from {
 		forks[i] = replica.Fork{History: a.History, Commands: uint64(a.Commands), Lossy: a.Lossy}
 	}
 	m.frozen = nil
-	m.data.Continue(replica.NewHistory(history, forks))
+	m.data.SetHistory(replica.NewHistory(history, forks))
 }
 
 // Query implements groups.Machine.
-func (m *machine) Query(q question) *wrote {
-	q.answer(&m.tables)
+func (m *stateMachine) Query(q query) *result {
+	q.run(&m.target)
 	return nil
 }
 
 // Snapshot implements groups.Snapshotter.
-func (m *machine) Snapshot() (groups.View, error) { return snapshot{m.freeze()}, nil }
+func (m *stateMachine) Snapshot() (groups.View, error) { return snapshot{m.freeze()}, nil }
 
 // freeze returns an immutable copy of the rows. Calls at the same version return the same copy.
-func (m *machine) freeze() *replica.Frozen {
+func (m *stateMachine) freeze() *replica.Frozen {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.frozen == nil || m.frozen.At() != m.data.At() {
+	if m.frozen == nil || m.frozen.Applied() != m.data.Applied() {
 		m.frozen = m.data.Freeze()
 	}
 	return m.frozen
 }
 
 // clone returns a copy of the rows that the caller may modify.
-func (m *machine) clone() *replica.Frozen {
+func (m *stateMachine) clone() *replica.Frozen {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.data.Freeze()
@@ -159,10 +159,10 @@ type snapshot struct{ *replica.Frozen }
 func (snapshot) Release() {}
 
 // Restore implements groups.Snapshotter.
-func (m *machine) Restore(r io.Reader) error {
+func (m *stateMachine) Restore(r io.Reader) error {
 	if err := m.data.Restore(r); err != nil {
 		return err
 	}
-	m.teach()
+	m.publish()
 	return nil
 }

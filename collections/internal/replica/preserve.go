@@ -12,56 +12,56 @@ import (
 // replaces: the value at the same key or index, or a value that the same command removed earlier.
 
 // removedValue is a value that the current command has removed.
-type left struct {
+type removedValue struct {
 	key string // empty in lists
 	Value
 }
 
 // maxRemoved is the number of removed values that a command remembers.
-const removedMost = 64
+const maxRemoved = 64
 
 // preservesFields reports whether the current command may need to preserve unknown fields.
-func (r *Replica) keeps() bool { return r.v3 && len(r.schema.Types) > 1 }
+func (r *Replica) preservesFields() bool { return r.v3 && len(r.schema.Types) > 1 }
 
 // preserveFields returns the value to store when a command replaces old with next. old.Type is zero if there is no
 // previous value.
-func (r *Replica) over(key string, old, now Value) Value {
-	if !r.keeps() || now.Type == 0 {
-		return now
+func (r *Replica) preserveFields(key string, old, next Value) Value {
+	if !r.preservesFields() || next.Type == 0 {
+		return next
 	}
 	if old.Type == 0 {
-		i := slices.IndexFunc(r.removed, func(x left) bool {
-			return x.key == key && (r.kind != KindList || r.schema.equal(x.Value, now))
+		i := slices.IndexFunc(r.removed, func(x removedValue) bool {
+			return x.key == key && (r.kind != KindList || r.schema.equal(x.Value, next))
 		})
 		if i < 0 {
-			return now
+			return next
 		}
 		old = r.removed[i].Value
 		r.removed = slices.Delete(r.removed, i, i+1)
 	}
-	return r.schema.keep(old, now)
+	return r.schema.mergeFields(old, next)
 }
 
 // mergeFields returns next, extended by the fields of old that the type of next cannot hold. The result has a type that
 // can hold all fields. If the schema has no such type, mergeFields returns next unchanged.
-func (s *Schema) keep(old, now Value) Value {
-	was, own := s.Type(old.Type), s.Type(now.Type)
-	if seen := relationOf(was, own); old.Type == now.Type || seen.err != nil || seen.fits(old.Data) {
-		return now
+func (s *Schema) mergeFields(old, next Value) Value {
+	oldType, nextType := s.Type(old.Type), s.Type(next.Type)
+	if conv := conversionOf(oldType, nextType); old.Type == next.Type || conv.err != nil || conv.fits(old.Data) {
+		return next
 	}
 	for i := len(s.Types); i >= 0; i-- {
 		typ := uint16(i)
 		if i == len(s.Types) {
 			typ = old.Type // try the old type first
-		} else if typ++; typ == old.Type || typ == now.Type {
+		} else if typ++; typ == old.Type || typ == next.Type {
 			continue
 		}
-		into, before := relationOf(own, s.Type(typ)), old.Data
-		if into.merge == nil || !into.fits(now.Data) {
+		into, before := conversionOf(nextType, s.Type(typ)), old.Data
+		if into.merge == nil || !into.fits(next.Data) {
 			continue
 		}
 		if typ != old.Type {
-			x := relationOf(was, s.Type(typ))
+			x := conversionOf(oldType, s.Type(typ))
 			if x.err != nil || !x.fits(before) {
 				continue
 			}
@@ -71,16 +71,16 @@ func (s *Schema) keep(old, now Value) Value {
 			}
 			before = string(b)
 		}
-		b, err := into.merge.Append(nil, []byte(now.Data), []byte(before))
-		if err == nil && len(b) <= textMost {
+		b, err := into.merge.Append(nil, []byte(next.Data), []byte(before))
+		if err == nil && len(b) <= maxTextSize {
 			return Value{string(b), typ}
 		}
 	}
-	return now
+	return next
 }
 
 // conversion converts values from one type to another.
-type relation struct {
+type conversion struct {
 	compare *codec.Comparison
 	convert *codec.Converter
 	merge   *codec.Merger // nil if values can be converted but not merged
@@ -88,28 +88,28 @@ type relation struct {
 }
 
 // fits reports whether the target type can hold a value without loss.
-func (r *relation) fits(data string) bool { return r.compare.Check([]byte(data)) == nil }
+func (r *conversion) fits(data string) bool { return r.compare.Check([]byte(data)) == nil }
 
 // conversions caches conversions by pair of types, because building a conversion is slower than using it.
-var relations struct {
+var conversions struct {
 	sync.Mutex
-	of map[[2]string]*relation
+	of map[[2]string]*conversion
 }
 
-const relationsMost = 1024
+const maxConversions = 1024
 
-func relationOf(from, to string) *relation {
-	relations.Lock()
-	defer relations.Unlock()
+func conversionOf(from, to string) *conversion {
+	conversions.Lock()
+	defer conversions.Unlock()
 	pair := [2]string{from, to}
-	if r := relations.of[pair]; r != nil {
+	if r := conversions.of[pair]; r != nil {
 		return r
 	}
-	if relations.of == nil || len(relations.of) == relationsMost {
-		relations.of = make(map[[2]string]*relation)
+	if conversions.of == nil || len(conversions.of) == maxConversions {
+		conversions.of = make(map[[2]string]*conversion)
 	}
-	r := new(relation)
-	relations.of[pair] = r
+	r := new(conversion)
+	conversions.of[pair] = r
 	format, a := SplitType(from)
 	other, b := SplitType(to)
 	if format != other {
@@ -121,7 +121,7 @@ func relationOf(from, to string) *relation {
 	}
 	if r.err == nil {
 		if m, err := codec.Merge(format, a, b); err == nil {
-			m.MaxBytes, r.merge = textMost, m
+			m.MaxBytes, r.merge = maxTextSize, m
 		}
 	}
 	return r

@@ -17,7 +17,7 @@ type Frozen struct {
 // Freeze returns an immutable copy, in constant time. It must not be called concurrently with itself or with
 // Apply.
 func (r *Replica) Freeze() *Frozen {
-	f := &Frozen{Replica{kind: r.kind, at: r.at, begun: r.begun, changed: r.changed, token: r.token, size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, line: r.line}}
+	f := &Frozen{Replica{kind: r.kind, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token, size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, waiters: r.waiters}}
 	f.schema.Types = f.schema.Types[:len(r.schema.Types):len(r.schema.Types)]
 	return f
 }
@@ -30,19 +30,19 @@ func (r *Replica) creations() iter.Seq[Change] {
 		switch rows := r.rows.(type) {
 		case *Table:
 			for r := range rows.Range("", "") {
-				if !yield(Change{What: WasPut, Key: r.Key, New: r.Value, Expires: r.Expires}) {
+				if !yield(Change{Kind: ChangePut, Key: r.Key, New: r.Value, Expires: r.Expires}) {
 					return
 				}
 			}
 		case *Queue:
 			for r := range rows.Ascend() {
-				if !yield(Change{What: WasPut, Key: r.Key, Rank: r.Rank, New: r.Value}) {
+				if !yield(Change{Kind: ChangePut, Key: r.Key, Priority: r.Priority, New: r.Value}) {
 					return
 				}
 			}
 		case *List:
 			for i, v := range rows.All() {
-				if !yield(Change{What: WasInserted, At: i, New: v}) {
+				if !yield(Change{Kind: ChangeInserted, Index: i, New: v}) {
 					return
 				}
 			}
@@ -53,9 +53,9 @@ func (r *Replica) creations() iter.Seq[Change] {
 // Versions of the snapshot format. A snapshot uses the lowest version that can represent it, so that earlier releases
 // can read it.
 const (
-	stateV1 uint8 = 1
-	stateV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
-	stateV3 uint8 = 3 // adds the quota after the wait queue
+	snapshotV1 uint8 = 1
+	snapshotV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
+	snapshotV3 uint8 = 3 // adds the quota after the wait queue
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -65,9 +65,9 @@ func (f *Frozen) WriteTo(to io.Writer) (int64, error) { return wirefmt.Write(to,
 func (r *Replica) Restore(from io.Reader) error {
 	err := wirefmt.Read(from, r)
 	if errors.Is(err, wirefmt.ErrMalformed) {
-		return errDamaged
+		return errCorrupt
 	}
-	r.changes.floor = r.at.Version
+	r.changes.floor = r.applied.Version
 	for c := range r.creations() {
 		r.account(&c)
 	}
@@ -76,43 +76,43 @@ func (r *Replica) Restore(from io.Reader) error {
 
 // Fields implements [wirefmt.Message]. It defines the snapshot format.
 func (r *Replica) Fields(c *wirefmt.Cursor) {
-	version, kind := stateV1, r.kind
-	if q, ok := r.rows.(*Queue); ok && q.jobs.count > 0 || len(r.line) > 0 {
-		version = stateV2
+	version, kind := snapshotV1, r.kind
+	if q, ok := r.rows.(*Queue); ok && q.jobs.count > 0 || len(r.waiters) > 0 {
+		version = snapshotV2
 	}
 	if r.quota != 0 {
-		version = stateV3
+		version = snapshotV3
 	}
 	wirefmt.Uint(c, &version)
-	if wirefmt.Uint(c, &kind); version < stateV1 || version > stateV3 || kind != r.kind {
+	if wirefmt.Uint(c, &kind); version < snapshotV1 || version > snapshotV3 || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)
 	}
-	wirefmt.Uint(c, &r.at.Version)
-	moment(c, &r.at.Time)
-	moment(c, &r.begun)
+	wirefmt.Uint(c, &r.applied.Version)
+	timeField(c, &r.applied.Time)
+	timeField(c, &r.createdAt)
 	wirefmt.Uint(c, &r.changed)
 	wirefmt.Uint(c, &r.token)
 	r.schema.fields(c)
-	if r.rows.fields(c); version == stateV1 {
+	if r.rows.fields(c); version == snapshotV1 {
 		return
 	}
 	if q, ok := r.rows.(*Queue); ok {
 		q.jobFields(c)
 	}
-	if r.lineFields(c); version >= stateV3 {
+	if r.waitQueueFields(c); version >= snapshotV3 {
 		wirefmt.Int(c, &r.quota, math.MaxInt64)
 	}
 }
 
 // timeField reads or writes a time on the group's clock, which may be zero.
-func moment(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
+func timeField(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 
 // maxTextSize is the maximum length of a key or a value, in bytes. A command cannot hold more.
-const textMost = 2 << 20
+const maxTextSize = 2 << 20
 
 func (v *Value) fields(c *wirefmt.Cursor) {
-	if wirefmt.Uint(c, &v.Type); v.Type > typesMost {
+	if wirefmt.Uint(c, &v.Type); v.Type > maxTypes {
 		c.Fail("invalid type index %d", v.Type)
 	}
-	c.Text(&v.Data, textMost)
+	c.Text(&v.Data, maxTextSize)
 }

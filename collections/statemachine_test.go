@@ -12,7 +12,7 @@ import (
 
 // What a loop has read is not kept when the loop is over and the collection has changed.
 func TestFrozenIsNotKept(t *testing.T) {
-	m := newMachine(kindMap, new(instance))
+	m := newStateMachine(kindMap, new(instance))
 	read := weak.Make(m.freeze())
 	m.Apply(groups.ApplyContext{Index: 1}, replica.Command{})
 	if runtime.GC(); read.Value() != nil {
@@ -25,8 +25,8 @@ func TestFrozenIsNotKept(t *testing.T) {
 func TestTokenOfAnotherHistory(t *testing.T) {
 	own := new(instance)
 	grant := replica.Command{Do: []replica.Op{{Act: replica.Grant, Value: "x"}}}
-	newMachine(kindLock, own).Apply(groups.ApplyContext{Index: 1, Time: time.Unix(1000, 0)}, grant)
-	newMachine(kindLock, own).Apply(groups.ApplyContext{Index: 1, Time: time.Unix(10, 0)}, grant)
+	newStateMachine(kindLock, own).Apply(groups.ApplyContext{Index: 1, Time: time.Unix(1000, 0)}, grant)
+	newStateMachine(kindLock, own).Apply(groups.ApplyContext{Index: 1, Time: time.Unix(10, 0)}, grant)
 	if got := own.token.Load(); got != 1000*1e9 {
 		t.Errorf("the highest token is %d", got)
 	}

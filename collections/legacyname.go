@@ -10,7 +10,7 @@ import (
 
 // warnLegacyName logs a warning if a v0.2 node has a separate collection with the same name. v0.2 does not normalize
 // names and secrets, so it can derive a different group id from them.
-func tellFormer(net *mosaik.Network, group id.ID, name string, logger *slog.Logger) {
+func warnLegacyName(net *mosaik.Network, group id.ID, name string, logger *slog.Logger) {
 	for p := range net.Discovery().Catalog().Peers() {
 		for _, g := range p.Groups() {
 			if g != group && input.Text(p.NameOf(g)) == name {

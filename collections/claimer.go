@@ -18,7 +18,7 @@ import (
 
 // claimer claims jobs for the Take calls that are waiting on a handle, in FIFO order. A single goroutine serves all
 // waiting calls, so the workers of one handle do not compete with each other.
-type taker struct {
+type claimer struct {
 	c      *collection
 	worker string // name of the node
 	logger *slog.Logger
@@ -26,62 +26,62 @@ type taker struct {
 	warned sync.Once       // see warnUnreadable
 
 	// claimCtx is canceled to stop claiming jobs, before the lifetime of the collection is.
-	open context.Context
-	stop context.CancelFunc
+	claimCtx context.Context
+	stop     context.CancelFunc
 	// unregister removes the shutdown hook.
-	parted func()
-	left   sync.Once
+	unregister   func()
+	shutdownOnce sync.Once
 
 	// mu guards waiting, serving, held, handlers and closed.
 	mu      sync.Mutex
-	waiting []*claim
+	waiting []*claimRequest
 	// serving reports whether the serve goroutine is running.
 	serving bool
 	// held contains the jobs that this handle holds, by claim token.
 	held map[uint64]replica.JobRef
 	// handlers holds the cancel function of each running Work handler.
-	running map[*job]func()
-	closed  bool
+	handlers map[*job]func()
+	closed   bool
 	// wg tracks the serve goroutine and the goroutines that settle jobs.
-	work sync.WaitGroup
+	wg sync.WaitGroup
 }
 
-func newTaker(net *mosaik.Network, c *collection) *taker {
-	t := &taker{
+func newClaimer(net *mosaik.Network, c *collection) *claimer {
+	t := &claimer{
 		c: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
-		held: make(map[uint64]replica.JobRef), running: make(map[*job]func()),
+		held: make(map[uint64]replica.JobRef), handlers: make(map[*job]func()),
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}
-	t.open, t.stop = context.WithCancel(c.life)
-	t.parted = c.service.onDeparture(t.depart)
+	t.claimCtx, t.stop = context.WithCancel(c.lifetime)
+	t.unregister = c.service.onShutdown(t.shutdown)
 	return t
 }
 
 // claimRequest is a waiting call of Take.
-type claim struct {
+type claimRequest struct {
 	ctx context.Context
 	op  replica.Op
 	// response is unbuffered, so that a job that the caller does not receive can be released.
-	answer chan taken
+	response chan claimResponse
 }
 
 // claimResponse is the response to a claimRequest.
-type taken struct {
-	wrote
+type claimResponse struct {
+	result
 	// sentAt is the reading of the claimer's clock before the command was sent. The lease is measured from it.
-	asked time.Duration
-	err   error
+	sentAt time.Duration
+	err    error
 }
 
-func (r *taken) ref() replica.JobRef { return replica.JobRef{Key: r.Key, Token: r.Token} }
+func (r *claimResponse) ref() replica.JobRef { return replica.JobRef{Key: r.Key, Token: r.Token} }
 
 const (
 	// maxClaimBatch is the maximum number of claims that are proposed together.
-	takeMost = 256
+	maxClaimBatch = 256
 	// settleTimeout limits how long the node tries to settle a job. Afterwards the lease is left to expire.
-	settleTime = 5 * time.Second
+	settleTimeout = 5 * time.Second
 	// contentionDelay is the step of the linear backoff after other nodes have claimed the jobs first.
-	lossPause = time.Millisecond
+	contentionDelay = time.Millisecond
 
 	// A job that this program cannot decode is delayed while the program claims the jobs behind it. The delay grows
 	// with the number of such jobs, so that the first job is not ready again before the last job has been skipped.
@@ -90,51 +90,51 @@ const (
 )
 
 // claim waits for a job. It returns immediately if ctx is done.
-func (t *taker) take(ctx context.Context, op replica.Op) (taken, error) {
+func (t *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, error) {
 	if ctx.Err() != nil {
-		return taken{}, refused(context.Cause(ctx))
+		return claimResponse{}, notApplied(context.Cause(ctx))
 	}
-	m := &claim{ctx, op, make(chan taken)}
+	req := &claimRequest{ctx, op, make(chan claimResponse)}
 	t.mu.Lock()
 	if t.closed {
 		t.mu.Unlock()
-		return taken{}, refused(ErrClosed)
+		return claimResponse{}, notApplied(ErrClosed)
 	}
-	t.waiting = append(t.waiting, m)
+	t.waiting = append(t.waiting, req)
 	if !t.serving {
 		t.serving = true
-		t.work.Go(t.serve)
+		t.wg.Go(t.serve)
 	}
 	t.mu.Unlock()
 	select {
-	case a := <-m.answer:
+	case a := <-req.response:
 		return a, a.err
 	case <-ctx.Done():
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.waiting = slices.DeleteFunc(t.waiting, func(w *claim) bool { return w == m })
-		return taken{}, refused(context.Cause(ctx))
+		t.waiting = slices.DeleteFunc(t.waiting, func(w *claimRequest) bool { return w == req })
+		return claimResponse{}, notApplied(context.Cause(ctx))
 	}
 }
 
 // serve claims jobs until no call is waiting.
-func (t *taker) serve() {
+func (t *claimer) serve() {
 	losses := 0
 	for {
-		if t.open.Err() != nil {
-			t.fail(ErrClosed)
+		if t.claimCtx.Err() != nil {
+			t.failWaiting(ErrClosed)
 			return
 		}
 		committed := t.c.group.When().Committed()
 		n, next := t.available()
-		batch, more := t.next(n)
+		batch, more := t.nextBatch(n)
 		if !more {
 			return
 		}
 		if len(batch) == 0 {
 			losses = 0
-			if err := t.await(committed, next); err != nil {
-				t.fail(err)
+			if err := t.awaitJobs(committed, next); err != nil {
+				t.failWaiting(err)
 				return
 			}
 			continue
@@ -144,18 +144,18 @@ func (t *taker) serve() {
 			continue
 		}
 		losses = min(losses+1, 16)
-		t.c.pause(t.open, rand.N(time.Duration(losses)*lossPause)+1)
+		t.c.sleep(t.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
 	}
 }
 
 // available returns how many waiting calls can get a job now, and the group's time at which the next job becomes ready.
 // That time is zero if no job is due.
-func (t *taker) available() (n int, next int64) {
+func (t *claimer) available() (n int, next int64) {
 	t.mu.Lock()
-	limit := min(max(len(t.waiting), 1), takeMost)
+	limit := min(max(len(t.waiting), 1), maxClaimBatch)
 	t.mu.Unlock()
 	now, unreadable := t.c.now(), false
-	t.c.see(func(m *machine) { n, next, unreadable = m.data.Takeable(now, t.c.types.digest(), limit) })
+	t.c.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, t.c.types.digest(), limit) })
 	if unreadable {
 		t.warnUnreadable()
 	}
@@ -163,14 +163,14 @@ func (t *taker) available() (n int, next int64) {
 }
 
 // warnUnreadable logs once that the queue has jobs that this program cannot decode.
-func (t *taker) warnUnreadable() {
+func (t *claimer) warnUnreadable() {
 	t.warned.Do(func() {
 		t.logger.Warn("this program cannot decode some jobs and leaves them to other workers; compare the value types in the queue's status")
 	})
 }
 
 // nextBatch dequeues up to n waiting calls. It returns false if no call is waiting, and serve must then exit.
-func (t *taker) next(n int) ([]*claim, bool) {
+func (t *claimer) nextBatch(n int) ([]*claimRequest, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.waiting) == 0 {
@@ -184,15 +184,15 @@ func (t *taker) next(n int) ([]*claim, bool) {
 }
 
 // awaitJobs waits until the queue changes or the group's time reaches next.
-func (t *taker) await(committed groups.Watch, next int64) error {
-	ctx := t.open
+func (t *claimer) awaitJobs(committed groups.Watch, next int64) error {
+	ctx := t.claimCtx
 	if next != 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(time.Duration(next-t.c.now()), 0)+lossPause)
+		ctx, cancel = context.WithTimeout(ctx, max(time.Duration(next-t.c.now()), 0)+contentionDelay)
 		defer cancel()
 	}
 	_, err := committed.Changed(ctx)
-	if ctx.Err() != nil && t.open.Err() == nil {
+	if ctx.Err() != nil && t.claimCtx.Err() == nil {
 		return nil
 	}
 	return err
@@ -200,36 +200,36 @@ func (t *taker) await(committed groups.Watch, next int64) error {
 
 // serveBatch tries to claim a job for each call. It returns the number of calls that received a job or an error, and
 // queues the others again.
-func (t *taker) serveBatch(batch []*claim) (served int) {
-	answers, err := t.execute(len(batch), func(i int) replica.Command { return t.c.command(batch[i].op) })
+func (t *claimer) serveBatch(batch []*claimRequest) (served int) {
+	responses, err := t.execute(len(batch), func(i int) replica.Command { return t.c.command(batch[i].op) })
 	switch {
 	case err == nil:
-	case t.open.Err() != nil:
-		err = refused(ErrClosed)
+	case t.claimCtx.Err() != nil:
+		err = notApplied(ErrClosed)
 	case errors.Is(err, groups.ErrOffline), errors.Is(err, groups.ErrOverloaded), errors.Is(err, ErrOutcomeUnknown):
 		err = nil // Take keeps waiting
 	}
-	var again []*claim
+	var requeue []*claimRequest
 	blocked := false
-	for i, m := range batch {
-		a := taken{err: err}
-		if answers != nil {
-			a = answers[i]
+	for i, req := range batch {
+		a := claimResponse{err: err}
+		if responses != nil {
+			a = responses[i]
 		}
 		if a.err == nil && !a.OK {
-			blocked = blocked || a.Problem == replica.Unfit
-			again = append(again, m)
+			blocked = blocked || a.Problem == replica.Undecodable
+			requeue = append(requeue, req)
 			continue
 		}
-		if a.OK && t.open.Err() != nil { // shutdown releases the job
-			a = taken{err: refused(ErrClosed)}
+		if a.OK && t.claimCtx.Err() != nil { // shutdown releases the job
+			a = claimResponse{err: notApplied(ErrClosed)}
 		}
 		served++
 		select {
-		case m.answer <- a:
-		case <-m.ctx.Done():
+		case req.response <- a:
+		case <-req.ctx.Done():
 			if a.OK {
-				t.giveBack(a.ref(), 0)
+				t.releaseUntried(a.ref(), 0)
 			}
 		}
 	}
@@ -238,33 +238,33 @@ func (t *taker) serveBatch(batch []*claim) (served int) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	again = slices.DeleteFunc(again, func(m *claim) bool { return m.ctx.Err() != nil })
-	t.waiting = append(again, t.waiting...)
+	requeue = slices.DeleteFunc(requeue, func(req *claimRequest) bool { return req.ctx.Err() != nil })
+	t.waiting = append(requeue, t.waiting...)
 	return served
 }
 
 // skipUnreadable delays the jobs at the front of the queue that this program cannot decode. They use no attempt.
-func (t *taker) skipUnreadable() {
+func (t *claimer) skipUnreadable() {
 	t.warnUnreadable()
 	digest, n := t.c.types.digest(), 0
-	t.c.see(func(m *machine) { n = m.data.Blocking(digest) })
+	t.c.inspect(func(m *stateMachine) { n = m.data.Blocking(digest) })
 	if n == 0 {
 		return
 	}
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
-	take := replica.NewCommand(0, replica.ClaimOp(t.worker, settleTime, 0))
-	answers, _ := t.execute(min(n, takeMost), func(int) replica.Command { return take })
-	for _, a := range answers {
+	claim := replica.NewCommand(0, replica.ClaimOp(t.worker, settleTimeout, 0))
+	responses, _ := t.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
+	for _, a := range responses {
 		if !a.OK {
 			break
 		}
 		delay := skipDelay + time.Duration(n)*skipDelayPerJob
-		t.c.see(func(m *machine) {
+		t.c.inspect(func(m *stateMachine) {
 			if m.data.Readable(a.Value, digest) { // another worker claimed an unreadable job first
 				delay = 0
 			}
 		})
-		t.giveBack(a.ref(), delay)
+		t.releaseUntried(a.ref(), delay)
 	}
 }
 
@@ -273,50 +273,50 @@ func (t *taker) skipUnreadable() {
 //
 // The handles of a node execute claims one at a time. Therefore, every job that the node has claimed since these
 // commands were sent was claimed by them.
-func (t *taker) execute(n int, command func(i int) replica.Command) ([]taken, error) {
+func (t *claimer) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
 	select {
-	case t.c.instance.taking <- struct{}{}:
-		defer func() { <-t.c.instance.taking }()
-	case <-t.open.Done():
-		return nil, refused(ErrClosed)
+	case t.c.instance.claimSem <- struct{}{}:
+		defer func() { <-t.c.instance.claimSem }()
+	case <-t.claimCtx.Done():
+		return nil, notApplied(ErrClosed)
 	}
 	cmds := make([]replica.Command, n)
 	for {
-		if err := t.c.declare(t.c.life); err != nil {
+		if err := t.c.ensureDeclared(t.c.lifetime); err != nil {
 			return nil, err
 		}
 		for i := range cmds {
 			cmds[i] = command(i)
 		}
-		var before replica.At
-		t.c.see(func(m *machine) { before = m.data.At() })
-		asked, _ := t.clock.Read()
-		res, err := t.c.group.ExecuteMany(t.c.life, cmds...)
+		var before replica.LogPosition
+		t.c.inspect(func(m *stateMachine) { before = m.data.Applied() })
+		sentAt, _ := t.clock.Read()
+		res, err := t.c.group.ExecuteMany(t.c.lifetime, cmds...)
 		if errors.Is(err, ErrOutcomeUnknown) {
-			t.reclaim(before)
+			t.releaseOrphans(before)
 		}
 		if err != nil {
 			return nil, err
 		}
 		if res.Values[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
-			t.c.ready.Store(false)
+			t.c.declared.Store(false)
 			continue
 		}
-		answers := make([]taken, n)
+		responses := make([]claimResponse, n)
 		for i, r := range res.Values {
-			if answers[i] = (taken{wrote: *r, asked: asked}); r.OK {
-				t.hold(answers[i].ref())
+			if responses[i] = (claimResponse{result: *r, sentAt: sentAt}); r.OK {
+				t.track(responses[i].ref())
 			}
 		}
-		return answers, nil
+		return responses, nil
 	}
 }
 
 // releaseOrphans releases the jobs that this node claimed after a log position without receiving the response. It waits
 // until the group is reachable.
-func (t *taker) reclaim(since replica.At) {
+func (t *claimer) releaseOrphans(since replica.LogPosition) {
 	// The group applies a node's commands in order, so the claims are applied before this command or never.
-	if !t.c.persist(t.c.life, func(ctx context.Context) error {
+	if !t.c.retry(t.c.lifetime, func(ctx context.Context) error {
 		_, err := t.c.group.Execute(ctx, replica.Command{})
 		return err
 	}) {
@@ -326,9 +326,9 @@ func (t *taker) reclaim(since replica.At) {
 	if f == nil {
 		return
 	}
-	for token, key := range f.Queue().TakenSince(t.worker, since) {
-		if ref := (replica.JobRef{Key: key, Token: token}); t.hold(ref) {
-			t.giveBack(ref, 0)
+	for token, key := range f.Queue().ClaimedSince(t.worker, since) {
+		if ref := (replica.JobRef{Key: key, Token: token}); t.track(ref) {
+			t.releaseUntried(ref, 0)
 		}
 	}
 }
@@ -336,15 +336,15 @@ func (t *taker) reclaim(since replica.At) {
 // releaseUntried releases a held job that no worker has received. The job becomes ready after delay, and the attempt
 // does not count. The release is retried in the background until the group responds or the handle is closed, in which
 // case shutdown releases the job.
-func (t *taker) giveBack(ref replica.JobRef, delay time.Duration) {
+func (t *claimer) releaseUntried(ref replica.JobRef, delay time.Duration) {
 	op := replica.ReleaseUntriedOp(ref, delay)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		return
 	}
-	t.work.Go(func() {
-		t.c.persist(t.open, func(ctx context.Context) error {
+	t.wg.Go(func() {
+		t.c.retry(t.claimCtx, func(ctx context.Context) error {
 			if err := t.send(ctx, op); !errors.Is(err, ErrLost) {
 				return err
 			}
@@ -355,42 +355,42 @@ func (t *taker) giveBack(ref replica.JobRef, delay time.Duration) {
 
 // cancelOnClose registers cancel to be called by shutdown before it releases the job. A nil cancel unregisters the
 // function. cancelOnClose returns false if the handle is already closed.
-func (t *taker) cancelOnClose(j *job, cancel func()) bool {
+func (t *claimer) cancelOnClose(j *job, cancel func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if cancel == nil || t.closed {
-		delete(t.running, j)
+		delete(t.handlers, j)
 	} else {
-		t.running[j] = cancel
+		t.handlers[j] = cancel
 	}
 	return !t.closed
 }
 
 // failWaiting fails all waiting calls, because the handle is closed or the group has stopped on this node.
-func (t *taker) fail(err error) {
-	if t.open.Err() != nil {
+func (t *claimer) failWaiting(err error) {
+	if t.claimCtx.Err() != nil {
 		err = ErrClosed
 	}
 	t.mu.Lock()
 	waiting := t.waiting
 	t.waiting, t.serving = nil, false
 	t.mu.Unlock()
-	for _, m := range waiting {
+	for _, req := range waiting {
 		select {
-		case m.answer <- taken{err: refused(err)}:
-		case <-m.ctx.Done():
+		case req.response <- claimResponse{err: notApplied(err)}:
+		case <-req.ctx.Done():
 		}
 	}
 }
 
-func (t *taker) drop(token uint64) {
+func (t *claimer) untrack(token uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.held, token)
 }
 
 // track records that the handle holds a job. It reports whether the job was not yet tracked.
-func (t *taker) hold(ref replica.JobRef) bool {
+func (t *claimer) track(ref replica.JobRef) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, known := t.held[ref.Token]
@@ -399,25 +399,25 @@ func (t *taker) hold(ref replica.JobRef) bool {
 }
 
 // future is the pending result of a background command that settles a job or releases a lock.
-type settled struct {
+type future struct {
 	done chan struct{} // closed when err is set
 	err  error
 }
 
 // settle sends a command that completes or releases a job. The command continues for up to settleTimeout after the
 // caller stops waiting, so that a canceled worker still reports the outcome of its job.
-func (t *taker) end(op replica.Op) *settled {
-	s := &settled{done: make(chan struct{})}
+func (t *claimer) settle(op replica.Op) *future {
+	s := &future{done: make(chan struct{})}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
-		s.err = refused(ErrClosed)
+		s.err = notApplied(ErrClosed)
 		close(s.done)
 		return s
 	}
-	t.work.Go(func() {
+	t.wg.Go(func() {
 		defer close(s.done)
-		ctx, cancel := context.WithTimeout(context.Background(), settleTime)
+		ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 		defer cancel()
 		s.err = t.send(ctx, op)
 	})
@@ -426,34 +426,34 @@ func (t *taker) end(op replica.Op) *settled {
 
 // send executes an operation on a job of this handle. It fails with [ErrLost] if another worker holds the job or the
 // job no longer exists.
-func (t *taker) send(ctx context.Context, op replica.Op) error {
+func (t *claimer) send(ctx context.Context, op replica.Op) error {
 	a, _, err := t.c.apply(ctx, t.c.command(op))
 	if err != nil {
 		return err
 	}
 	if op.Act != replica.Extend || !a.OK {
-		t.drop(op.ClaimToken())
+		t.untrack(op.ClaimToken())
 	}
 	if !a.OK {
-		return refused(ErrLost)
+		return notApplied(ErrLost)
 	}
 	return nil
 }
 
 // shutdown stops claiming jobs and releases the jobs that the handle holds.
-func (t *taker) depart(ctx context.Context) {
-	t.left.Do(func() {
+func (t *claimer) shutdown(ctx context.Context) {
+	t.shutdownOnce.Do(func() {
 		t.mu.Lock()
 		t.closed = true
 		t.stop()
-		for _, cancel := range t.running {
+		for _, cancel := range t.handlers {
 			cancel()
 		}
 		t.mu.Unlock()
 		idle := make(chan struct{})
 		if !t.c.background(func() {
 			defer close(idle)
-			t.work.Wait()
+			t.wg.Wait()
 		}) {
 			close(idle)
 		}
@@ -477,11 +477,11 @@ func (t *taker) depart(ctx context.Context) {
 }
 
 // close shuts down the claimer and waits for its goroutines.
-func (t *taker) close() {
-	t.parted()
-	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
+func (t *claimer) close() {
+	t.unregister()
+	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	t.depart(ctx)
+	t.shutdown(ctx)
 	t.c.cancel()
-	t.work.Wait()
+	t.wg.Wait()
 }

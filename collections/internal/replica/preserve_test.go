@@ -25,13 +25,13 @@ type versions struct {
 
 func digestOf[V any]() (RowType, codec.Codec[V]) {
 	c := codec.Must(codec.For[V]())
-	return RowType{Value: TypeText(c.Name(), codec.Description(c))}, c
+	return RowType{Value: TypeString(c.Name(), codec.Description(c))}, c
 }
 
 // declares has a program with a version declare it.
 func declares[V any](v versions) {
 	typ, _ := digestOf[V]()
-	if a := v.Apply(At{Version: v.At().Version + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(typ.Value)}}}); a.Problem != None {
+	if a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(typ.Value)}}}); a.Problem != None {
 		v.Fatalf("%T is not declared: %d", *new(V), a.Problem)
 	}
 }
@@ -44,12 +44,12 @@ func writes[V any](v versions, x V, ops ...Op) {
 		v.Fatal(err)
 	}
 	for i := range ops {
-		if ops[i].Act.writes() || ops[i].Act == Edit {
+		if ops[i].Act.overwrites() || ops[i].Act == Edit {
 			ops[i].Value = Text(text)
 		}
 	}
 	cmd := NewCommand(typ.Digest(), ops...)
-	if a := v.Apply(At{Version: v.At().Version + 1}, &cmd); a.Problem != None {
+	if a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &cmd); a.Problem != None {
 		v.Fatalf("%+v: problem %d", x, a.Problem)
 	}
 }
@@ -86,7 +86,7 @@ func TestOtherVersionsFieldsStay(t *testing.T) {
 		{"Delete and Put", KindTable, Op{Act: Put}, []Op{{Act: Delete}, {Act: Put}}},
 		{"Replace", KindList, Op{Act: Insert}, []Op{{Act: Replace}}},
 		{"Push", KindQueue, Op{Act: Push}, []Op{{Act: Push}}},
-		{"Revalue", KindQueue, Op{Act: Push}, []Op{{Act: Revalue}}},
+		{"Revalue", KindQueue, Op{Act: Push}, []Op{{Act: SetValue}}},
 		{"Delete and Push", KindQueue, Op{Act: Push}, []Op{{Act: Delete}, {Act: Push, To: "later"}}},
 	} {
 		t.Run(test.what, func(t *testing.T) {
@@ -148,13 +148,13 @@ func TestMovedElementsKeepFields(t *testing.T) {
 func TestOlderCommands(t *testing.T) {
 	t.Parallel()
 	cmd := NewCommand(1, Op{Act: Put}, Op{Act: Edit, Key: "k", TTL: 7})
-	old, ok := cmd.Older()
+	old, ok := cmd.Downgrade()
 	if !ok || old.V3 || old.Do[1].Act != Put || old.Do[1].TTL != 7 || cmd.Do[1].Act != Edit {
 		t.Errorf("%+v becomes %+v, %v", cmd, old, ok)
 	}
-	if cmd = NewCommand(1, Op{Act: Take}); !cmd.V3 {
+	if cmd = NewCommand(1, Op{Act: Claim}); !cmd.V3 {
 		t.Error("a Take needs version 3")
-	} else if _, ok := cmd.Older(); ok {
+	} else if _, ok := cmd.Downgrade(); ok {
 		t.Error("version 2 has no Take")
 	}
 	v := versions{t, New(KindTable)}
@@ -162,20 +162,20 @@ func TestOlderCommands(t *testing.T) {
 	declares[second](v)
 	writes(v, second{1, 2, 3}, Op{Act: Put})
 	typ, _ := digestOf[first]()
-	v.Apply(At{Version: 9}, &Command{Type: typ.Digest(), Do: []Op{{Act: Put, Value: "\x04\x05"}}})
+	v.Apply(LogPosition{Version: 9}, &Command{Type: typ.Digest(), Do: []Op{{Act: Put, Value: "\x04\x05"}}})
 	if got := v.reads(); got != "{4 5 0 0}" {
 		t.Errorf("a command of version 2 leaves %s", got)
 	}
 }
 
 // writesText executes operations that write a text as it is, as a program with a faulty codec would.
-func writesText[V any](v versions, text string, ops ...Op) Answer {
+func writesText[V any](v versions, text string, ops ...Op) Result {
 	typ, _ := digestOf[V]()
 	for i := range ops {
 		ops[i].Value = Text(text)
 	}
 	cmd := NewCommand(typ.Digest(), ops...)
-	return v.Apply(At{Version: v.At().Version + 1}, &cmd)
+	return v.Apply(LogPosition{Version: v.Applied().Version + 1}, &cmd)
 }
 
 // A value that is none does no harm when another version replaces it.
@@ -240,7 +240,7 @@ func TestConditionOnLongerType(t *testing.T) {
 	writesText[wide](v, string(text), Op{Act: Put})
 	typ, _ := digestOf[narrow]()
 	seven := Text("\x07")
-	a := v.Apply(At{Version: v.At().Version + 1}, &Command{Type: typ.Digest(), If: []Check{{Value: &seven}}, Do: []Op{{Act: Delete}}})
+	a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Type: typ.Digest(), If: []Check{{Value: &seven}}, Do: []Op{{Act: Delete}}})
 	if a.Problem != None || v.Len() != 0 {
 		t.Errorf("problem %d, and %d rows are left", a.Problem, v.Len())
 	}

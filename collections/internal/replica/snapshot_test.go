@@ -17,7 +17,7 @@ func states() map[string]*Replica {
 	const now = 1_700_000_000_000_000_000
 	all := make(map[string]*Replica)
 	do := func(r *Replica, typ uint64, ops ...Op) {
-		r.Apply(At{r.at.Version + 1, now + int64(r.at.Version)}, &Command{Type: typ, V3: true, Do: ops})
+		r.Apply(LogPosition{r.applied.Version + 1, now + int64(r.applied.Version)}, &Command{Type: typ, V3: true, Do: ops})
 	}
 	for name, kind := range map[string]Kind{"table": KindTable, "list": KindList, "queue": KindQueue, "jobs": KindQueue, "line": KindTable} {
 		r, typ := declared(kind, 300)
@@ -29,18 +29,18 @@ func states() map[string]*Replica {
 		all[name] = r
 	}
 	jobs, typ := all["jobs"], RowType{Key: "string", Value: "postcard/1 string"}.Digest()
-	do(jobs, typ, Op{Act: Take, To: "worker", At: 7, TTL: 1e9})
+	do(jobs, typ, Op{Act: Claim, To: "worker", At: 7, TTL: 1e9})
 	do(jobs, typ, Op{Act: Schedule, Key: "later", To: "p", Value: "v", TTL: 1e9})
 	line := all["line"]
 	grant := Command{Type: typ, Turn: NewTurn(1, 2), V3: true, Do: []Op{{Act: Grant, Key: "lock", Value: "me"}}}
-	line.Apply(At{line.at.Version + 1, now + 100}, &grant)
+	line.Apply(LogPosition{line.applied.Version + 1, now + 100}, &grant)
 	for turn := range uint64(2) {
 		grant.Turn = NewTurn(10+turn, 4)
-		line.Apply(At{line.at.Version + 1, now + 101}, &grant)
+		line.Apply(LogPosition{line.applied.Version + 1, now + 101}, &grant)
 	}
 	do(line, typ, Op{Act: Delete, Key: "lock"})
 	grant.Turn = NewTurn(20, 6)
-	line.Apply(At{line.at.Version + 1, now + 102}, &grant) // the first in line holds it up
+	line.Apply(LogPosition{line.applied.Version + 1, now + 102}, &grant) // the first in line holds it up
 	return all
 }
 
@@ -94,7 +94,7 @@ func largeStates() map[string]*Replica {
 		for i := range uint64(200_000) {
 			key := Text(fmt.Sprintf("key %08d", i*7919%200_000))
 			op := map[Kind]Op{KindTable: {Act: Put, Key: key, Value: value}, KindList: {Act: Insert, At: Last, Value: value}, KindQueue: {Act: Push, Key: key, To: key[8:], Value: value}}[kind]
-			r.Apply(At{i + 2, int64(i)}, &Command{Type: typ, Do: []Op{op}})
+			r.Apply(LogPosition{i + 2, int64(i)}, &Command{Type: typ, Do: []Op{op}})
 		}
 		all[name] = r
 	}

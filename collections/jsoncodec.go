@@ -7,17 +7,17 @@ import (
 )
 
 // jsonCodec adapts a codec for json.RawMessage to [JSON].
-type jsonText struct{ codec.Codec[json.RawMessage] }
+type jsonCodec struct{ codec.Codec[json.RawMessage] }
 
 // String returns the description. It implements fmt.Stringer for codec.Description.
-func (c jsonText) String() string { return codec.Description(c.Codec) }
+func (c jsonCodec) String() string { return codec.Description(c.Codec) }
 
-func (c jsonText) Append(dst []byte, v *JSON) ([]byte, error) {
+func (c jsonCodec) Append(dst []byte, v *JSON) ([]byte, error) {
 	raw := json.RawMessage(*v)
 	return c.Codec.Append(dst, &raw)
 }
 
-func (c jsonText) Decode(src []byte, v *JSON) error {
+func (c jsonCodec) Decode(src []byte, v *JSON) error {
 	var raw json.RawMessage
 	err := c.Codec.Decode(src, &raw)
 	*v = JSON(raw)
@@ -25,7 +25,7 @@ func (c jsonText) Decode(src []byte, v *JSON) error {
 }
 
 // Resolve implements codec.Resolver. A decoded value has the fields that it was written with.
-func (c jsonText) Resolve(description string) (codec.Decoder[JSON], error) {
+func (c jsonCodec) Resolve(description string) (codec.Decoder[JSON], error) {
 	d, err := codec.JSON(c.Name(), description)
-	return jsonText{d}, err
+	return jsonCodec{d}, err
 }

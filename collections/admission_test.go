@@ -203,12 +203,12 @@ func TestOverfullListKeepsElements(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if got, note := values(v), v.Status().Note; !slices.Equal(got, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}) || !strings.Contains(note, "not enforced") {
+		if got, note := indexMap(v), v.Status().Note; !slices.Equal(got, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}) || !strings.Contains(note, "not enforced") {
 			t.Errorf("the list has %v, and the note %q", got, note)
 		}
 		done[int](t)(v.Truncate(ctx, 3))
 		done[int](t)(v.PushBack(ctx, 9))
-		if got, note := values(v), v.Status().Note; !slices.Equal(got, []int{1, 2, 9}) || note != "" {
+		if got, note := indexMap(v), v.Status().Note; !slices.Equal(got, []int{1, 2, 9}) || note != "" {
 			t.Errorf("after Truncate the list has %v, and the note %q", got, note)
 		}
 	})

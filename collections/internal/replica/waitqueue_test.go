@@ -20,7 +20,7 @@ func newCallers(t *testing.T) *callers {
 	return &callers{t, r, typ, 1}
 }
 
-func (c *callers) apply(ms int, cmd Command) Answer {
+func (c *callers) apply(ms int, cmd Command) Result {
 	c.v++
 	cmd.Type = c.typ
 	before := text(c.t, c.r)
@@ -28,7 +28,7 @@ func (c *callers) apply(ms int, cmd Command) Answer {
 	if err := again.Restore(strings.NewReader(before)); err != nil {
 		c.t.Fatal(err)
 	}
-	at := At{c.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
+	at := LogPosition{c.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
 	a := c.r.Apply(at, &cmd)
 	if b := again.Apply(at, &cmd); a != b || text(c.t, c.r) != text(c.t, again) {
 		c.t.Fatalf("a copy answers %+v, not %+v, or has another state then", b, a)
@@ -49,7 +49,7 @@ var release = Command{Do: []Op{{Act: Delete}}}
 
 func (c *callers) wants(ms int, cmd Command, effect bool) {
 	c.t.Helper()
-	if a := c.apply(ms, cmd); a.Lost() == effect {
+	if a := c.apply(ms, cmd); a.Conflicted() == effect {
 		c.t.Errorf("at %d ms, turn %#x: %+v", ms, cmd.Turn, a)
 	}
 }
@@ -68,8 +68,8 @@ func TestTurns(t *testing.T) {
 	s.wants(1, swap(three, "other", "1", "2"), true)
 	s.wants(2, swap(one, "k", "1", "3"), true)
 	s.wants(3, swap(two, "k", "3", "4"), true)
-	if len(s.r.line) != 0 {
-		t.Errorf("in line: %v", s.r.line)
+	if len(s.r.waiters) != 0 {
+		t.Errorf("in line: %v", s.r.waiters)
 	}
 	s.wants(4, swap(0, "k", "4", "5"), true)
 }
@@ -99,8 +99,8 @@ func TestLockLine(t *testing.T) {
 	s.wants(50_503, now, true)
 	now.Turn = three
 	s.wants(50_504, now, false)
-	if len(s.r.line) != 0 {
-		t.Errorf("who does not wait is in line: %v", s.r.line)
+	if len(s.r.waiters) != 0 {
+		t.Errorf("who does not wait is in line: %v", s.r.waiters)
 	}
 }
 
@@ -115,16 +115,16 @@ func TestDeadHandles(t *testing.T) {
 	alive, last := acquire(NewTurn(10, 3+2*8)), acquire(NewTurn(100, 101))
 	s.apply(1000, release)
 	s.wants(1001, last, false)
-	if a := s.r.Before(&alive); a.Answer == 0 || a.Answer >= a.Deadline || a.Handles != 8 {
+	if a := s.r.WaitStatus(&alive); a.RespondAt == 0 || a.RespondAt >= a.Deadline || a.Handles != 8 {
 		t.Errorf("a caller that is there sees %+v", a)
 	}
 	s.wants(1200, alive, false)
-	if a := s.r.Before(&alive); a.Answer != 0 {
+	if a := s.r.WaitStatus(&alive); a.RespondAt != 0 {
 		t.Errorf("after its answer it sees %+v", a)
 	}
 	s.wants(1402, last, false)
-	if len(s.r.line) != 2 {
-		t.Errorf("in line: %v", s.r.line)
+	if len(s.r.waiters) != 2 {
+		t.Errorf("in line: %v", s.r.waiters)
 	}
 	s.wants(1403, alive, true)
 	s.apply(1404, release)
@@ -135,16 +135,16 @@ func TestDeadHandles(t *testing.T) {
 func TestLongLine(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindTable, 0)
-	apply := func(cmd Command) Answer {
+	apply := func(cmd Command) Result {
 		cmd.Type = typ
-		return r.Apply(At{r.at.Version + 1, int64(time.Second)}, &cmd)
+		return r.Apply(LogPosition{r.applied.Version + 1, int64(time.Second)}, &cmd)
 	}
 	apply(acquire(1))
-	for i := range uint64(lineMost + 5) {
+	for i := range uint64(maxWaiters + 5) {
 		apply(acquire(NewTurn(i+1, i)))
 	}
-	if len(r.line) != lineMost {
-		t.Fatal(len(r.line))
+	if len(r.waiters) != maxWaiters {
+		t.Fatal(len(r.waiters))
 	}
 	var state strings.Builder
 	if _, err := r.Freeze().WriteTo(&state); err != nil {

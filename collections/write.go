@@ -13,12 +13,12 @@ import (
 
 // frozen returns an immutable copy of the collection, or nil if the handle is closed.
 func (c *collection) frozen() (f *replica.Frozen) {
-	c.see(func(m *machine) { f = m.freeze() })
+	c.inspect(func(m *stateMachine) { f = m.freeze() })
 	return f
 }
 
 // notApplied wraps err with [ErrNotApplied], for a write that was not sent. It returns nil if err is nil.
-func refused(err error) error {
+func notApplied(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -26,39 +26,39 @@ func refused(err error) error {
 }
 
 // reject is like notApplied, and also aborts the handle's transaction.
-func (c *collection) refuse(err error) error {
+func (c *collection) reject(err error) error {
 	if err != nil && c.txn != nil {
 		c.txn.fail(err)
 	}
-	return refused(err)
+	return notApplied(err)
 }
 
 // encodeKey returns the ordered encoding of a key, or an empty string if key is nil.
-func (c *collection) keyed(key any) (replica.Text, error) {
-	k, err := c.types.keyText(key)
-	return replica.Text(k), c.refuse(err)
+func (c *collection) encodeKey(key any) (replica.Text, error) {
+	k, err := c.types.encodeKey(key)
+	return replica.Text(k), c.reject(err)
 }
 
 // encodeValue returns the encoding of a value.
-func (c *collection) valued(value any) (replica.Text, error) {
-	v, err := c.types.valueText(value)
-	return replica.Text(v), c.refuse(err)
+func (c *collection) encodeValue(value any) (replica.Text, error) {
+	v, err := c.types.encodeValue(value)
+	return replica.Text(v), c.reject(err)
 }
 
 // encodeRequest converts a request to an operation.
-func (c *collection) operation(r *request) (op replica.Op, err error) {
+func (c *collection) encodeRequest(r *request) (op replica.Op, err error) {
 	switch r.act {
 	case replica.Insert, replica.Replace, replica.Remove, replica.Truncate:
-		op = replica.ListOp(r.act, r.at, "")
+		op = replica.ListOp(r.act, r.index, "")
 	case replica.Swap:
-		op = replica.SwapOp(r.at, r.with)
+		op = replica.SwapOp(r.index, r.otherIndex)
 	default:
 		op = replica.Op{Act: r.act, TTL: r.ttl}
 	}
-	k, v, err := c.types.texts(r.key, r.value)
-	op.Key, op.Value, err = replica.Text(k), replica.Text(v), c.refuse(err)
-	if err == nil && r.rank != nil {
-		op.To, err = c.ranked(r.rank)
+	k, v, err := c.types.encode(r.key, r.value)
+	op.Key, op.Value, err = replica.Text(k), replica.Text(v), c.reject(err)
+	if err == nil && r.priority != nil {
+		op.To, err = c.encodePriority(r.priority)
 	}
 	return op, err
 }
@@ -71,7 +71,7 @@ func (c *collection) command(ops ...replica.Op) replica.Command {
 
 // write implements core.
 func (c *collection) write(ctx context.Context, r request, value any) (ok bool, version Version, err error) {
-	op, err := c.operation(&r)
+	op, err := c.encodeRequest(&r)
 	if err != nil {
 		return false, 0, err
 	}
@@ -79,34 +79,34 @@ func (c *collection) write(ctx context.Context, r request, value any) (ok bool, 
 		return c.add(ctx, op, value)
 	}
 	a, version, err := c.apply(ctx, c.command(op))
-	c.met(a, value)
+	c.decodeResult(a, value)
 	return a.OK, version, err
 }
 
 // decodeResult decodes the value of a result into v, unless v is nil. It leaves the zero value if the result has no
 // decodable value.
-func (c *collection) met(a *wrote, v any) {
+func (c *collection) decodeResult(a *result, v any) {
 	if v != nil {
-		_ = c.types.valueAs(a.typ, a.Value.Data, v)
+		_ = c.types.decodeValue(a.typ, a.Value.Data, v)
 	}
 }
 
 // writeIf implements core.
 func (c *collection) writeIf(ctx context.Context, old any, r request, value any) (ok bool, version Version, err error) {
-	op, err := c.operation(&r)
+	op, err := c.encodeRequest(&r)
 	if err != nil {
 		return false, 0, err
 	}
 	check := replica.Check{Key: op.Key}
 	if old != nil {
-		was, err := c.valued(old)
+		was, err := c.encodeValue(old)
 		if err != nil {
 			return false, 0, err
 		}
 		check.Value = &was
 	}
 	if op.Act == replica.Edit {
-		op.TTL = c.expiry(op.Key)
+		op.TTL = c.remainingTTL(op.Key)
 	}
 	cmd := c.command(op)
 	cmd.If = []replica.Check{check}
@@ -117,8 +117,8 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 			return false, 0, err
 		case a.Problem == replica.None:
 			return true, version, nil
-		case !c.sameAs(a, check.Value):
-			c.met(a, value)
+		case !c.adjustExpected(a, check.Value):
+			c.decodeResult(a, value)
 			return false, version, nil
 		}
 	}
@@ -126,11 +126,11 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 
 // adjustExpected handles a check that failed only because the stored value was written with another version of the
 // type. It then sets expected to the encoding that the replica compares with, and returns true.
-func (c *collection) sameAs(a *wrote, expected *replica.Text) bool {
+func (c *collection) adjustExpected(a *result, expected *replica.Text) bool {
 	if !a.OK || expected == nil || !c.types.equals(a.typ, a.Value.Data, string(*expected)) {
 		return false
 	}
-	text, err := c.types.seen(a.typ, a.Value.Data)
+	text, err := c.types.checkValue(a.typ, a.Value.Data)
 	if err != nil || text == *expected {
 		return false
 	}
@@ -139,8 +139,8 @@ func (c *collection) sameAs(a *wrote, expected *replica.Text) bool {
 }
 
 // remainingTTL returns the TTL for an Edit of a row in nanoseconds, or zero if the row does not expire.
-func (c *collection) expiry(key replica.Text) (ttl int64) {
-	c.see(func(m *machine) {
+func (c *collection) remainingTTL(key replica.Text) (ttl int64) {
+	c.inspect(func(m *stateMachine) {
 		if row, _ := m.data.Table().Get(string(key)); row.Expires != 0 {
 			ttl = max(row.Expires-c.now(), 1)
 		}
@@ -150,15 +150,15 @@ func (c *collection) expiry(key replica.Text) (ttl int64) {
 
 // count implements core.
 func (c *collection) count(ctx context.Context, r request) (Outcome[int], error) {
-	op, err := c.operation(&r)
+	op, err := c.encodeRequest(&r)
 	if err != nil {
 		return Outcome[int]{}, err
 	}
 	a, version, err := c.apply(ctx, c.command(op))
-	return counted(a.Count, version), err
+	return countOutcome(a.Count, version), err
 }
 
-func counted(n int, version Version) Outcome[int] {
+func countOutcome(n int, version Version) Outcome[int] {
 	return Outcome[int]{Value: n, OK: n > 0, Version: version}
 }
 
@@ -166,44 +166,44 @@ const (
 	// batchSize is the maximum size of the operations in one command, in bytes. A larger operation is sent alone.
 	batchSize = 256 << 10
 	// opOverhead is an upper bound on the encoded size of an operation without its strings, in bytes.
-	opSize = 64
+	opOverhead = 64
 )
 
 // writeMany implements core. If a request cannot be encoded, nothing is written.
 func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
 	var ops []replica.Op
 	for r := range all {
-		op, err := c.operation(&r)
+		op, err := c.encodeRequest(&r)
 		if err != nil {
 			return Outcome[int]{}, err
 		}
 		ops = append(ops, op)
 	}
-	return c.batches(ctx, ops)
+	return c.writeBatches(ctx, ops)
 }
 
 // writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
 // (for deletes) or added (otherwise). If an operation is too large for a command, nothing is written.
-func (c *collection) batches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
+func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
 	for i := range ops {
-		if ops[i].Size()+opSize > groups.MaxCallBytes {
-			return Outcome[int]{}, refused(groups.ErrTooLarge)
+		if ops[i].Size()+opOverhead > groups.MaxCallBytes {
+			return Outcome[int]{}, notApplied(groups.ErrTooLarge)
 		}
 	}
 	version, sum, evicted := c.version(), 0, false
 	var err error
 	for len(ops) > 0 {
 		n, size := 0, 0
-		for n < len(ops) && (n == 0 || size+ops[n].Size()+opSize <= batchSize) {
-			size += ops[n].Size() + opSize
+		for n < len(ops) && (n == 0 || size+ops[n].Size()+opOverhead <= batchSize) {
+			size += ops[n].Size() + opOverhead
 			n++
 		}
-		var a *wrote
+		var a *result
 		var v Version
 		if act := ops[0].Act; act == replica.Push || act == replica.Schedule {
 			var full bool
 			if a, full, v, err = c.pushAll(ctx, ops[:n]); full && err == nil {
-				evicted, err = true, c.refuse(ErrQueueFull)
+				evicted, err = true, c.reject(ErrQueueFull)
 			}
 		} else {
 			a, v, err = c.apply(ctx, c.command(ops[:n]...))
@@ -218,7 +218,7 @@ func (c *collection) batches(ctx context.Context, ops []replica.Op) (Outcome[int
 		}
 		version, ops, evicted = v, ops[n:], evicted || a.Evicted
 	}
-	out := counted(sum, version)
+	out := countOutcome(sum, version)
 	out.Evicted = evicted
 	return out, err
 }

@@ -13,7 +13,7 @@ import (
 // job is the untyped part of a [Job]: a queue entry that this process has claimed. A worker settles a job by completing
 // it (Done) or by releasing it (Return).
 type job struct {
-	of core
+	coll core
 	// row is the entry at the time of the claim.
 	row     *row
 	attempt int
@@ -23,18 +23,18 @@ type job struct {
 
 	// extendSem serializes calls of Extend, because concurrent responses would not show which extension was applied
 	// last.
-	extending chan struct{}
+	extendSem chan struct{}
 
 	// mu guards the following fields.
 	mu sync.Mutex
 	// deadline is the reading of the claimer's clock until which no other worker can claim the job.
-	until time.Duration
+	deadline time.Duration
 	// shortened is closed and replaced when deadline decreases.
 	shortened chan struct{}
 	// settlement is the result of the command that settles the job, and settleAct is its action. settlement is nil
 	// until such a command is sent, and again after it has failed with an error other than ErrLost.
-	ended *settled
-	act   replica.Action
+	settlement *future
+	settleAct  replica.Action
 }
 
 const (
@@ -42,38 +42,38 @@ const (
 	maxLease = 100 * 365 * 24 * time.Hour // longer leases are capped, so that the deadline cannot overflow
 )
 
-var errTaking = errors.New("a job cannot be taken within a transaction")
+var errClaimInTxn = errors.New("a job cannot be taken within a transaction")
 
 // claim implements core.
-func (c *collection) take(ctx context.Context, lease time.Duration) (*job, error) {
-	if c.txn != nil || c.within(ctx) != nil {
-		return nil, c.refuse(errTaking)
+func (c *collection) claim(ctx context.Context, lease time.Duration) (*job, error) {
+	if c.txn != nil || c.txnOf(ctx) != nil {
+		return nil, c.reject(errClaimInTxn)
 	}
 	if err := checkLease(lease); err != nil {
 		return nil, err
 	}
 	lease = min(lease, maxLease)
 	for {
-		a, err := c.taker.take(ctx, replica.ClaimOp(c.taker.worker, lease, c.attempts))
+		a, err := c.claimer.claim(ctx, replica.ClaimOp(c.claimer.worker, lease, c.maxAttempts))
 		if err != nil {
 			return nil, err
 		}
 		j := &job{
-			of: c, row: c.answered(&a.wrote), attempt: a.Count, token: a.Token, lease: lease,
-			extending: make(chan struct{}, 1), until: leaseEnd(a.asked, lease), shortened: make(chan struct{}),
+			coll: c, row: c.resultRow(&a.result), attempt: a.Count, token: a.Token, lease: lease,
+			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(a.sentAt, lease), shortened: make(chan struct{}),
 		}
-		if j.confirm(ctx) == nil {
+		if j.ensureLease(ctx) == nil {
 			return j, nil
 		}
-		c.taker.giveBack(a.ref(), 0)
+		c.claimer.releaseUntried(a.ref(), 0)
 	}
 }
 
 // ensureLease renews the lease if the claim's response arrived so late that less than half of the lease remains. If a
 // renewal is also that slow, ensureLease doubles the lease.
-func (j *job) confirm(ctx context.Context) error {
+func (j *job) ensureLease(ctx context.Context) error {
 	for renewed := false; ; renewed = true {
-		if left, _ := j.left(); left >= j.lease/2 {
+		if left, _ := j.remaining(); left >= j.lease/2 {
 			return nil
 		}
 		if renewed {
@@ -90,25 +90,25 @@ const undecodableDelay = 10 * time.Second
 
 // skip releases a job that this program cannot decode. The attempt does not count.
 func (j *job) skip() {
-	t := j.taker()
+	t := j.claimer()
 	t.warnUnreadable()
-	t.giveBack(j.ref(), undecodableDelay)
+	t.releaseUntried(j.ref(), undecodableDelay)
 }
 
-func (j *job) taker() *taker { return j.of.(*collection).taker }
+func (j *job) claimer() *claimer { return j.coll.(*collection).claimer }
 
 // remaining returns how long the job stays exclusive to this worker, and a channel that is closed if Extend shortens
 // that time.
-func (j *job) left() (time.Duration, <-chan struct{}) {
+func (j *job) remaining() (time.Duration, <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	now, _ := j.taker().clock.Read()
-	return max(j.until-now, 0), j.shortened
+	now, _ := j.claimer().clock.Read()
+	return max(j.deadline-now, 0), j.shortened
 }
 
 func checkLease(lease time.Duration) error {
 	if lease < minLease {
-		return refused(fmt.Errorf("a lease of %v is shorter than %v", lease, minLease))
+		return notApplied(fmt.Errorf("a lease of %v is shorter than %v", lease, minLease))
 	}
 	return nil
 }
@@ -126,19 +126,19 @@ func (j *job) Attempt() int { return j.attempt }
 // If ctx is the context of a transaction on the queue, Done becomes part of the transaction: the job is completed if
 // and only if the transaction commits.
 func (j *job) Done(ctx context.Context) error {
-	return j.end(ctx, replica.CompleteOp(j.ref()))
+	return j.settle(ctx, replica.CompleteOp(j.ref()))
 }
 
 // Return releases the job. It becomes ready again after the delay, or immediately if the delay is zero, and keeps its
 // position among the jobs of its priority. A job that has reached [MaxAttempts] moves to the failed (dead-letter) state
 // instead. Return reports the same errors as Done.
 func (j *job) Return(ctx context.Context, after time.Duration) error {
-	return j.end(ctx, replica.ReleaseOp(j.ref(), max(after, 0)))
+	return j.settle(ctx, replica.ReleaseOp(j.ref(), max(after, 0)))
 }
 
 // releaseUntried releases the job without counting the attempt.
-func (j *job) giveBack(ctx context.Context) error {
-	return j.end(ctx, replica.ReleaseUntriedOp(j.ref(), 0))
+func (j *job) releaseUntried(ctx context.Context) error {
+	return j.settle(ctx, replica.ReleaseUntriedOp(j.ref(), 0))
 }
 
 // Extend makes the lease expire after the given duration from now, unless it is extended again. If the error wraps
@@ -148,26 +148,26 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	select {
-	case j.extending <- struct{}{}:
-		defer func() { <-j.extending }()
+	case j.extendSem <- struct{}{}:
+		defer func() { <-j.extendSem }()
 	case <-ctx.Done():
-		return refused(context.Cause(ctx))
+		return notApplied(context.Cause(ctx))
 	}
 	lease = min(lease, maxLease)
-	asked, _ := j.taker().clock.Read()
-	until := leaseEnd(asked, lease)
+	sentAt, _ := j.claimer().clock.Read()
+	until := leaseDeadline(sentAt, lease)
 	j.mu.Lock()
-	if until < j.until { // the command may be applied even if its response is lost
+	if until < j.deadline { // the command may be applied even if its response is lost
 		close(j.shortened)
-		j.until, j.shortened = until, make(chan struct{})
+		j.deadline, j.shortened = until, make(chan struct{})
 	}
 	j.mu.Unlock()
-	if err := j.taker().send(ctx, replica.ExtendOp(j.ref(), lease)); err != nil {
+	if err := j.claimer().send(ctx, replica.ExtendOp(j.ref(), lease)); err != nil {
 		return err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.until = until
+	j.deadline = until
 	return nil
 }
 
@@ -175,75 +175,75 @@ func (j *job) ref() replica.JobRef { return replica.JobRef{Key: j.row.key, Token
 
 // settle sends the command that completes or releases the job and waits for its result. Repeated calls share one
 // command.
-func (j *job) end(ctx context.Context, op replica.Op) error {
-	c := j.of.(*collection)
-	if t := c.within(ctx); t != nil {
-		return c.endWithin(t, j, op)
+func (j *job) settle(ctx context.Context, op replica.Op) error {
+	c := j.coll.(*collection)
+	if t := c.txnOf(ctx); t != nil {
+		return c.settleInTxn(t, j, op)
 	}
 	j.mu.Lock()
-	if j.ended == nil {
-		j.ended, j.act = c.taker.end(op), op.Act
+	if j.settlement == nil {
+		j.settlement, j.settleAct = c.claimer.settle(op), op.Act
 	}
-	ended, same := j.ended, j.act == op.Act
+	settlement, same := j.settlement, j.settleAct == op.Act
 	j.mu.Unlock()
 	if !same {
-		return refused(errors.New("cannot call both Done and Return on a job"))
+		return notApplied(errors.New("cannot call both Done and Return on a job"))
 	}
 	select {
-	case <-ended.done:
+	case <-settlement.done:
 	default:
 		select {
-		case <-ended.done:
+		case <-settlement.done:
 		case <-ctx.Done():
 			return fmt.Errorf("collections: %w: %w", ErrOutcomeUnknown, context.Cause(ctx))
 		}
 	}
-	if ended.err != nil && !errors.Is(ended.err, ErrLost) { // allow a retry
+	if settlement.err != nil && !errors.Is(settlement.err, ErrLost) { // allow a retry
 		j.mu.Lock()
-		if j.ended == ended {
-			j.ended = nil
+		if j.settlement == settlement {
+			j.settlement = nil
 		}
 		j.mu.Unlock()
 	}
-	return ended.err
+	return settlement.err
 }
 
 // settleInTxn settles a job as part of a transaction.
-func (c *collection) endWithin(t *txn, j *job, op replica.Op) error {
+func (c *collection) settleInTxn(t *txn, j *job, op replica.Op) error {
 	cmd := c.command(op)
 	a, err := t.apply(&cmd, c.now())
 	if err == nil && !a.OK {
 		t.fail(ErrLost)
-		err = refused(ErrLost)
+		err = notApplied(ErrLost)
 	}
-	t.ended = append(t.ended, func() {
-		s := &settled{done: make(chan struct{})}
+	t.onCommit = append(t.onCommit, func() {
+		s := &future{done: make(chan struct{})}
 		close(s.done)
 		j.mu.Lock()
-		j.ended, j.act = s, op.Act
+		j.settlement, j.settleAct = s, op.Act
 		j.mu.Unlock()
-		c.taker.drop(j.token)
+		c.claimer.untrack(j.token)
 	})
 	return err
 }
 
 // settleStarted reports whether Done or Return has been called.
-func (j *job) isEnded() bool {
+func (j *job) settleStarted() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.ended != nil
+	return j.settlement != nil
 }
 
 // settleStatus reports whether a Done or Return is in flight, and whether such a call has succeeded.
-func (j *job) ending() (inFlight, succeeded bool) {
+func (j *job) settleStatus() (inFlight, succeeded bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.ended == nil {
+	if j.settlement == nil {
 		return false, false
 	}
 	select {
-	case <-j.ended.done:
-		return false, j.ended.err == nil
+	case <-j.settlement.done:
+		return false, j.settlement.err == nil
 	default:
 		return true, false
 	}
