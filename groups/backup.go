@@ -12,17 +12,18 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// ErrBadBackup reports input that is damaged, truncated or not a backup. Nothing of it was used.
+// ErrBadBackup indicates that the input is corrupt, truncated or not a backup. No part of the input was used.
 var ErrBadBackup = backup.ErrFormat
 
-// Backup writes the state of the group to w and returns the index of the last command that it includes. It
-// includes every command that was acknowledged on any member before the call. The group accepts commands in
-// the meantime. The machine must be a [Snapshotter].
+// Backup writes the state of the group to w and returns the index of the last command in the backup. The backup
+// includes every command that was acknowledged on any member before the call. The group keeps accepting commands during
+// the backup. The state machine must be a [Snapshotter].
 //
-// Any member can write a backup, also an observer. It asks the leader for the current index, as a [Strong]
-// query does, and fails like one. If Backup fails or ctx ends, readers of backups reject what was written.
+// Any member, including an observer, can write a backup. Backup gets the current index from the leader as a [Strong]
+// query does, and can fail with the same errors. If Backup fails or ctx is done, the partial output is rejected when it
+// is read.
 //
-// [StartFrom] starts a group from a backup. A backup has the state alone: no members, votes or keys.
+// [StartFrom] bootstraps a group from a backup. A backup contains only the state, not the members, votes or keys.
 func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	const op = "groups: backup"
 	if err := g.usable(ctx); err != nil {
@@ -41,13 +42,13 @@ func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error)
 	return index, nil
 }
 
-// Backup writes the state of a group of the instance, as [Group.Backup] does. It is for host.Service.
+// Backup lets host.Service back up g without a handle. It behaves like [Group.Backup].
 func (i *instance[C, Q, R]) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
 	_, err := (&Group[C, Q, R]{instance: i, host: g, done: make(chan struct{}), gone: make(chan struct{})}).Backup(ctx, w)
 	return err
 }
 
-// writeBackup writes a backup of a view and releases the view.
+// writeBackup writes view to w in the backup format and releases the view.
 func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, view View, index Index, name id.ID, w io.Writer) error {
 	defer func() { _ = contain(view.Release) }()
 	s := g.State()
@@ -64,7 +65,7 @@ func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, 
 	return err
 }
 
-// view returns a view of the state that includes all commands acknowledged before the call.
+// currentView returns a view of the state that includes all commands acknowledged before the call.
 func (g *Group[C, Q, R]) view(ctx context.Context, op string) (view View, index Index, err error) {
 	for {
 		resets := g.machine.since()
@@ -74,7 +75,7 @@ func (g *Group[C, Q, R]) view(ctx context.Context, op string) (view View, index 
 		current := false
 		var failed error
 		err := g.host.Between(ctx, func() {
-			if current = g.machine.since() == resets; current { // otherwise the member was reset and must ask again
+			if current = g.machine.since() == resets; current { // retry if the member was reset
 				index = g.machine.index
 				view, failed = g.machine.View()
 			}
@@ -83,9 +84,9 @@ func (g *Group[C, Q, R]) view(ctx context.Context, op string) (view View, index 
 		case err != nil:
 			return nil, 0, g.busy(op, err)
 		case failed != nil:
-			return nil, 0, fmt.Errorf("%s: the machine's Snapshot: %w", op, failed)
+			return nil, 0, fmt.Errorf("%s: the state machine's Snapshot: %w", op, failed)
 		case current && view == nil:
-			return nil, 0, fmt.Errorf("%s: the machine's Snapshot returned no view", op)
+			return nil, 0, fmt.Errorf("%s: the state machine's Snapshot returned no view", op)
 		case current:
 			return view, index, nil
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// amountsOf returns the amounts that a backup of a diary has.
+// amountsOf returns the amounts in a backup of a snapCounter.
 func amountsOf(t testing.TB, b []byte) (out []int64) {
 	t.Helper()
 	r, err := backup.NewReader(bytes.NewReader(b))
@@ -38,8 +38,8 @@ func amountsOf(t testing.TB, b []byte) (out []int64) {
 	return out
 }
 
-// Backups that are made on all members, while all take commands, are the state after exactly as many commands as they
-// say, and contain each command that was acknowledged before.
+// Under load, a backup from any member holds the state at exactly the index that it reports, and includes every command
+// acknowledged before the call.
 func TestBackupUnderLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			for n := range int64(4) {
 				wg.Go(func() {
 					for amount := n; ctx.Err() == nil; amount += 100 {
-						time.Sleep(time.Millisecond) // or virtual time might never go on
+						time.Sleep(time.Millisecond) // lets virtual time advance
 						if r, err := g.ExecuteMany(ctx, amount, int64(i)); err == nil {
 							mu.Lock()
 							acked = max(acked, r.Range.Last)
@@ -84,7 +84,7 @@ func TestBackupUnderLoad(t *testing.T) {
 				t.Fatal(err)
 			}
 			if index < before {
-				t.Errorf("a backup of %d commands, and %d were acknowledged before", index, before)
+				t.Errorf("backup has %d commands, want at least the %d acknowledged ones", index, before)
 			}
 			all = append(all, made{index, out.Bytes()})
 		}
@@ -101,7 +101,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		}
 		for _, b := range all {
 			if !slices.Equal(amountsOf(t, b.data), history[:b.index]) {
-				t.Errorf("the backup of %d commands has another state", b.index)
+				t.Errorf("the backup of %d commands has the wrong state", b.index)
 			}
 		}
 		if faults.views.Load() != faults.released.Load() {
@@ -110,7 +110,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	})
 }
 
-// failingWriter takes some bytes, then fails.
+// failingWriter accepts a number of bytes and then fails.
 type failingWriter struct{ left int }
 
 var errFull = errors.New("no space left")
@@ -140,7 +140,7 @@ func TestBackupFails(t *testing.T) {
 		}
 		faults.noView.Store(true)
 		if _, err := g.Backup(t.Context(), io.Discard); err == nil {
-			t.Error("a machine that gives no view was backed up")
+			t.Error("Backup succeeded although Snapshot failed")
 		}
 		if _, err := join(t, net.Node(0), groups.RandomKey()).Backup(t.Context(), io.Discard); !errors.Is(err, groups.ErrNotSnapshotter) {
 			t.Errorf("no Snapshotter: %v", err)

@@ -23,20 +23,20 @@ import (
 // BackupInfo describes a backup.
 type BackupInfo struct {
 	Group     id.ID
-	Name      string // what the program called the group; empty if not known
-	Signature id.ID  // signature of the machine; zero if not known
-	History   string // short name, as in Status
+	Name      string // name of the group; empty if unknown
+	Signature id.ID  // signature of the state machine; zero if unknown
+	History   string // short name of the history, as in Status
 	Commands  string // codec and type of the commands
 	Index     Index  // index of the last command in the backup
 	Taken     time.Time
 
-	// Replay is the number of commands that are in the backup as commands, not as part of the state. They are
-	// from the log of a stopped node. A group that starts from the backup applies them, which only a machine
-	// with the same signature can do.
+	// Replay is the number of commands that the backup stores as commands instead of as part of the state. They come
+	// from the log of a stopped node. A group that starts from the backup applies them, which requires a state machine
+	// with the same signature.
 	Replay Index
 }
 
-// String returns a description in one line.
+// String returns a one-line description of the backup.
 func (b BackupInfo) String() string {
 	text := fmt.Sprintf("backup of group %s after %s, taken at %s", b.Group.Short(), humanize.Count(b.Index, "command"), b.Taken.Format(time.RFC3339))
 	if b.Replay > 0 {
@@ -45,7 +45,7 @@ func (b BackupInfo) String() string {
 	return text
 }
 
-// ErrStored reports that a store already has the group.
+// ErrStored indicates that a store already contains the group.
 var ErrStored = host.ErrNotEmpty
 
 // CheckBackup reads and verifies a whole backup and returns its description. The error wraps [ErrBadBackup]
@@ -53,16 +53,16 @@ var ErrStored = host.ErrNotEmpty
 func CheckBackup(r io.Reader) (BackupInfo, error) {
 	in, err := backup.NewReader(r)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("groups: check a backup: %w", err)
+		return BackupInfo{}, fmt.Errorf("groups: check backup: %w", err)
 	}
 	info, err := readInfo(in)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("groups: check a backup: %w", err)
+		return BackupInfo{}, fmt.Errorf("groups: check backup: %w", err)
 	}
 	return info, nil
 }
 
-// readInfo reads the rest of a backup.
+// readInfo reads and verifies the rest of a backup and returns its description.
 func readInfo(in *backup.Reader) (BackupInfo, error) {
 	for {
 		if _, err := in.Next(); errors.Is(err, io.EOF) {
@@ -78,12 +78,12 @@ func readInfo(in *backup.Reader) (BackupInfo, error) {
 	}, nil
 }
 
-// BackupStore writes a backup of a group from the store of a stopped node to w, in the format of
-// [Group.Backup]. It returns the index of the last command. It does not modify the store.
+// BackupStore reads a group from the store of a stopped node and writes a backup to w, in the format of [Group.Backup].
+// It returns the index of the last command. It does not modify the store.
 //
-// The backup includes the whole log, as for [RecoverStore]: of several nodes, choose the one whose log has
-// the highest term and, among those, the highest index. BackupStore needs no machine: commands after the
-// stored state are written as commands, and a group that starts from the backup applies them.
+// The backup includes the whole log. If several nodes are available, choose as for [RecoverStore]: the log with the
+// highest term and, within that term, the highest index. BackupStore needs no state machine. It writes the commands
+// that follow the stored snapshot as commands, and a group that starts from the backup applies them.
 func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer) (Index, error) {
 	op := "groups: back up " + group.Short()
 	var last uint64
@@ -145,7 +145,7 @@ func writeStored(ctx context.Context, log logstore.Log, about *StoredGroup, w io
 	if _, err := host.ReadOffline(log, begin, call); err != nil {
 		return 0, err
 	}
-	if out == nil { // the log has neither a state nor commands
+	if out == nil { // the log has neither a snapshot nor commands
 		if err := begin(nil, 0, 0); err != nil {
 			return 0, err
 		}
@@ -153,15 +153,14 @@ func writeStored(ctx context.Context, log logstore.Log, about *StoredGroup, w io
 	return out.Last(), out.Close()
 }
 
-// RestoreStore writes a backup into the store of a stopped node. The store must not have the group: otherwise
-// it fails with [ErrStored]. When the node starts and joins the group, the group starts from the backup, as
-// with [StartFrom]. If the group exists on other nodes by then, the node joins it and drops the backup. If
-// [ExpectMembers] is more than one, restore the backup on all nodes, or at least on a majority.
+// RestoreStore writes a backup into the store of a stopped node. It fails with [ErrStored] if the store already
+// contains the group. When the node starts and joins the group, the group is bootstrapped from the backup, as with
+// [StartFrom]. If the group already exists on other nodes, the node joins it and discards the backup. If
+// [ExpectMembers] is greater than 1, restore the backup on all nodes, or at least on a quorum.
 //
-// The group is the one of the backup, unless group is not zero. RestoreStore verifies the whole backup before
-// it takes effect.
+// If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
 func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (info BackupInfo, err error) {
-	const op = "groups: restore a backup"
+	const op = "groups: restore backup"
 	copied := &divertedWriter{to: new(bytes.Buffer)}
 	in, err := backup.NewReader(io.TeeReader(guardedReader{ctx, r}, copied))
 	if err != nil {
@@ -196,7 +195,7 @@ func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 	return info, nil
 }
 
-// notKnown fails with [ErrStored] if a store has a group under an id that the group had before.
+// checkNotStored returns [ErrStored] if store contains the group under one of its former ids.
 func notKnown(store logstore.Store, group id.ID) error {
 	l, ok := store.(logstore.Lister)
 	if !ok {
@@ -212,7 +211,7 @@ func notKnown(store logstore.Store, group id.ID) error {
 	return err
 }
 
-// divertedWriter writes to a buffer until divert sets the destination.
+// deferredWriter buffers its input until setDestination is called.
 type divertedWriter struct{ to io.Writer }
 
 func (w *divertedWriter) Write(p []byte) (int, error) { return w.to.Write(p) }
@@ -223,7 +222,7 @@ func (w *divertedWriter) divert(to io.Writer) error {
 	return err
 }
 
-// storedBackup returns the backup in a store from which the group is to start, or nil if there is none.
+// storedBackup describes the restored backup from which the group will be bootstrapped. It returns nil if log has none.
 func storedBackup(log logstore.Log) (*BackupInfo, error) {
 	image, err := transfer.OpenBackup(log.Images())
 	if err != nil || image == nil {
@@ -238,9 +237,9 @@ func storedBackup(log logstore.Log) (*BackupInfo, error) {
 	return &info, err
 }
 
-// DeleteStored deletes everything that the store of a stopped node has of a group: the log, the state, and a
-// backup from RestoreStore. If the node joins the group again, it is a new member and gets the state from the
-// others. If no other node has the group, its commands are lost.
+// DeleteStored deletes a group from the store of a stopped node: its log, its snapshots, and any backup written by
+// [RestoreStore]. If the node joins the group again, it is a new member and fetches the state from the other members.
+// If no other node has the group, its commands are lost.
 func DeleteStored(ctx context.Context, store logstore.Store, group id.ID) error {
 	op := "groups: delete " + group.Short()
 	if ctx.Err() != nil {

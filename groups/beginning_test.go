@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// What a group that begins with a state acknowledges outlives its founder.
+// Commands acknowledged by a group that started from a backup survive the loss of the bootstrapping member.
 func TestFirstCommandsOutliveFounder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -39,12 +39,13 @@ func TestFirstCommandsOutliveFounder(t *testing.T) {
 		g := enter(lost)
 		within(t, time.Minute, "online", g.When().Online)
 		if got := query(t, g, groups.Strong).Value; got < sum+1000 {
-			t.Errorf("the state is %d, and a command made it at least %d", got, sum+1000)
+			t.Errorf("state is %d, want at least %d", got, sum+1000)
 		}
 	})
 }
 
-// A founder that is lost before others have its state does not keep them from founding the group.
+// If the bootstrapping member is lost before the others have fetched its state, the others bootstrap the group
+// themselves.
 func TestFounderWithStateIsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -68,12 +69,12 @@ func TestFounderWithStateIsLost(t *testing.T) {
 			lost := -1
 			for deadline := time.Now().Add(time.Minute); lost < 0; time.Sleep(100 * time.Microsecond) {
 				if time.Now().After(deadline) {
-					t.Fatal("no group founded")
+					t.Fatal("no member bootstrapped the group")
 				}
 				lost = slices.IndexFunc(gs, func(g *counterGroup) bool { return g.Status().History != "" })
 			}
 			if s := gs[lost].Status(); s.Online || len(s.Members) != 1 {
-				t.Errorf("a founder that is alone: %v", s)
+				t.Errorf("the bootstrapping member should be alone and offline: %v", s)
 			}
 			net.PowerOff(lost)
 			gs[lost] = nil

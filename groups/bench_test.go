@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The benchmarks run three members in one process over loopback, with commands of 64 bytes and logs in memory. The ns/op
-// of the framework is elapsed time divided by commands; read commands/s, p50-us and p99-us.
+// The benchmarks run three members in one process over loopback, with 64-byte commands and in-memory logs. ns/op is the
+// elapsed time divided by the number of commands; the relevant metrics are commands/s, p50-us and p99-us.
 
 // payload is a command of 64 bytes.
 type payload [64]byte
@@ -34,7 +34,7 @@ func (s *sink) Query(struct{}) uint64 { return s.n }
 
 type sinkGroup = groups.Group[payload, struct{}, uint64]
 
-// benchTeam returns three members of a group, the leader first.
+// startBenchGroup starts a group of three members and returns them, leader first.
 func benchTeam(b *testing.B, opts ...groups.Option) (*testnet.Net, []*sinkGroup) {
 	b.Helper()
 	net := testnet.Loopback(b, 3)
@@ -67,7 +67,7 @@ func benchTeam(b *testing.B, opts ...groups.Option) (*testnet.Net, []*sinkGroup)
 
 var members = []string{"leader", "follower"}
 
-// BenchmarkExecute has 1, 16 and 256 proposers on one member.
+// BenchmarkExecute measures 1, 16 and 256 concurrent callers on one member.
 func BenchmarkExecute(b *testing.B) {
 	_, gs := benchTeam(b)
 	for i, member := range members {
@@ -82,7 +82,7 @@ func BenchmarkExecute(b *testing.B) {
 	}
 }
 
-// BenchmarkExecuteMany has batches of 100 commands.
+// BenchmarkExecuteMany measures batches of 100 commands.
 func BenchmarkExecuteMany(b *testing.B) {
 	_, gs := benchTeam(b)
 	batch := make([]payload, 100)
@@ -98,7 +98,7 @@ func BenchmarkExecuteMany(b *testing.B) {
 	}
 }
 
-// BenchmarkQuery has strong and weak reads by 1, 16 and 256 readers.
+// BenchmarkQuery measures strong and weak reads with 1, 16 and 256 readers.
 func BenchmarkQuery(b *testing.B) {
 	_, gs := benchTeam(b)
 	if _, err := gs[0].Execute(b.Context(), payload{}); err != nil {
@@ -118,7 +118,7 @@ func BenchmarkQuery(b *testing.B) {
 	}
 }
 
-// BenchmarkLeaseRead has strong reads of a leader that holds leases.
+// BenchmarkLeaseRead measures strong reads with lease reads enabled.
 func BenchmarkLeaseRead(b *testing.B) {
 	_, gs := benchTeam(b, groups.WithLeaseReads(100*time.Millisecond))
 	for i, member := range members {
@@ -133,8 +133,8 @@ func BenchmarkLeaseRead(b *testing.B) {
 	}
 }
 
-// BenchmarkLeaderKilled measures from the kill of the leader to the next command that a survivor gets applied. Each
-// iteration has its own group of three.
+// BenchmarkLeaderKilled measures the failover time, from killing the leader until a survivor has executed a command.
+// Each iteration uses a new group of three.
 func BenchmarkLeaderKilled(b *testing.B) {
 	lat := benchload.NewLatencies()
 	b.StopTimer()
@@ -147,7 +147,7 @@ func BenchmarkLeaderKilled(b *testing.B) {
 		b.StartTimer()
 		begin := time.Now()
 		go net.Kill(victim)
-		// A command that the old leader still takes would not count.
+		// Wait for the election, so that the old leader cannot commit the command.
 		_, err := gs[1].When().LeaderChanged(b.Context())
 		if err == nil {
 			_, err = gs[1].Execute(b.Context(), payload{})

@@ -13,8 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Calls that a node makes before it is in the group take effect in the order in which they were made, also if its program
-// is newer than the others.
+// Calls made before a node has joined the group take effect in order, even if the node runs a newer program.
 func TestFirstCallsKeepTheirOrder(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()

@@ -19,8 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// diary is a counter that keeps all amounts, so that its state grows, and can be written out. A view shares the amounts
-// with the machine, which only ever appends to them.
+// snapCounter is a counter that implements Snapshotter. It keeps all amounts, so its state grows. A view shares the
+// slice of amounts, which is append-only.
 type diary struct {
 	sum     int64
 	amounts []int64
@@ -28,18 +28,18 @@ type diary struct {
 	faults *diaryFaults
 }
 
-// diaryFaults are what tests do to the diaries of one node.
+// snapFaults injects faults into the snapCounters of one node, and counts their calls.
 type diaryFaults struct {
-	restores atomic.Int32 // calls of Restore
-	fail     atomic.Int32 // of them that fail
-	odd      bool         // writes its state in a way of its own
+	restores atomic.Int32 // number of Restore calls
+	fail     atomic.Int32 // number of initial Restore calls that fail
+	odd      bool         // write snapshots that differ from the other members'
 	noView   atomic.Bool
 
 	views, released atomic.Int32
-	stall           chan struct{} // if not nil, restores wait until it is closed, or reading fails
+	stall           chan struct{} // if not nil, Restore blocks until it is closed
 }
 
-var errNoRestore = errors.New("no restore today")
+var errNoRestore = errors.New("injected restore failure")
 
 func newDiary() *diary { return &diary{faults: new(diaryFaults)} }
 
@@ -55,7 +55,7 @@ func (l *diary) Query(struct{}) int64 { return l.sum }
 
 func (l *diary) Snapshot() (groups.View, error) {
 	if l.faults.noView.Load() {
-		return nil, errors.New("no view today")
+		return nil, errors.New("injected snapshot failure")
 	}
 	l.faults.views.Add(1)
 	return diaryView{l.amounts[:len(l.amounts):len(l.amounts)], l.faults.odd, l.faults}, nil
@@ -70,7 +70,7 @@ type diaryView struct {
 func (v diaryView) WriteTo(w io.Writer) (int64, error) {
 	n := int64(0)
 	if v.odd {
-		k, err := w.Write(binary.AppendVarint(nil, 0)) // an amount that changes nothing
+		k, err := w.Write(binary.AppendVarint(nil, 0)) // changes the bytes but not the sum
 		if n += int64(k); err != nil {
 			return n, err
 		}
@@ -112,7 +112,7 @@ func (l *diary) Restore(r io.Reader) error {
 	}
 }
 
-// tight makes members cut their logs almost at once.
+// smallRetention makes members compact their logs almost immediately.
 func tight(chunk int) groups.Option {
 	return groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4, Chunk: chunk})
 }
@@ -126,19 +126,19 @@ func joinDiary(t testing.TB, net *mosaik.Network, key groups.Key, faults *diaryF
 	return g
 }
 
-// cut waits until a member has cut its log.
+// waitForCompaction waits until a member has compacted its log.
 func cut(t testing.TB, g *counterGroup) {
 	t.Helper()
 	deadline := time.Now().Add(limit(10 * time.Second))
 	for st := g.Status(); !st.LogCut; st = g.Status() {
 		if time.Now().After(deadline) {
-			t.Fatalf("the log keeps %d entries", st.LogEntries)
+			t.Fatalf("the log was not compacted and has %d entries", st.LogEntries)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// A follower that comes late gets the log, or, when that has been cut, the state.
+// A late follower catches up from the log, or from a snapshot if the log was compacted.
 //
 // spec: groups/catchup/one_leader_one_follower_small
 func TestCatchUpSmall(t *testing.T) {
@@ -161,7 +161,7 @@ func TestCatchUpSmall(t *testing.T) {
 			equal(t, "committed", leader.Committed(), 4)
 			equal(t, "value", query(t, leader, groups.Weak).Value, 6)
 			if name == "state" {
-				execute(t, leader, 0) // so that there is something behind what is cut
+				execute(t, leader, 0) // adds enough entries to trigger compaction
 				execute(t, leader, 0)
 				cut(t, leader)
 			}
@@ -183,7 +183,7 @@ func TestCatchUpSmall(t *testing.T) {
 	}
 }
 
-// Followers catch up with a few hundred commands, whatever the size of the pieces, and take part.
+// Followers catch up on a few hundred commands with any chunk size, and can then execute commands.
 //
 // spec: groups/catchup/one_leader_one_follower_large
 //
@@ -208,7 +208,7 @@ func TestCatchUpLarge(t *testing.T) {
 			}
 			hundred := func(g *counterGroup, from int64, want groups.Range) {
 				t.Helper()
-				for i := range int64(20) { // ten at a time, so that there is a log to cut
+				for i := range int64(20) { // ten commands per entry, so that there are entries to compact
 					amounts := make([]int64, 10)
 					for k := range amounts {
 						amounts[k] = (from + i*10 + int64(k)) % 200
@@ -238,14 +238,14 @@ func TestCatchUpLarge(t *testing.T) {
 			}
 			for i, f := range faults {
 				if f.restores.Load() == 0 {
-					t.Errorf("follower %d did not need the state", i+1)
+					t.Errorf("follower %d did not restore a snapshot", i+1)
 				}
 			}
 		})
 	}
 }
 
-// The same without states: who comes late replays the log, however long it is and in whatever pieces it was written.
+// Without snapshots, a late follower replays the whole log, regardless of its length and its batch sizes.
 //
 // spec: groups/catchup/one_leader_one_follower_large
 //
@@ -287,7 +287,7 @@ func TestCatchUpByLog(t *testing.T) {
 			write(g[0], groups.Range{First: 1, Last: 200})
 			late(200, 19900)
 			write(g[1], groups.Range{First: 201, Last: 400})
-			within(t, patience, "the leader has it", ctxArg(g[0].When().Committed().Reaches, 400))
+			within(t, patience, "the leader catches up", ctxArg(g[0].When().Committed().Reaches, 400))
 			late(400, 39800)
 			for _, g := range g {
 				equal(t, "value everywhere", query(t, g, groups.Weak).Value, 39800)

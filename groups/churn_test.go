@@ -16,13 +16,13 @@ import (
 
 func contains(s, sub string) bool { return strings.Contains(s, sub) }
 
-// step is a command that says who sent it and as what number.
+// step is a command that carries its sender and a sequence number.
 type step struct {
 	Sender int
 	Number uint64
 }
 
-// ledger counts what it has seen of each sender, and finds gaps, repetitions and reordering.
+// ledger tracks the last sequence number of each sender, to detect duplicated and reordered commands.
 type ledger struct {
 	last  map[int]uint64
 	count uint64
@@ -33,18 +33,18 @@ func newLedger() *ledger { return &ledger{last: make(map[int]uint64)} }
 
 func (*ledger) Signature() id.ID { return id.Of("groups test ledger v1") }
 
-// Apply answers how many commands were applied, or zero for one that is out of order.
+// Apply returns the number of applied commands, or zero if the command is out of order.
 func (l *ledger) Apply(_ groups.ApplyContext, s step) uint64 {
 	l.count++
 	if s.Number <= l.last[s.Sender] {
-		l.wrong = "a command was repeated or overtaken"
+		l.wrong = "a command was duplicated or reordered"
 		return 0
 	}
 	l.last[s.Sender] = s.Number
 	return l.count
 }
 
-// Query answers with what is wrong, and how many commands came.
+// Query returns the number of applied commands, or zero if any command was out of order.
 func (l *ledger) Query(struct{}) uint64 {
 	if l.wrong != "" {
 		return 0
@@ -52,7 +52,7 @@ func (l *ledger) Query(struct{}) uint64 {
 	return l.count
 }
 
-// While leaders are killed under load, calls on the survivors neither fail nor get lost, reordered or repeated.
+// When leaders are killed under load, calls on the survivors do not fail, and are not lost, reordered or duplicated.
 //
 // defects: 11
 func TestLeaderKilledUnderLoad(t *testing.T) {
@@ -87,9 +87,9 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 					switch {
 					case err == nil:
 						acked.Add(1)
-						time.Sleep(time.Millisecond) // so that a busy machine gets to elections, too
+						time.Sleep(time.Millisecond) // leaves CPU time for elections on a busy host
 					case !down[n].Load():
-						t.Errorf("node %d lives, but a call failed: %v", n, err)
+						t.Errorf("node %d is up, but a call failed: %v", n, err)
 						return
 					case errors.Is(err, groups.ErrOutcomeUnknown):
 						unknown.Add(1)
@@ -113,7 +113,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		}
 		survivor := alive()[0]
 		before := gs[survivor].Committed()
-		within(t, patience, "commands go on", func(ctx context.Context) error {
+		within(t, patience, "commands are committed again", func(ctx context.Context) error {
 			return gs[survivor].When().Committed().Reaches(ctx, before+100)
 		})
 	}
@@ -124,7 +124,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 			return gs[n].Query(ctx, struct{}{}, groups.Strong)
 		})
 		if res.Value == 0 {
-			t.Errorf("node %d: a command was repeated or overtaken", n)
+			t.Errorf("node %d: a command was duplicated or reordered", n)
 		}
 		if res.Value < acked.Load() || res.Value > acked.Load()+unknown.Load() || res.Index != groups.Index(res.Value) {
 			t.Errorf("node %d has applied %d commands at index %d; %d were acknowledged, %d are unknown",

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// All three hosts with disks that vote are closed one right after the other, after three new ones have joined. The group
-// stays online, as each passes its vote on before it ends.
+// Three durable voters are closed in quick succession while three spares exist. The group stays online, because each
+// voter transfers its vote before it stops.
 func TestVotersClosedOneAfterTheOther(t *testing.T) {
 	simulated(t, 6, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -29,7 +29,7 @@ func TestVotersClosedOneAfterTheOther(t *testing.T) {
 			return true
 		})
 		execute(t, gs[0], 1)
-		time.Sleep(time.Second) // all have that
+		time.Sleep(time.Second) // let all members apply the command
 		members, began := gs[0].Status().Members, time.Now()
 		for _, m := range members {
 			if m.Voter {

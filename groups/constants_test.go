@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// The constants that programs see have the values of those inside, to which they are converted.
+// The public constants have the same values as the internal constants that they are converted from.
 func TestConstants(t *testing.T) {
 	t.Parallel()
 	for inside, shown := range map[host.EventKind]EventKind{
@@ -20,26 +20,26 @@ func TestConstants(t *testing.T) {
 		host.QuorumLost: QuorumLost, host.QuorumRegained: QuorumRegained,
 	} {
 		if EventKind(inside) != shown {
-			t.Errorf("event %q is %d inside and %d outside", inside, inside, shown)
+			t.Errorf("event %q has internal value %d and public value %d", inside, inside, shown)
 		}
 	}
 	for inside, shown := range map[core.Preference]Preference{core.Normal: Normal, core.Reluctant: Reluctant, core.Observer: Observer} {
 		if Preference(inside) != shown {
-			t.Errorf("preference %v is %d inside and %d outside", inside, inside, shown)
+			t.Errorf("preference %v has internal value %d and public value %d", inside, inside, shown)
 		}
 	}
 	for inside, shown := range map[core.Role]Role{
 		core.RoleUnjoined: Joining, core.RoleLearner: Learner, core.RoleFollower: Follower, core.RoleCandidate: Candidate, core.RoleLeader: Leader,
 	} {
 		if Role(inside) != shown {
-			t.Errorf("role %v is %d inside and %d outside", inside, inside, shown)
+			t.Errorf("role %v has internal value %d and public value %d", inside, inside, shown)
 		}
 	}
 	for inside, shown := range map[wire.Reason]Descent{
 		0: MergedInto, wire.Proven: ForkedByProof, wire.Ordered: ForkedByOrder, wire.Availability: ForkedForAvailability, wire.Restored: BegunFrom,
 	} {
 		if Descent(inside) != shown {
-			t.Errorf("descent %v is %d inside and %d outside", shown, inside, shown)
+			t.Errorf("descent %v has internal value %d and public value %d", shown, inside, shown)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 
-// counter is the machine of most tests: commands are amounts, queries and results are sums.
+// counter is the state machine of most tests. Commands are amounts, and results are the running sum.
 type counter struct{ sum int64 }
 
 func newCounter() *counter { return new(counter) }
@@ -43,37 +43,37 @@ func (c *counter) Query(struct{}) int64 { return c.sum }
 
 type counterGroup = groups.Group[int64, struct{}, int64]
 
-// What should happen soon is waited for so long in real time, since a busy machine can be slow. Where the time is
-// virtual it has no such excuse.
+// Tests in real time wait for up to longTimeout, because a busy host can be slow. Tests in virtual time use the strict
+// timeouts.
 const (
 	patience = time.Minute
 	soon     = 2 * time.Second
 
-	// Twice the bootstrap delay and the longest election timeout of the defaults.
+	// simBootstrapTimeout is twice the sum of the default bootstrap delay, election timeout and heartbeat interval.
 	bootstrapSoon = 2 * (3*time.Second + 2*time.Second + 500*time.Millisecond)
 )
 
-// limit is what a wait is bounded by, if it should be over soon.
+// scaledTimeout returns strict in virtual time, and longTimeout in real time.
 func limit(soon time.Duration) time.Duration {
-	if time.Now().Year() < 2020 { // virtual time begins in 2000
+	if time.Now().Year() < 2020 { // virtual time starts in 2000
 		return soon
 	}
 	return patience
 }
 
-// bootstrapLimit is the longest that a group may take to come up.
+// bootstrapTimeout returns the maximum time that a group may take to go online.
 func bootstrapLimit() time.Duration { return limit(bootstrapSoon) }
 
-// unshaken has calls wait longer for a leader than they do by default.
+// longCallTimeout makes calls wait longer for a leader than the default.
 var unshaken = groups.WithConsensus(groups.Consensus{Patience: patience})
 
-// quick are settings under which a group comes up sooner than with the defaults.
+// fastConsensus makes a group bootstrap and elect leaders faster than the defaults.
 var quick = groups.WithConsensus(groups.Consensus{
 	Heartbeat: 100 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond, BootstrapDelay: 200 * time.Millisecond,
 	Patience: patience,
 })
 
-// join joins the group of the key on a node, for the duration of the test.
+// join joins a counter group on a node, and fails the test on error.
 func join(t testing.TB, net *mosaik.Network, key groups.Key, opts ...groups.Option) *counterGroup {
 	t.Helper()
 	g, err := groups.Join(net, key, newCounter, opts...)
@@ -83,13 +83,13 @@ func join(t testing.TB, net *mosaik.Network, key groups.Key, opts ...groups.Opti
 	return g
 }
 
-// team returns a network of n nodes that all are online members of one group.
+// startGroup starts n nodes and waits until all are online members of one group.
 func team(t testing.TB, n int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	return teamOf(t, n, groups.RandomKey(), opts...)
 }
 
-// teamOf is team with a key.
+// startGroupWithKey is like startGroup with the given key.
 func teamOf(t testing.TB, n int, key groups.Key, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	net := testnet.Loopback(t, n)
@@ -104,7 +104,7 @@ func teamOf(t testing.TB, n int, key groups.Key, opts ...groups.Option) (*testne
 	return net, gs
 }
 
-// settled waits until all of the n members vote, or as many as may.
+// waitForMembership waits until every member sees all members and the expected number of voters.
 func settled(t testing.TB, gs []*counterGroup) {
 	t.Helper()
 	deadline := time.Now().Add(limit(20 * time.Second))
@@ -115,14 +115,14 @@ func settled(t testing.TB, gs []*counterGroup) {
 	for _, g := range gs {
 		for st := g.Status(); len(st.Members) != len(gs) || st.Voters != min(want, 5); st = g.Status() {
 			if time.Now().After(deadline) {
-				t.Fatalf("the membership does not settle:\n%v", st)
+				t.Fatalf("the membership did not converge:\n%v", st)
 			}
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
 }
 
-// within runs a wait that must end in time.
+// within fails the test unless wait succeeds within d.
 func within(t testing.TB, d time.Duration, what string, wait func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -132,7 +132,7 @@ func within(t testing.TB, d time.Duration, what string, wait func(context.Contex
 	}
 }
 
-// must is within for calls that return something.
+// must is like within for a call that returns a value.
 func must[R any](t testing.TB, d time.Duration, what string, call func(context.Context) (R, error)) R {
 	t.Helper()
 	var r R
@@ -173,12 +173,12 @@ func wantError(t testing.TB, err error, targets ...error) {
 	t.Helper()
 	for _, target := range targets {
 		if !errors.Is(err, target) {
-			t.Fatalf("got error %v, which is not %v", err, target)
+			t.Fatalf("got error %v, want %v", err, target)
 		}
 	}
 }
 
-// ctxArg makes a call with one argument fit for within.
+// ctxArg binds the argument of call, so that the call can be passed to within.
 func ctxArg[A any](call func(context.Context, A) error, a A) func(context.Context) error {
 	return func(ctx context.Context) error { return call(ctx, a) }
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// ErrAccessMismatch reports that this node is already in the group with another secret or other ticket validators.
-// [Join] returns it only if one of the two calls has [CreatedWith].
+// ErrAccessMismatch indicates that this node has already joined the group with a different secret or different ticket
+// validators. [Join] returns it only if one of the two calls uses [CreatedWith].
 var ErrAccessMismatch = errors.New("groups: the group is open on this node with another secret or other validators")
 
 // CreatedWith names the key and the options that the group was created with, so that it keeps its id and its data when
@@ -37,13 +37,13 @@ func CreatedWith(key Key, opts ...Option) Option {
 	}
 }
 
-// access is what decides which peers a member accepts.
+// access holds the settings that decide which peers a member accepts.
 type access struct {
 	key        Key
 	validators []tickets.Validator
 }
 
-// origin returns the key and the validators from which the id of a group is derived that is joined with key.
+// origin returns the key and the validators from which the group id is derived, given the key passed to Join.
 func (o *options) origin(key Key) access {
 	if o.created != nil {
 		return *o.created
@@ -51,7 +51,7 @@ func (o *options) origin(key Key) access {
 	return access{key, o.validators}
 }
 
-// groupID returns the id of the group that is joined with key.
+// groupID returns the id of the group, given the key passed to Join and the signature of the state machine.
 func (o *options) groupID(key Key, machine id.ID) id.ID {
 	origin := o.origin(key)
 	return identity(origin.key, machine, origin.validators)
@@ -63,8 +63,8 @@ func (o *options) sameAccess(first *options) bool {
 	return o.key.sameSecrets(first.key) && slices.EqualFunc(o.validators, first.validators, sameSignature)
 }
 
-// mayShare reports whether a later Join may use the member that the first one started. With CreatedWith, an equal id does
-// not prove that the caller knows the secret, or that the member checks the tickets that the caller requires.
+// mayShare reports whether a later Join may use the member that the first Join started. With CreatedWith, an equal id
+// does not prove that the caller knows the secret, or that the member checks the tickets that the caller requires.
 func (o *options) mayShare(first *options) bool {
 	return o.created == nil && first.created == nil || o.sameAccess(first)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// With CreatedWith, a group has the id of its first key and validators, whatever the current ones are.
+// With CreatedWith, the group id is derived from the first key and validators, regardless of the current settings.
 func TestCreatedWithKeepsTheID(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		idOf := func(key groups.Key, opts ...groups.Option) id.ID {
@@ -66,7 +66,7 @@ func TestNamesakeWarning(t *testing.T) {
 		both.Close()
 		check("named", join(node, groups.RandomKey(), orders), true, 1)
 
-		// The default name says little, so it prevents no bootstrap and is reported once.
+		// Unrelated groups can share the default name, so it does not block the bootstrap and is logged only once.
 		join(net.Node(0), groups.RandomKey())
 		check("default name", join(node, groups.RandomKey().Changing(groups.RandomKey())), false, 2)
 		check("default name again", join(node, groups.RandomKey()), false, 2)
@@ -80,7 +80,7 @@ func TestNamesakeWarning(t *testing.T) {
 	})
 }
 
-// A second Join cannot change the secret of a member that is running, and the log says so.
+// A second Join cannot change the secret of a running member, and logs a warning.
 func TestSecondJoinWithAnotherSecret(t *testing.T) {
 	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
 		var log record

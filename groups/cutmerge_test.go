@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// diaryRivals returns two nodes that do not know each other, each with a history of its own and so many commands, and the
-// sums that those give. cut says whose logs are cut.
+// snapSplitBrain starts two disconnected nodes, each with a separate history and the given number of commands. It
+// returns the sum of each history. compacted selects the logs that are compacted.
 func diaryRivals(t *testing.T, commands [2]int, isCut [2]bool, faults *diaryFaults, opts ...groups.Option) (*testnet.Net, []*counterGroup, [2]int64) {
 	t.Helper()
 	net := testnet.Loopback(t, 2)
@@ -24,7 +24,7 @@ func diaryRivals(t *testing.T, commands [2]int, isCut [2]bool, faults *diaryFaul
 		}
 		g := joinDiary(t, net.Node(i), key, faults, own...)
 		gs = append(gs, g)
-		within(t, bootstrapLimit(), "self-election", g.When().IsLeader)
+		within(t, bootstrapLimit(), "bootstrap", g.When().IsLeader)
 		for k := range commands[i] {
 			sums[i] = execute(t, g, int64(1000*i+k+1)).Value
 		}
@@ -35,7 +35,7 @@ func diaryRivals(t *testing.T, commands [2]int, isCut [2]bool, faults *diaryFaul
 	return net, gs, sums
 }
 
-// Of two histories the one whose log was cut stays, also if the other is longer, and takes over all that the other holds.
+// A history with a compacted log wins the merge even if the other history is longer, and applies all of its commands.
 func TestMergeIntoCutLog(t *testing.T) {
 	t.Parallel()
 	net, gs, sums := diaryRivals(t, [2]int{20, 30}, [2]bool{true, false}, new(diaryFaults))
@@ -50,15 +50,15 @@ func TestMergeIntoCutLog(t *testing.T) {
 	}
 }
 
-// Of two histories whose logs were both cut, the shorter one still ends. Its members hand over what it held,
-// as the state that their machines had; the lineage of the other says that it did not take that over.
+// If both logs are compacted, the shorter history loses. Its members hand their final state to the application, and the
+// lineage of the winner records the loss.
 func TestMergeOfCutLogs(t *testing.T) {
 	t.Parallel()
 	for name, policy := range map[string]groups.Option{
 		"repropose": groups.MergeRepropose(),
 		"surface":   groups.MergeSurface(),
 		"resolve": groups.MergeFunc(func(groups.Divergence[int64]) []int64 {
-			t.Error("asked to resolve what is not there")
+			t.Error("MergeFunc was called although the commands were compacted")
 			return nil
 		}),
 	} {
@@ -95,20 +95,20 @@ func TestMergeOfCutLogs(t *testing.T) {
 			lineage := gs[0].Status().Lineage
 			equal(t, "ancestors", len(lineage), 1)
 			equal(t, "lossy", lineage[0].Lossy, name != "surface")
-			// It continues with a new session, and the state is given up at the end.
+			// The losing member continues with a new session, and Close releases the snapshot.
 			equal(t, "index", execute(t, gs[1], 1).Index, 31)
 			for _, g := range gs {
 				g.Close()
 			}
 			if _, err := d.Snapshot.WriteTo(&state); err == nil {
-				t.Error("the state is there after the end")
+				t.Error("the snapshot is still readable after Close")
 			}
 			eventually(t, "views are released", func() bool { return faults.views.Load() == faults.released.Load() })
 		})
 	}
 }
 
-// A state that cannot be taken is reported by the member that asks for it.
+// If Snapshot fails during a merge, the error is returned by the WriteTo method of Divergence.Snapshot.
 func TestMergeOfCutLogsWithoutView(t *testing.T) {
 	t.Parallel()
 	faults := new(diaryFaults)

@@ -9,9 +9,9 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A member that only the leader cannot reach is removed, hears of it from another member, and cannot join again. Weak
-// reads still answer from the state that it had, and the status names the leader that it cannot reach. Once it is back
-// its state never appears to go back.
+// A member that is partitioned from only the leader is removed, learns of its removal from another member, and cannot
+// rejoin. Weak reads still return its previous state, and its status names the unreachable leader. After the partition
+// heals, its visible state never goes backward.
 func TestRemovedMemberStaysReadable(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))
@@ -23,7 +23,7 @@ func TestRemovedMemberStaysReadable(t *testing.T) {
 		reaches(t, gs[away], 1000)
 		resets := watch(t, gs[away], groups.StateReset)
 		net.Cut(lead, away)
-		net.WaitFor("the member hears that it was removed", func() bool { return len(resets()) > 0 })
+		net.WaitFor("the member learns that it was removed", func() bool { return len(resets()) > 0 })
 		for range 100 {
 			if res := query(t, gs[away], groups.Weak); res.Value != 1000 || res.Index != 1000 {
 				t.Fatalf("a weak read after the removal: %+v", res)
@@ -32,7 +32,7 @@ func TestRemovedMemberStaysReadable(t *testing.T) {
 		}
 		leader := net.Node(lead).Discovery().Describe(net.Node(lead).ID())
 		if why := gs[away].Status().Reason; !strings.Contains(why, leader) || !strings.Contains(why, "not reachable") {
-			t.Errorf("the leader %s cannot be reached, and the status says: %s", leader, why)
+			t.Errorf("the status does not name the unreachable leader %s: %s", leader, why)
 		}
 		net.Heal()
 		for !gs[away].Status().Online {
@@ -48,7 +48,7 @@ func TestRemovedMemberStaysReadable(t *testing.T) {
 	})
 }
 
-// A member that cannot reach the leader that others follow reports it before it is removed, too.
+// A member reports that it cannot reach the leader even before it is removed.
 func TestReasonNamesUnreachableLeader(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3), groups.WithConsensus(groups.Consensus{RemoveAfter: time.Hour}))

@@ -19,9 +19,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file keep out defects that no other test covers. Their numbers are those of internal/arch/defects_test.go.
+// The tests in this file guard against defects that no other test covers. The defect numbers refer to
+// internal/arch/defects_test.go.
 
-// journal is a machine that keeps all commands in their order.
+// journal is a state machine that records all commands in order.
 type journal struct{ lines []string }
 
 func newJournal() *journal { return new(journal) }
@@ -37,7 +38,7 @@ func (j *journal) Query(struct{}) string { return strings.Join(j.lines, " ") }
 
 type journalGroup = groups.Group[string, struct{}, string]
 
-// voting waits until so many vote, as all of the members see it.
+// waitForVoters waits until every member is online and sees the given number of voters.
 func voting[C, Q, R any](t *testing.T, net *testnet.Net, voters int, gs []*groups.Group[C, Q, R]) {
 	t.Helper()
 	net.WaitUntil(fmt.Sprintf("%d members vote", voters), func() error {
@@ -50,9 +51,9 @@ func voting[C, Q, R any](t *testing.T, net *testnet.Net, voters int, gs []*group
 	})
 }
 
-// A leader that was cut off with entries that no other has acknowledges nothing and answers no strong read, notices by
-// itself that it is alone, and gives up what it could not commit when it is back. Whatever tails several of them have
-// gathered, all members end up with one journal, in which each acknowledged line stands once.
+// A partitioned leader acknowledges no commands, serves no strong reads and steps down. When the partition heals, it
+// discards its uncommitted entries. After several such partitions, all members have the same journal, which contains
+// each acknowledged command exactly once.
 //
 // defects: 1, 2, 4, 5, 10, 12, 14, 15
 func TestTailsOfDeposedLeaders(t *testing.T) {
@@ -85,7 +86,7 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 				wg.Go(func() {
 					_, err := gs[l].Execute(t.Context(), line)
 					if !errors.Is(err, groups.ErrOutcomeUnknown) && !errors.Is(err, groups.ErrNotApplied) {
-						t.Errorf("the leader that was cut off executed %s: %v", line, err)
+						t.Errorf("the partitioned leader executed %s: %v", line, err)
 					}
 				})
 			}
@@ -99,11 +100,11 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 				return nil
 			})
 			if res, err := gs[l].Query(t.Context(), struct{}{}, groups.Strong); err == nil {
-				t.Errorf("the leader that was cut off answered a strong read with %q", res.Value)
+				t.Errorf("the partitioned leader served a strong read with %q", res.Value)
 			}
-			wg.Wait() // all of its calls end by themselves
+			wg.Wait() // its calls time out without a deadline
 			if st := gs[l].Status(); st.Online || st.Role == groups.Leader {
-				t.Errorf("the leader that was cut off is still sure of itself:\n%v", st)
+				t.Errorf("the partitioned leader did not step down:\n%v", st)
 			}
 			for k := range 2 {
 				line := fmt.Sprintf("%d-new-%d", round, k)
@@ -132,19 +133,19 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 		}
 		for _, line := range acknowledged {
 			if seen[line] != 1 {
-				t.Errorf("%s was acknowledged and stands %d times in %v", line, seen[line], first)
+				t.Errorf("%s was acknowledged and appears %d times in %v", line, seen[line], first)
 			}
 		}
 		for _, line := range doubtful {
 			if seen[line] > 1 {
-				t.Errorf("%s stands %d times", line, seen[line])
+				t.Errorf("%s appears %d times", line, seen[line])
 			}
 		}
 	})
 }
 
-// A member that was alone for a long time neither deposes the leader when it is back nor makes another one's term
-// rise: it has asked for votes, and got none.
+// A member that returns from a long partition does not depose the leader or increase the term, because its pre-vote
+// requests failed.
 //
 // defects: 2
 func TestReturningMemberDoesNotDisturb(t *testing.T) {
@@ -169,7 +170,7 @@ func TestReturningMemberDoesNotDisturb(t *testing.T) {
 	})
 }
 
-// With two members both vote, so what is acknowledged is on both: neither of them alone commits anything.
+// In a group of two, both members vote, so neither can commit alone.
 //
 // defects: 17
 func TestTwoMembersBothVote(t *testing.T) {
@@ -185,7 +186,7 @@ func TestTwoMembersBothVote(t *testing.T) {
 	})
 }
 
-// MaxVoters says how many members vote, whatever their number; one that is lost is replaced by one that stood by.
+// MaxVoters limits the number of voters, and a spare replaces a lost voter.
 //
 // defects: 17
 func TestVotersAreChosenAndReplaced(t *testing.T) {
@@ -207,7 +208,7 @@ func TestVotersAreChosenAndReplaced(t *testing.T) {
 		lost := net.Node(victim).ID()
 		net.Kill(victim)
 		left := append(slices.Clone(gs[:victim]), gs[victim+1:]...)
-		net.WaitFor("another one votes", func() bool {
+		net.WaitFor("a spare is promoted", func() bool {
 			return !slices.ContainsFunc(left, func(g *counterGroup) bool {
 				votes := 0
 				for _, m := range g.Members() {
@@ -221,8 +222,7 @@ func TestVotersAreChosenAndReplaced(t *testing.T) {
 	})
 }
 
-// Members that send each other large commands at the same time over a slow line neither block each other nor take each
-// other for dead.
+// Members that send each other large commands over a slow link at the same time do not block each other or time out.
 //
 // defects: 29
 func TestLargeCommandsBothWays(t *testing.T) {
@@ -266,8 +266,7 @@ func TestLargeCommandsBothWays(t *testing.T) {
 	})
 }
 
-// Groups are joined and left on both nodes at the same time, by many goroutines, some of them for the same groups.
-// Nothing waits for anything else.
+// Many goroutines on two nodes join and close overlapping groups concurrently without a deadlock.
 //
 // defects: 23, 25, 31
 func TestJoinsAndLeavesAtOnce(t *testing.T) {
@@ -310,15 +309,14 @@ func TestJoinsAndLeavesAtOnce(t *testing.T) {
 			t.Errorf("node %d still advertises %d groups", i, len(own))
 		}
 	}
-	for _, n := range net.Nodes() { // and all still works
+	for _, n := range net.Nodes() { // the nodes still work
 		g := join(t, n, keys[0], quick)
 		within(t, bootstrapLimit(), "online", g.When().Online)
 	}
 }
 
-// What a member says of itself and of the leader is current: a follower knows that it has lost its leader, and is
-// online again with the next one; waiting for a leader is not answered with none; and changes of the leader are
-// counted, not its heartbeats.
+// Status is current. A follower notices that it has lost its leader and goes online with the next leader, IsFollower
+// blocks while there is no leader, and the metric counts leader changes instead of heartbeats.
 //
 // defects: 33
 func TestStatusIsCurrent(t *testing.T) {
@@ -347,21 +345,21 @@ func TestStatusIsCurrent(t *testing.T) {
 		before := metric(t, reg, "mosaik_groups_leader_changes_total")
 		time.Sleep(10 * time.Minute) // more than a thousand heartbeats
 		if after := metric(t, reg, "mosaik_groups_leader_changes_total"); after != before || before < 1 {
-			t.Errorf("%v changes of the leader after %v", after, before)
+			t.Errorf("%v leader changes, want %v and at least 1", after, before)
 		}
 
-		// Two are cut off, so that no other leader comes: the one that is left reports it soon, and follows no leader.
+		// An isolated member soon reports that it is offline and has no leader.
 		net.Isolate(0)
 		begin := time.Now()
 		within(t, 10*time.Second, "offline", gs[0].When().Offline)
 		t.Logf("offline after %v", time.Since(begin))
 		if leader, ok := gs[0].Leader(); ok {
-			t.Errorf("it believes that %s leads", leader.Short())
+			t.Errorf("the isolated member reports %s as the leader", leader.Short())
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if err := gs[0].When().IsFollower(ctx); err == nil {
-			t.Error("it follows no leader, and says that it follows")
+			t.Error("IsFollower returned although there is no leader")
 		}
 		for i := range int64(5) {
 			execute(t, gs[1], i)

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Two of three members leave while the third cannot be reached. One may go, since the other one keeps the state. That one
-// stays, and has what was acknowledged when the third is back.
+// Two of three members try to leave while the third is unreachable. At most one succeeds, so that the other keeps the
+// state. The acknowledged commands are still there when the third member returns.
 func TestLeaveNeedsConsent(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))
@@ -43,20 +43,20 @@ func TestLeaveNeedsConsent(t *testing.T) {
 		net.WaitFor("the third is back", func() bool { return gs[away].Status().Online && a.Status().Voters == 2 })
 		for _, g := range []*counterGroup{a, gs[away]} {
 			if res := query(t, g, groups.Strong); res.Value != 5 {
-				t.Errorf("an acknowledged command is gone: %+v", res)
+				t.Errorf("an acknowledged command was lost: %+v", res)
 			}
 		}
-		execute(t, a, 1) // the handle works
+		execute(t, a, 1) // the handle is still usable
 		if err := a.Leave(t.Context()); err != nil {
-			t.Errorf("leave once the other one has the state: %v", err)
+			t.Errorf("leave after the state was replicated: %v", err)
 		}
 		_, err := a.Execute(t.Context(), 1)
 		wantError(t, err, groups.ErrClosed)
-		net.WaitFor("the other one knows", func() bool { return len(gs[away].Members()) == 1 })
+		net.WaitFor("the remaining member sees the departure", func() bool { return len(gs[away].Members()) == 1 })
 	})
 }
 
-// slowDiary takes its time to read a state in.
+// slowRestorer is a snapCounter with a slow Restore.
 type slowDiary struct {
 	*diary
 	takes time.Duration
@@ -76,7 +76,7 @@ func joinSlowDiary(t *testing.T, net *testnet.Sim, i int, key groups.Key, takes 
 	return g
 }
 
-// slowDiaries are three members of a group in memory whose log is cut.
+// startSlowRestorers starts an in-memory group of slowRestorers on all nodes, and waits until their logs are compacted.
 func slowDiaries(t *testing.T, net *testnet.Sim, key groups.Key, takes time.Duration) (gs []*counterGroup) {
 	for i := range net.Len() {
 		gs = append(gs, joinSlowDiary(t, net, i, key, takes))
@@ -85,7 +85,7 @@ func slowDiaries(t *testing.T, net *testnet.Sim, key groups.Key, takes time.Dura
 	for range 300 {
 		execute(t, gs[0], 1)
 	}
-	net.WaitFor("the logs are cut", func() bool {
+	net.WaitFor("the logs are compacted", func() bool {
 		for _, g := range gs {
 			if !g.Status().LogCut {
 				return false
@@ -96,8 +96,8 @@ func slowDiaries(t *testing.T, net *testnet.Sim, key groups.Key, takes time.Dura
 	return gs
 }
 
-// Three members in memory are restarted one after the other, each in order. Reading the state in takes longer than a
-// departure usually lasts: the last one that has it waits until another one does.
+// An in-memory group survives a graceful rolling restart even if Restore takes longer than a normal departure. The last
+// member with the state waits until another member has restored it.
 func TestRollingRestartInMemoryKeepsState(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -119,7 +119,8 @@ func TestRollingRestartInMemoryKeepsState(t *testing.T) {
 	})
 }
 
-// The last member that has the state is killed while two others, which have fetched all of it, read it in. They finish.
+// The last member with the state is killed while two other members restore a snapshot that they have fully fetched.
+// Both finish the restore.
 func TestJoinersFinishWithoutSource(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -145,7 +146,7 @@ func TestJoinersFinishWithoutSource(t *testing.T) {
 	})
 }
 
-// The last member that has the state closes while the only other one cannot get it. That is an error.
+// Close returns ErrLastCopy if the only other member cannot restore the state.
 func TestLastCopyIsAnError(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -158,14 +159,14 @@ func TestLastCopyIsAnError(t *testing.T) {
 		broken := new(diaryFaults)
 		broken.fail.Store(1000)
 		joinDiary(t, net.Node(1), key, broken, tight(0))
-		net.WaitFor("the other one tries", func() bool { return broken.restores.Load() > 1 })
+		net.WaitFor("the other member retries Restore", func() bool { return broken.restores.Load() > 1 })
 		if err := a.Close(); !errors.Is(err, groups.ErrLastCopy) {
-			t.Errorf("the last copy is gone, and Close returned %v", err)
+			t.Errorf("Close returned %v, want ErrLastCopy", err)
 		}
 	})
 }
 
-// A durable member that was closed is a member still, and Leave does not claim otherwise. One that has left has left.
+// Leave is idempotent. It fails on a closed durable member, which is still a member.
 func TestLeaveAfterClose(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -206,8 +207,8 @@ func TestCloseAfterKill(t *testing.T) {
 	})
 }
 
-// The only member that may lead closes while an observer sends commands all the time. The observer has what was
-// acknowledged, so nothing is lost, and Close reports that.
+// The only voter closes while an observer keeps submitting commands. The observer has all acknowledged commands, so
+// nothing is lost and Close succeeds.
 func TestCloseUnderLoadOfObserver(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -238,7 +239,7 @@ func TestCloseUnderLoadOfObserver(t *testing.T) {
 		stop()
 		wg.Wait()
 		if res := query(t, o, groups.Strong); res.Value < 1000+acked.Load() {
-			t.Errorf("%d of 1000+%d that were acknowledged", res.Value, acked.Load())
+			t.Errorf("sum is %d, want at least 1000+%d", res.Value, acked.Load())
 		}
 	})
 }

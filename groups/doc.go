@@ -1,19 +1,33 @@
-// Package groups keeps a state machine of yours in step on a set of nodes. Nodes that join with the same key form a
-// group: they find each other, elect a leader and apply the same commands in the same order, by the Raft algorithm
-// (Ongaro and Ousterhout, 2014).
+// Package groups replicates a state machine across nodes with the Raft consensus algorithm (Ongaro and Ousterhout,
+// 2014). Nodes that join with the same key form a group. Its members discover each other, elect a leader and apply the
+// same commands in the same order. A group can also be used for leader election alone.
 //
 //	group, err := groups.Join(net, groups.KeyFrom("a long secret"), newCounter)
 //	...
 //	defer group.Close()
-//	res, err := group.Execute(ctx, 3)                       // applied on a majority, and here
+//	res, err := group.Execute(ctx, 3)                       // committed by a quorum and applied locally
 //	sum, err := group.Query(ctx, struct{}{}, groups.Strong) // linearizable
 //
-// Guarantees, if fewer than half of the voting members fail at a time: a command that was acknowledged is never
-// lost and never applied twice; strong reads are linearizable; a minority cut off from the others acknowledges
-// nothing. Each failed call says whether it had an effect. Members are trusted; the key keeps strangers out.
+// Implement [Machine] to define the state, and [Snapshotter] to enable log compaction and backups.
 //
-// A group that was founded twice, by nodes that could not see each other, has two histories. They are told apart and
-// never mixed; [ExpectMembers] makes a second founding impossible.
+// # Guarantees
 //
-// The manual is docs/groups.md; docs/groups-operation.md is for those who run groups.
+// As long as fewer than half of the voters fail at the same time:
+//
+//   - An acknowledged command is never lost and never applied twice.
+//   - [Strong] queries are linearizable.
+//   - A minority that is partitioned from the other voters acknowledges no commands.
+//
+// The error of a failed call wraps [ErrNotApplied] if the call had no effect, and [ErrOutcomeUnknown] if it may have
+// had one. Members trust each other. The [Key] keeps other nodes out.
+//
+// # Split brain
+//
+// The guarantees hold within one history, which is one Raft log from its bootstrap on. A group has two histories if it
+// was bootstrapped twice, by nodes that could not reach each other, or if a recovery from quorum loss forked it. When
+// the histories meet, they merge. By default the commands of the losing history are applied again in the winning
+// history; see [MergeRepropose], [MergeSurface] and [MergeFunc]. [ExpectMembers] prevents a second bootstrap as long as
+// no more than the expected number of members take part.
+//
+// The manual is in docs/groups.md, and the guide for operators in docs/groups-operation.md.
 package groups

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// String describes the event in a line.
+// String returns a one-line description of the event.
 func (e Event) String() string {
 	var b strings.Builder
 	b.WriteString(e.Kind.String())

@@ -37,7 +37,7 @@ func TestEventText(t *testing.T) {
 	}
 }
 
-// A status says of each member whether it votes.
+// The description of a member shows whether it votes.
 func TestMemberText(t *testing.T) {
 	t.Parallel()
 	one := id.PeerID{1}
@@ -55,7 +55,7 @@ func TestMemberText(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		if st := (groups.Status{Members: []groups.Member{m}}).String(); !strings.Contains(st, "\n  "+want) {
-			t.Errorf("the status does not say %q:\n%s", want, st)
+			t.Errorf("the status does not contain %q:\n%s", want, st)
 		}
 	}
 }

@@ -9,54 +9,77 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Event is something that happened to a group, as this member saw it.
+// Event describes a change in a group, as observed by this member.
 type Event struct {
 	Kind   EventKind
 	At     time.Time
-	Peer   PeerID // the peer it is about, zero if there is none
-	Reason string // readable text, may be empty
-	Missed int    // for Lagged: how many events are lost
+	Peer   PeerID // the peer that the event concerns; zero if none
+	Reason string // human-readable detail; may be empty
+	Missed int    // for Lagged, the number of dropped events
 
-	// For Merged, Diverged and Forked: short names of the histories, as Status has them, and how many commands it is
-	// about.
+	// From and Into are the short names of two histories, as in [Status], and Commands is the number of affected
+	// commands. They are set for Merged, Diverged and Forked.
 	From, Into string
 	Commands   int
 
-	Lost  []PeerID // for QuorumLost and Forked: the voters that are missing
-	Lossy bool     // for Forked: commands that were acknowledged may be missing
+	Lost  []PeerID // for QuorumLost and Forked, the missing voters
+	Lossy bool     // for Forked, whether acknowledged commands may be missing
 
 	names *names.Table
 }
 
-// EventKind says what an [Event] is about.
+// EventKind identifies the type of an [Event].
 type EventKind uint8
 
-// The kinds of events.
+// Event kinds. The comments refer to the fields of [Event].
 const (
-	LeaderChanged  EventKind = iota + 1 // Peer leads; zero: no leader is known
-	WentOnline                          // the group takes commands here
-	WentOffline                         // it does not; Reason says why
-	MemberJoined                        // Peer is a member
-	MemberLeft                          // Peer is no member any more
-	MemberPromoted                      // Peer votes
-	MemberDemoted                       // Peer does not vote any more
-	BondUp                              // there is a proven connection to Peer
-	BondDown                            // it ended, for Reason
-	PeerRefused                         // no bond to Peer, for Reason
-	StateReset                          // this member starts from an empty machine, because it was removed or its history was merged
-	StateFetched                        // the state was fetched from other members and will replace this one's; Reason says how much
-	FetchFailed                         // it could not be fetched, for Reason; the fetch is retried
-	StateDiverged                       // this member writes its state as other bytes than the leader, see [Snapshotter]
-	GroupEnded                          // the group has ended on this node, for Reason
-	Lagged                              // the iteration was too slow; Missed events are lost
+	// LeaderChanged reports that Peer is the leader. Peer is zero if no leader is known.
+	LeaderChanged EventKind = iota + 1
+	// WentOnline reports that this member accepts commands.
+	WentOnline
+	// WentOffline reports that this member has stopped accepting commands, for the given Reason.
+	WentOffline
+	// MemberJoined reports that Peer has become a member.
+	MemberJoined
+	// MemberLeft reports that Peer has left or was removed.
+	MemberLeft
+	// MemberPromoted reports that Peer has become a voter.
+	MemberPromoted
+	// MemberDemoted reports that Peer has lost its vote.
+	MemberDemoted
+	// BondUp reports that a [Bond] to Peer was established.
+	BondUp
+	// BondDown reports that the bond to Peer was closed, for the given Reason.
+	BondDown
+	// PeerRefused reports that a bond to Peer was rejected, for the given Reason.
+	PeerRefused
+	// StateReset reports that this member restarts with an empty state machine, because it was removed or its history
+	// lost a merge.
+	StateReset
+	// StateFetched reports that a snapshot was fetched from other members and will replace the local state. Reason
+	// gives its size.
+	StateFetched
+	// FetchFailed reports that fetching a snapshot failed, for the given Reason. The fetch is retried.
+	FetchFailed
+	// StateDiverged reports that this member's snapshot differs from the leader's; see [Snapshotter].
+	StateDiverged
+	// GroupEnded reports that the group has stopped on this node, for the given Reason.
+	GroupEnded
+	// Lagged reports that the consumer was too slow, and that Missed events were dropped.
+	Lagged
 
-	// Histories of the group, see docs/groups.md.
-
-	Merged         // history From, with Commands commands, became a part of Into
-	Diverged       // Commands commands of From were not re-applied in Into as they are; see [Group.Divergences]
-	Forked         // this member continues in history Into, since the majority of From, Lost, is lost; Reason says how that is known, Lossy whether acknowledged commands may be missing
-	QuorumLost     // the voters Lost are missing, so there is no majority; Reason says more
-	QuorumRegained // there is a majority again
+	// Merged reports that history From, with Commands commands, was merged into history Into.
+	Merged
+	// Diverged reports that Commands commands of history From were not applied unchanged in history Into; see
+	// [Group.Divergences].
+	Diverged
+	// Forked reports that this member continues in history Into, because history From lost its quorum with the voters
+	// in Lost. Reason explains how the loss was established.
+	Forked
+	// QuorumLost reports that the group has no quorum, because the voters in Lost are missing. Reason has details.
+	QuorumLost
+	// QuorumRegained reports that the group has a quorum again.
+	QuorumRegained
 )
 
 // String returns the name of the kind, such as "leader changed".
@@ -70,14 +93,14 @@ func eventOf(table *names.Table, e host.Event) Event {
 	}
 }
 
-// Events returns what happens to the group from the call on, until ctx ends, the handle is closed or the group is over;
-// what came before the end is still delivered. Breaking off a loop loses nothing: the next loop over the same sequence
-// continues where it stopped. Only one loop may run at a time.
+// Events subscribes to the events that occur after the call. The sequence stops when ctx is done, the handle is closed
+// or the group stops; events that occurred before then are still delivered. Breaking out of a loop loses no events: the
+// next loop over the same sequence continues with the next event. Only one loop may run at a time.
 //
-// A subscription never slows down the group. When it falls more than 256 events behind, the oldest are dropped and a
-// [Lagged] event takes their place.
+// A subscription never slows down the group. If it falls more than 256 events behind, the oldest events are dropped and
+// replaced by a [Lagged] event.
 func (g *Group[C, Q, R]) Events(ctx context.Context) iter.Seq[Event] {
-	events := g.host.Events(ctx, g.done) // subscribed to now, not when the loop begins
+	events := g.host.Events(ctx, g.done) // subscribe before the caller starts to iterate
 	return func(yield func(Event) bool) {
 		for e := range events {
 			if !yield(eventOf(g.host.Names(), e)) {

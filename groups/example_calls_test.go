@@ -11,10 +11,10 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// quickly has a group founded without the usual three seconds of looking for others.
+// fastBootstrap shortens the default three seconds that a node spends searching for an existing group.
 var quickly = groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})
 
-// openStock joins a group of one member, whose machine is that of the package example.
+// openStock starts a node and joins a group with the state machine of the package example.
 func openStock(opts ...groups.Option) (group *groups.Group[Move, string, Moved], leave func()) {
 	net, err := mosaik.New(context.Background(), "warehouse", mosaik.WithoutRegistry())
 	if err != nil {
@@ -27,10 +27,10 @@ func openStock(opts ...groups.Option) (group *groups.Group[Move, string, Moved],
 	return group, func() { net.Close() }
 }
 
-// Two nodes that share the network's name and the group's key are members of one group.
+// Nodes with the same network name and the same key are members of one group.
 func ExampleJoin() {
 	ctx := context.Background()
-	berlin, err := mosaik.New(ctx, "warehouses") // usually a program of its own, as is the next one
+	berlin, err := mosaik.New(ctx, "warehouses") // each node is usually a separate process
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -62,9 +62,10 @@ func ExampleJoin() {
 	// Output: apples seen from Tokyo: 5
 }
 
-// An error of a call says whether the commands had an effect.
+// The error of a call reports whether the commands had an effect.
 func ExampleGroup_Execute() {
-	group, leave := openStock(groups.ExpectMembers(3)) // three members are expected and there is one, so the group is offline
+	// only one of three members is present, so the group stays offline
+	group, leave := openStock(groups.ExpectMembers(3))
 	defer leave()
 
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
@@ -81,7 +82,7 @@ func ExampleGroup_Execute() {
 	// Output: had no effect; timed out: true
 }
 
-// The commands of one call are applied together, without others between them, or not at all.
+// The commands of one call are applied atomically: consecutively, or not at all.
 func ExampleGroup_ExecuteMany() {
 	group, leave := openStock()
 	defer leave()
@@ -94,7 +95,7 @@ func ExampleGroup_ExecuteMany() {
 	// Output: commands 1-3 leave 7 pears and 4 apples
 }
 
-// Feed does not wait for the result. The index that it returns is what to wait for when the effect matters.
+// Feed does not wait for the result. To observe the effect, wait for the index that it returns.
 func ExampleGroup_Feed() {
 	ctx := context.Background()
 	group, leave := openStock()
@@ -116,7 +117,7 @@ func ExampleGroup_Feed() {
 	// Output: 100 apples <nil>
 }
 
-// A weak query reads what this member has applied, a strong one all that was acknowledged to any caller before.
+// A weak query reads what this member has applied. A strong query sees every command that was acknowledged before it.
 func ExampleGroup_Query() {
 	ctx := context.Background()
 	group, leave := openStock()
@@ -137,7 +138,7 @@ func ExampleGroup_Query() {
 	// strong: 5 apples after 1 command
 }
 
-// One process of a service does a job: the one that leads the group.
+// Leader election selects one process of a service to run a job.
 func ExampleGroup_When() {
 	ctx := context.Background()
 	group, leave := openStock()
@@ -152,7 +153,7 @@ func ExampleGroup_When() {
 	// Output: this process sends the nightly report: true
 }
 
-// Events reports what happens to a group from the call on. Here another node joins and gets a vote.
+// Events reports the changes that occur after the call. Here another node joins and becomes a voter.
 func ExampleGroup_Events() {
 	ctx := context.Background()
 	berlin, err := mosaik.New(ctx, "watched warehouses")
@@ -186,7 +187,7 @@ func ExampleGroup_Events() {
 	// Output: Tokyo votes
 }
 
-// Settings that all members share are changed while the group runs, on any member.
+// Any member can change the shared settings while the group is running.
 func ExampleGroup_Configure() {
 	group, leave := openStock()
 	defer leave()
@@ -196,7 +197,7 @@ func ExampleGroup_Configure() {
 	// Output: voters at most: 3 <nil>
 }
 
-// One secret is enough for many groups: a label gives each of them a key of its own.
+// Derive creates a separate key for each group from one secret.
 func ExampleKey_Derive() {
 	secret := groups.KeyFrom("a long secret")
 	orders, prices := secret.Derive("orders"), secret.Derive("prices")

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Guests is a machine that can write its state: names in the order in which they came.
+// Guests is a state machine that supports snapshots. It records names in order of arrival.
 type Guests struct{ names []string }
 
 func NewGuests() *Guests { return new(Guests) }
@@ -28,16 +28,16 @@ func (g *Guests) Apply(_ groups.ApplyContext, name string) []string {
 
 func (g *Guests) Query(struct{}) []string { return slices.Clone(g.names) }
 
-// Snapshot returns the state as it is now. Equal states must give equal bytes.
+// Snapshot returns the current state. Equal states must be encoded as equal bytes.
 func (g *Guests) Snapshot() (groups.View, error) {
 	state, err := json.Marshal(g.names)
 	return groups.BytesView(state), err
 }
 
-// Restore is called on a machine that NewGuests has just made.
+// Restore is called on a new state machine from NewGuests.
 func (g *Guests) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&g.names) }
 
-// A group is backed up while it runs, and another one begins with that state.
+// This example backs up a running group, and bootstraps another group from the backup.
 func ExampleSnapshotter() {
 	ctx := context.Background()
 	net, err := mosaik.New(ctx, "hotel", mosaik.WithoutRegistry())
@@ -53,7 +53,7 @@ func ExampleSnapshotter() {
 	if _, err := tonight.ExecuteMany(ctx, "Ada", "Grace"); err != nil {
 		log.Fatal(err)
 	}
-	var backup bytes.Buffer // usually a file, see groups.BackupFile
+	var backup bytes.Buffer // usually a file; see groups.BackupFile
 	if _, err := tonight.Backup(ctx, &backup); err != nil {
 		log.Fatal(err)
 	}

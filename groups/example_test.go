@@ -11,16 +11,16 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Stock is a state machine: how many pieces of what there are.
+// Stock is a state machine that tracks the quantity of each item.
 type Stock struct{ pieces map[string]int }
 
-// Move is its command: so many pieces come in, or go out if negative.
+// Move is the command of Stock. It adds to an item's quantity, or subtracts from it if Quantity is negative.
 type Move struct {
 	What   string
 	Pieces int
 }
 
-// Moved is what it answers: whether there was enough, and what is left.
+// Moved is the result of a Move: whether there was enough stock, and the remaining quantity.
 type Moved struct {
 	OK   bool
 	Left int
@@ -33,7 +33,7 @@ func (*Stock) Signature() id.ID { return id.Of("example stock v1") }
 func (s *Stock) Apply(_ groups.ApplyContext, m Move) Moved {
 	left := s.pieces[m.What] + m.Pieces
 	if left < 0 {
-		return Moved{OK: false, Left: s.pieces[m.What]} // bad input is an answer, never a panic
+		return Moved{OK: false, Left: s.pieces[m.What]} // report bad input in the result; never panic
 	}
 	s.pieces[m.What] = left
 	return Moved{OK: true, Left: left}
@@ -41,8 +41,7 @@ func (s *Stock) Apply(_ groups.ApplyContext, m Move) Moved {
 
 func (s *Stock) Query(what string) Moved { return Moved{OK: true, Left: s.pieces[what]} }
 
-// A group of one node founds itself, executes commands and answers queries. With more nodes on the network the program is
-// the same.
+// A single node bootstraps a group, executes commands and runs a query. The program is the same with more nodes.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Desk is a machine that reserves one thing at a time. A reservation ends by itself, at the same command on all members.
+// Desk is a state machine for a reservation that expires. All members agree on the command at which it has expired.
 type Desk struct {
 	holder string
 	until  time.Time
@@ -21,7 +21,7 @@ func NewDesk() *Desk { return new(Desk) }
 
 func (*Desk) Signature() id.ID { return id.Of("example desk v1") }
 
-// Apply reserves the desk for a minute, unless it is taken, and returns who has it.
+// Apply reserves the desk for a minute if it is free, and returns the current holder.
 func (d *Desk) Apply(ctx groups.ApplyContext, name string) string {
 	if !ctx.Time.Before(d.until) {
 		d.holder, d.until = name, ctx.Time.Add(time.Minute)
@@ -36,7 +36,7 @@ func (d *Desk) Query(now time.Time) string {
 	return "free"
 }
 
-// A machine must not look at a clock. It has the group's time instead, which is the same on all members.
+// A state machine must not read a clock. It uses the group's time instead, which is the same on all members.
 func ExampleGroup_Time() {
 	ctx := context.Background()
 	net, err := mosaik.New(ctx, "office", mosaik.WithoutRegistry())

@@ -8,13 +8,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 )
 
-// Execute has the group apply a command and returns what this member's machine answered, once it has applied it: a weak
-// query that follows sees the effect. By then a majority of the voting members has the command.
+// Execute submits a command, waits until a quorum has committed it and this member has applied it, and returns the
+// result of the local state machine. A subsequent weak query sees the effect.
 //
-// Calls of one handle take effect in the order in which they were made. A call waits through changes of leadership and is
-// applied exactly once. If it fails, the error wraps either [ErrNotApplied] or [ErrOutcomeUnknown]. When ctx ends, its
-// error is wrapped too; a call that was sent by then may still be applied. On a member that cannot get the state of the
-// group a call fails with [ErrStuck] after the group's patience.
+// Calls on one handle take effect in the order in which they were made. A call is retried across leader changes, and a
+// successful call is applied exactly once. Every error wraps either [ErrNotApplied] or [ErrOutcomeUnknown]. If ctx is
+// done first, the error also wraps the context's error, and a command that was already sent may still be applied. On a
+// member that cannot fetch the state, Execute fails with [ErrStuck] after [Consensus.Patience].
 func (g *Group[C, Q, R]) Execute(ctx context.Context, cmd C) (Result[R], error) {
 	const op = "groups: execute"
 	var res Result[R]
@@ -26,8 +26,8 @@ func (g *Group[C, Q, R]) Execute(ctx context.Context, cmd C) (Result[R], error) 
 	return res, err
 }
 
-// ExecuteMany is Execute for several commands at once. They are atomic in the history: their indices are contiguous and
-// either all are applied or none. Their encodings together must not exceed [MaxCallBytes].
+// ExecuteMany is like [Group.Execute] for several commands. The commands are atomic: they get contiguous indices, and
+// either all of them are applied or none. Their total encoded size must not exceed [MaxCallBytes].
 func (g *Group[C, Q, R]) ExecuteMany(ctx context.Context, cmds ...C) (Batch[R], error) {
 	var batch Batch[R]
 	err := g.run(ctx, "groups: execute many", cmds, false, func(c *call[C, R]) {
@@ -39,9 +39,9 @@ func (g *Group[C, Q, R]) ExecuteMany(ctx context.Context, cmds ...C) (Batch[R], 
 	return batch, err
 }
 
-// Feed hands a command to the group without waiting for the result: it returns the index that the leader gave the
-// command. The index is final unless the leader fails before the command is committed; even then the command is not lost
-// but may get a later index. Wait with When().Committed().Reaches to see its effect here. Errors are as for Execute.
+// Feed submits a command without waiting for its result, and returns the index that the leader assigned to it. If the
+// leader fails before the command is committed, the command is not lost but may get a later index. Use
+// When().Committed().Reaches to wait until this member has applied it. Feed returns the same errors as [Group.Execute].
 func (g *Group[C, Q, R]) Feed(ctx context.Context, cmd C) (Index, error) {
 	const op = "groups: feed"
 	var index Index
@@ -51,7 +51,7 @@ func (g *Group[C, Q, R]) Feed(ctx context.Context, cmd C) (Index, error) {
 	return index, err
 }
 
-// FeedMany is Feed for several commands, which are atomic as those of ExecuteMany.
+// FeedMany is like [Group.Feed] for several commands. The commands are atomic, as with [Group.ExecuteMany].
 func (g *Group[C, Q, R]) FeedMany(ctx context.Context, cmds ...C) (Range, error) {
 	var r Range
 	err := g.run(ctx, "groups: feed many", cmds, true, func(c *call[C, R]) { r = rangeOf(c) })
@@ -62,13 +62,16 @@ func rangeOf[C, R any](c *call[C, R]) Range {
 	return Range{First: Index(c.First), Last: Index(c.First) + Index(c.Count) - 1}
 }
 
-// Query asks this member's machine. A [Weak] query answers from what has been applied here, also while offline: it
-// waits only for the machine. A [Strong] one is linearizable; it waits through changes of leadership and fails with
-// [ErrOffline] when no leader confirmed it within the group's patience, or with [ErrStuck] when this member cannot get
-// the state of the group. Both wait while the machine applies commands, up to 512 at a time, or makes a snapshot, which
-// is over at once unless its methods are slow. When ctx ends meanwhile, they fail with its error.
+// Query runs q on the local state machine.
 //
-// The machine's Query runs in the caller's goroutine, concurrently with other queries.
+// A [Weak] query reads the state that this member has applied, and also works while the group is offline. A [Strong]
+// query is linearizable and is retried across leader changes. It fails with [ErrOffline] if no leader confirms it
+// within [Consensus.Patience], and with [ErrStuck] if this member cannot fetch the state.
+//
+// Both kinds wait while the state machine applies commands, up to 512 at a time, or takes a snapshot. This wait is
+// short unless the state machine is slow. If ctx is done first, the query fails with the context's error.
+//
+// The state machine's Query method runs in the caller's goroutine, concurrently with other queries.
 func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency) (Result[R], error) {
 	const op = "groups: query"
 	var none Result[R]
@@ -98,15 +101,15 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 	}
 }
 
-// strong is a linearizable query.
+// strongQuery runs a linearizable query.
 func (g *Group[C, Q, R]) strong(ctx context.Context, op string, q Q, span *host.Span) (none Result[R], err error) {
 	for {
 		resets := g.machine.since()
 		if err := g.confirm(ctx, op, span); err != nil {
 			return none, err
 		}
-		// What was confirmed holds for the machine of that moment. If the member was reset meanwhile, in another
-		// history or as a new member, it has to ask again.
+		// The read index is valid only for the state machine that was current when it was confirmed. If the member was
+		// reset since then, by a merge or a removal, it needs a new read index.
 		res, ok, err := g.machine.querySince(ctx, g.host.Over(), resets, q)
 		if err != nil {
 			return none, g.busy(op, err)
@@ -120,7 +123,7 @@ func (g *Group[C, Q, R]) strong(ctx context.Context, op string, q Q, span *host.
 	}
 }
 
-// busy is the error of a query whose wait for the machine ended with a cause.
+// queryWaitError returns the error for a query that stopped waiting for the state machine because of cause.
 func (g *Group[C, Q, R]) busy(op string, cause error) error {
 	if end := g.host.End(); end != nil && errors.Is(cause, ErrClosed) {
 		cause = end
@@ -128,7 +131,7 @@ func (g *Group[C, Q, R]) busy(op string, cause error) error {
 	return g.explain(notApplied(op, cause))
 }
 
-// confirm waits until the machine has all that was acknowledged to anyone before.
+// awaitReadIndex waits until the state machine has applied every command that was acknowledged before the call.
 func (g *Group[C, Q, R]) confirm(ctx context.Context, op string, span *host.Span) error {
 	r := g.pools.read()
 	r.Span = span
@@ -146,14 +149,14 @@ func (g *Group[C, Q, R]) confirm(ctx context.Context, op string, span *host.Span
 	}
 }
 
-// explain adds to an error why the group is offline, if it is, or that the machine is slow.
+// annotateError adds a note to a call error if the group is offline or the state machine is slow.
 func (g *Group[C, Q, R]) explain(err error) error {
 	e, ok := err.(*callError)
 	if !ok {
 		return err
 	}
 	if errors.Is(e.cause, ErrStuck) {
-		return err // which says it
+		return err // the cause already has the reason
 	}
 	if s := g.host.State(); !s.Online && s.Ended == nil && s.Reason != "" {
 		e.note = g.host.Why(s)

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The log says why a group has failed before the program hears of it, which may exit then.
+// The failure of a group is logged before the program is notified, because the program may then exit.
 func TestFailureIsLoggedFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestFailureIsLoggedFirst(t *testing.T) {
 	})
 }
 
-// A group that fails reports it: by its metrics until its last handle is closed, and by events.
+// A failed group is reported by events, and by metrics until its last handle is closed.
 func TestFailureIsSeen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestFailureIsSeen(t *testing.T) {
 			go func() { failures <- x.Failed(t.Context()) }()
 		}
 		synctest.Wait()
-		equal(t, "failures before one", len(failures), 0)
+		equal(t, "failures before the panic", len(failures), 0)
 		_, err = g.Execute(t.Context(), 13)
 		wantError(t, err, groups.ErrOutcomeUnknown)
 		synctest.Wait()
@@ -89,7 +89,7 @@ func TestFailureIsSeen(t *testing.T) {
 	})
 }
 
-// batchBomb is a bomb whose commands are applied in batches.
+// panicBatcher is a panicCounter that implements BatchApplier.
 type batchBomb struct{ bomb }
 
 func newBatchBomb() *batchBomb { return new(batchBomb) }
@@ -100,7 +100,7 @@ func (b *batchBomb) ApplyBatch(ctx groups.ApplyContext, cmds, results []int64) {
 	}
 }
 
-// A panic says at which command it was, and which that is; what came before it is applied, and counts as such.
+// A PanicError identifies the command and its index. The preceding commands are applied and counted.
 func TestPoisonCommandIsNamed(t *testing.T) {
 	t.Parallel()
 	batch := func(ctx context.Context, g *counterGroup) error {
@@ -150,18 +150,18 @@ func TestPoisonCommandIsNamed(t *testing.T) {
 					got, _ := p.Command.([]int64)
 					equal(t, "commands", len(got), p.Count)
 					equal(t, "commands", len(got), len(want))
-					equal(t, "the poison", got[1], want[1])
+					equal(t, "the panicking command", got[1], want[1])
 				} else {
 					equal(t, "count", p.Count, 1)
 					equal(t, "command", p.Command, tc.command)
 				}
 				if !strings.Contains(err.Error(), tc.text) {
-					t.Errorf("%v does not say %q", err, tc.text)
+					t.Errorf("%v does not contain %q", err, tc.text)
 				}
 				equal(t, "commands applied", g.Status().Committed, tc.index-1)
-				synctest.Wait() // the call ends first
+				synctest.Wait() // the call returns before the log is written
 				lines := log.lines(t, "the group failed on this node")
-				if len(lines) != 1 || lines[0]["index"] != float64(tc.index) || !strings.Contains(lines[0]["stack"].(string), "(*bomb).Apply") {
+				if len(lines) != 1 || lines[0]["index"] != float64(tc.index) || !strings.Contains(lines[0]["stack"].(string), "(*panicCounter).Apply") {
 					t.Errorf("log: %v", lines)
 				}
 			})
@@ -169,7 +169,8 @@ func TestPoisonCommandIsNamed(t *testing.T) {
 	}
 }
 
-// The other members are told that the group failed on a node which runs on, and by that why there is no majority.
+// If the group fails on a node that keeps running, the other members report the failure as the reason for the quorum
+// loss.
 func TestOthersHearOfFailure(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -200,11 +201,11 @@ func TestOthersHearOfFailure(t *testing.T) {
 				downs++
 			}
 		}
-		equal(t, "bonds that ended for that", downs, 1)
+		equal(t, "bonds closed by the failure", downs, 1)
 	})
 }
 
-// A group of three keeps running without one voter. The metric says that no other one may fail.
+// A group of three keeps running after losing one voter, and the metric shows that it tolerates no further failure.
 func TestExpendableVoters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -215,11 +216,11 @@ func TestExpendableVoters(t *testing.T) {
 		net.WaitFor("three voters", func() bool { return gs[2].Status().Voters == 3 })
 		time.Sleep(time.Second)
 		equal(t, "with three", metric(t, reg, "mosaik_groups_voters_expendable"), 1)
-		equal(t, "members it was told to expect", metric(t, reg, "mosaik_groups_members_expected"), 3)
+		equal(t, "expected members", metric(t, reg, "mosaik_groups_members_expected"), 3)
 		net.Kill(0)
 		time.Sleep(5 * time.Second)
 		equal(t, "with two", metric(t, reg, "mosaik_groups_voters_expendable"), 0)
 		equal(t, "online", gs[2].Status().Online, true)
-		equal(t, "lines about the dead one", log.count("member cannot be reached", net.Node(0).ID().Short()), 1)
+		equal(t, "log lines about the lost member", log.count("member cannot be reached", net.Node(0).ID().Short()), 1)
 	})
 }

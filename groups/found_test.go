@@ -11,7 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// holdsBack checks that a member has founded no group, and names all of the reasons.
+// wantBootstrapBlocked checks that a member has not bootstrapped a group, and that its status lists all given reasons
+// and suggests FoundAlone.
 func holdsBack(t *testing.T, s groups.Status, reasons ...string) {
 	t.Helper()
 	holdsBackFor(t, s, append(reasons, "groups.FoundAlone()")...)
@@ -20,16 +21,17 @@ func holdsBack(t *testing.T, s groups.Status, reasons ...string) {
 func holdsBackFor(t *testing.T, s groups.Status, reasons ...string) {
 	t.Helper()
 	if s.Online || s.History != "" {
-		t.Errorf("founded a group: %v", s)
+		t.Errorf("the member bootstrapped a group: %v", s)
 	}
 	for _, text := range append(reasons, "bootstrap blocked") {
 		if !strings.Contains(s.Reason, text) {
-			t.Errorf("the reason does not say %q: %s", text, s.Reason)
+			t.Errorf("the reason does not contain %q: %s", text, s.Reason)
 		}
 	}
 }
 
-// A node whose bootstrap peer has never answered may be cut off from a group: it founds none until the peer answers.
+// A node whose bootstrap peer has never responded may be partitioned from an existing group, so it does not bootstrap
+// until the peer responds.
 func TestSilentContactHoldsBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -50,13 +52,12 @@ func TestSilentContactHoldsBack(t *testing.T) {
 		sure := join(t, net.Node(2), groups.RandomKey(), groups.FoundAlone())
 		within(t, 5*time.Second, "online", sure.When().Online)
 
-		net.Restart(0) // which has its own ways to find the others
+		net.Restart(0) // the restarted node discovers the others
 		within(t, time.Minute, "online", g.When().Online)
 	})
 }
 
-// More than half of the members that are expected found their group although a bootstrap peer is down. One of them does
-// not.
+// A quorum of the expected members bootstraps the group even though a bootstrap peer is down. A single member does not.
 func TestVotesReplaceSilentContact(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -76,8 +77,8 @@ func TestVotesReplaceSilentContact(t *testing.T) {
 	})
 }
 
-// A member that crashed may come back, or live behind a broken link. Others found no group before the catalog has
-// forgotten it.
+// An unreachable member may return or may be partitioned, so other nodes do not bootstrap until the catalog has purged
+// it.
 func TestLostMemberHoldsBack(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -96,7 +97,8 @@ func TestLostMemberHoldsBack(t *testing.T) {
 	})
 }
 
-// Members with other commands refuse each other. The one that has a group keeps it, and the other one founds none.
+// Members with incompatible commands reject each other. The existing group keeps running, and the other member does not
+// bootstrap.
 func TestOtherCommandsHoldBack(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -118,7 +120,7 @@ func TestOtherCommandsHoldBack(t *testing.T) {
 	})
 }
 
-// A group on disk that may be founded twice is warned of.
+// Join logs a warning for a durable group that could be bootstrapped twice.
 func TestDurableWithoutExpectMembers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -146,7 +148,7 @@ func TestDurableWithoutExpectMembers(t *testing.T) {
 	})
 }
 
-// Peers that a node knows by address alone are named by it, once each.
+// The status names each peer that is known only by its address once, by that address.
 func TestObstaclesNamedByAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A founder that leaves at once leaves nothing behind: a member that waited for it founds the group in its place.
+// If the bootstrapping member leaves immediately, a member that was waiting for it bootstraps the group instead.
 func TestFounderLeavesAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

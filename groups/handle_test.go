@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Handles of one node to one group share the machine, and the group lives as long as any of them.
+// A node's handles to one group share the state machine, and the node stays a member until the last handle is closed.
 //
 // defects: 23, 24, 25
 func TestHandlesShareTheGroup(t *testing.T) {
@@ -42,7 +42,7 @@ func TestHandlesShareTheGroup(t *testing.T) {
 		if net.Node(1).Discovery().Me().HasGroup(gs[0].ID()) {
 			t.Error("the group is advertised after the last handle was closed")
 		}
-		execute(t, gs[0], 1) // alone, and with a majority
+		execute(t, gs[0], 1) // the remaining member is a quorum
 		synctest.Wait()
 
 		back := join(t, net.Node(1), key)
@@ -51,8 +51,8 @@ func TestHandlesShareTheGroup(t *testing.T) {
 	})
 }
 
-// The entry has a name for people beside the group's id: the machine's type, or what the program chose. It is not the
-// key.
+// The peer entry carries a display name for the group: the state machine's type name, or the name from WithName. The
+// name does not affect the group id.
 func TestGroupHasAName(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.KeyFrom("a secret")
@@ -66,21 +66,21 @@ func TestGroupHasAName(t *testing.T) {
 			}
 		}
 		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newCounter, groups.WithName("two\nlines")); err == nil {
-			t.Error("a name of two lines was taken")
+			t.Error("a name with a newline was accepted")
 		}
 	})
 }
 
-// Joining again with other types is an error that names the reason.
+// A second Join with different types fails with ErrTypeMismatch.
 //
 // defects: 24
 func TestJoinWithOtherTypes(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		g := join(t, net.Node(0), key)
-		_, err := groups.Join(net.Node(0), key, newWords) // same signature, other commands
+		_, err := groups.Join(net.Node(0), key, newWords) // same signature, different command type
 		wantError(t, err, groups.ErrTypeMismatch)
-		_, err = groups.Join(net.Node(0), key, newBomb) // same types, other machine
+		_, err = groups.Join(net.Node(0), key, newBomb) // same command type, different state machine
 		wantError(t, err, groups.ErrTypeMismatch)
 		_, err = groups.Join(net.Node(0), key, newCounter, groups.WithCodec(codec.Must(codec.CBOR[int64]())))
 		wantError(t, err, groups.ErrTypeMismatch)
@@ -90,7 +90,7 @@ func TestJoinWithOtherTypes(t *testing.T) {
 	})
 }
 
-// What a machine and its group cannot be is refused in words.
+// Join rejects nil arguments with a descriptive error.
 func TestJoinRefuses(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -109,13 +109,14 @@ func TestJoinRefuses(t *testing.T) {
 	})
 }
 
-// A founder that closes as soon as it has a command acknowledged takes the other in first, which has the command then.
+// A bootstrapping member that closes right after its first command admits the waiting member first, so the command
+// survives.
 func TestCloseOfLoneFounder(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
 		gs := []*counterGroup{join(t, net.Node(0), key), join(t, net.Node(1), key)}
-		net.WaitFor("a founder", func() bool { return gs[0].IsLeader() || gs[1].IsLeader() })
+		net.WaitFor("a leader", func() bool { return gs[0].IsLeader() || gs[1].IsLeader() })
 		if gs[1].IsLeader() {
 			slices.Reverse(gs)
 		}
@@ -128,7 +129,7 @@ func TestCloseOfLoneFounder(t *testing.T) {
 	})
 }
 
-// Leave ends the membership for all handles and is acknowledged by the others; the leader hands over first.
+// Leave removes the member and closes all of its handles. A leader transfers leadership first.
 //
 // defects: 22
 func TestLeave(t *testing.T) {
@@ -150,14 +151,14 @@ func TestLeave(t *testing.T) {
 			}
 			execute(t, g, 1)
 			if memberOf(t, g, net.Node(l)) {
-				t.Errorf("node %d still counts the one that left", i)
+				t.Errorf("node %d still lists the member that left", i)
 			}
 		}
 		second.Close()
 	})
 }
 
-// Events tell what happened, in order.
+// Events are delivered in order.
 //
 // defects: 33
 func TestEvents(t *testing.T) {
@@ -192,7 +193,7 @@ func TestEvents(t *testing.T) {
 	})
 }
 
-// tape is a machine with ApplyBatch that keeps all it is given, with the index of each command.
+// batchRecorder is a BatchApplier that records each command and its index.
 type tape struct {
 	counter
 	at      []groups.Index
@@ -211,7 +212,7 @@ func (m *tape) ApplyBatch(ctx groups.ApplyContext, cmds []int64, results []int64
 	}
 }
 
-// A machine with ApplyBatch gets runs of commands, and callers get their own results.
+// A BatchApplier receives commands in batches, and each caller gets its own results.
 //
 // defects: 44, 48
 func TestBatchApplier(t *testing.T) {
@@ -236,7 +237,7 @@ func TestBatchApplier(t *testing.T) {
 	})
 }
 
-// Settings that cannot work are refused with the field's name.
+// An invalid setting is rejected with an error that names it.
 //
 // defects: 20
 func TestOptionsAreValidated(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// historian answers with the history that it was told, and those before.
+// historian is a state machine whose result is its current history and that history's ancestors.
 type historian struct {
 	history string
 	from    []groups.Ancestor
@@ -34,8 +34,8 @@ func (h *historian) Query(struct{}) string {
 	return text
 }
 
-// A machine knows the history that its state is of when it applies the first command, and when the group continues in
-// another one: the machine that stays, and that of a member that joins.
+// A Historian knows its history before the first command. After a fork, both the surviving member and a joining member
+// know the new history.
 func TestHistorian(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

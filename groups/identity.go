@@ -13,13 +13,14 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// identityDomain names the rule by which group ids are made. Change it when the rule or the wire protocol changes in a
-// way that old members could not follow, and have formerly return what the old rule gives: stores have groups under it.
+// identityDomain is the domain separator for group ids. Change it when the derivation or the wire protocol changes
+// incompatibly. formerIDs must then also return the ids of the old derivation, because existing stores use them.
 const identityDomain = "mosaik groups identity v2"
 
-// identity returns the id of the group that members with this key form. It depends on what gives the log its meaning, and
-// on who is let in, and on no setting: those that members must agree on are in the log. The codec is not in it either: a
-// difference there is found when two members meet, and reported.
+// deriveGroupID returns the id of a group. It depends on the key, the state machine's signature, which defines the
+// meaning of the log, and the validators, which define who may join. It does not depend on settings, because shared
+// settings are stored in the log. It does not depend on the codec either: members detect and report a codec mismatch
+// when they connect.
 func identity(key Key, machine id.ID, validators []tickets.Validator) id.ID {
 	return identityBy(key, validators, []byte(identityDomain), machine[:])
 }
@@ -32,9 +33,10 @@ func identityBy(key Key, validators []tickets.Validator, parts ...[]byte) id.ID 
 	return key.origin().Derive(parts...)
 }
 
-// formerly returns the other ids under which a store may have the group: those of keys that it had before, and those by
-// earlier rules. A store has a group under the id that it had when it was first written there; package host looks for
-// it. held is all that the store has, nil if it cannot tell, and old what may be there in format 1.
+// formerIDs returns the other ids under which a store may contain the group: the ids derived from former keys, and the
+// ids of earlier derivations. A store keeps a group under the id with which it was first written, and package host
+// searches for that id. stored lists all groups in the store, or is nil if the store cannot list them. legacy lists the
+// groups that may be in format 1.
 func formerly(key Key, machine id.ID, o *options, held, old []id.ID) (out []host.Former) {
 	origin := o.origin(key)
 	key, validators := origin.key, origin.validators
@@ -64,8 +66,8 @@ func formerly(key Key, machine id.ID, o *options, held, old []id.ID) (out []host
 	return out
 }
 
-// settings1 is the settings that were part of a group's id in v0.1. A member with other ones was in another
-// group.
+// v1Settings holds the settings that were part of a group's id in v0.1. In that release, members with different
+// settings were in different groups.
 type settings1 struct {
 	consensus Consensus
 	expect    int
@@ -73,7 +75,7 @@ type settings1 struct {
 	available time.Duration
 }
 
-// former returns the id that the group had with the settings.
+// formerID returns the id and the policy that the group had with these settings.
 func (s settings1) former(key Key, machine id.ID, validators []tickets.Validator) host.Former {
 	c := &s.consensus
 	b := make([]byte, 0, 72)
@@ -89,11 +91,12 @@ func (s settings1) former(key Key, machine id.ID, validators []tickets.Validator
 	}
 }
 
-// membersNear is up to how many members near tries.
+// maxGuessedMembers is the largest number of members and of voters that candidates tries.
 const membersNear = 9
 
-// near returns settings that a program may have had if those of today, of which some were asked for, came with the
-// release: times that are at their defaults now or were then, other numbers of members and voters, other policies.
+// candidates returns the settings that the program may have used with v0.1, in case they were changed along with the
+// upgrade. It varies which durations have their defaults, the numbers of members and voters, and the policies. given is
+// the Consensus value as the caller passed it.
 func (s settings1) near(asked Consensus) iter.Seq[settings1] {
 	return func(yield func(settings1) bool) {
 		for _, c := range asked.orDefaults() {
@@ -115,7 +118,7 @@ func (s settings1) near(asked Consensus) iter.Seq[settings1] {
 	}
 }
 
-// orDefaults returns c with its defaults filled in, and with any of its times at the default instead.
+// defaultVariants returns c with every subset of its durations reset to the default, and all defaults filled in.
 func (c Consensus) orDefaults() (out []Consensus) {
 	for choice := range 1 << 5 {
 		x := c

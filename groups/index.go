@@ -2,14 +2,14 @@ package groups
 
 import "fmt"
 
-// Index is a position in the history of a group: the command with index i is the i-th that the group committed. Zero
-// is before the first command. Internal entries of the consensus protocol do not count.
+// Index is the position of a command in the history of a group. The first committed command has index 1, and zero is
+// the position before it. Internal Raft entries are not counted.
 type Index uint64
 
-// Range is a run of indices, both ends included. The commands of one call always have a contiguous range.
+// Range is an inclusive range of indices. The commands of one call always occupy a contiguous range.
 type Range struct{ First, Last Index }
 
-// Len returns the number of indices in the range, zero for the zero value.
+// Len returns the number of indices in the range. It is zero for the zero value.
 func (r Range) Len() int {
 	if r.First == 0 || r.Last < r.First {
 		return 0
@@ -20,7 +20,7 @@ func (r Range) Len() int {
 // Contains reports whether i lies in the range.
 func (r Range) Contains(i Index) bool { return r.First <= i && i <= r.Last }
 
-// String returns "first-last", or the index alone when there is only one.
+// String returns "first-last", or a single number if the range contains one index.
 func (r Range) String() string {
 	if r.First == r.Last {
 		return fmt.Sprint(uint64(r.First))
@@ -28,30 +28,31 @@ func (r Range) String() string {
 	return fmt.Sprintf("%d-%d", uint64(r.First), uint64(r.Last))
 }
 
-// Result is an answer of the state machine. For a command, Index is the command's own index; for a query it is the
-// number of commands that had been applied to the state that the query saw.
+// Result is the state machine's result for a command or a query. For a command, Index is the index of the command. For
+// a query, Index is the number of commands that had been applied to the state that it read.
 type Result[R any] struct {
 	Value R
 	Index Index
 }
 
-// Batch is what the commands of one ExecuteMany answered, in their order, and the indices they got.
+// Batch holds the results of [Group.ExecuteMany], in the order of the commands, and the indices of the commands.
 type Batch[R any] struct {
 	Values []R
 	Range  Range
 }
 
-// Consistency says how fresh the answer of a query must be.
+// Consistency selects the consistency level of a query.
 type Consistency uint8
 
 const (
-	// Weak reads what this member has applied, without asking anyone; it waits only while the machine is at work. It
-	// works offline too, and may lag behind other members by any amount, but never behind what this member's own
-	// handles have seen.
+	// Weak reads the local state without contacting other members, so it also works offline. It waits only while the
+	// state machine is busy. The result may be arbitrarily stale, but is never older than a result that this member has
+	// already returned.
 	Weak Consistency = iota
-	// Strong reads are linearizable: the answer reflects every command that was acknowledged to anyone before the query
-	// began. The member asks the leader, which confirms with a majority that it still leads (ReadIndex, section 6.4 of
-	// Ongaro's dissertation), and then answers from its own state once that is recent enough.
+	// Strong reads are linearizable: the result reflects every command that was acknowledged to any caller before the
+	// query started. The member requests the commit index from the leader, which confirms its leadership with a quorum
+	// (ReadIndex, section 6.4 of Ongaro's dissertation). The member then reads its local state once it has applied that
+	// index.
 	Strong
 )
 

@@ -11,41 +11,43 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Key is the secret that the members of a group share. Who has it can join; who has not can neither join nor learn what
-// the members say to each other. The zero value is not a key. Keys that are made in the same way compare equal
-// with ==.
+// Key is the secret that the members of a group share. A node needs the key to join the group and to read the messages
+// between its members. The zero value is not a valid key. Keys that were constructed in the same way compare equal with
+// ==.
 //
-// Members prove to each other that they know the key without showing it. A group's id is derived from its key by a
-// one-way function and is public.
+// Members prove to each other that they know the key without revealing it. The group id is public, and is derived from
+// the key by a one-way function.
 type Key struct {
-	secret id.ID // what members prove to know
+	// secret is the value that members prove knowledge of.
+	secret id.ID
 
-	// root is the secret that the group began with, from which its id comes; zero if that is secret. beside is another
-	// secret that lets members in, zero if there is none. See Changed and Changing.
+	// root is the group's first secret, from which its id is derived; zero means secret. alternate is a second secret
+	// that is also accepted; zero means none. See Changed and Changing.
 	root, beside id.ID
 
-	// former is the secrets that the key had before, id.Size bytes each, the latest first. Nothing but the search for
-	// stored data uses them: [Join] looks for the group under the ids that they give, see identity.go. Whatever changes
-	// how a text becomes a key has to pass the old result to [Key.Formerly], so that stores made before still open. It is
-	// a string so that keys can be compared.
+	// former is the concatenation of the key's former secrets, id.Size bytes each, newest first. It is a string so that
+	// Key is comparable. Join uses it only to find stored data under former group ids; see identity.go. Any change to
+	// the derivation of keys must pass the old result to Formerly, so that existing stores still open.
 	former string
 
-	// typed is the secret that v0.2 derived from the same texts without normalizing them; zero if that is the same one.
+	// unnormalized is the secret that v0.2 derived from the same strings without normalizing them. It is zero if
+	// normalization makes no difference.
 	typed id.ID
 }
 
-// formerMost bounds the secrets that a key had before; the earliest are dropped.
+// maxFormerSecrets limits the number of former secrets in a key. The oldest are dropped.
 const formerMost = 8
 
 // RandomKey returns a new random key.
 func RandomKey() Key { return Key{secret: id.Random()} }
 
-// Formerly returns k for a group that had another key before: a node whose durable store has the group under old, or
-// under a key that old had before, continues with what is there. It is otherwise the same key as k.
+// Formerly returns a copy of k for a group that previously used the key old. If a node's durable store contains the
+// group under old, or under a former key of old, the node continues with that data. In all other respects the result is
+// the same key as k.
 //
-// Members meet only under the same key. So while nodes are restarted with the new one, one after the other, those that
-// have it wait until they are a majority. Remove the old key from the program only when the node has no store from
-// before.
+// Members connect only if they use the same key. During a rolling restart, the nodes with the new key therefore wait
+// until they form a quorum. Keep the old key in the program for as long as the node has a store that was created with
+// it.
 func (k Key) Formerly(old Key) Key {
 	if k.IsZero() {
 		return k
@@ -58,10 +60,10 @@ func (k Key) Formerly(old Key) Key {
 	return k
 }
 
-// FormerlySpelled is [Key.Formerly] for an old key that was derived from the same name before the name was normalized.
-// Several spellings of a name were different groups then. If a node's store has the group of old and also the group of
-// k or of another spelling, [Join] keeps them apart and uses old for this one. [KeyFrom], [OpenKey] and [Key.Derive] do this
-// for the texts that they normalize.
+// FormerlySpelled is like [Key.Formerly] for an old key that was derived from the same name without normalization.
+// Without normalization, different spellings of a name identify different groups. If a node's store contains the group
+// of old and also the group of k or of another spelling, [Join] keeps the groups separate and uses old for this one.
+// [KeyFrom], [OpenKey] and [Key.Derive] call FormerlySpelled for the strings that they normalize.
 func (k Key) FormerlySpelled(old Key) Key {
 	if typed := cmp.Or(old.typed, old.origin()); !k.IsZero() && !typed.IsZero() && typed != k.origin() {
 		k.typed = typed
@@ -69,15 +71,15 @@ func (k Key) FormerlySpelled(old Key) Key {
 	return k.Formerly(old)
 }
 
-// Changing returns the key with which the members of a running group change their secret from that of k to that of next.
-// The group keeps its id, its members and its data, and lets in who knows either of the two. Restart the nodes one after
-// the other with it, and then once more with what [Key.Changed] returns:
+// Changing returns the transitional key for rotating the secret of a running group from k to next. The group keeps its
+// id, its members and its data, and accepts peers that know either secret. Do a rolling restart with this key, and then
+// a second rolling restart with the key from [Key.Changed]:
 //
-//	old, next := groups.KeyFrom(oldText), groups.KeyFrom(newText)
+//	old, next := groups.KeyFrom(oldSecret), groups.KeyFrom(newSecret)
 //	groups.Join(net, old.Changing(next), newMachine) // on all nodes, then
 //	groups.Join(net, old.Changed(next), newMachine)  // on all nodes, for as long as the group exists
 //
-// The group's id is derived from its first secret. For a later change, start from old.Changed(next), or pass the first
+// The group id is derived from the first secret. For a later rotation, start from old.Changed(next), or pass the first
 // key to [CreatedWith].
 func (k Key) Changing(next Key) Key {
 	changed := k.Changed(next)
@@ -87,9 +89,9 @@ func (k Key) Changing(next Key) Key {
 	return changed
 }
 
-// Changed returns the key of the group of k once its members have changed their secret to that of next, see
-// [Key.Changing]. Who knows only k is not let in any more. The program needs k still, since the group's id comes from it,
-// but it is a secret no longer. If one of the two is the zero value, so is the result.
+// Changed returns the key for the group of k after its secret has been rotated to next; see [Key.Changing]. Peers that
+// know only k are rejected. The program still needs k, because the group id is derived from it, but k does not have to
+// stay secret. If k or next is the zero value, so is the result.
 func (k Key) Changed(next Key) Key {
 	if k.IsZero() || next.IsZero() {
 		return Key{}
@@ -105,10 +107,10 @@ func (k Key) sameSecrets(other Key) bool {
 	return k.secret == other.secret && cmp.Or(k.beside, k.secret) == cmp.Or(other.beside, other.secret)
 }
 
-// origin returns the secret from which the group's id comes.
+// origin returns the secret from which the group id is derived.
 func (k Key) origin() id.ID { return cmp.Or(k.root, k.secret) }
 
-// Former returns the keys that k had before, see [Key.Formerly], the latest first.
+// Former returns the former keys of k, newest first. See [Key.Formerly].
 func (k Key) Former() (out []Key) {
 	for _, secret := range k.formerSecrets() {
 		out = append(out, Key{secret: secret})
@@ -130,8 +132,8 @@ const (
 	argonSalt   = "mosaik-go 2026 groups.KeyFrom v1"
 )
 
-// keys remembers what [KeyFrom] worked out, since it is slow on purpose. Keyed by the hash of the secret so that the
-// text itself is not kept. Bounded: it is emptied when it has grown to keysMax.
+// keyCache caches the results of [KeyFrom], which is deliberately slow. It is indexed by a hash, so that the secret
+// string is not retained. It is cleared when it reaches maxCachedKeys entries.
 var keys struct {
 	sync.Mutex
 	of map[id.ID]Key
@@ -139,13 +141,15 @@ var keys struct {
 
 const keysMax = 1024
 
-// KeyFrom returns the key that a text stands for: the same text gives the same key everywhere. Group ids are public, so
-// any peer can test guesses of the text against them; the derivation is slow (Argon2id, tens of milliseconds, once per
-// text and process) to make that expensive, but a text that is easy to guess is still not a secret. Use [Key.Derive]
-// for many groups under one text.
+// KeyFrom derives a key from a secret string. The same string yields the same key on every node. Use [Key.Derive] to
+// get keys for many groups from one secret.
 //
-// White space and quotes around the text do not count, nor does what else editors and shells add, see docs/network.md. The
-// empty text stands for no key: the zero value, which Join refuses.
+// Group ids are public, so any peer can test guesses of the string against them. The derivation is deliberately slow to
+// make that expensive (Argon2id, tens of milliseconds, once per string and process), but it does not protect a string
+// that is easy to guess.
+//
+// Surrounding white space and quotes are ignored, as are other characters that editors and shells add; see
+// docs/network.md. The empty string yields the zero Key, which [Join] rejects.
 func KeyFrom(secret string) Key {
 	clean := input.Setting(secret)
 	if clean == "" {
@@ -153,13 +157,13 @@ func KeyFrom(secret string) Key {
 	}
 	k := keyFrom(clean)
 	if clean != secret {
-		k = k.FormerlySpelled(keyFrom(secret)) // which earlier versions made of it
+		k = k.FormerlySpelled(keyFrom(secret)) // the key that earlier releases derived
 	}
 	return k
 }
 
 func keyFrom(secret string) Key {
-	// The text is hashed with a fresh domain: id.Of would decode 64 hexadecimal digits.
+	// Hash with a separate domain, because id.Of would decode a string of 64 hexadecimal digits.
 	hashed := id.ID{}.Derive([]byte("groups.KeyFrom"), []byte(secret))
 	keys.Lock()
 	k, known := keys.of[hashed]
@@ -177,14 +181,14 @@ func keyFrom(secret string) Key {
 	return k
 }
 
-// Derive returns the key that belongs to a label under k, for a program with many groups and one secret:
+// Derive returns the subkey of k for a label. It lets a program use one secret for many groups:
 //
-//	secret := groups.KeyFrom(text)
+//	secret := groups.KeyFrom(passphrase)
 //	orders, prices := secret.Derive("orders"), secret.Derive("prices")
 //
-// The same key and label give the same key everywhere, at the price of one hash. A derived key reveals neither k nor
-// the keys of other labels, so a node that may join only some of the groups can be given their keys alone. Labels need
-// not be secret. The zero value of k gives the zero value.
+// The same key and label yield the same subkey on every node, at the cost of one hash. A subkey reveals neither k nor
+// the subkeys of other labels, so a node can be given only the keys of the groups that it may join. Labels need not be
+// secret. If k is the zero value, so is the result.
 func (k Key) Derive(label string) Key {
 	if k.IsZero() {
 		return k
@@ -193,7 +197,7 @@ func (k Key) Derive(label string) Key {
 	derived := k.derive(clean)
 	for _, before := range append([]Key{k}, k.Former()...) {
 		derived = derived.Formerly(before.derive(clean))
-		derived = derived.Formerly(before.derive(label)) // with the label as it was given: earlier versions took it so
+		derived = derived.Formerly(before.derive(label)) // earlier releases did not normalize the label
 	}
 	return derived.FormerlySpelled(Key{secret: cmp.Or(k.typed, k.origin())}.derive(label))
 }
@@ -208,22 +212,23 @@ func (k Key) derive(label string) Key {
 	return Key{secret: of(k.secret), root: of(k.root), beside: of(k.beside)}
 }
 
-// KeyOf returns the key of a group that is open to every peer whose ticket the validator accepts: it is derived from
-// the validator's signature and therefore no secret if that is not. Use it with [RequireTicket] of the same validator.
+// KeyOf returns the key of a group that is open to every peer with a ticket that v accepts. The key is derived from the
+// validator's signature, so it is only as secret as that signature. Use it together with [RequireTicket] for the same
+// validator.
 func KeyOf(v tickets.Validator) Key {
 	signature := v.Signature()
 	return Key{secret: id.ID{}.Derive([]byte("groups.KeyOf"), signature[:])}
 }
 
-// OpenKey returns the key of a group that is open to every node of its network: it is derived from a name alone and no
-// secret. What keeps others out is the secret of the network, or tickets, see [RequireTicket].
+// OpenKey returns the key of a group that is open to every node of the network. The key is derived from the name alone
+// and is not secret. Restrict access with the network secret or with [RequireTicket].
 func OpenKey(name string) Key { return openKey(input.Text(name)).FormerlySpelled(openKey(name)) }
 
 func openKey(name string) Key {
 	return Key{secret: id.ID{}.Derive([]byte("groups.OpenKey"), []byte(name))}
 }
 
-// IsZero reports whether k is the zero value, which is not a key.
+// IsZero reports whether k is the zero value, which is not a valid key.
 func (k Key) IsZero() bool { return k.secret.IsZero() }
 
 // String returns a short public fingerprint, never the secret.
@@ -234,10 +239,11 @@ func (k Key) String() string {
 	return "key " + k.secret.Derive([]byte("groups.Key fingerprint")).Short()
 }
 
-// GoString keeps the secret out of %#v too.
+// GoString returns the fingerprint, so that the %#v verb does not print the secret.
 func (k Key) GoString() string { return "groups.Key(" + k.String() + ")" }
 
-// proofSecrets returns what members prove to know, and what also lets them in, zero if there is nothing.
+// proofSecrets returns the secret that members prove knowledge of, and the alternate secret, which is zero if there is
+// none.
 func (k Key) proofSecrets() (secret, beside id.ID) {
 	const purpose = "groups proof of key v1"
 	if !k.beside.IsZero() {

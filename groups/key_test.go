@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// Keys derived from one secret differ from each other and from it, and are the same wherever they are derived.
+// Derived keys are deterministic, and differ from each other and from their parent.
 func TestDeriveKey(t *testing.T) {
 	t.Parallel()
 	parent := groups.RandomKey()
@@ -22,7 +22,7 @@ func TestDeriveKey(t *testing.T) {
 		equal(t, "the key derived once more", parent.Derive(label), k)
 	}
 	if a, b := parent.Derive("a").Derive("b"), parent.Derive("b").Derive("a"); a == b || seen[a] != "" {
-		t.Error("a chain of labels gives the same key in another order, or that of one label")
+		t.Error("a chain of labels collides with the reversed chain or with a single label")
 	}
 	if parent.Derive("a") == groups.RandomKey().Derive("a") {
 		t.Error("two secrets give the same key")
@@ -32,8 +32,8 @@ func TestDeriveKey(t *testing.T) {
 	}
 }
 
-// A secret, a label and a name give one key, however they were saved. What earlier versions made of the text is a former
-// key, so that stores of theirs open: the fingerprints are those of v0.2.
+// Secrets, labels and names are normalized. The key that v0.2 derived from the unnormalized string is a former key, so
+// that its stores still open. The expected fingerprints come from v0.2.
 func TestKeyAsWritten(t *testing.T) {
 	t.Parallel()
 	secret := groups.KeyFrom("a long secret")
@@ -46,7 +46,7 @@ func TestKeyAsWritten(t *testing.T) {
 		{groups.OpenKey("orders\r\n"), groups.OpenKey("orders"), "key 09fcf970cc"},
 	} {
 		if c.got.String() != c.want.String() || len(c.want.Former()) != 0 {
-			t.Errorf("%v is not %v, or that has former keys", c.got, c.want)
+			t.Errorf("got %v, want %v, which must have no former keys", c.got, c.want)
 		}
 		if !slices.ContainsFunc(c.got.Former(), func(k groups.Key) bool { return k.String() == c.former }) {
 			t.Errorf("%v had the keys %v, want %s", c.got, c.got.Former(), c.former)
@@ -56,13 +56,13 @@ func TestKeyAsWritten(t *testing.T) {
 	for _, label := range []string{"orders", "orders\n"} {
 		now := groups.RandomKey().Formerly(old).Derive("orders\n")
 		if !slices.ContainsFunc(now.Former(), func(k groups.Key) bool { return k.String() == old.Derive(label).String() }) {
-			t.Errorf("what the old key gave for %q is no former key", label)
+			t.Errorf("the old subkey for %q is not a former key", label)
 		}
 	}
 	if k := groups.KeyFrom("\r\n"); !k.IsZero() {
 		t.Errorf("white space gives %v", k)
 	}
 	if random := "\xff\x01\x02\n"; groups.KeyFrom(random) == groups.KeyFrom(random[:3]) {
-		t.Error("the last byte of a key that is no text does not count")
+		t.Error("the trailing newline of a binary secret was ignored")
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// memberEnv makes the test binary a member of the group of this name, until its input ends.
+// memberEnv names the group that the test binary joins as a child process. The child runs until its stdin is closed.
 const memberEnv = "MOSAIK_GROUPS_TEST_MEMBER"
 
-// beMember says online when the group takes commands.
+// runChildMember joins the group and prints "online" once the group accepts commands.
 func beMember(name string) error {
 	net, err := mosaik.New(context.Background(), name, mosaik.WithListen(os.Getenv(memberEnv+"_LISTEN")))
 	if err != nil {
@@ -39,11 +39,11 @@ func beMember(name string) error {
 	return nil
 }
 
-// Two members in memory on one host, in two processes of which one is killed: the other takes commands within a second,
-// and has all that was acknowledged. On a busy machine it may take longer.
+// Two in-memory members run as processes on one host. When one is killed, the other accepts commands within a second,
+// or somewhat longer on a busy host, and has all acknowledged commands.
 func TestOneOfTwoProcessesIsKilled(t *testing.T) {
 	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
-		t.Skip("the end of processes is known on Linux and macOS only")
+		t.Skip("process exit is detected only on Linux and macOS")
 	}
 	t.Parallel()
 	for _, c := range []struct {

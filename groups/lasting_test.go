@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// lastingStore is a store in memory that says that its images outlive the process, and shows them.
+// lastingStore is an in-memory store that claims to keep snapshot images across restarts, and lets tests list them.
 type lastingStore struct {
 	logstore.Store
 	mu     sync.Mutex
@@ -55,8 +55,8 @@ func (s *lastingStore) list(t testing.TB) []uint64 {
 	return list
 }
 
-// Where images outlive the process a log is cut only behind one, so one is made whenever the log has grown, without
-// a request; and state that is fetched is stored before it is used.
+// If the store persists snapshots, the log is compacted only up to a snapshot, so snapshots are taken as the log grows.
+// A fetched snapshot is stored before it is used.
 //
 // defects: 35
 func TestLastingImages(t *testing.T) {
@@ -87,7 +87,7 @@ func TestLastingImages(t *testing.T) {
 		cut(t, g)
 		eventually(t, "an image", func() bool { return len(stores[i].list(t)) > 0 })
 	}
-	// The images of earlier marks go.
+	// Older snapshots are deleted.
 	for i := range int64(60) {
 		execute(t, gs[i%3], i)
 		time.Sleep(20 * time.Millisecond)
@@ -101,6 +101,6 @@ func TestLastingImages(t *testing.T) {
 	within(t, bootstrapLimit(), "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, 2*59*60/2)
 	if len(stores[3].list(t)) == 0 {
-		t.Error("what was fetched is not stored")
+		t.Error("the fetched snapshot was not stored")
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A leader with a lease answers strong queries by itself, and has the lease no longer when another member leads.
+// With lease reads, the leader serves strong queries from its lease, followers do not, and all reads are current.
 func TestLeaseReads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -49,24 +49,24 @@ func TestLeaseReads(t *testing.T) {
 		}
 		for i, g := range gs {
 			if reads := metric(t, regs[i], "mosaik_groups_lease_reads_total"); g.IsLeader() && reads < 50 || !g.IsLeader() && reads > 0 {
-				t.Errorf("node %d, which leads: %v, has answered %v reads by a lease", i, g.IsLeader(), reads)
+				t.Errorf("node %d (leader: %v) served %v lease reads", i, g.IsLeader(), reads)
 			}
 		}
 	})
 }
 
-// How far clocks may run apart has to be said, and has to leave something of the lease.
+// The clock error must be positive and at most half of the lease.
 func TestLeaseReadsNeedsABound(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
 	for _, bad := range []time.Duration{-1, 0, 251 * time.Millisecond} {
 		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newCounter, groups.WithLeaseReads(bad)); err == nil {
-			t.Errorf("an error of clocks of %v is accepted", bad)
+			t.Errorf("clock error %v was accepted", bad)
 		}
 	}
 }
 
-// Less than what clocks run apart while they are corrected is raised to that, with one line in the log.
+// A clock error below the minimum is raised to the minimum, with one warning.
 func TestLeaseReadsRaiseTheBound(t *testing.T) {
 	t.Parallel()
 	for given, want := range map[time.Duration]int{time.Millisecond: 1, 99 * time.Millisecond: 1, 100 * time.Millisecond: 0, 250 * time.Millisecond: 0} {
@@ -81,7 +81,7 @@ func TestLeaseReadsRaiseTheBound(t *testing.T) {
 			synctest.Wait() // The log is written asynchronously.
 			mu.Lock()
 			if len(text) != want {
-				t.Errorf("an error of clocks of %v: warnings %q", given, text)
+				t.Errorf("clock error %v: warnings %q", given, text)
 			}
 			mu.Unlock()
 		})

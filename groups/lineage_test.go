@@ -10,8 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Two members that began a group each, and took commands, warn when the two merge. The status of the node names the
-// history that lost.
+// When two histories with commands merge, both members log a warning, and the node status names the losing history.
 func TestMergeIsSeen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// stuck is a machine whose Apply waits for a gate when it is told to.
+// blockingMachine is a state machine whose Apply blocks on gate if the command is true.
 type stuck struct {
 	gate  <-chan struct{}
 	begun chan<- struct{}
@@ -33,9 +33,9 @@ func (s *stuck) Query(struct{}) bool { return false }
 
 type stuckGroup = groups.Group[bool, struct{}, bool]
 
-// stick joins a group on the nodes and has the first one's machine hang in Apply. It returns the handles, what the call
-// that hangs returns, and what lets it go on, which the end of the test does at the latest: before the nodes are closed,
-// if they were opened before.
+// blockInApply joins a group on the nodes and makes the first member block in Apply. It returns the handles, a channel
+// with the result of the blocked call, and a function that unblocks Apply. The test cleanup also unblocks Apply, before
+// it closes nodes that were started earlier.
 func stick(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*stuckGroup, outcome <-chan error, release func()) {
 	t.Helper()
 	gate, begun := make(chan struct{}), make(chan struct{}, 1)
@@ -71,14 +71,14 @@ func stick(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*stuckG
 	select {
 	case <-begun:
 	case err := <-failed:
-		t.Fatalf("the call that was to hang: %v", err)
+		t.Fatalf("the call returned instead of blocking: %v", err)
 	}
 	return gs, failed, release
 }
 
-// Close, Leave, and the network's Close and Kill return in time though a command is being applied, say so, and tell the
-// caller of the command that its outcome is unknown. What is left ends by itself when the command is done; until then the
-// node cannot join the group again.
+// Group.Close, Group.Leave, Network.Close and Kill return in time while Apply is blocked. They report ErrMachineBusy,
+// and the blocked call fails with ErrOutcomeUnknown. The shutdown completes when Apply returns, and the node cannot
+// rejoin the group until then.
 func TestCloseWhileApplying(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -93,17 +93,17 @@ func TestCloseWhileApplying(t *testing.T) {
 		}},
 		"Network.Close": {11 * time.Second, func(net *testnet.Sim, _ *stuckGroup) error {
 			err := net.Node(0).Close()
-			net.Kill(0) // so that the network knows that it is down
+			net.Kill(0) // tells testnet that the node is down
 			return err
 		}},
 		"Network.Kill": {2 * time.Second, func(net *testnet.Sim, g *stuckGroup) error {
 			net.Kill(0)
-			return groups.ErrMachineBusy // which no caller is told of
+			return groups.ErrMachineBusy // Kill returns no error to check
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { // which fails if a goroutine stays behind
+			synctest.Test(t, func(t *testing.T) { // fails if a goroutine leaks
 				net := testnet.Simulated(t, 3)
 				net.DiscoverAll(t.Context())
 				key := groups.RandomKey()
@@ -118,7 +118,7 @@ func TestCloseWhileApplying(t *testing.T) {
 				if st := gs[0].Status(); st.Online {
 					t.Errorf("still online:\n%v", st)
 				}
-				within(t, time.Minute, "the others go on", func(ctx context.Context) error {
+				within(t, time.Minute, "the other members continue", func(ctx context.Context) error {
 					_, err := gs[1].Execute(ctx, false)
 					return err
 				})

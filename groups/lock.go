@@ -8,32 +8,32 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 )
 
-// machineLock keeps queries and what changes the machine apart: one goroutine at a time changes it, any number read it.
-// It is a read-write lock for which a reader can wait with a context. There is one writer.
+// machineLock is the read-write lock of a state machine. Unlike with sync.RWMutex, a reader can cancel its wait. It
+// supports a single writer goroutine.
 type machineLock struct {
 	rw sync.RWMutex
 
-	mu    sync.Mutex      // guards the following field
-	queue []chan struct{} // readers that wait, each with room for the token that says that it has the lock
+	mu    sync.Mutex      // guards waiters
+	queue []chan struct{} // blocked readers; unlock grants the lock by sending on each buffered channel
 }
 
-// lock waits for the readers that there are. Further ones wait for unlock.
+// lock acquires the write lock. It waits for current readers, and blocks new readers until unlock.
 func (l *machineLock) lock() { l.rw.Lock() }
 
-// unlock lets in all readers that wait, whatever the writer does next.
+// unlock releases the write lock and grants the read lock to all waiters, so that the writer cannot starve them.
 func (l *machineLock) unlock() {
 	l.rw.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, has := range l.queue {
-		l.rw.RLock() // does not wait: the writer is here
+		l.rw.RLock() // cannot block, because this goroutine is the only writer
 		has <- struct{}{}
 	}
 	clear(l.queue)
 	l.queue = l.queue[:0]
 }
 
-// rlock waits for the writer, until ctx ends or over is closed.
+// rlock acquires the read lock. It fails if ctx is done or stopped is closed first.
 func (l *machineLock) rlock(ctx context.Context, over <-chan struct{}) error {
 	if l.rw.TryRLock() {
 		return nil
@@ -43,7 +43,7 @@ func (l *machineLock) rlock(ctx context.Context, over <-chan struct{}) error {
 		l.mu.Unlock()
 		return nil
 	}
-	// The writer has the lock, or is about to have it: it comes by in unlock.
+	// The writer holds the lock or is about to, so it will see this waiter in unlock.
 	has := make(chan struct{}, 1)
 	l.queue = append(l.queue, has)
 	l.mu.Unlock()
@@ -60,11 +60,11 @@ func (l *machineLock) rlock(ctx context.Context, over <-chan struct{}) error {
 	defer l.mu.Unlock()
 	i := slices.Index(l.queue, has)
 	if i < 0 {
-		return nil // it was let in at the same moment
+		return nil // unlock granted the lock concurrently
 	}
 	l.queue = slices.Delete(l.queue, i, i+1)
 	return err
 }
 
-// runlock ends a reading.
+// runlock releases the read lock.
 func (l *machineLock) runlock() { l.rw.RUnlock() }

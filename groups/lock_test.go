@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Readers get their turn although the writer asks for the lock again at once, none is in with the writer, and those that
-// give up leave nothing behind.
+// A busy writer does not starve readers, readers and the writer exclude each other, and canceled readers leave no state
+// behind.
 func TestMachineLock(t *testing.T) {
 	t.Parallel()
 	var l machineLock
@@ -40,7 +40,7 @@ func TestMachineLock(t *testing.T) {
 				err := l.rlock(ctx, nil)
 				if err == nil {
 					if writing.Load() {
-						t.Error("a reader is in with the writer")
+						t.Error("a reader and the writer hold the lock at the same time")
 					}
 					l.runlock()
 				} else if ctx.Err() == nil || !errors.Is(err, context.Canceled) {
@@ -54,6 +54,6 @@ func TestMachineLock(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	if len(l.queue) > 0 || !l.rw.TryLock() {
-		t.Error("the lock is still held, or waited for")
+		t.Error("the lock is still held or has waiters")
 	}
 }

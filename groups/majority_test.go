@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Of two members one is gone: the other says who is missing and what helps, and so does a node that wants to join, in the
-// status and in the errors of all calls.
+// After one of two voters is lost, the survivor and a joining node both report the missing voter and the remedy, in
+// their status and in the errors of all calls.
 func TestNoMajority(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -26,12 +26,12 @@ func TestNoMajority(t *testing.T) {
 			sent <- err
 		}()
 		if err := <-sent; !errors.Is(err, groups.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "1 of 2 voters reachable, 2 needed") {
-			t.Errorf("a call that was sent when the other fell silent: %v", err)
+			t.Errorf("a call in flight when the other voter was lost: %v", err)
 		}
 		late := join(t, net.Node(2), key)
 		const why = "1 of 2 voters reachable, 2 needed; missing: "
-		for name, g := range map[string]*counterGroup{"the one that is left": gs[0], "the newcomer": late} {
-			net.WaitFor(name+" says why", func() bool { return strings.Contains(g.Status().Reason, why) })
+		for name, g := range map[string]*counterGroup{"the survivor": gs[0], "the newcomer": late} {
+			net.WaitFor(name+" reports the reason", func() bool { return strings.Contains(g.Status().Reason, why) })
 			time.Sleep(time.Second)
 			st := g.Status()
 			if len(st.Missing) != 1 || st.Missing[0].Peer != gone || time.Since(st.Missing[0].Seen) > time.Minute {
@@ -41,7 +41,7 @@ func TestNoMajority(t *testing.T) {
 				"execute": func() error { _, err := g.Execute(t.Context(), 1); return err }(),
 				"feed":    func() error { _, err := g.Feed(t.Context(), 1); return err }(),
 				"query":   func() error { _, err := g.Query(t.Context(), struct{}{}, groups.Strong); return err }(),
-				"a query that is given up": func() error {
+				"a canceled query": func() error {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 					defer cancel()
 					_, err := g.Query(ctx, struct{}{}, groups.Strong)

@@ -17,15 +17,15 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// fleet is many groups on the same nodes.
+// fleet is a set of nodes that are all members of many groups.
 type fleet struct {
 	t     testing.TB
 	net   *testnet.Net
 	regs  []*prometheus.Registry
-	teams [][]*counterGroup // by group, then by node
+	teams [][]*counterGroup // indexed by group, then by node
 }
 
-// newFleet opens the nodes, without groups.
+// newFleet starts the nodes, without any groups.
 func newFleet(t testing.TB, nodes int) *fleet {
 	t.Helper()
 	f := &fleet{t: t, net: testnet.Loopback(t, 0, testnet.Patience(3*time.Minute))}
@@ -38,7 +38,7 @@ func newFleet(t testing.TB, nodes int) *fleet {
 	return f
 }
 
-// join makes all nodes members of n further groups, and waits until all of them vote.
+// join makes all nodes members of n more groups, and waits until all of them vote.
 func (f *fleet) join(n int, opts ...groups.Option) {
 	f.t.Helper()
 	for range n {
@@ -52,7 +52,7 @@ func (f *fleet) join(n int, opts ...groups.Option) {
 	f.settle()
 }
 
-// settle waits until all members of all groups are online and vote.
+// waitForVoters waits until all members of all groups are online and vote.
 func (f *fleet) settle() {
 	f.t.Helper()
 	f.net.WaitFor("all groups are complete", func() bool {
@@ -86,7 +86,7 @@ func (f *fleet) sum(name string) (total float64) {
 	return total
 }
 
-// use is what the process has used of the machine.
+// usage is a sample of the resources that the process has used.
 type use struct {
 	at       time.Time
 	cpu      time.Duration
@@ -108,13 +108,13 @@ func (f *fleet) cpu() time.Duration {
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
-// rates returns, per node, the share of a core and the messages per second since the earlier reading.
+// rates returns the share of a core and the messages per second, per node, since an earlier sample.
 func (f *fleet) rates(since use) (core, messages float64) {
 	cpu, took, nodes := f.cpu()-since.cpu, time.Since(since.at).Seconds(), float64(f.net.Len())
 	return cpu.Seconds() / took / nodes, (f.use().messages - since.messages) / took / nodes
 }
 
-// held returns the bytes of live memory, and of stacks.
+// liveBytes returns the size of the live heap and the stacks.
 func held() uint64 {
 	runtime.GC()
 	runtime.GC()
@@ -123,7 +123,7 @@ func held() uint64 {
 	return m.HeapAlloc + m.StackInuse
 }
 
-// Many groups on the same nodes cost little while they are idle: no goroutines, few messages, little memory.
+// Idle groups are cheap: they need no goroutines, few messages and little memory.
 func TestManyGroups(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	const nodes = 3
@@ -137,13 +137,13 @@ func TestManyGroups(t *testing.T) {
 	begin := time.Now()
 	f.join(count-1, unshaken)
 	t.Logf("%d groups on %d nodes came up in %v", count, nodes, time.Since(begin).Round(time.Millisecond))
-	f.net.WaitFor("all groups are at rest", func() bool { return int(f.sum("mosaik_groups_resting")) == nodes*count })
+	f.net.WaitFor("all groups are idle", func() bool { return int(f.sum("mosaik_groups_resting")) == nodes*count })
 
 	each := float64(held()-memory) / float64(nodes*(count-1))
 	var before use
 	var core, messages float64
 	var more int
-	for begin := time.Now(); ; { // what a busy machine makes them say, as when it holds up a leader, is over soon
+	for begin := time.Now(); ; { // retry, because a busy host can cause a brief burst of messages
 		before = f.use()
 		time.Sleep(span)
 		core, messages = f.rates(before)
@@ -169,7 +169,7 @@ func TestManyGroups(t *testing.T) {
 	go func() {
 		n := 0
 		defer func() { done <- n }()
-		tick := time.NewTicker(time.Second / time.Duration(count)) // ten a second for each that is active
+		tick := time.NewTicker(time.Second / time.Duration(count)) // ten commands per second for each active group
 		defer tick.Stop()
 		for i := 0; ; i++ {
 			select {
@@ -207,6 +207,6 @@ func TestManyGroups(t *testing.T) {
 	f.net.WaitFor("all groups have a leader again", led)
 	t.Logf("%v after one node was killed all groups had a leader among the others", time.Since(begin).Round(time.Millisecond))
 	for _, i := range f.net.Up() {
-		f.net.Kill(i) // two thousand departures at once are another matter
+		f.net.Kill(i) // avoids the cost of two thousand graceful departures
 	}
 }

@@ -14,32 +14,33 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Divergence is commands that a history of the group held when it merged into another one, and that were not taken over
-// as they are. Histories and merging are explained in docs/groups.md.
+// Divergence holds the commands of a history that lost a merge and that were not applied unchanged in the winning
+// history. docs/groups.md explains histories and merges.
 type Divergence[C any] struct {
-	From     string // the history that is over, by the name that Status has
-	Into     string // the one that took its place; empty while it is not decided
-	First    Index  // of the first command in From; the others follow without gaps
+	From     string // short name of the losing history, as in Status
+	Into     string // short name of the winning history; empty until it is decided
+	First    Index  // index of the first command in From; the indices are consecutive
 	Commands []C
 
-	// Snapshot writes the state that the machine had at the end of From, as its [View] does. It is nil unless this
-	// member's log was cut: then Commands are only the last ones, and the state is all that is left of those before. It
-	// waits for the machine to come to the end of From. The latest two states are kept, in memory also by a durable
-	// member, until the group is closed on this node; after that WriteTo fails.
+	// Snapshot writes the final state of From, in the format of the state machine's [View]. It is nil unless this
+	// member's log was compacted. In that case Commands holds only the most recent commands, and the snapshot is the
+	// only record of the earlier ones. WriteTo waits until the state machine has applied all of From.
+	//
+	// The two most recent snapshots are kept until the group is closed on this node, and only in memory, even on a
+	// durable member. WriteTo fails once the snapshot has been released.
 	Snapshot io.WriterTo
 }
 
-// ErrStateGone reports that the state of a [Divergence] is not kept any more.
+// ErrStateGone indicates that the snapshot of a [Divergence] has been released.
 var ErrStateGone = transfer.ErrStateGone
 
-// MergeRepropose is the default of what happens when two histories of a group that were founded or continued apart
-// from each other meet: all commands of the losing one are proposed again in the winning one, in their order, each
-// exactly once. Nothing that was acknowledged is lost, but commands take effect after commands that they did not see.
+// MergeRepropose selects the default merge policy. When two histories of a group meet, the commands of the losing
+// history are proposed again in the winning history, in order and exactly once. No acknowledged command is lost, but
+// the commands are applied to a state that their callers did not see.
 //
-// A history whose log was cut so that it lacks commands that the other one does not have either cannot be proposed
-// again. If that is so of one of the two, the other one loses. If it is so of both, the loser is handled as by
-// [MergeSurface], whatever the policy: its members have a [Diverged] event and a [Divergence] with the state that it
-// had.
+// A history cannot be proposed again if compaction has removed commands that the other history lacks. If only one
+// history is in that condition, it wins. If both are, the loser is handled as with [MergeSurface], regardless of the
+// policy: its members emit a [Diverged] event and keep a [Divergence] with its final state.
 func MergeRepropose() Option {
 	return func(o *options) error {
 		o.merge, o.resolve, o.common = core.MergeRepropose, nil, o.common|core.PartMerge
@@ -47,9 +48,9 @@ func MergeRepropose() Option {
 	}
 }
 
-// MergeSurface has merges drop the commands of the losing history: each member of it reports them by a [Diverged]
-// event and keeps them for [Group.Divergences]. Commands that both histories have from a common past stay.
-// How a group merges is a setting that all members have in common, see [Policy].
+// MergeSurface selects the merge policy that discards the commands of the losing history. Each member of that history
+// emits a [Diverged] event and keeps the commands for [Group.Divergences]. Commands from the common past of both
+// histories are kept. The merge policy is shared by all members; see [Policy].
 func MergeSurface() Option {
 	return func(o *options) error {
 		o.merge, o.resolve, o.common = core.MergeSurface, nil, o.common|core.PartMerge
@@ -57,11 +58,13 @@ func MergeSurface() Option {
 	}
 }
 
-// MergeFunc has resolve say which commands are proposed in place of those of the losing history. It is called by one
-// member of that history, or by several after each other if the first fails, so its answer must depend on its argument
-// alone; it must not block. Commands that it leaves out are dropped; all are reported as by [MergeSurface]. Should it
-// panic, nothing is proposed. That it is a function is a setting that all members have in common, see [Policy]; the
-// function itself must be given to every member.
+// MergeFunc selects the merge policy that proposes the result of resolve in place of the commands of the losing
+// history. Commands that resolve omits are discarded, and all commands are reported as with [MergeSurface].
+//
+// One member of the losing history calls resolve. If that member fails, another member calls it again, so the result
+// must depend only on the argument. resolve must not block. If it panics, no commands are proposed.
+//
+// The merge policy is shared by all members (see [Policy]), but the function is not: pass it to [Join] on every member.
 func MergeFunc[C any](resolve func(Divergence[C]) []C) Option {
 	return func(o *options) error {
 		if resolve == nil {
@@ -72,14 +75,15 @@ func MergeFunc[C any](resolve func(Divergence[C]) []C) Option {
 	}
 }
 
-// resolver makes the application's function usable for the engine, which knows bytes only.
+// newResolver adapts the function passed to MergeFunc to the engine, which handles only encoded commands. It returns
+// nil if chosen is nil.
 func resolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Resolved, error) {
 	if chosen == nil {
 		return nil, nil
 	}
 	resolve, ok := chosen.(func(Divergence[C]) []C)
 	if !ok {
-		return nil, fmt.Errorf("%w: MergeFunc has a %T, commands are %T", ErrTypeMismatch, chosen, *new(C))
+		return nil, fmt.Errorf("%w: MergeFunc was given a %T, but the command type is %T", ErrTypeMismatch, chosen, *new(C))
 	}
 	head := newPayloadWriter("", schemaOf(c, id.ID{})).head
 	return func(items []core.Item) (out []core.Resolved) {
@@ -99,7 +103,7 @@ func resolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Res
 	}, nil
 }
 
-// fill decodes commands. What the codec cannot read had no effect on any member and is left out.
+// fill decodes items into d. It omits commands that cannot be decoded, because they had no effect on any member.
 func (d *Divergence[C]) fill(c codec.Codec[C], items []core.Item) {
 	a := adapter[C, struct{}, struct{}]{payloads: payloadReader[C]{codec: c}}
 	for i := range items {
@@ -114,9 +118,8 @@ func (d *Divergence[C]) fill(c codec.Codec[C], items []core.Item) {
 	d.Commands = a.commands
 }
 
-// Divergences returns the commands that merges did not take over as they are, of the latest 16 merges that this member
-// took part in, oldest first. They are kept in memory only, also with a durable log: read them when the [Diverged]
-// event comes.
+// Divergences returns the commands that were not applied unchanged in the last 16 merges that this member took part in,
+// oldest first. They are kept only in memory, even with a durable log, so read them when the [Diverged] event arrives.
 func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 	var out []Divergence[C]
 	for _, n := range g.host.Diverged() {
@@ -130,18 +133,18 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 	return out
 }
 
-// Merge merges this member's history with a conflicting one. history is one of the names in [Status].Conflicts.
+// Merge merges this member's history with a conflicting history, which must be one of the names in [Status.Conflicts].
 //
 // Two histories are in conflict if both are on disk and were bootstrapped separately with an [ExpectMembers] of 2 or
 // more. They usually belong to different installations, so they merge only on request. One call on any member of either
-// history is enough. The merge then follows the group's merge policy: by default, the commands of the losing history are
-// applied after those of the winning one. If both logs were compacted, the loser's state is discarded, see
-// [Group.Divergences]. A merge cannot be undone, so back up both histories first.
+// history is enough. The merge then follows the group's merge policy: by default, the commands of the losing history
+// are applied after the commands of the winning history. If both logs were compacted, the loser's state is discarded;
+// see [Group.Divergences]. A merge cannot be undone, so back up both histories first.
 //
-// Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. It fails
-// if the merge has not started within the Patience of [Consensus], but at least 4 s: both histories need a leader, and
-// their members must know each other's commands. An error wraps [ErrNotApplied] if nothing has changed, or
-// [ErrOutcomeUnknown] if the merge may have begun. It is safe to call Merge again: no command is applied twice.
+// Merge returns when the histories have merged. Members of the losing history go online again shortly afterwards. Merge
+// fails if the merge has not started within [Consensus.Patience] or 4 s, whichever is longer. Both histories need a
+// leader, and their members must support each other's commands. The error wraps [ErrNotApplied] if nothing has changed,
+// or [ErrOutcomeUnknown] if the merge may have started. It is safe to call Merge again: no command is applied twice.
 func (g *Group[C, Q, R]) Merge(ctx context.Context, history string) error {
 	const op = "groups: merge"
 	if err := g.usable(ctx); err != nil {

@@ -16,50 +16,52 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Consensus holds the times and limits of a group's consensus protocol. Zero fields mean their defaults. The times are
-// each member's own, and may be changed from one start to the next; those of the leader count where it judges others.
-// MaxVoters is a setting that all members have in common, see [Policy].
+// Consensus holds the timeouts and limits of the consensus protocol. A zero field selects its default.
+//
+// The durations are local to each member and may change between restarts. The leader's RemoveAfter and
+// RemoveDurableAfter apply to the whole group. MaxVoters is shared by all members; see [Policy].
 type Consensus struct {
-	// Heartbeat is how often a leader makes itself heard. Default 500 ms, at least 100 ms; rounded up to 100 ms.
+	// Heartbeat is the interval between the leader's heartbeats. It is rounded up to a multiple of 100 ms. The default
+	// is 500 ms, and the minimum is 100 ms.
 	Heartbeat time.Duration
 
-	// ElectionTimeout is how long a member waits without hearing from a leader before it stands for election, plus up
-	// to as much again at random. A leader that does not hear from a majority for so long steps down. Default 2 s, at
-	// least twice Heartbeat. A member waits for at least two heartbeats of its leader, also if that has a longer
-	// Heartbeat.
+	// ElectionTimeout is how long a follower waits without a message from the leader before it starts a leader
+	// election. A random delay of up to the same length is added. A leader that has no contact with a quorum for this
+	// long steps down. The default is 2 s, and the minimum is twice Heartbeat. A follower always waits for at least two
+	// of the leader's heartbeat intervals, even if the leader's Heartbeat is longer than its own.
 	//
-	// With the default a member waits only as long as it has reason to: one second, or two heartbeats, and longer where
-	// the link to the leader is slow or the leader was late lately. Set a value, such as 2 s, to have it waited for in
-	// any case.
+	// If ElectionTimeout is zero, the timeout is adaptive. It is one second or two heartbeat intervals, and grows if
+	// the link to the leader is slow or recent heartbeats were late. Set a value, such as 2 s, for a fixed timeout.
 	//
-	// A leader whose connection is seen to close is replaced without waiting.
+	// A leader whose connection closes is replaced without waiting for the timeout.
 	ElectionTimeout time.Duration
 
-	// BootstrapDelay is how long a member that finds no group looks around before it founds one. It also waits for the
-	// first round of discovery, which runs concurrently and takes at most 45 s. Default 3 s, at least 100 ms.
+	// BootstrapDelay is how long a member searches for an existing group before it bootstraps the group itself. The
+	// member also waits for the first round of discovery, which runs concurrently and takes at most 45 s. The default
+	// is 3 s, and the minimum is 100 ms.
 	BootstrapDelay time.Duration
 
-	// RemoveAfter is how long a voting member must be unreachable before the leader removes it, provided that a
-	// majority is healthy. A removed member that returns joins again. One with a durable log is not removed, but its
-	// vote goes to a member that can take it, if there is one. Default 10 s, at least ElectionTimeout.
+	// RemoveAfter is how long a voter must be unreachable before the leader removes it, provided that a quorum is
+	// healthy. A removed member that returns joins again. A member with a durable log is not removed at this point, but
+	// its vote moves to a spare if there is one. The default is 10 s, and the minimum is ElectionTimeout.
 	RemoveAfter time.Duration
 
 	// RemoveDurableAfter is how long a member with a durable log must be unreachable before the leader removes it.
-	// Until then it comes back as itself and with what it has acknowledged; see WithStorage. Default 5 min, at least
-	// RemoveAfter.
+	// Until then it can return as the same member, with the entries that it has acknowledged; see [WithStorage]. The
+	// default is 5 min, and the minimum is RemoveAfter.
 	RemoveDurableAfter time.Duration
 
-	// MaxVoters bounds the voting members; others hold the same state and are promoted when a voter is lost. Default 5,
-	// at least 1.
+	// MaxVoters is the maximum number of voters. Additional members replicate the state as spares, and are promoted
+	// when a voter is lost. The default is 5, and the minimum is 1.
 	MaxVoters int
 
-	// Patience is how long a call of this member waits while no leader is known before it fails with [ErrOffline], or
-	// with [ErrOutcomeUnknown] if it had been sent. Time by which the first round of discovery exceeds BootstrapDelay
-	// does not count. Default 10 s.
+	// Patience is the timeout for finding a leader. If no leader is known for this long, a call on this member fails
+	// with [ErrOffline], or with [ErrOutcomeUnknown] if it was already sent. The time by which the first round of
+	// discovery exceeds BootstrapDelay is not counted. The default is 10 s.
 	Patience time.Duration
 }
 
-// withDefaults returns c with its zero fields filled in.
+// withDefaults returns c with its zero fields set to their defaults.
 func (c Consensus) withDefaults() Consensus {
 	set := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
@@ -79,11 +81,11 @@ func (c Consensus) withDefaults() Consensus {
 }
 
 const (
-	longest     = wire.AvailableMost // bounds every duration, so that sums cannot overflow
-	membersMost = wire.MembersMost   // bounds every number of members
+	longest     = wire.AvailableMost // limits every duration, so that sums cannot overflow
+	membersMost = wire.MembersMost   // limits every member count
 )
 
-// timeField is one of the times.
+// durationField describes a duration field of Consensus for validation. rule is the minimum as it appears in errors.
 type timeField struct {
 	name  string
 	value time.Duration
@@ -91,7 +93,7 @@ type timeField struct {
 	rule  string
 }
 
-// fields returns the times, with their least values.
+// durations returns the duration fields of c with their minimums.
 func (c Consensus) fields() []timeField {
 	return []timeField{
 		{"Heartbeat", c.Heartbeat, 100 * time.Millisecond, "100ms"},
@@ -103,7 +105,7 @@ func (c Consensus) fields() []timeField {
 	}
 }
 
-// own names the fields that are given and not common to all members.
+// localFields returns the names of the non-zero fields that are local to a member.
 func (c Consensus) own() (names []string) {
 	for _, f := range c.fields() {
 		if f.value != 0 {
@@ -129,49 +131,49 @@ func (c Consensus) validate() error {
 	return nil
 }
 
-// options is what the functional options fill in.
+// options holds the settings that Option values set.
 type options struct {
-	name       string // readable; empty: that of the machine's type
+	name       string // display name; empty selects the state machine's type name
 	consensus  Consensus
 	retention  Retention
 	preference Preference
-	votes      bool // see VoteInMemory
+	votes      bool // set by VoteInMemory
 	expect     int
 	foundAlone bool
 	storage    logstore.Store
-	key        Key // as given to Join
+	key        Key // as passed to Join
 	validators []tickets.Validator
-	created    *access // see CreatedWith; nil: key and validators
+	created    *access // set by CreatedWith; nil selects key and validators
 	codec      any     // a codec.Codec[C], or nil
 	merge      core.MergePolicy
 	resolve    any           // a func(Divergence[C]) []C, or nil
-	available  time.Duration // zero: consistency first
-	waits      bool          // see WaitForUpgrade
-	leaseError time.Duration // zero: no lease reads
-	start      *Source       // nil: a group begins with a new machine
+	available  time.Duration // set by AvailabilityFirst; zero means consistency first
+	waits      bool          // set by WaitForUpgrade
+	leaseError time.Duration // set by WithLeaseReads; zero disables lease reads
+	start      *Source       // set by StartFrom; nil starts with an empty state
 
-	common core.Parts // settings that members have in common, as far as they are given
-	own    []string   // options that are given and are the member's own
-	asked  Consensus  // as it was given
+	common core.Parts // shared settings that were set explicitly
+	own    []string   // names of the member-local options that were passed
+	asked  Consensus  // as passed to WithConsensus, without defaults
 }
 
-// Option changes how [Join] joins a group.
+// Option configures [Join]. The options for shared settings can also be passed to [Group.Configure].
 type Option func(*options) error
 
-// WithName sets how people call the group: in the entry of this node, in Status and in logs. The default is the name of
-// the machine's type, such as Counter. It says nothing about which group is joined, and members may differ. All nodes
-// of the network can read it, so it must not be the text of the [Key].
+// WithName sets the display name of the group, which appears in this node's peer entry, in [Status] and in logs. The
+// default is the name of the state machine's type, such as Counter. The name does not affect the group id, and members
+// may use different names. All nodes of the network can read it, so it must not be the secret of the [Key].
 func WithName(name string) Option {
 	return func(o *options) error {
 		if name == "" || !names.Valid(name) {
-			return fmt.Errorf("groups: WithName: %q is empty, has characters that cannot be shown or more than %d bytes", name, names.Max)
+			return fmt.Errorf("groups: WithName: %q must be 1 to %d bytes of printable characters", name, names.Max)
 		}
 		o.name, o.own = name, append(o.own, "WithName")
 		return nil
 	}
 }
 
-// WithConsensus sets times and limits of the consensus protocol.
+// WithConsensus sets the timeouts and limits of the consensus protocol.
 func WithConsensus(c Consensus) Option {
 	return func(o *options) error {
 		o.consensus, o.asked = c, c
@@ -182,34 +184,41 @@ func WithConsensus(c Consensus) Option {
 	}
 }
 
-// ExpectMembers says how many members the group will have when it first comes up. The group is founded by a vote of
-// more than half of that number, who are its first voters, so no two parts of a network can found it apart from each
-// other, as long as no more than that number of members, restarts of members without a durable log included, take part
-// in the founding. The default is 1: the first member founds it alone, and if two did so without knowing of each other,
-// the two histories merge when they meet. Start all members with the same number. Where they differ the largest one
-// counts among those that see each other, and no member votes for a founding with a smaller majority than it asks for
-// itself. From then on the number is part of the group's [Policy], for members that have to found the group again.
+// ExpectMembers sets the number of members that are expected when the group is bootstrapped. A bootstrap needs the
+// votes of more than half of n, and those members become the first voters. This prevents split brain: two partitions
+// cannot both bootstrap the group, as long as at most n members take part. Each restart of a member without a durable
+// log counts as an additional member.
+//
+// The default is 1: the first member bootstraps the group alone. If two members do so independently, their histories
+// merge when they meet.
+//
+// Start all members with the same n. If the values differ, connected members use the largest value, and no member votes
+// for a bootstrap with a smaller quorum than it requires itself. After the bootstrap, n is part of the group's
+// [Policy], and applies to members that have to bootstrap the group again.
 //
 // If n is 2 or more and the group is on disk, it does not merge with another such history that was bootstrapped
-// separately. The members report a conflict instead, see [Group.Merge].
+// separately. The members report a conflict instead; see [Group.Merge].
 func ExpectMembers(n int) Option {
 	return func(o *options) error {
 		if n < 1 || n > membersMost {
-			return fmt.Errorf("groups: ExpectMembers: %d is not from 1 to %d", n, membersMost)
+			return fmt.Errorf("groups: ExpectMembers: n is %d, must be from 1 to %d", n, membersMost)
 		}
 		o.expect, o.common = n, o.common|core.PartExpect
 		return nil
 	}
 }
 
-// FoundAlone has this member found the group although there may be one that it cannot see. Without it, a member founds
-// no group while it knows of a peer that may be in one and that it is not connected to: one that is refused because of
-// its network secret, its ticket or its type of commands, a member that is in the catalog and cannot be reached, a
-// bootstrap peer that has never answered; nor does a member whose store was part of the group before it was removed.
-// Status().Reason names them.
+// FoundAlone lets this member bootstrap the group even if the group may already exist on peers that it cannot reach.
+// Without this option, a member does not bootstrap in the following cases, which Status().Reason reports:
 //
-// Use it for one start, when you know that those peers have nothing that is needed: a group that exists after all becomes
-// another history, see [Group.Divergences]. It does not replace the votes that [ExpectMembers] asks for.
+//   - A peer is rejected because of its network secret, its ticket or its command type.
+//   - A member is in the catalog but unreachable.
+//   - A bootstrap peer has never responded.
+//   - This member's store belonged to the group before the member was removed.
+//
+// Use the option for a single start, when you know that those peers have no data that you need. If the group does
+// exist, the result is a second history; see [Group.Divergences]. FoundAlone does not replace the votes that
+// [ExpectMembers] requires.
 func FoundAlone() Option {
 	return func(o *options) error {
 		o.foundAlone = true
@@ -217,27 +226,34 @@ func FoundAlone() Option {
 	}
 }
 
-// Retention says how much of the log a member keeps, and how state is cut for those who need more than that. It matters
-// only if the machine is a [Snapshotter]. Zero fields mean their defaults. The settings are each member's own.
+// Retention configures log compaction and snapshot transfer. It applies only if the state machine is a [Snapshotter]. A
+// zero field selects its default. The settings are local to each member, but the leader's settings decide when
+// snapshots are taken, so use the same values on all members.
 //
-// The log is counted in entries; an entry holds all commands that waited when it was made, so it is one command in a
-// quiet group and hundreds in a busy one.
+// The log is measured in entries. An entry holds all commands that were pending when it was created: one command in a
+// quiet group, and hundreds in a busy group.
+//
+// A log on disk is compacted only up to the last complete snapshot. The leader orders a snapshot after MaxEntries
+// entries or MaxBytes/2 bytes of commands, and whenever a member needs the state. The log therefore grows to about
+// MaxEntries + Keep entries or MaxBytes, plus the commands that arrive while a snapshot is written.
+//
+// An in-memory group takes a snapshot only when a member needs it. Each member keeps up to two snapshots, until 10 s
+// after their last use. On disk, the newest snapshot is always kept.
 type Retention struct {
-	// Keep is how many of the latest entries are kept for members that fall behind, beside those that a reachable member
-	// still lacks. While the log is whole, members that join get the log. Default 10,000. A log on disk is cut down to
-	// that only when the state is written out, which is when the leader's Most entries or half of its MostBytes have been
-	// added since the last time: until then it may have up to about Most + Keep.
+	// Keep is the number of recent entries that compaction keeps for lagging members, in addition to the entries that a
+	// reachable member still needs. Until the log is first compacted, new members replay it instead of fetching a
+	// snapshot. The default is 10,000.
 	Keep int
 
-	// Most and MostBytes bound the log, whatever other members lack. While members fetch the state the log may grow to
-	// four times as much. In a group of fewer than three voters only these bounds hold, since a merge with another
-	// history of the group needs the log. A log on disk also keeps all entries after the last complete snapshot. Defaults
-	// 100,000 and 128 MiB.
+	// MaxEntries and MaxBytes limit the log, even if other members still need its entries. While members fetch a
+	// snapshot, the log may grow to four times these limits. A group with fewer than three voters compacts only at
+	// these limits, because a merge with another history needs the log. The defaults are 100,000 (or Keep, if that is
+	// larger) and 128 MiB. MaxEntries must be at least Keep.
 	MaxEntries int
 	MaxBytes   int64
 
-	// Chunk is the size of the pieces in which state is fetched, in bytes, when this member leads. Default 1 MiB, at most
-	// 4 MiB. Up to 32 of them are in memory on the member that fetches.
+	// Chunk is the chunk size in bytes for snapshot transfers while this member is the leader. The fetching member
+	// holds up to 32 chunks in memory. The default is 1 MiB, and the maximum is 4 MiB.
 	Chunk int
 
 	// Most is used if MaxEntries is zero.
@@ -277,7 +293,7 @@ func (r Retention) validate() error {
 	return nil
 }
 
-// WithRetention sets how much of the log this member keeps.
+// WithRetention configures log compaction on this member.
 func WithRetention(r Retention) Option {
 	return func(o *options) error {
 		o.retention, o.own = r, append(o.own, "WithRetention")
@@ -285,24 +301,27 @@ func WithRetention(r Retention) Option {
 	}
 }
 
-// AvailabilityFirst has members that see no majority for the given time continue without it, rather than wait for it.
-// Each part of a network that splits may then take commands. When the parts meet again they merge by the policy of the
-// group, and what was acknowledged is proposed again or, where both parts have cut their logs since, handed over, see
-// [Group.Divergences]; but a strong query or a command may meanwhile have missed what was acknowledged elsewhere, and
-// commands that only members without a durable log had are lost with them. The time must be at least the election
-// timeout. It is a setting that all members have in common, see [Policy]. The default is to wait.
+// AvailabilityFirst lets members continue without a quorum after they have lacked one for the given time, which must be
+// at least the election timeout. The default is to wait for a quorum. The setting is shared by all members; see
+// [Policy].
+//
+// This allows split brain: each side of a network partition may accept commands. Until the partition heals, commands
+// and strong queries may miss commands that were acknowledged on the other side. The histories then merge according to
+// the merge policy. Acknowledged commands are proposed again or, if both sides have compacted their logs, handed to the
+// application; see [Group.Divergences]. Commands that only members without a durable log held are lost if those members
+// stop.
 func AvailabilityFirst(after time.Duration) Option {
 	return func(o *options) error {
 		if after <= 0 || after > longest {
-			return fmt.Errorf("groups: AvailabilityFirst: %v is not between zero and %v", after, longest)
+			return fmt.Errorf("groups: AvailabilityFirst: the timeout is %v, must be positive and at most %v", after, longest)
 		}
 		o.available, o.common = after, o.common|core.PartAvailable
 		return nil
 	}
 }
 
-// ConsistencyFirst has members that see no majority wait for it, which is the default. It is the way back from
-// [AvailabilityFirst] with [Group.Configure].
+// ConsistencyFirst makes members wait for a quorum, which is the default. Pass it to [Group.Configure] to undo
+// [AvailabilityFirst].
 func ConsistencyFirst() Option {
 	return func(o *options) error {
 		o.available, o.common = 0, o.common|core.PartAvailable
@@ -310,38 +329,38 @@ func ConsistencyFirst() Option {
 	}
 }
 
-// WithLeaseReads has this member answer strong queries without asking the others while it leads. They promise, for half
-// a second at a time, to vote for no other leader. Each member that may lead needs the option for itself; all members
-// keep the promise.
+// WithLeaseReads lets this member serve strong queries without a round trip while it is the leader. By default, a
+// quorum confirms each strong query. With this option, the followers grant the leader a lease: they promise not to vote
+// for another leader for half a second at a time. Every member that should serve such reads needs the option; all
+// members honor the lease. A failed leader is replaced up to 0.6 s later than without the option.
 //
-// A strong query is then linearizable only as long as clockError is not exceeded: by how much the clocks of two members
-// may differ in how long half a second is. It must be between zero and 250 ms. Less than 100 ms is raised to 100 ms, with
-// a line in the log: while a time service corrects clocks they may run up to a tenth too fast or too slow. Clocks need
-// not show the same time, and may be set. But a virtual machine that its host pauses, moves or restores may come back
-// with a clock that has stood still, unknown to the member: do not use the option there.
+// clockError is the maximum drift between the clocks of two members over half a second. Strong queries are linearizable
+// only while this bound holds. It must be positive and at most 250 ms. A value below 100 ms is raised to 100 ms with a
+// warning, because clocks can run up to 10% fast or slow while a time service corrects them. Clocks need not be
+// synchronized and may be set. Do not use the option on a virtual machine that can be paused, migrated or restored,
+// because its clock can stop without the member noticing.
 //
-// A leader that has failed is replaced up to 0.6 s later than without the option. The default is that a majority
-// confirms each strong query. [Join] fails with [errors.ErrUnsupported] on systems other than Linux, macOS and Windows.
+// [Join] fails with [errors.ErrUnsupported] on systems other than Linux, macOS and Windows.
 func WithLeaseReads(clockError time.Duration) Option {
 	return func(o *options) error {
 		if clockError <= 0 || clockError > 250*time.Millisecond {
-			return fmt.Errorf("groups: WithLeaseReads: %v is not between zero and 250ms", clockError)
+			return fmt.Errorf("groups: WithLeaseReads: clockError is %v, must be positive and at most 250ms", clockError)
 		}
 		if !slices.Contains([]string{"linux", "darwin", "windows"}, runtime.GOOS) {
-			return fmt.Errorf("groups: WithLeaseReads: there is no clock that runs on while the machine is suspended: %w", errors.ErrUnsupported)
+			return fmt.Errorf("groups: WithLeaseReads: no clock that advances while the host is suspended: %w", errors.ErrUnsupported)
 		}
 		o.leaseError, o.own = clockError, append(o.own, "WithLeaseReads")
 		return nil
 	}
 }
 
-// WithStorage sets where this member keeps the group's log. The default is what the network was opened with, which is
-// memory unless it says otherwise. With a durable store, such as that of package logstore/pebble, the member comes back
-// as itself when the node restarts under the same identity, and Close keeps the membership; see docs/durability.md.
+// WithStorage sets the store for this member's log. The default is the network's store, which is in memory unless
+// configured otherwise. With a durable store, such as the one in package logstore/pebble, a node that restarts with the
+// same identity returns as the same member, and Close keeps the membership; see docs/durability.md. Members of one
+// group may use different stores.
 //
-// [Join] fails with logstore.ErrOtherNode if the store belongs to a node with another identity, and with
-// logstore.ErrCorrupt if the log in it is damaged, and with [ErrSchemaMismatch] if it holds other commands. Members of
-// one group may use different stores.
+// [Join] fails with [logstore.ErrOtherNode] if the store belongs to a node with a different identity, with
+// [logstore.ErrCorrupt] if the log is corrupt, and with [ErrSchemaMismatch] if the log has incompatible commands.
 func WithStorage(s logstore.Store) Option {
 	return func(o *options) error {
 		if s == nil {
@@ -352,10 +371,12 @@ func WithStorage(s logstore.Store) Option {
 	}
 }
 
-// RequireTicket makes members accept only peers with a ticket that the validator accepts. Repeated use adds up: all
-// validators must accept. Their signatures, in order, are part of the group's id: use [CreatedWith] to change the
-// validators of an existing group. A bond ends when a ticket expires or is withdrawn and no other replaces it. A node
-// whose own ticket is refused, or that has none, is offline until it has one that passes; Status reports that.
+// RequireTicket restricts the group to peers with a ticket that v accepts. If the option is repeated, a peer must pass
+// all validators. The signatures of the validators, in order, are part of the group id; use [CreatedWith] to change the
+// validators of an existing group.
+//
+// A bond is closed when a ticket expires or is withdrawn without a replacement. A node whose own ticket is missing or
+// rejected is offline until it has a valid ticket, and [Status] reports this.
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
 		if v == nil {
@@ -366,8 +387,8 @@ func RequireTicket(v tickets.Validator) Option {
 	}
 }
 
-// WithCodec sets how commands are encoded. The default is [codec.For]. All members must use the same codec, and
-// versions of the same command type; those that do not are refused with a reason that [Group.Status] shows.
+// WithCodec sets the codec for commands. The default is [codec.For]. All members must use the same codec and compatible
+// versions of the command type. Other peers are rejected, and [Group.Status] shows the reason.
 func WithCodec[C any](c codec.Codec[C]) Option {
 	return func(o *options) error {
 		if c == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// simulated runs fn in virtual time on n simulated nodes that know each other.
+// simulated runs fn in virtual time on n simulated nodes that have discovered each other.
 func simulated(t *testing.T, n int, fn func(*testing.T, *testnet.Sim)) {
 	t.Helper()
 	t.Parallel()
@@ -25,7 +25,7 @@ func simulated(t *testing.T, n int, fn func(*testing.T, *testnet.Sim)) {
 	})
 }
 
-// joinAll joins the group of the key on every node and waits until all vote.
+// joinAll joins a counter group on every node and waits until the membership has converged.
 func joinAll(t *testing.T, net *testnet.Net, key groups.Key, opts ...groups.Option) []*counterGroup {
 	t.Helper()
 	var gs []*counterGroup
@@ -50,12 +50,12 @@ func leaderOf(t testing.TB, gs []*counterGroup) (leader int) {
 	return -1
 }
 
-// A call on a group without a leader was not applied, whatever ended the wait.
+// A call on a group without a leader fails with ErrNotApplied, whether it times out or is canceled.
 //
 // defects: 12
 func TestOutcomeWithoutLeader(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
-		g := join(t, net.Node(0), groups.RandomKey(), groups.ExpectMembers(3)) // never founded
+		g := join(t, net.Node(0), groups.RandomKey(), groups.ExpectMembers(3)) // never bootstraps
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := g.Execute(ctx, 1)
@@ -68,10 +68,10 @@ func TestOutcomeWithoutLeader(t *testing.T) {
 		_, err = g.Execute(t.Context(), 1)
 		wantError(t, err, groups.ErrNotApplied, groups.ErrOffline)
 		if took := time.Since(begin); took < 9*time.Second || took > 12*time.Second {
-			t.Errorf("patience of 10s ended after %v", took)
+			t.Errorf("the call failed after %v, want about 10s", took)
 		}
 		if !strings.Contains(err.Error(), g.Status().Reason) || g.Status().Reason == "" {
-			t.Errorf("the error does not say why: %v", err)
+			t.Errorf("the error does not contain the reason: %v", err)
 		}
 		_, err = g.Query(t.Context(), struct{}{}, groups.Strong)
 		wantError(t, err, groups.ErrOffline)
@@ -87,7 +87,7 @@ func TestOutcomeWithoutLeader(t *testing.T) {
 	})
 }
 
-// A call that was sent to a leader which cannot commit has an unknown outcome; it takes effect at most once.
+// A call that was sent to a leader that cannot commit has an unknown outcome, and takes effect at most once.
 //
 // defects: 12
 func TestOutcomeUnknown(t *testing.T) {
@@ -109,7 +109,7 @@ func TestOutcomeUnknown(t *testing.T) {
 		})
 		net.Heal()
 		within(t, time.Minute, "the old leader is back", gs[l].When().Online)
-		within(t, time.Minute, "the old leader takes commands", func(ctx context.Context) error {
+		within(t, time.Minute, "the old leader accepts commands", func(ctx context.Context) error {
 			_, err := gs[l].Execute(ctx, 100)
 			return err
 		})
@@ -122,7 +122,7 @@ func TestOutcomeUnknown(t *testing.T) {
 	})
 }
 
-// Calls that make no sense fail at once and say so.
+// Invalid calls fail immediately and are not applied.
 func TestRefusedCalls(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		g := join(t, net.Node(0), groups.RandomKey())
@@ -137,7 +137,7 @@ func TestRefusedCalls(t *testing.T) {
 	})
 }
 
-// Close ends everything that waits on the handle, and all that comes later.
+// Close fails all pending and later calls on the handle with ErrClosed.
 //
 // defects: 12, 72
 func TestCloseFailsWaiters(t *testing.T) {
@@ -159,7 +159,7 @@ func TestCloseFailsWaiters(t *testing.T) {
 			go func() {
 				err := wait()
 				if !errors.Is(err, groups.ErrClosed) {
-					t.Errorf("%s ended with %v", name, err)
+					t.Errorf("%s returned %v", name, err)
 				}
 				ended <- name
 			}()
@@ -197,7 +197,7 @@ func TestCloseFailsWaiters(t *testing.T) {
 	})
 }
 
-// bomb is a counter that panics at 13.
+// panicCounter is a counter whose Apply panics if the amount is 13.
 type bomb struct{ counter }
 
 func newBomb() *bomb { return new(bomb) }
@@ -209,7 +209,7 @@ func (b *bomb) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	return b.counter.Apply(ctx, amount)
 }
 
-// A panic in Apply ends the group on that node with a reason, and nothing else of the program.
+// A panic in Apply fails the group on that node, and does not affect the rest of the program.
 //
 // defects: 25, 32
 func TestPanicInApply(t *testing.T) {
@@ -226,7 +226,7 @@ func TestPanicInApply(t *testing.T) {
 		_, err = bad.Execute(t.Context(), 13)
 		wantError(t, err, groups.ErrOutcomeUnknown)
 		p, ok := errors.AsType[*groups.PanicError](err)
-		if !ok || p.Value != "unlucky" || !strings.Contains(string(p.Stack), "bomb") {
+		if !ok || p.Value != "unlucky" || !strings.Contains(string(p.Stack), "panicCounter") {
 			t.Fatalf("got %v", err)
 		}
 		_, err = bad.Execute(t.Context(), 1)
@@ -254,7 +254,7 @@ func TestPanicInApply(t *testing.T) {
 	})
 }
 
-// words is a machine with the counter's signature and other commands.
+// stringCounter is a state machine with the signature of counter but a different command type.
 type words struct{ n int64 }
 
 func newWords() *words { return new(words) }
@@ -268,7 +268,7 @@ func (w *words) Apply(_ groups.ApplyContext, s string) int64 {
 
 func (w *words) Query(struct{}) int64 { return w.n }
 
-// Members whose commands differ are kept apart, and both can see why.
+// Members with incompatible commands do not bond, and both report the reason.
 func TestSchemaMismatch(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -290,7 +290,7 @@ func TestSchemaMismatch(t *testing.T) {
 	})
 }
 
-// A node with another key is in another group and sees no member of this one.
+// A node with a different key is in a different group, and has no bonds to the members of this group.
 func TestOtherKey(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()

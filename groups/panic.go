@@ -8,21 +8,22 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// PanicError is wrapped by the errors of a group that failed because its machine panicked, usually in Apply. The panic
-// does not reach the program: the group stops on this node, its Status says why, and every call that waited fails.
-// Since all members apply the same command, all of them usually fail alike. It is found with [errors.As].
+// PanicError describes a panic in the state machine, usually in Apply. The panic does not propagate to the program.
+// Instead the group fails on this node: all pending calls fail, and their errors and Status().Failed wrap the
+// PanicError. Use [errors.As] to get it. Because all members apply the same command, they usually all fail in the same
+// way.
 //
-// The commands before Index were applied. The node's log shows Index and Stack, not the command.
+// The commands before Index were applied. The node logs Index and Stack, but not the command.
 type PanicError struct {
-	Value any    // what was passed to panic
-	Stack []byte // of the goroutine that panicked, as [runtime/debug.Stack] writes it
+	Value any    // value passed to panic
+	Stack []byte // stack of the panicking goroutine, as returned by [runtime/debug.Stack]
 
-	// Index is that of the command, zero if it was not Apply or ApplyBatch that panicked. Count is 1, and after a panic
-	// of ApplyBatch the number of its commands: it is one of those from Index on.
+	// Index is the index of the command, or zero if the panic was not in Apply or ApplyBatch. Count is 1 for Apply. For
+	// ApplyBatch, Count is the size of the batch that starts at Index; any of its commands may be the cause.
 	Index Index
 	Count int
 
-	// Command has the machine's command type C, and is a []C if Count is not 1. It is nil if it cannot be decoded.
+	// Command is the command, of type C, or a []C if Count is not 1. It is nil if it cannot be decoded.
 	Command any
 }
 
@@ -38,7 +39,7 @@ func (e *PanicError) Error() string {
 	return fmt.Sprintf("groups: the state machine panicked%s: %v", at, e.Value)
 }
 
-// Unwrap returns Value if that is an error.
+// Unwrap returns Value if it is an error.
 func (e *PanicError) Unwrap() error {
 	err, _ := e.Value.(error)
 	return err
@@ -46,7 +47,7 @@ func (e *PanicError) Unwrap() error {
 
 func panicked(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }
 
-// contain calls code of the program and turns a panic into a *PanicError.
+// catchPanic calls application code and converts a panic into a *PanicError.
 func contain(call func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -57,7 +58,7 @@ func contain(call func()) (err error) {
 	return nil
 }
 
-// panicAttrs returns what the log says of the failure of a group besides its text.
+// panicAttrs returns the additional log attributes for a group that failed with cause.
 func panicAttrs(cause error) (attrs []any) {
 	if p, ok := errors.AsType[*PanicError](cause); ok {
 		if p.Index != 0 {

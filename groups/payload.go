@@ -11,13 +11,15 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// A call's commands travel as one payload: the type that they were encoded as, see wire.Types, if the codec describes
-// types; then the encoded command itself if it is one, else each with its length as a uvarint in front.
+// The commands of a call are encoded as one payload. If the codec describes types, the payload starts with a header
+// that names the type of the commands; see wire.Types. A single command follows as is. Several commands are each
+// prefixed with their length as a uvarint.
 //
-// Which commands count is decided by the log alone: those that have a place in the type that was in force when they
-// were committed. Members with programs of different age decide it alike.
+// The log alone determines whether a command is applied: the command must be representable in the active type, which is
+// the command type that the log had when the command was committed. Members that run different versions of the program
+// therefore reach the same decision.
 
-// encode appends the commands of a payload to dst.
+// encodeCommands appends the encoded commands of a payload to dst.
 func encode[C any](c codec.Codec[C], dst []byte, cmds []C) ([]byte, error) {
 	if len(cmds) == 1 {
 		return c.Append(dst, &cmds[0])
@@ -34,9 +36,9 @@ func encode[C any](c codec.Codec[C], dst []byte, cmds []C) ([]byte, error) {
 	return dst, nil
 }
 
-var errPayload = errors.New("the payload does not hold the commands it should")
+var errPayload = errors.New("malformed command payload")
 
-// eachCommand calls do with each encoded command of a payload, behind its head.
+// eachCommand calls do for each encoded command. commands is a payload without its header.
 func eachCommand(commands []byte, count int, do func(raw []byte) error) error {
 	if count == 1 {
 		return do(commands)
@@ -58,8 +60,8 @@ func eachCommand(commands []byte, count int, do func(raw []byte) error) error {
 	return nil
 }
 
-// lossCheck returns the check that commands of the writer's type must pass to fit the type in force, nil if all of them
-// fit.
+// newLossCheck returns a check for whether a command of type writer is representable in type active. It returns nil if
+// every command is.
 func lossCheck(inForce, writer string) (*codec.Comparison, error) {
 	c, err := codec.Compare(writer, inForce)
 	if err != nil || c.Loss() == nil {
@@ -68,16 +70,16 @@ func lossCheck(inForce, writer string) (*codec.Comparison, error) {
 	return c, nil
 }
 
-// payloadWriter encodes the payloads of this member while the log has a certain list of types.
+// payloadWriter encodes this member's payloads for one list of command types in the log.
 //
-// Commands of a type that can hold more than the one in force are written as that one: all members read it, while
-// programs of other versions may have given the same new field another type.
+// If the program's type is wider than the active type, commands are converted to the active type. All members can read
+// that type, whereas other versions of the program may have given the same new field a different type.
 type payloadWriter struct {
 	types wire.Types
 	head  []byte
-	place *codec.Comparison // nil: the type in force has a place for all commands
-	into  *codec.Converter  // writes commands as the type in force; nil if place is
-	err   error             // the type in force has a place for no command
+	place *codec.Comparison // nil if the active type can represent every command
+	into  *codec.Converter  // converts commands to the active type; nil if lossCheck is nil
+	err   error             // non-nil if the active type can represent no command
 }
 
 func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
@@ -94,8 +96,8 @@ func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
 	return w
 }
 
-// fit returns a payload as the group takes it, given the one that this program has encoded. The error says why commands
-// have no place in the type in force.
+// convert converts a payload from the program's type to the active type. It returns an error if the active type cannot
+// represent a command.
 func (w *payloadWriter) fit(payload []byte, count int) ([]byte, error) {
 	if w.place == nil || w.err != nil {
 		return payload, w.err
@@ -121,10 +123,10 @@ func (w *payloadWriter) fit(payload []byte, count int) ([]byte, error) {
 	return out, nil
 }
 
-// payloadRewriter returns what core.Config.Rewrite is for a codec. It is not safe for concurrent use.
+// payloadRewriter returns the engine's Rewrite function for a codec. The function is not safe for concurrent use.
 func payloadRewriter(codec string) func(payload []byte, count int, from, to wire.Types) []byte {
 	var w *payloadWriter
-	var writer string // the type that w is for
+	var writer string // the type that w converts from
 	return func(payload []byte, count int, from, to wire.Types) []byte {
 		head, commands := wire.CutHead(payload)
 		if head == nil {
@@ -145,27 +147,27 @@ func payloadRewriter(codec string) func(payload []byte, count int, from, to wire
 	}
 }
 
-// payloadReader decodes payloads. Only the applier uses it.
+// payloadReader decodes payloads. It is owned by the applier.
 type payloadReader[C any] struct {
 	codec   codec.Codec[C]
-	plain   commandReader[C] // of payloads that name no type
-	types   wire.Types       // of the readers
+	plain   commandReader[C] // reads payloads without a type header
+	types   wire.Types       // types that readers was built for
 	readers map[string]*commandReader[C]
 	last    *commandReader[C]
 }
 
 // commandReader decodes the commands of one type.
 type commandReader[C any] struct {
-	head  string // names the type
+	head  string // payload header that names the type
 	from  codec.Decoder[C]
-	place *codec.Comparison // nil: all commands count
-	err   error             // none does
+	place *codec.Comparison // nil if the active type can represent every command
+	err   error             // non-nil if every command is skipped
 }
 
-// readersMost bounds the readers that are kept, since members may name any type.
+// maxCachedReaders limits the cache of readers, because payloads can name arbitrary types.
 const readersMost = 64
 
-// of returns the reader for the commands of an item, and their bytes.
+// readerFor returns the reader for an item, and the item's payload without its header.
 func (r *payloadReader[C]) of(it *core.Item) (*commandReader[C], []byte) {
 	if it.Types == "" {
 		r.plain.from = r.codec
@@ -198,7 +200,7 @@ func (r *payloadReader[C]) find(head []byte) *commandReader[C] {
 	}
 	written, ok := r.types.TypeOf(head)
 	if !ok {
-		w.err = errors.New("the type of the command is not in the log any more")
+		w.err = errors.New("the type of the command is no longer in the log")
 		return w
 	}
 	if w.place, w.err = lossCheck(r.types.Last(), written); w.err != nil {
@@ -206,12 +208,13 @@ func (r *payloadReader[C]) find(head []byte) *commandReader[C] {
 	}
 	var err error
 	if w.from, err = codec.Resolve(r.codec, written); err != nil {
-		panic(fmt.Errorf("this program cannot read commands that the group applies: %w", err)) // to skip them would make replicas differ
+		// skipping them would make replicas diverge
+		panic(fmt.Errorf("this program cannot read commands that the group applies: %w", err))
 	}
 	return w
 }
 
-// read reads one command. An error means that it does not count, on any member.
+// read decodes one command. If it returns an error, every member skips the command.
 func (w *commandReader[C]) read(raw []byte, cmd *C) error {
 	if w.err != nil {
 		return w.err

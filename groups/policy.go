@@ -12,13 +12,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 )
 
-// Policy is the settings that all members of a group have in common. They are part of the group's log: the member that
-// founds the group writes what it was started with, those that join take that over, and [Group.Configure] changes it.
+// Policy holds the settings that all members of a group share. They are stored in the group's log. The bootstrapping
+// member writes its own settings, members that join adopt them, and [Group.Configure] changes them.
 type Policy struct {
 	ExpectMembers     int           // see [ExpectMembers]
 	MaxVoters         int           // see [Consensus]
 	Merge             string        // "repropose", "surface" or "function": see [MergeRepropose], [MergeSurface] and [MergeFunc]
-	AvailabilityFirst time.Duration // see [AvailabilityFirst]; zero: consistency first
+	AvailabilityFirst time.Duration // see [AvailabilityFirst]; zero means consistency first
 }
 
 var merges = map[core.MergePolicy]string{core.MergeRepropose: "repropose", core.MergeSurface: "surface", core.MergeResolve: "function"}
@@ -30,21 +30,20 @@ func policyOf(p *core.Policy) Policy {
 	return Policy{ExpectMembers: p.Expect, MaxVoters: p.MaxVoters, Merge: merges[p.Merge], AvailabilityFirst: p.Available}
 }
 
-// Policy returns the settings that the group has, as far as this member has followed its log. It is the zero value while
-// this member has not joined yet.
+// Policy returns the shared settings, according to this member's log. It returns the zero value until the member has
+// joined.
 func (g *Group[C, Q, R]) Policy() Policy { return policyOf(&g.host.State().Policy) }
 
-// Configure changes settings that all members have in common, while the group runs: [ExpectMembers], [MergeRepropose],
-// [MergeSurface], [MergeFunc], [AvailabilityFirst], [ConsistencyFirst], and the MaxVoters of [WithConsensus]. It may be
-// called on any member, and leaves settings that are not named as they are. It returns when this member has applied the
-// change, which then goes before all that the group takes in later; voters that are too many or too few are changed one
-// after the other.
+// Configure changes shared settings of the running group. It accepts [ExpectMembers], [MergeRepropose], [MergeSurface],
+// [MergeFunc], [AvailabilityFirst], [ConsistencyFirst], and [WithConsensus] with only MaxVoters set. Other settings
+// keep their values. Configure can be called on any member. It returns when this member has applied the change, so the
+// change precedes all later commands. Voters are then promoted or demoted one at a time.
 //
-// What the program gives to Join counts again only for a group that is founded again, so change it there too. A MergeFunc
-// must be given to Join on every member, since a function does not travel: where the leader has none, commands are handed
-// over as by MergeSurface.
+// The options passed to [Join] apply again if the group is ever bootstrapped again, so update them too. A MergeFunc
+// must also be passed to Join on every member, because functions are not replicated. If the leader has no function,
+// commands are handled as with MergeSurface.
 //
-// An error wraps [ErrNotApplied] if there was no effect and will be none, or [ErrOutcomeUnknown].
+// The error wraps [ErrNotApplied] or [ErrOutcomeUnknown].
 func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 	const op = "groups: configure"
 	if err := g.usable(ctx); err != nil {
@@ -60,10 +59,10 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 		}
 	}
 	if own := append(o.own, o.asked.own()...); len(own) > 0 {
-		return notApplied(op, fmt.Errorf("not a setting that the members have in common: %s", strings.Join(own, ", ")))
+		return notApplied(op, fmt.Errorf("not a shared setting: %s", strings.Join(own, ", ")))
 	}
 	if o.common == 0 {
-		return notApplied(op, errors.New("no setting is given"))
+		return notApplied(op, errors.New("no settings given"))
 	}
 	resolve, err := resolver(o.resolve, g.codec)
 	if err != nil {
@@ -82,15 +81,14 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 	return nil
 }
 
-// wish returns the settings that the members have in common, with the parts that were given.
+// requestedPolicy returns the shared settings in o, and which of them were set explicitly.
 func (o *options) wish() core.PolicyUpdate {
 	return core.PolicyUpdate{Parts: o.common, Policy: core.Policy{
 		Expect: o.expect, MaxVoters: o.consensus.MaxVoters, Merge: o.merge, Available: o.available,
 	}}
 }
 
-// ignored names the options that a later Join of a group on a node was given and that differ from those of the first,
-// which count.
+// ignoredOptions returns the options of a later Join that are ignored because they differ from the first Join.
 func (o *options) ignored(first *options) []string {
 	var out []string
 	a, b := o.asked.fields(), first.consensus.fields()
@@ -113,10 +111,11 @@ func (o *options) ignored(first *options) []string {
 				continue
 			}
 		case "WithPreference":
-			if o.preference == first.preference || o.preference == Observer { // a vote does not disturb the handle
+			// an observer's handle also works on a voter
+			if o.preference == first.preference || o.preference == Observer {
 				continue
 			}
-			if first.preference == Observer { // SetPreference may give the member a vote, as package collections does
+			if first.preference == Observer { // the caller can use SetPreference, as package collections does
 				continue
 			}
 		case "VoteInMemory":
@@ -132,7 +131,7 @@ func (o *options) ignored(first *options) []string {
 				continue
 			}
 		default:
-			continue // those are part of the group's id, or compared otherwise
+			continue // part of the group id, or compared elsewhere
 		}
 		out = append(out, name)
 	}

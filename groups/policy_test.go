@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Members that were started with different settings are in one group. It has those of the member that founded it, and the
-// others say in their status and once in their log what they asked for in vain.
+// Members with different settings join the same group, which uses the settings of the bootstrapping member. The other
+// members report their ignored settings in their status, and once in their log.
 //
 // defects: 21
 func TestSettingsDiffer(t *testing.T) {
@@ -44,19 +44,19 @@ func TestSettingsDiffer(t *testing.T) {
 			t.Errorf("the second member notes %q", note)
 		}
 		if n := log.count(asked); n != 1 {
-			t.Errorf("%d lines in the log say so", n)
+			t.Errorf("%d log lines about the settings, want 1", n)
 		}
 		const patient = "the ElectionTimeout of this member, 200ms, is too short for the leader's heartbeat interval: it uses 1s instead"
 		if note := third.Status().Note; !strings.Contains(note, patient) {
-			t.Errorf("the impatient member notes %q", note)
+			t.Errorf("the member with the short timeout notes %q", note)
 		}
 		term := first.Status().Term
 		time.Sleep(time.Minute)
-		equal(t, "term after a minute with an impatient member", third.Status().Term, term)
+		equal(t, "term after a minute with a short election timeout", third.Status().Term, term)
 	})
 }
 
-// Settings are changed while the group runs, on any member, and reach those that join later.
+// Any member can change the shared settings at run time, and members that join later adopt them.
 func TestConfigure(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -77,7 +77,7 @@ func TestConfigure(t *testing.T) {
 		equal(t, "policy on a late member", late.Policy(), want)
 
 		for name, opts := range map[string][]groups.Option{
-			"no setting":                {},
+			"no settings":               {},
 			"Consensus.ElectionTimeout": {groups.WithConsensus(groups.Consensus{ElectionTimeout: time.Minute, MaxVoters: 3})},
 			"WithPreference":            {groups.ExpectMembers(2), groups.WithPreference(groups.Normal)},
 			"MaxVoters -1":              {groups.WithConsensus(groups.Consensus{MaxVoters: -1})},
@@ -88,9 +88,9 @@ func TestConfigure(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		equal(t, "policy after what was refused", late.Policy(), want)
+		equal(t, "policy after rejected changes", late.Policy(), want)
 
-		// Consistency comes first again: a member that is cut off waits.
+		// With ConsistencyFirst, an isolated member waits for a quorum.
 		lone := 0
 		if gs[0].IsLeader() {
 			lone = 1
@@ -98,7 +98,7 @@ func TestConfigure(t *testing.T) {
 		net.Isolate(lone)
 		time.Sleep(time.Minute)
 		if gs[lone].Status().Online {
-			t.Error("a member without a majority continues")
+			t.Error("a member without a quorum is online")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -111,7 +111,7 @@ func TestConfigure(t *testing.T) {
 	})
 }
 
-// A second Join on a node tells what it asked for in vain.
+// A second Join on a node logs the settings that it ignores.
 func TestSecondJoinWithOtherSettings(t *testing.T) {
 	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
 		var log record
@@ -120,7 +120,8 @@ func TestSecondJoinWithOtherSettings(t *testing.T) {
 		const said = "keeps the settings of the first Join"
 		join(t, node, key)
 		join(t, node, key, groups.ExpectMembers(2), groups.WithPreference(groups.Normal), groups.WithConsensus(groups.Consensus{ElectionTimeout: 3 * time.Second}))
-		join(t, node, key, groups.ExpectMembers(2), groups.WithPreference(groups.Observer)) // a vote does not disturb it
+		// an observer's handle also works on a voter
+		join(t, node, key, groups.ExpectMembers(2), groups.WithPreference(groups.Observer))
 		equal(t, "lines about equal settings", log.count(said), 0)
 		join(t, node, key, groups.ExpectMembers(1), groups.WithPreference(groups.Reluctant), groups.WithConsensus(groups.Consensus{ElectionTimeout: 4 * time.Second}))
 		equal(t, "lines about other settings", log.count(said), 1)

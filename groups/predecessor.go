@@ -13,32 +13,35 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Predecessor is the state of the group that the same key had with an earlier machine, one with another Signature. With
+// Predecessor returns the final state of the group with the same key and an earlier state machine, which has a
+// different Signature. It lets you deploy a new state machine with an ordinary rolling restart:
 //
 //	groups.StartFrom(groups.Predecessor(newLedgerV1))
 //
-// a program with a new machine is rolled out like any other: restart one node after the other. The machine's Restore
-// must read what the earlier one has written.
+// The new state machine's Restore must be able to read the snapshots of the earlier one.
 //
-// A node with the new program is a member of both groups. As soon as those that can found the new one see each other,
-// which is more than half of [ExpectMembers], the earlier group takes no more commands, and the new one begins with its
-// state: everything that was acknowledged there, and nothing after. Nodes that still have the earlier program get
-// [ErrReplaced] from then on, not applied. Until then calls to the new group wait, and fail with [ErrOffline] after
-// their patience, while those of the earlier program are served.
+// A node with the new program is a member of both groups. Once more than half of [ExpectMembers] run the new program
+// and are connected, the earlier group stops accepting commands, and the new group starts from its state. That state
+// has every command that the earlier group acknowledged. From then on, calls on nodes with the earlier program fail
+// with [ErrReplaced] and are not applied. Before then, the earlier program keeps serving calls, while calls to the new
+// group wait and fail with [ErrOffline] after [Consensus.Patience]. Status().Ready is true on a node that is waiting
+// for more nodes with the new program, so that the rollout can continue.
 //
-// The earlier group has the settings of the new one but [FoundAlone], so a node that cannot reach it does not begin
-// without its state. opts change the settings, such as [WithCodec] where its commands are of another type. A command
-// that was only fed, see [Group.Feed], can be lost if a leader fails in that moment and the member that fed it does not
-// reach the next one within two seconds. Once all nodes have the new program, remove the option and the earlier
-// machine; what stores have of the earlier group can then be deleted, see [DeleteStored]. To go back to the earlier
-// machine, give it a new Signature and the present one as its Predecessor.
+// The earlier group is joined with the options of the new group, except [FoundAlone], so a node that cannot reach the
+// earlier group does not start without its state. opts override these options; for example, pass [WithCodec] if the
+// earlier commands need their own codec.
 //
-// Status().Ready is true on a node that waits for others with the new program, so that a roll-out continues.
+// A command submitted with [Group.Feed] can be lost if the leader fails during the switch and the submitting member
+// does not reach the next leader within two seconds.
+//
+// Once all nodes run the new program, remove the option and the earlier state machine. The stored data of the earlier
+// group can then be deleted with [DeleteStored]. To roll back, give the earlier state machine a new Signature, and make
+// the current state machine its Predecessor.
 func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...Option) Source {
 	group := func(key Key, o options) (earlier id.ID) {
 		for _, opt := range opts {
 			if opt != nil {
-				_ = opt(&o) // follow reports it
+				_ = opt(&o) // Join reports the error
 			}
 		}
 		if m := newMachine(); !isNil(m) {
@@ -58,7 +61,7 @@ func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...O
 		}
 		switch {
 		case g.host.ID() == of:
-			err = errors.New("groups: Predecessor: the machine has the Signature of the present one")
+			err = errors.New("groups: Predecessor: both state machines have the same Signature")
 		case !g.snapshots:
 			err = fmt.Errorf("groups: Predecessor: %w", ErrNotSnapshotter)
 		}
@@ -70,16 +73,16 @@ func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...O
 	}}
 }
 
-// earlier is a group that another one takes over from.
+// predecessorGroup is a handle to the earlier group, without its type parameters.
 type earlier interface {
 	final(ctx context.Context) (io.ReadCloser, error)
 	Close() error
 }
 
-// predecessor is the group that a new one is to begin with, while that is not here.
+// predecessor is this node's membership in the earlier group, from whose state the new group starts.
 type predecessor struct {
 	follow func(*mosaik.Network, Key, id.ID, options) (earlier, error)
-	joined chan struct{} // closed when group is set, or will not be
+	joined chan struct{} // closed once group is final; group may remain nil
 	group  earlier
 }
 
@@ -87,7 +90,7 @@ func newPredecessor(s *Source) *predecessor {
 	return &predecessor{follow: s.follow, joined: make(chan struct{})}
 }
 
-// join makes this node a member of the earlier group, unless it has the new one already.
+// join joins the earlier group if needed is true, which means that this node has no data of the new group yet.
 func (p *predecessor) join(needed bool, net *mosaik.Network, key Key, of id.ID, o *options) (err error) {
 	defer close(p.joined)
 	if needed {
@@ -108,20 +111,20 @@ func (p *predecessor) open(ctx context.Context) (io.ReadCloser, error) {
 	return p.group.final(ctx)
 }
 
-// close leaves the earlier group as the node leaves the new one.
+// close closes the handle to the earlier group. It is called when the new group is closed.
 func (p *predecessor) close() {
 	<-p.joined
 	if p.group != nil {
-		p.group.Close() // what is lost with it, if anything, is in the log
+		p.group.Close() // Close logs any loss of data
 	}
 }
 
-// fencePatience is how long a node waits for the end of the earlier group before its Status says why there is none. It
-// keeps trying.
+// fenceTimeout limits one attempt to fence the earlier group. After it, Status reports why the attempt failed, and the
+// node retries.
 const fencePatience = 10 * time.Second
 
-// final ends the group for commands and returns a backup of its state. Its id depends on the state alone, so that
-// histories that begin with it on several nodes have a common past.
+// fenceAndBackup makes the group reject further commands and returns a backup of its final state. The backup id depends
+// only on the state, so histories that start from it on different nodes have a common ancestor.
 func (g *Group[C, Q, R]) final(ctx context.Context) (io.ReadCloser, error) {
 	soon, cancel := context.WithTimeout(ctx, fencePatience)
 	err := g.host.Fence(soon)
@@ -130,7 +133,7 @@ func (g *Group[C, Q, R]) final(ctx context.Context) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("the earlier group is offline: %s", g.host.Why(s))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("groups: end the earlier group: %w", err)
+		return nil, fmt.Errorf("groups: fence the earlier group: %w", err)
 	}
 	const op = "groups: read the earlier group"
 	view, index, err := g.view(ctx, op)
@@ -147,11 +150,11 @@ func (g *Group[C, Q, R]) final(ctx context.Context) (io.ReadCloser, error) {
 	return out, nil
 }
 
-// finalReader is a backup that is written as it is read.
+// predecessorReader streams the backup of an earlier group, which a goroutine writes as it is read.
 type finalReader struct {
 	*io.PipeReader
 	writing sync.WaitGroup
-	now     func() time.Time // of the group
+	now     func() time.Time // returns the earlier group's time
 }
 
 func (r *finalReader) Close() error {

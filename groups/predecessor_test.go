@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// diary2 is a diary whose commands count twice.
+// snapCounterV2 is a snapCounter that counts each amount twice.
 type diary2 struct{ diary }
 
 func (*diary2) Signature() id.ID { return id.Of("groups test diary v2") }
@@ -28,9 +28,8 @@ func (l *diary2) Apply(ctx groups.ApplyContext, amount int64) int64 {
 
 func newDiary2() *diary2 { return &diary2{*newDiary()} }
 
-// The three nodes of a group are restarted with a new machine, one after the other, while all of them take commands.
-// The new group has each command that was acknowledged by one of the two, once, and those of the earlier one come
-// first.
+// Three nodes do a rolling restart to a new state machine under load. The new group has each command that either group
+// acknowledged exactly once, and the commands of the earlier group come first.
 func TestRollOutAnotherMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -42,7 +41,7 @@ func TestRollOutAnotherMachine(t *testing.T) {
 		refused := 0
 		var load [3]chan struct{}
 		var done sync.WaitGroup
-		// serve has a node take commands until its channel is closed.
+		// serve submits commands on a node until its channel in load is closed.
 		serve := func(i, v int, g *counterGroup) {
 			stop := make(chan struct{})
 			load[i] = stop
@@ -94,7 +93,7 @@ func TestRollOutAnotherMachine(t *testing.T) {
 			}
 			gs = append(gs, g)
 			serve(i, 2, g)
-			if i == 0 { // it waits for the next, which is to be restarted then
+			if i == 0 { // the first node must become ready while it waits for the second
 				for g.Status().Reason == "" || !g.Status().Ready {
 					time.Sleep(100 * time.Millisecond)
 				}
@@ -102,7 +101,7 @@ func TestRollOutAnotherMachine(t *testing.T) {
 					t.Errorf("the first node with the new program: %s", s)
 				}
 			}
-			if i == 1 { // a majority has the new program
+			if i == 1 { // a quorum runs the new program
 				within(t, time.Minute, "the new group", g.When().Online)
 				if _, err := old[2].Execute(t.Context(), -1); !errors.Is(err, groups.ErrReplaced) || !errors.Is(err, groups.ErrNotApplied) {
 					t.Errorf("a command to the earlier group: %v", err)
@@ -119,7 +118,7 @@ func TestRollOutAnotherMachine(t *testing.T) {
 		for _, g := range gs {
 			within(t, time.Minute, "online", g.When().Online)
 			if !g.Status().Ready {
-				t.Errorf("online, and not ready: %s", g.Status())
+				t.Errorf("online but not ready: %s", g.Status())
 			}
 		}
 		for _, c := range load {
@@ -160,13 +159,13 @@ func TestRollOutAnotherMachine(t *testing.T) {
 			t.Errorf("%d commands at index %d", len(amounts), index)
 		}
 		if counts[1] < 100 || counts[2] < 100 || refused == 0 {
-			t.Errorf("%d commands of version 1, %d of version 2, %d refused", counts[1], counts[2], refused)
+			t.Errorf("%d commands of version 1, %d of version 2, %d rejected", counts[1], counts[2], refused)
 		}
 	})
 }
 
-// A node that is to found a group alone, and cannot reach the earlier one, does not begin with nothing: it waits for
-// the state, and reports that.
+// A node with FoundAlone that cannot reach the earlier group does not bootstrap an empty group. It waits for the state
+// and reports the reason.
 func TestPredecessorOutOfReach(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -187,7 +186,7 @@ func TestPredecessorOutOfReach(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "the earlier group is offline: bootstrap blocked") {
-			t.Errorf("while the earlier group is out of reach: %v", s)
+			t.Errorf("while the earlier group is unreachable: %v", s)
 		}
 		net.Heal()
 		within(t, time.Minute, "online", g.When().Online)
@@ -195,15 +194,15 @@ func TestPredecessorOutOfReach(t *testing.T) {
 	})
 }
 
-// diary3 is the first diary again, under a name of its own.
+// snapCounterV3 is the original snapCounter with a new signature.
 type diary3 struct{ diary }
 
 func (*diary3) Signature() id.ID { return id.Of("groups test diary v3") }
 
 func newDiary3() *diary3 { return &diary3{*newDiary()} }
 
-// A roll-out is taken back before the new group has taken a command: the machine from before continues with all that it
-// had.
+// A rollout can be rolled back before the new group has executed a command. The original state machine keeps all of its
+// state.
 func TestRollBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -7,22 +7,23 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// Preference says how much a member wants to lead.
+// Preference determines whether a member votes and whether it becomes the leader.
 type Preference uint8
 
 const (
-	// Normal members vote and lead. One without a durable log does so only in groups in which no member has one, see
-	// [VoteInMemory].
+	// Normal members vote and can become the leader. A member without a durable log does so only if no member has a
+	// durable log; see [VoteInMemory].
 	Normal Preference = iota
-	// Reluctant members vote, and lead only when no Normal member can.
+	// Reluctant members vote, but become the leader only if no Normal member can.
 	Reluctant
-	// Observer members never vote, lead or found a group. They hold the state, may read it, and may send commands.
+	// Observer members never vote, lead or bootstrap a group. They replicate the state, and can run queries and submit
+	// commands.
 	Observer
 )
 
-// WithPreference says how much this member wants to lead. The default is [Normal]. Members of one group may differ, and
-// each may have another one when it is started again. [Group.SetPreference] changes it meanwhile, also for a member that
-// was first joined as an [Observer] and then for more.
+// WithPreference sets this member's preference. The default is [Normal]. The members of a group may have different
+// preferences, and a member's preference may change between restarts. [Group.SetPreference] changes it at run time, for
+// example to give a vote to a member that joined as an [Observer].
 func WithPreference(p Preference) Option {
 	return func(o *options) error {
 		if p > Observer {
@@ -33,8 +34,8 @@ func WithPreference(p Preference) Option {
 	}
 }
 
-// PreferenceOf returns the preference that options give a member: that of the last valid [WithPreference], or [Normal].
-// It is for programs that pass options on to [Join], and may call [Group.SetPreference] later.
+// PreferenceOf returns the preference of the last valid [WithPreference] in opts, or [Normal] if there is none. It is
+// for programs that pass options through to [Join] and may call [Group.SetPreference] later.
 func PreferenceOf(opts ...Option) Preference {
 	var o options
 	for _, opt := range opts {
@@ -45,17 +46,17 @@ func PreferenceOf(opts ...Option) Preference {
 	return o.preference
 }
 
-// SetPreference changes how much this member wants to lead, for all handles of this node, until it is closed. It returns
-// at once. The leader gives or takes the vote soon after; one that runs v0.2 does not, and goes by what the
-// member joined with. A member that waits for others to found the group, since it was an [Observer], may then found it.
+// SetPreference changes this member's preference for all handles of the node, until the group is closed. It returns
+// immediately, and the leader promotes or demotes the member soon afterwards. A leader that runs v0.2 ignores the
+// change. An [Observer] that is waiting for other members to bootstrap the group can bootstrap it after the change.
 //
-// It fails with [ErrClosed] if the handle or the group is closed, and if there is no such preference.
+// SetPreference fails with [ErrClosed] if the handle or the group is closed. It also returns an error if p is invalid.
 func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 	const op = "groups: set preference"
 	if p > Observer {
 		return fmt.Errorf("%s: unknown preference %d", op, p)
 	}
-	ctx := context.Background() // the answer does not depend on other members
+	ctx := context.Background() // the call does not wait for other members
 	if err := g.usable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
@@ -65,12 +66,12 @@ func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 	return nil
 }
 
-// VoteInMemory gives this member a vote although it keeps the group in memory and other members keep it on disk. By
-// default only members with a durable log vote where there are any: a process without state on disk comes and goes, and
-// when several voters end at once, the group may have no majority.
+// VoteInMemory gives this in-memory member a vote even if other members keep the group on disk. By default, only
+// members with a durable log vote if there are any. Processes without state on disk tend to be short-lived, and the
+// group can lose its quorum if several voters stop at once.
 //
-// Use it for a process that runs as steadily as those on disk, such as a third voter beside two. Where no member is on
-// disk the option changes nothing. A leader that runs v0.2 gives all members a vote.
+// Use the option for a process that runs as reliably as the members on disk, such as a third voter in addition to two
+// on disk. It has no effect if no member is on disk. A leader that runs v0.2 gives all members a vote.
 func VoteInMemory() Option {
 	return func(o *options) error {
 		o.votes, o.own = true, append(o.own, "VoteInMemory")

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Observers hold the state, read it and send commands, and never vote or lead, whichever members are lost.
+// An observer replicates the state, runs queries and submits commands, but never votes or becomes the leader.
 //
 // defects: 46, 47
 func TestObserver(t *testing.T) {
@@ -28,7 +28,7 @@ func TestObserver(t *testing.T) {
 	net.WaitFor("two voters", func() bool { return watcher.Status().Voters == 2 && len(watcher.Members()) == 3 })
 	execute(t, watcher, 5)
 	equal(t, "strong read of the observer", query(t, watcher, groups.Strong).Value, 5)
-	time.Sleep(2 * time.Second) // a vote would come within half a second
+	time.Sleep(2 * time.Second) // a promotion would happen within half a second
 	for _, m := range watcher.Members() {
 		if m.Peer == net.Node(0).ID() && (m.Voter || m.Leader) {
 			t.Errorf("the observer: %+v", m)
@@ -39,7 +39,7 @@ func TestObserver(t *testing.T) {
 	}
 }
 
-// An observer says of which members there are too few.
+// An observer reports how many expected members are missing for the bootstrap.
 func TestObserverWaitsForFounders(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
@@ -51,8 +51,8 @@ func TestObserverWaitsForFounders(t *testing.T) {
 	net.WaitFor(want, func() bool { return watcher.Status().Reason == want })
 }
 
-// A member's preference can change while it runs: an observer that is alone founds the group then, one beside others gets
-// a vote, and gives it back.
+// SetPreference works at run time. The first observer to become Normal bootstraps the group, later observers are
+// promoted, and a voter that becomes an observer is demoted.
 func TestSetPreference(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -63,7 +63,7 @@ func TestSetPreference(t *testing.T) {
 	for _, node := range net.Nodes() {
 		gs = append(gs, join(t, node, key, groups.WithPreference(groups.Observer), quick))
 	}
-	time.Sleep(2 * time.Second) // the group would be founded by then
+	time.Sleep(2 * time.Second) // long enough for a bootstrap
 	equal(t, "online without voters", gs[0].Status().Online, false)
 	set := func(i int, p groups.Preference) {
 		t.Helper()
@@ -89,15 +89,15 @@ func TestSetPreference(t *testing.T) {
 		equal(t, "observes", m.Preference == groups.Observer, m.Peer == net.Node(0).ID())
 	}
 	if err := gs[0].SetPreference(7); err == nil {
-		t.Error("there is a preference 7")
+		t.Error("preference 7 was accepted")
 	}
 	gs[0].Close()
 	if err := gs[0].SetPreference(groups.Normal); !errors.Is(err, groups.ErrClosed) {
-		t.Errorf("of a closed group: %v", err)
+		t.Errorf("on a closed group: %v", err)
 	}
 }
 
-// A reluctant member leads while it is alone, and hands over once another one can.
+// A reluctant member is the leader while it is alone, and transfers leadership when a Normal member joins.
 func TestReluctant(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
@@ -110,10 +110,10 @@ func TestReluctant(t *testing.T) {
 	for i := range 10 {
 		equal(t, "index", execute(t, shy, 1).Index, groups.Index(i+1))
 	}
-	within(t, patience, "leads still", keen.When().IsLeader) // or again, if this machine kept it waiting
+	within(t, patience, "leads still", keen.When().IsLeader) // a busy host may cause an extra election
 }
 
-// Leadership goes where it is asked to go, from whatever member it is asked, and calls go on.
+// Any member can transfer leadership to any voter, and calls keep working.
 //
 // defects: 22
 func TestLeadershipTransfer(t *testing.T) {
@@ -129,6 +129,6 @@ func TestLeadershipTransfer(t *testing.T) {
 		execute(t, gs[(to+1)%3], 1)
 	}
 	if err := gs[0].LeadershipTransfer(t.Context(), groups.PeerID{1}); err == nil {
-		t.Error("a stranger was made the leader")
+		t.Error("a non-member was made the leader")
 	}
 }

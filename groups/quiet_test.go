@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// warnings collects records from the level warn on.
+// warnHandler collects the messages of records at level warn and above.
 type warnings struct {
 	slog.Handler
 	mu   *sync.Mutex
@@ -29,7 +29,7 @@ func (w warnings) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// An orderly start, restart and stop of a small group is nothing to warn of.
+// A graceful start, restart and stop of a small group logs no warnings.
 func TestOrderlyLifeLogsNothing(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -56,7 +56,7 @@ func TestOrderlyLifeLogsNothing(t *testing.T) {
 	}
 }
 
-// A majority that stays away is one warning.
+// A lasting quorum loss logs one warning per node.
 func TestLostMajorityIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -77,7 +77,7 @@ func TestLostMajorityIsLoggedOnce(t *testing.T) {
 	})
 }
 
-// A group that went on without its lost majority has one: the log does not say the opposite after that.
+// A group that has forked after losing its quorum has a quorum again, and does not log a warning.
 func TestForkEndsTheOutage(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -97,13 +97,13 @@ func TestForkEndsTheOutage(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		if len(text) > 0 { // nothing was lost either
+		if len(text) > 0 { // no commands were lost either
 			t.Errorf("warnings: %q", text)
 		}
 	})
 }
 
-// A node that waits for other members and finds no node at all says once what may keep them apart, and not at once.
+// A node that waits for more members and has found no peers logs the likely causes once, after a delay.
 func TestAloneIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -120,15 +120,15 @@ func TestAloneIsLoggedOnce(t *testing.T) {
 	})
 }
 
-// Observers come and go, as each command does that reads a collection. The others log nothing of it.
+// Members do not log when observers join and leave, because every CLI command that reads a collection is an observer.
 func TestObserversAreNoNews(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := new(record)
 		net := testnet.Simulated(t, 1, testnet.Nodes(mosaik.WithLogger(log.logger())))
 		key := groups.RandomKey()
-		within(t, time.Minute, "the group begins", join(t, net.Node(0), key).When().Online)
-		time.Sleep(time.Second) // for what the log has of that
+		within(t, time.Minute, "bootstrap", join(t, net.Node(0), key).When().Online)
+		time.Sleep(time.Second) // let the bootstrap be logged
 		before := log.count("")
 		visitor := net.Add(mosaik.WithBootstrap(net.Node(0).Addr()), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
 		g := join(t, visitor, key, groups.WithPreference(groups.Observer))

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// A strong read that is confirmed at the moment at which its member goes over to another history sees the state of the
-// old one or of the new one, and not that of a machine that has just begun.
+// A strong read that is confirmed while its member switches to another history sees the state of the old history or of
+// the new history, never an empty state machine.
 //
 // defects: 10
 func TestStrongReadsDuringMerge(t *testing.T) {

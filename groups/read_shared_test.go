@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Strong reads of many callers on the leader share rounds. Each sees what was acknowledged on another member before it
-// began, and none is left waiting when others cancel.
+// Concurrent strong reads on the leader share ReadIndex rounds. Each read sees the commands acknowledged on another
+// member before it started, and no read hangs when other reads are canceled.
 func TestSharedStrongReads(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 3)

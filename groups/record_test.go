@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// record is a log that can be read.
+// logBuffer captures JSON log output. It is safe for concurrent use.
 type record struct {
 	mu  sync.Mutex
 	out bytes.Buffer
@@ -23,7 +23,7 @@ func (r *record) Write(p []byte) (int, error) {
 
 func (r *record) logger() *slog.Logger { return slog.New(slog.NewJSONHandler(r, nil)) }
 
-// lines returns what was logged with a message.
+// lines returns the records with the given message.
 func (r *record) lines(t testing.TB, message string) (out []map[string]any) {
 	t.Helper()
 	r.mu.Lock()
@@ -40,7 +40,7 @@ func (r *record) lines(t testing.TB, message string) (out []map[string]any) {
 	return out
 }
 
-// count returns how many lines have all parts.
+// count returns the number of lines that contain all parts.
 func (r *record) count(parts ...string) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

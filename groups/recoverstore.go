@@ -11,35 +11,53 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// StoredGroup is what the durable store of a stopped node holds of a group.
+// StoredGroup describes a group in the durable store of a stopped node.
 type StoredGroup struct {
-	Group     id.ID      // under which the store has it
-	Known     id.ID      // as which nodes know it, if the node has joined it with a release that notes it; zero if not
-	Name      string     // likewise: what the program calls it, see [WithName]; for a collection its kind and name
-	Schema    string     // codec and type of the commands, as far as the store says
-	Self      PeerID     // the node, zero if the log does not say
-	History   string     // short name, as in Status; empty if the node is part of no history
-	Lineage   []Ancestor // how that came about, the latest first
-	Members   []Member   // as far as the log is known to be agreed on; Reachable and LastSeen say nothing
-	Term      uint64     // of the last entry of the log
-	Last      uint64     // position of that entry
-	Committed Index      // commands that are known to be committed
-	Commands  Index      // commands in all of the log
-	Plan      Plan       // what RecoverStore would do, if Why is empty
-	Why       string     // why there is nothing to recover
-	Err       error      // why the log cannot be read, nil if it can
+	// Group is the id under which the store keeps the group.
+	Group id.ID
+	// Known is the id that nodes use for the group. It is zero if the node last joined with a release that does not
+	// record it.
+	Known id.ID
+	// Name is the name of the group (see [WithName]), or the kind and name of a collection. It is recorded together
+	// with Known.
+	Name string
+	// Schema is the codec and type of the commands, if the store records them.
+	Schema string
+	// Self is the id of the node, or zero if the log does not record it.
+	Self PeerID
+	// History is the short name of the history, as in [Status]. It is empty if the node is not part of a history.
+	History string
+	// Lineage lists the ancestors of the history, newest first.
+	Lineage []Ancestor
+	// Members is the membership that the log shows as committed. Reachable and LastSeen are not set.
+	Members []Member
+	// Term is the Raft term of the last log entry.
+	Term uint64
+	// Last is the Raft index of the last log entry.
+	Last uint64
+	// Committed is the number of commands that are known to be committed.
+	Committed Index
+	// Commands is the number of commands in the whole log.
+	Commands Index
+	// Plan describes what [RecoverStore] would do. It is valid if Why is empty.
+	Plan Plan
+	// Why explains why there is nothing to recover.
+	Why string
+	// Err is the error from reading the log, if any.
+	Err error
 
-	// Backup is what the group is to begin with when the node starts, see [RestoreStore]; nil if there is nothing.
+	// Backup describes the backup from which the group will be bootstrapped when the node starts, or is nil if there is
+	// none. See [RestoreStore].
 	Backup *BackupInfo
 }
 
-// InspectStore says what a durable store holds, by group. The store must not be in use by a node; open it with
-// pebble.Open, which fails while it is. InspectStore changes nothing.
+// InspectStore describes the groups in a durable store, without modifying it. The store must not be in use by a node.
+// Open it with pebble.Open, which fails if it is in use.
 func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, error) {
-	const op = "groups: inspect a store"
+	const op = "groups: inspect store"
 	l, ok := store.(logstore.Lister)
 	if !ok {
-		return nil, fmt.Errorf("%s: a %T cannot tell what it holds", op, store)
+		return nil, fmt.Errorf("%s: a %T cannot list its groups", op, store)
 	}
 	all, err := l.Groups()
 	if err != nil {
@@ -64,17 +82,19 @@ func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, err
 	return out, nil
 }
 
-// RecoverStore has the node of a stopped store continue without the other voters of a group, as [Group.Recover] does
-// for one that runs. plan is one of [InspectStore]; RecoverStore refuses if the store holds something else by now.
+// RecoverStore is the offline counterpart of [Group.Recover]. It modifies the store of a stopped node so that the node
+// continues without the other voters. plan must come from [InspectStore], and RecoverStore fails if the log has changed
+// since then.
 //
-// It is the last resort for a group whose other voters are lost for good. When the node starts again it is the only
-// voter, with all that its log holds, committed or not, and others join it, those of the old history too if they find no
-// majority and their logs hold nothing more. Do this on one node only: the one whose log has the highest term, and among
-// those the longest. If several continue, or if the lost voters come back after all, there are several
-// histories, which merge when they meet.
+// It is the last resort for a group whose other voters are permanently lost. When the node restarts, it is the only
+// voter, and keeps its whole log, including uncommitted entries. Other nodes then join it. Members of the old history
+// also join if they have no quorum and their logs have no additional entries.
 //
-// It happens as a whole or not at all, whatever interrupts it. After an error it has not happened, unless the error came
-// from the disk; then look at the store again.
+// Recover only one node: the node whose log has the highest term and, within that term, the highest index. If several
+// nodes are recovered, or if the lost voters return, the group has several histories, which merge when they meet.
+//
+// The change is atomic, even if the process is interrupted. After an error the store is unchanged, unless the error
+// came from the disk. In that case, inspect the store again.
 func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) error {
 	op := "groups: recover " + plan.Group.Short()
 	switch {
@@ -89,7 +109,7 @@ func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) e
 		var now StoredGroup
 		now.fill(o, l)
 		if now.History != plan.History || now.Last != plan.Last || now.Term != plan.Term {
-			return errors.New("the log is not the one of the plan any more")
+			return errors.New("the log has changed since the plan was made")
 		}
 		return o.Fork()
 	})
@@ -99,7 +119,7 @@ func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) e
 	return nil
 }
 
-// offline reads the log of a group while use runs, and returns when what that changed is safe.
+// withOfflineLog is like withLog, and also passes the loaded Raft state to use.
 func offline(store logstore.Store, group id.ID, use func(*core.Offline, logstore.Log) error) error {
 	return withLog(store, group, func(log logstore.Log) error {
 		o, err := host.OpenOffline(log)
@@ -110,7 +130,7 @@ func offline(store logstore.Store, group id.ID, use func(*core.Offline, logstore
 	})
 }
 
-// withLog opens the log of a group while use runs, and returns when what that changed is safe.
+// withLog opens the log of a group, calls use, and returns once the changes made by use are durable.
 func withLog(store logstore.Store, group id.ID, use func(logstore.Log) error) error {
 	failed := make(chan error, 1)
 	log, err := store.Open(group, func(_ uint64, err error) {
@@ -124,7 +144,7 @@ func withLog(store logstore.Store, group id.ID, use func(logstore.Log) error) er
 	if err != nil {
 		return err
 	}
-	err = errors.Join(use(log), log.Close()) // which waits for what was submitted
+	err = errors.Join(use(log), log.Close()) // Close waits for submitted writes
 	select {
 	case why := <-failed:
 		err = errors.Join(err, why)
@@ -133,7 +153,7 @@ func withLog(store logstore.Store, group id.ID, use func(logstore.Log) error) er
 	return err
 }
 
-// fill describes what a log holds.
+// fill sets the fields of s from a log.
 func (s *StoredGroup) fill(o *core.Offline, l logstore.Log) {
 	s.Backup, s.Err = storedBackup(l)
 	x := o.Status()

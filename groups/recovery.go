@@ -12,9 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// LeadershipTransfer makes the peer the leader, which must be a voting member that is there and not far behind. It
-// returns when this member sees it lead, and fails if that does not happen within about three seconds; calls that are
-// under way wait meanwhile and are not lost.
+// LeadershipTransfer transfers leadership to a peer, which must be a reachable voter that is not far behind. It returns
+// when this member sees the peer as the leader, and fails if that takes more than about three seconds. In-flight calls
+// wait for the transfer and are not lost.
 func (g *Group[C, Q, R]) LeadershipTransfer(ctx context.Context, to PeerID) error {
 	const op = "groups: transfer leadership"
 	if err := g.usable(ctx); err != nil {
@@ -26,41 +26,47 @@ func (g *Group[C, Q, R]) LeadershipTransfer(ctx context.Context, to PeerID) erro
 	return nil
 }
 
-// Plan is what [Group.Recover] would do: the survivors continue without the voters that are missing.
+// Plan describes what [Group.Recover] would do: the surviving members continue without the missing voters.
 type Plan struct {
-	Needed    bool       // no majority of the voters is there, and this member is offline; otherwise Recover refuses
-	History   string     // that would be left
-	Survivors []Survivor // members that answer, this one among them
-	Missing   []Missing  // voters that do not
-	Founder   PeerID     // the survivor whose log is longest: it continues with that, and the others join it
-	Lossless  bool       // no command that was acknowledged can be missing afterwards
+	// Needed is true if the group has no quorum and this member is offline. Otherwise Recover fails.
+	Needed bool
+	// History is the short name of the history that would be abandoned.
+	History string
+	// Survivors lists the members that responded, including this member.
+	Survivors []Survivor
+	// Missing lists the voters that did not respond.
+	Missing []Missing
+	// Founder is the survivor with the most complete log. It starts the new history, and the other survivors join it.
+	Founder PeerID
+	// Lossless is true if the recovery cannot lose acknowledged commands.
+	Lossless bool
 
 	plan  *core.Plan
 	names *names.Table
 }
 
-// Survivor is a member that a recovery can count on.
+// Survivor is a reachable member that takes part in a recovery.
 type Survivor struct {
 	Peer      PeerID
 	Voter     bool
-	Term      uint64 // of the last entry of its log
-	Last      uint64 // position of that entry
-	Committed Index  // commands that it knows to be committed
+	Term      uint64 // Raft term of its last log entry
+	Last      uint64 // Raft index of its last log entry
+	Committed Index  // number of commands that it knows to be committed
 }
 
-// Missing is a voter that is not there.
+// Missing is a voter that is unavailable.
 type Missing struct {
 	Peer PeerID
 	Why  string
-	Dead bool      // it will not come back as the member it was
-	Seen time.Time // last contact, zero if never
+	Dead bool      // it is proven never to return as the same member
+	Seen time.Time // time of the last contact; zero if there was none
 }
 
-// String explains the plan in a few lines.
+// String returns a multi-line description of the plan.
 func (p Plan) String() string {
 	var b strings.Builder
 	if !p.Needed {
-		b.WriteString("the group has a majority, or has had one until now: there is nothing to recover")
+		b.WriteString("the group has a quorum, or had one until just now: there is nothing to recover")
 		return b.String()
 	}
 	fmt.Fprintf(&b, "recovery of history %s: %s continues", p.History, p.names.Describe(p.Founder))
@@ -72,7 +78,7 @@ func (p Plan) String() string {
 	if p.Lossless {
 		b.WriteString("\n  no acknowledged command can be missing")
 	} else {
-		b.WriteString("\n  commands that only the missing voters have are lost, unless those come back")
+		b.WriteString("\n  commands that only the missing voters have are lost, unless those voters return")
 	}
 	for _, s := range p.Survivors {
 		fmt.Fprintf(&b, "\n  %s survives: log up to %d of term %d, %s committed", p.names.Describe(s.Peer), s.Last, s.Term, humanize.Count(s.Committed, "command"))
@@ -86,10 +92,10 @@ func (p Plan) String() string {
 	return b.String()
 }
 
-// RecoveryPlan asks all members that can be reached how far their logs go, which takes two seconds at most, and says what
-// Recover would do. It changes nothing.
+// RecoveryPlan queries the log positions of all reachable members and returns what [Group.Recover] would do. It takes
+// at most two seconds and changes nothing.
 func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
-	const op = "groups: plan a recovery"
+	const op = "groups: plan recovery"
 	if err := g.usable(ctx); err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
@@ -108,22 +114,23 @@ func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 	return out, nil
 }
 
-// Recover has the survivors of the plan continue without the voters that are missing. It is the last resort for a group
-// that lost its majority: commands that were acknowledged by the missing voters alone are lost, and if those are merely
-// out of reach and continue too, the two histories merge when they meet; if both have cut their logs since, one of them
-// is handed over, see [Group.Divergences].
+// Recover makes the survivors of the plan continue without the missing voters. It is the last resort after quorum loss,
+// because commands that only the missing voters have are lost. If those voters are merely unreachable and also
+// continue, the two histories merge when they meet. If both have compacted their logs by then, the state of one history
+// is handed to the application; see [Group.Divergences].
 //
-// Recover refuses if the group has a majority, if the survivors are not those of the plan any more, and if one of them
-// sees a leader, as a leader that has just lost its majority does for up to an election timeout. It returns when the
-// founder of the plan has been told to continue; wait with When().Online for the rest. If it fails nothing has changed,
-// except that after an end of ctx the recovery may still happen.
+// Recover fails if the group has a quorum, if the survivors have changed since the plan was made, or if a survivor
+// still sees a leader. A leader that has lost its quorum remains the leader for up to one election timeout.
+//
+// Recover returns once [Plan.Founder] has been instructed to continue; use [When.Online] to wait for the recovery to
+// finish. After an error nothing has changed, except that the recovery may still happen if the error came from ctx.
 func (g *Group[C, Q, R]) Recover(ctx context.Context, p Plan) error {
 	const op = "groups: recover"
 	if err := g.usable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	if p.plan == nil {
-		return fmt.Errorf("%s: the plan is not one of RecoveryPlan", op)
+		return fmt.Errorf("%s: the plan was not returned by RecoveryPlan", op)
 	}
 	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestRecover, Plan: p.plan}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)

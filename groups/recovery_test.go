@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Two members without durable logs: one is killed and comes back, and the group continues by itself, with everything
-// that was acknowledged and without a new beginning on the one that stayed.
+// One of two in-memory members is killed and restarted. The group recovers automatically with all acknowledged
+// commands, and the survivor keeps its state machine.
 //
 // defects: 9
 func TestOneOfTwoRestarts(t *testing.T) {
@@ -40,15 +40,15 @@ func TestOneOfTwoRestarts(t *testing.T) {
 			net.Restart(victim)
 			meet(t, net)
 			back := join(t, net.Node(victim), key, unshaken)
-			res := must(t, patience, "execute on the one that stayed", func(ctx context.Context) (groups.Result[int64], error) {
+			res := must(t, patience, "execute on the survivor", func(ctx context.Context) (groups.Result[int64], error) {
 				return stays.Execute(ctx, 1)
 			})
-			t.Logf("it continues after %v", time.Since(begin))
+			t.Logf("recovered after %v", time.Since(begin))
 			equal(t, "sum", res.Value, 11)
 			equal(t, "index", res.Index, 11)
 			within(t, patience, "online", back.When().Online)
 			reaches(t, back, 11)
-			equal(t, "sum on the one that came back", query(t, back, groups.Strong).Value, 11)
+			equal(t, "sum on the restarted member", query(t, back, groups.Strong).Value, 11)
 			st := stays.Status()
 			if st.History == before.History || len(st.Lineage) != 1 || st.Lineage[0].History != before.History ||
 				st.Lineage[0].How != groups.ForkedByProof || st.Lineage[0].Lossy || st.Lineage[0].Commands < 10 {
@@ -56,7 +56,7 @@ func TestOneOfTwoRestarts(t *testing.T) {
 			}
 			for ev := range events {
 				if ev.Kind == groups.StateReset {
-					t.Error("the one that stayed began anew")
+					t.Error("the survivor was reset")
 				}
 				if ev.Kind == groups.Forked {
 					equal(t, "forked from", ev.From, before.History)
@@ -68,7 +68,7 @@ func TestOneOfTwoRestarts(t *testing.T) {
 	}
 }
 
-// A majority that merely stays silent is waited for; the status says who is missing, and an operator can go on without.
+// The group waits for voters that are merely unreachable. The status lists them, and Recover continues without them.
 //
 // defects: 1
 func TestRecover(t *testing.T) {
@@ -94,7 +94,7 @@ func TestRecover(t *testing.T) {
 		time.Sleep(time.Minute)
 		st := gs[0].Status()
 		if st.Online || len(st.Missing) != 2 || !contains(st.Reason, "missing") || st.Missing[0].Seen.IsZero() {
-			t.Fatalf("a group without majority: %v, missing %+v", st, st.Missing)
+			t.Fatalf("a group without a quorum: %v, missing %+v", st, st.Missing)
 		}
 		for ev := range events {
 			if ev.Kind == groups.QuorumLost {
@@ -123,12 +123,12 @@ func TestRecover(t *testing.T) {
 			t.Errorf("lineage %+v", st.Lineage)
 		}
 		if err := gs[0].Recover(t.Context(), plan); err == nil {
-			t.Error("a plan was carried out twice")
+			t.Error("Recover accepted the same plan twice")
 		}
 	})
 }
 
-// With AvailabilityFirst both halves of a group go on through a partition, and both halves' commands are there after it.
+// With AvailabilityFirst, both sides of a partition accept commands, and the merged history has the commands of both.
 func TestAvailabilityFirst(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
@@ -167,7 +167,7 @@ func TestAvailabilityFirst(t *testing.T) {
 	})
 }
 
-// An observer that is all that is left saves what the group holds, and neither votes nor leads once another member can.
+// An observer that is the only survivor preserves the state, and gives up its vote and leadership once a voter returns.
 func TestObserverSavesTheGroup(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
@@ -185,14 +185,14 @@ func TestObserverSavesTheGroup(t *testing.T) {
 	net.Restart(1)
 	meet(t, net)
 	back := join(t, net.Node(1), key, quick)
-	net.WaitFor("the other leads again, in the history that was saved", func() bool {
-		st := back.Status() // with so short a bootstrap delay it may have founded one of its own for a moment
+	net.WaitFor("the restarted member leads the recovered history", func() bool {
+		st := back.Status() // with this short bootstrap delay, it may briefly have its own history
 		return st.Role == groups.Leader && st.History == watcher.Status().History && len(st.Members) == 2
 	})
 	equal(t, "sum", execute(t, back, 1).Value, 6)
 	net.WaitFor("the observer does not vote", func() bool { return back.Status().Voters == 1 })
 	lineage := back.Status().Lineage
 	if last := lineage[len(lineage)-1]; last.How != groups.ForkedByProof || !last.Lossy {
-		t.Errorf("lineage %+v: the only voter was lost, and with it possibly commands", lineage)
+		t.Errorf("lineage %+v, want a lossy fork by proof, because the only voter was lost", lineage)
 	}
 }

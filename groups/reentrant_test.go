@@ -13,7 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// curious is a log handler that asks the node for its status with each record, as one does that adds it to all lines.
+// reentrantHandler is a log handler that calls back into the node for each record, like a handler that adds the node's
+// status to every line.
 type curious struct {
 	slog.Handler
 	ask  *atomic.Pointer[func()]
@@ -31,7 +32,7 @@ func (c curious) Handle(context.Context, slog.Record) error {
 	return nil
 }
 
-// The program's log handler may use the network that logs: no lock is held while a line is written.
+// A log handler may call the network that is logging, because no lock is held while a record is handled.
 func TestLogHandlerMayUseTheNetwork(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

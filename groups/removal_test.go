@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// patientRemoval keeps silent members while a test runs.
+// noAutoRemoval keeps the leader from removing unreachable members during a test.
 var patientRemoval = groups.WithConsensus(groups.Consensus{RemoveAfter: time.Hour})
 
-// A member that is gone can be removed at once, by any other; one that is there cannot. If it was merely out of reach it
-// is back as a new member.
+// Any member can remove an unreachable member immediately, but not a connected member. A removed member that returns
+// joins as a new member.
 func TestRemoveMember(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), patientRemoval)
@@ -25,7 +25,7 @@ func TestRemoveMember(t *testing.T) {
 			t.Helper()
 			err := gs[by].RemoveMember(t.Context(), who)
 			if err == nil || !strings.Contains(err.Error(), why) {
-				t.Fatalf("removing: %v, want a refusal because of %q", err, why)
+				t.Fatalf("removing: %v, want an error that contains %q", err, why)
 			}
 			wantError(t, err, groups.ErrNotApplied)
 		}
@@ -37,41 +37,41 @@ func TestRemoveMember(t *testing.T) {
 		leader := leaderOf(t, gs)
 		away := (leader + 1) % 4
 		if !gs[away].Status().Members[slices.IndexFunc(gs[away].Status().Members, func(m groups.Member) bool { return m.Peer == net.Node(away).ID() })].Voter {
-			away = (leader + 2) % 4 // of four members three vote
+			away = (leader + 2) % 4 // only three of the four members vote
 		}
 		asked := (leader + 3) % 4
 		fresh := watch(t, gs[away], groups.StateReset)
 		net.Partition([]int{away})
-		net.WaitFor("the silence being noticed", func() bool {
+		net.WaitFor("the partition is detected", func() bool {
 			return len(gs[leader].Bonds()) == 2 && len(gs[asked].Bonds()) == 2
 		})
 		began := time.Now()
 		within(t, 10*time.Second, "remove", ctxArg(gs[asked].RemoveMember, net.Node(away).ID()))
-		if took := time.Since(began); took > 5*time.Second { // of virtual time
+		if took := time.Since(began); took > 5*time.Second { // virtual time
 			t.Errorf("took %v", took)
 		}
 		gone := func(m groups.Member) bool { return m.Peer == net.Node(away).ID() }
 		if slices.ContainsFunc(gs[asked].Members(), gone) {
-			t.Error("is a member when the call has returned")
+			t.Error("the peer is still a member after RemoveMember returned")
 		}
-		net.WaitFor("the rest of three voting", func() bool { return gs[leader].Status().Voters == 3 })
+		net.WaitFor("the remaining three members vote", func() bool { return gs[leader].Status().Voters == 3 })
 		refused(asked, net.Node(away).ID(), "no member")
 		execute(t, gs[asked], 7)
 		net.Heal()
-		net.WaitFor("it is back as a new member", func() bool {
+		net.WaitFor("the peer rejoins as a new member", func() bool {
 			return gs[away].Status().Online && len(gs[leader].Members()) == 4 && len(fresh()) == 1
 		})
 		equal(t, "the sum", query(t, gs[away], groups.Strong).Value, 12)
 	})
 }
 
-// Without a majority no member can be removed, and the call fails in time with that reason.
+// Without a quorum, RemoveMember times out and reports the reason.
 func TestRemoveMemberWithoutMajority(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), patientRemoval)
 		leader := leaderOf(t, gs)
 		net.Partition([]int{1 - leader})
-		net.WaitFor("the loss being noticed", func() bool { return !gs[leader].Status().Online && len(gs[leader].Bonds()) == 0 })
+		net.WaitFor("the quorum loss is detected", func() bool { return !gs[leader].Status().Online && len(gs[leader].Bonds()) == 0 })
 		err := gs[leader].RemoveMember(t.Context(), net.Node(1-leader).ID())
 		if err == nil || !strings.Contains(err.Error(), "no majority") {
 			t.Fatalf("removing: %v", err)
@@ -82,9 +82,9 @@ func TestRemoveMemberWithoutMajority(t *testing.T) {
 		err = gs[leader].RemoveMember(ctx, net.Node(1-leader).ID())
 		wantError(t, err, context.DeadlineExceeded)
 		if errors.Is(err, groups.ErrNotApplied) == errors.Is(err, groups.ErrOutcomeUnknown) {
-			t.Errorf("not one outcome: %v", err)
+			t.Errorf("the error must wrap exactly one outcome: %v", err)
 		}
 		net.Heal()
-		net.WaitFor("both are there", func() bool { return gs[0].Status().Online && gs[1].Status().Online && len(gs[0].Members()) == 2 })
+		net.WaitFor("both members are online", func() bool { return gs[0].Status().Online && gs[1].Status().Online && len(gs[0].Members()) == 2 })
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// After a roll-out of another machine the earlier group is shown as replaced. No metric and no warning is about it,
-// also when its members stop.
+// After a rollout of a new state machine, the earlier group is shown as replaced. It produces no metrics or warnings,
+// even when its members stop.
 func TestReplacedGroupIsNoAlarm(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestReplacedGroupIsNoAlarm(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		settled(t, gs)
-		for i, reg := range regs[:2] { // the third found the new group in existence
+		for i, reg := range regs[:2] { // the third node joined the existing new group directly
 			if n := metric(t, reg, "mosaik_groups_online"); n != 1 {
 				t.Errorf("node %d: %v groups are online", i, n)
 			}
@@ -52,7 +52,7 @@ func TestReplacedGroupIsNoAlarm(t *testing.T) {
 			for _, f := range all {
 				for _, m := range f.GetMetric() {
 					if strings.Contains(m.String(), old[0].ID().Short()) {
-						t.Errorf("node %d has %s of the group that was replaced", i, f.GetName())
+						t.Errorf("node %d exports %s for the replaced group", i, f.GetName())
 					}
 				}
 			}
@@ -65,10 +65,10 @@ func TestReplacedGroupIsNoAlarm(t *testing.T) {
 		net.Kill(2)
 		time.Sleep(30 * time.Second)
 		if logs[1].count(`"WARN"`, "no quorum") == 0 {
-			t.Error("no warning that the new group has no majority")
+			t.Error("no warning that the new group has no quorum")
 		}
 		if logs[1].count(`"WARN"`, "no quorum", old[0].ID().Short()) > 0 {
-			t.Error("a warning that the group that was replaced has no majority")
+			t.Error("unexpected quorum warning for the replaced group")
 		}
 	})
 }

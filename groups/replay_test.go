@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// slowTally is a tally whose Apply takes a while.
+// slowCallCounter is a callCounter with a slow Apply.
 type slowTally struct {
 	tally
 	takes time.Duration
@@ -25,8 +25,8 @@ func (m *slowTally) Apply(c groups.ApplyContext, b []byte) int {
 	return m.tally.Apply(c, b)
 }
 
-// Two of three durable members start again, and their machines are slow to apply the log once more. What they hold is
-// a majority's, and stays, though for long neither has come to where it joined.
+// Two of three durable members restart and replay their logs slowly. They form a quorum and keep their logs, although
+// neither reaches the entry that added it to the group for a long time.
 func TestSlowReplayKeepsLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSlowReplayKeepsLog(t *testing.T) {
 			}
 			return g
 		}
-		const commands = 60 // more bytes than are handed to a machine at once
+		const commands = 60 // more bytes than one apply batch holds
 		first := start(0)
 		within(t, time.Minute, "online", first.When().Online)
 		for range commands {

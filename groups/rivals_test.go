@@ -15,8 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// rivals returns nodes that do not know each other, each of which has founded the group and executed as many commands as
-// said.
+// splitBrain starts disconnected nodes. Each node bootstraps the same group and executes the given number of commands.
 func rivals(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	net := testnet.Loopback(t, len(commands), testnet.Patience(2*time.Minute))
@@ -26,7 +25,7 @@ func rivals(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, 
 		gs = append(gs, join(t, net.Node(i), key, opts...))
 	}
 	for i, g := range gs {
-		within(t, bootstrapLimit(), "self-election", g.When().IsLeader)
+		within(t, bootstrapLimit(), "bootstrap", g.When().IsLeader)
 		for k := range commands[i] {
 			execute(t, g, int64(100*i+k+1))
 		}
@@ -34,13 +33,13 @@ func rivals(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, 
 	return net, gs
 }
 
-// meet lets the nodes of a network know of each other.
+// connectAll connects all nodes of a network, and waits until they have discovered each other.
 func meet(t testing.TB, net *testnet.Net) {
 	t.Helper()
 	for i, n := range net.Nodes() {
 		for _, o := range net.Nodes()[i+1:] {
 			if err := n.Discovery().Dial(t.Context(), o.Addr()); err != nil {
-				t.Log(err) // what matters is that they know each other in the end
+				t.Log(err) // a failed dial is fine if discovery succeeds below
 			}
 		}
 	}
@@ -54,7 +53,7 @@ func meet(t testing.TB, net *testnet.Net) {
 	})
 }
 
-// oneLeader waits until all report the same leader.
+// waitForCommonLeader waits until all members are online in one history and report the same leader.
 func oneLeader(t *testing.T, gs []*counterGroup, limit time.Duration) groups.PeerID {
 	t.Helper()
 	begin := time.Now()
@@ -79,7 +78,7 @@ func oneLeader(t *testing.T, gs []*counterGroup, limit time.Duration) groups.Pee
 	}
 }
 
-// Three nodes that founded the group apart from each other, without doing anything in it, agree when they meet.
+// Three empty histories that were bootstrapped separately merge when their nodes connect.
 //
 // spec: groups/leader/rivals_with_same_log_pos
 func TestRivalsWithSameLogPos(t *testing.T) {
@@ -93,7 +92,7 @@ func TestRivalsWithSameLogPos(t *testing.T) {
 	}
 }
 
-// Three nodes that founded the group apart from each other follow the one that did most, and nothing is lost.
+// Of three histories that were bootstrapped separately, the longest wins the merge, and no command is lost.
 //
 // spec: groups/leader/rivals_with_different_log_pos
 func TestRivalsWithDifferentLogPos(t *testing.T) {
@@ -135,7 +134,7 @@ func TestRivalsWithDifferentLogPos(t *testing.T) {
 	equal(t, "their commands", commands, 1)
 }
 
-// Calls that are made all through a merge neither fail nor get lost, repeated or reordered.
+// Calls made during a merge do not fail, and are not lost, duplicated or reordered.
 //
 // defects: 13
 func TestMergeUnderLoad(t *testing.T) {
@@ -165,7 +164,7 @@ func TestMergeUnderLoad(t *testing.T) {
 						return
 					}
 					acked.Add(1)
-					time.Sleep(5 * time.Millisecond) // so that a busy machine gets to the merge, too
+					time.Sleep(5 * time.Millisecond) // leaves CPU time for the merge on a busy host
 				}
 			})
 		}
@@ -182,7 +181,7 @@ func TestMergeUnderLoad(t *testing.T) {
 	})
 	t.Logf("one history after %v", time.Since(begin))
 	before := acked.Load()
-	net.WaitFor("calls go on", func() bool { return acked.Load() > before+200 })
+	net.WaitFor("calls continue", func() bool { return acked.Load() > before+200 })
 	stop()
 	wg.Wait()
 	for n, g := range gs {
@@ -196,7 +195,7 @@ func TestMergeUnderLoad(t *testing.T) {
 	t.Logf("%d commands", acked.Load())
 }
 
-// With MergeSurface the commands of the history that gives way are handed to the application instead.
+// With MergeSurface, the commands of the losing history are handed to the application.
 func TestMergeSurface(t *testing.T) {
 	t.Parallel()
 	net, gs := rivals(t, []int{3, 2}, quick, groups.MergeSurface())
@@ -217,11 +216,11 @@ func TestMergeSurface(t *testing.T) {
 		t.Errorf("divergence %+v", d)
 	}
 	equal(t, "divergences of the other", len(gs[0].Divergences()), 0)
-	// The session of the one that changed history continues with a new number.
+	// The member that switched histories continues with a new session.
 	equal(t, "sum after another command", execute(t, gs[1], 10).Value, 16)
 }
 
-// With MergeFunc the application says what is proposed instead.
+// With MergeFunc, the application chooses the commands that are proposed in the winning history.
 func TestMergeFunc(t *testing.T) {
 	t.Parallel()
 	negate := groups.MergeFunc(func(d groups.Divergence[int64]) []int64 {
@@ -242,7 +241,7 @@ func TestMergeFunc(t *testing.T) {
 	wantError(t, err, groups.ErrTypeMismatch)
 }
 
-// apart joins all nodes of a network without waiting for anything.
+// joinWithoutWaiting joins a counter group on every node and returns immediately.
 func apart(t *testing.T, net *testnet.Sim, opts ...groups.Option) []*counterGroup {
 	t.Helper()
 	key := groups.RandomKey()
@@ -253,8 +252,8 @@ func apart(t *testing.T, net *testnet.Sim, opts ...groups.Option) []*counterGrou
 	return gs
 }
 
-// With five members expected, three that see each other found the group and two do not, and the two join when they are
-// let.
+// With five expected members, a partition of three bootstraps the group and a partition of two does not. The two join
+// after the partition heals.
 func TestFoundingBallot(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
@@ -265,7 +264,7 @@ func TestFoundingBallot(t *testing.T) {
 			within(t, time.Minute, "online", g.When().Online)
 		}
 		st := gs[0].Status()
-		equal(t, "founders that vote", st.Voters, 3)
+		equal(t, "initial voters", st.Voters, 3)
 		time.Sleep(time.Minute)
 		for _, g := range gs[3:] {
 			st := g.Status()
@@ -281,7 +280,7 @@ func TestFoundingBallot(t *testing.T) {
 	})
 }
 
-// Five rivals, each with commands of their own, become one history with all of them.
+// Five separate histories merge into one history that has all of their commands.
 func TestFiveRivals(t *testing.T) {
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
@@ -289,7 +288,7 @@ func TestFiveRivals(t *testing.T) {
 		gs := apart(t, net)
 		want := int64(0)
 		for i, g := range gs {
-			within(t, 5*time.Minute, "self-election", g.When().IsLeader)
+			within(t, 5*time.Minute, "bootstrap", g.When().IsLeader)
 			for k := range i {
 				want += int64(10*i + k)
 				must(t, time.Minute, "execute", func(ctx context.Context) (groups.Result[int64], error) {

@@ -14,21 +14,22 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// schema is what the commands of a group are: what members compare when they meet, and what a log on disk says of itself,
-// so that it is not read as something else by a later version of the program.
+// schema describes the commands of a group. Members compare schemas when they connect. A log on disk stores its schema,
+// so that a later version of the program does not misinterpret it.
 type schema struct {
-	codec       string // its name
-	fingerprint id.ID  // may be zero if there is a description
-	description string // that the fingerprint is of; empty if there is none
-	machine     id.ID  // signature of the machine that applies them, zero if it is not known
-	untyped     bool   // payloads in the log do not name the type of their commands
+	codec       string // name of the codec
+	fingerprint id.ID  // fingerprint of the type; may be zero if description is set
+	description string // description of the type; empty if the codec has none
+	machine     id.ID  // signature of the state machine; zero if unknown
+	untyped     bool   // whether payloads in the log lack a type header
 }
 
 func schemaOf[C any](c codec.Codec[C], machine id.ID) schema {
 	return schema{codec: c.Name(), fingerprint: c.Fingerprint(), description: describe(c), machine: machine}
 }
 
-// describe returns the description of commands that members tell each other. Types with a longer one cannot change.
+// describe returns the type description that members exchange, or "" if it is too large. A type without a description
+// cannot be changed.
 func describe[C any](c codec.Codec[C]) string {
 	if text := codec.Description(c); len(text) < wire.TypeMost/2 {
 		return text
@@ -36,13 +37,14 @@ func describe[C any](c codec.Codec[C]) string {
 	return ""
 }
 
-// comparer remembers what covers has said, since an engine asks the same again and again. It is safe for concurrent use.
+// coverageCache caches the results of covers, which the engine calls repeatedly with the same types. It is safe for
+// concurrent use.
 type comparer struct {
 	mu    sync.Mutex
-	known map[[2]string]error // by reader and writer
+	known map[[2]string]error // keyed by reader and writer; guarded by mu
 }
 
-// comparisonsMost bounds what a comparer remembers: peers may have any types.
+// maxCachedComparisons limits a coverageCache, because peers can send arbitrary types.
 const comparisonsMost = 64
 
 func (c *comparer) covers(reader, writer string) error {
@@ -63,7 +65,7 @@ func (c *comparer) covers(reader, writer string) error {
 	return err
 }
 
-// covers says why not all commands of one type have a place in another one.
+// covers returns an error unless type reader can represent every command of type writer.
 func covers(reader, writer string) error {
 	c, err := codec.Compare(writer, reader)
 	if err == nil {
@@ -75,18 +77,19 @@ func covers(reader, writer string) error {
 	return nil
 }
 
-// olderProgram says what a program does not know of the commands of its group.
+// outdatedProgramError indicates that this program cannot represent the commands of its group. missing describes what
+// its type lacks.
 type olderProgram struct{ lacks string }
 
 func (e *olderProgram) Error() string {
 	return "this program is older than the commands of the group: " + e.lacks
 }
 
-// Is makes it an [ErrSchemaMismatch].
+// Is makes the error match [ErrSchemaMismatch].
 func (e *olderProgram) Is(target error) bool { return target == ErrSchemaMismatch }
 
-// schemaVersion is of the form in which a log has a schema. Version 1 has no signature of the machine. Before version 3
-// payloads did not name types.
+// schemaVersion is the format version of a stored schema. Version 1 has no state machine signature. Before version 3,
+// payloads have no type header.
 const schemaVersion = 3
 
 // Fields implements [wirefmt.Message].
@@ -96,7 +99,7 @@ func (s *schema) Fields(c *wirefmt.Cursor) {
 		version = 2
 	}
 	if wirefmt.Byte(c, &version); version < 1 || version > schemaVersion {
-		c.FailWith(errors.New("it is in a form that this version does not know"))
+		c.FailWith(errors.New("unknown format version"))
 	}
 	c.Array(s.fingerprint[:])
 	if version > 1 {
@@ -111,12 +114,12 @@ func (s schema) encode() []byte { return wirefmt.Append(nil, &s) }
 
 func decodeSchema(b []byte) (s schema, err error) {
 	if err = wirefmt.Decode(b, &s); errors.Is(err, wirefmt.ErrMalformed) {
-		err = errors.New("it is cut off")
+		err = errors.New("truncated data")
 	}
 	return s, err
 }
 
-// String returns what fmt.Print shows of the codec, or the beginning of the fingerprint where that is all there is.
+// String returns the codec name and the type description, or a short fingerprint if there is no description.
 func (s schema) String() string {
 	switch {
 	case s.description != "":
@@ -128,8 +131,8 @@ func (s schema) String() string {
 	}
 }
 
-// reads reports whether the log of a program with the other schema can be read. Where payloads name types, the log
-// itself says whether this program knows all that it needs.
+// canRead reports whether this program can read a log with schema other. If payloads have type headers, the log itself
+// determines whether the program supports all of its commands.
 func (s schema) reads(other schema) bool {
 	switch {
 	case !other.untyped:
@@ -147,7 +150,7 @@ func (s schema) commands() bond.Commands {
 	return bond.Commands{Codec: s.codec, Fingerprint: s.fingerprint, Type: s.description}
 }
 
-// fit says why the commands of another member cannot be in one log with this program's.
+// checkCompatible returns an error if another member's commands cannot share a log with this program's commands.
 func (s schema) fit(theirs bond.Commands) error {
 	switch {
 	case s.codec != theirs.Codec:
@@ -163,7 +166,7 @@ func (s schema) fit(theirs bond.Commands) error {
 	}
 }
 
-// difference names what keeps one type from being read as another one.
+// difference describes why type writer cannot be read as type reader.
 func difference(writer, reader string) string {
 	c, err := codec.Compare(writer, reader)
 	if err == nil {
@@ -172,7 +175,7 @@ func difference(writer, reader string) string {
 	return plain(err)
 }
 
-// plain returns what an error of package codec says of a type, without what kind of error it is.
+// trimCodecError returns the message of a codec error without the prefix of its sentinel error.
 func plain(err error) string {
 	text := err.Error()
 	for _, kind := range []error{codec.ErrIncompatible, codec.ErrLoss} {
@@ -181,27 +184,27 @@ func plain(err error) string {
 	return text
 }
 
-// check compares with what a log says, and returns what it is to say from now on. A log that says nothing is one with
-// nothing in it, or of a version that did not write it down.
+// checkStored checks s against the schema stored in a log, and returns the schema to store from then on. stored is
+// empty if the log is new, or was written by a release that did not record the schema.
 func (s schema) check(stored []byte) ([]byte, error) {
 	if len(stored) == 0 {
 		return s.encode(), nil
 	}
 	was, err := decodeSchema(stored)
 	if err != nil {
-		return nil, fmt.Errorf("%w: what the store says of its commands cannot be read: %w", ErrSchemaMismatch, err)
+		return nil, fmt.Errorf("%w: cannot decode the stored schema: %w", ErrSchemaMismatch, err)
 	}
 	if !s.reads(was) {
-		return nil, fmt.Errorf("%w: they are %v, and this program's are %v; give the machine another Signature", ErrSchemaMismatch, was, s)
+		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; give the state machine another Signature", ErrSchemaMismatch, was, s)
 	}
 	if !was.untyped {
-		return stored, nil // until the group takes commands of another type, see inForce
+		return stored, nil // valid until the active type changes; see encodeWithType
 	}
 	return s.encode(), nil
 }
 
-// inForce returns what a log is to say while the group takes commands of a type, whatever program has opened the log:
-// another one may replace it that knows this type.
+// encodeWithType returns the schema to store while description is the active command type. The store records the active
+// type instead of this program's type, so that any program that supports the active type can open the log.
 func (s schema) inForce(description string) []byte {
 	if description != s.description {
 		s.description, s.fingerprint = description, id.ID{}

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// What a log says of its commands is read as it was written, and refused if it is anything else.
+// A stored schema survives a round trip, and a truncated schema or an unknown version is rejected.
 func TestSchemaOfALog(t *testing.T) {
 	t.Parallel()
 	type command struct{ A int }
@@ -36,7 +36,7 @@ func TestSchemaOfALog(t *testing.T) {
 		}
 		stored[0]++
 		if _, err := s.check(stored); !errors.Is(err, ErrSchemaMismatch) {
-			t.Errorf("another form: %v", err)
+			t.Errorf("unknown version: %v", err)
 		}
 	}
 	old := append(append([]byte{1}, make([]byte, id.Size)...), "\x05own/1int"...)
@@ -56,7 +56,7 @@ func TestSchemaOfALog(t *testing.T) {
 	}
 }
 
-// Members whose commands do not fit name what is different, and do so on both sides.
+// Both sides of an incompatible pair of schemas report the difference.
 func TestSchemasThatDoNotFit(t *testing.T) {
 	t.Parallel()
 	type v1 struct{ From, To uint32 }
@@ -92,7 +92,7 @@ func TestSchemasThatDoNotFit(t *testing.T) {
 		}
 	}
 	if one.fit(two.commands()) != nil || two.fit(one.commands()) != nil {
-		t.Error("a type with one more field does not fit")
+		t.Error("a type with one more field is reported as incompatible")
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A program with another secret that looks at the network for a moment, such as "mosaik status", holds up no group for
-// longer than some seconds.
+// A short-lived program with a different network secret, such as "mosaik status", delays the bootstrap by only a few
+// seconds.
 func TestVisitorWithOtherSecret(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -31,8 +31,8 @@ func TestVisitorWithOtherSecret(t *testing.T) {
 	})
 }
 
-// Nodes of one network name with different secrets found no group: the other one may have it. Both say why, once in the
-// log, and in the status of groups and streams as long as the other is there.
+// Nodes with the same network name and different secrets do not bootstrap, because the other node may have the group.
+// Both log the reason once, and show it in the status of groups and streams while the other node runs.
 func TestOtherSecretIsTold(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestOtherSecretIsTold(t *testing.T) {
 				t.Errorf("discovery on node %d: %v", i, s)
 			}
 			if n := logs[i].count(`"level":"WARN"`, "it has another network secret", net.Node(1-i).ID().Short()); n < 1 || n > 2 {
-				t.Errorf("node %d warned %d times in 15 minutes, want at the beginning and perhaps again", i, n)
+				t.Errorf("node %d warned %d times in 15 minutes, want 1 or 2", i, n)
 			}
 		}
 		net.Kill(1)
@@ -73,8 +73,8 @@ func TestOtherSecretIsTold(t *testing.T) {
 	})
 }
 
-// A group changes its secret while it runs: each node restarts with both, and then once more. The group keeps its state
-// and takes commands all the time. In the end no node gets in with the old secret.
+// A running group rotates its secret in two rolling restarts. It keeps its state and accepts commands throughout.
+// Afterwards the old secret is rejected.
 func TestChangeOfGroupSecret(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		old, next := groups.KeyFrom("old secret"), groups.KeyFrom("next secret")

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// trio brings up a group as the first two scenarios want it: node 0 founds it alone and leads, nodes 1 and 2 join later
-// with nothing to catch up on.
+// startLeaderAndFollowers starts a group in which node 0 bootstraps alone and is the leader. Nodes 1 and 2 join before
+// the first command.
 func trio(t *testing.T) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	net := testnet.Loopback(t, 1)
@@ -38,7 +38,7 @@ func trio(t *testing.T) (*testnet.Net, []*counterGroup) {
 	return net, g
 }
 
-// Commands from the leader and from followers, weak reads everywhere, and the same after the leader is gone.
+// The leader and the followers execute commands and serve weak reads, before and after the leader is closed.
 //
 // spec: groups/execute/no_catchup_weak_query
 func TestSeedWeakQuery(t *testing.T) {
@@ -59,7 +59,7 @@ func TestSeedWeakQuery(t *testing.T) {
 	res := execute(t, g[1], -2)
 	equal(t, "index of the follower's command", res.Index, 3)
 	equal(t, "result of the follower's command", res.Value, 5)
-	// What node 1 has applied says nothing about the others: wait for each.
+	// Node 1 having applied the command does not imply that the others have, so wait for each member.
 	for i := range g {
 		reaches(t, g[i], 3)
 		equal(t, "weak everywhere", query(t, g[i], groups.Weak).Value, 5)
@@ -85,7 +85,7 @@ func TestSeedWeakQuery(t *testing.T) {
 	}
 }
 
-// Strong reads on the leader and on a follower see what was committed, and at which index.
+// Strong reads on the leader and on a follower return the committed state and its index.
 //
 // spec: groups/execute/no_catchup_strong_query
 func TestSeedStrongQuery(t *testing.T) {
@@ -101,8 +101,8 @@ func TestSeedStrongQuery(t *testing.T) {
 	equal(t, "weak on the follower", query(t, g[1], groups.Weak), strong)
 	equal(t, "strong on the follower", query(t, g[1], groups.Strong), strong)
 
-	// A strong read on a follower costs a round trip to the leader more than one on the leader, and a weak one costs
-	// none at all. Single measurements are noise; the fastest of many are not.
+	// A strong read on a follower takes one more round trip than on the leader, and a weak read takes none. Compare the
+	// minimum of many measurements, because single measurements are noisy.
 	fastest := func(best time.Duration, g *counterGroup, c groups.Consistency) time.Duration {
 		for range 30 {
 			begin := time.Now()
@@ -117,7 +117,7 @@ func TestSeedStrongQuery(t *testing.T) {
 			t.Fatalf("strong on the follower took %v, on the leader %v, weak %v", onFollower, onLeader, weak)
 		}
 		leader, follower := g[0], g[1]
-		if follower.IsLeader() { // a busy machine can make another one lead
+		if follower.IsLeader() { // a busy host can cause an election
 			leader, follower = follower, leader
 		}
 		onLeader = fastest(onLeader, leader, groups.Strong)
@@ -126,7 +126,7 @@ func TestSeedStrongQuery(t *testing.T) {
 	}
 }
 
-// pair brings up a group of two.
+// startPair starts a group of two members.
 func pair(t *testing.T) []*counterGroup {
 	t.Helper()
 	_, g := team(t, 2)
@@ -156,7 +156,7 @@ func TestSeedConcurrentExecute(t *testing.T) {
 	}
 }
 
-// Concurrent batches from both members are all applied, each in one piece.
+// Concurrent batches from both members are all applied, each atomically.
 //
 // spec: groups/execute/execute_many_is_send_sync_via_joinset
 func TestSeedConcurrentExecuteMany(t *testing.T) {
@@ -181,7 +181,7 @@ func TestSeedConcurrentExecuteMany(t *testing.T) {
 			}
 			for i := 1; i < len(job.batch); i++ {
 				if res.Values[i] != res.Values[i-1]+job.batch[i] {
-					t.Errorf("something came between the commands of batch %v: %v", job.batch, res.Values)
+					t.Errorf("batch %v was interleaved with other commands: %v", job.batch, res.Values)
 				}
 			}
 		})

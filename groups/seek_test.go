@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// disk is a durable store in memory: what it holds outlives the node that uses it.
+// fakeDisk is an in-memory store that acts as a durable store: its content outlives the node that uses it.
 type disk struct {
 	logstore.Store
 	mu    sync.Mutex
@@ -60,7 +60,7 @@ func (d *disk) SavePeers(network id.ID, data []byte) error {
 	return nil
 }
 
-// computer is a node with a bootstrap list that does not change.
+// staticNode is a node with a fixed list of bootstrap peers.
 type computer struct {
 	t      *testing.T
 	fabric *simnet.Fabric
@@ -72,7 +72,7 @@ type computer struct {
 	group  *counterGroup
 }
 
-// start opens the node and joins the group of three.
+// start starts the node and joins a group of three.
 func (c *computer) start(key groups.Key) {
 	c.t.Helper()
 	net, err := mosaik.New(c.t.Context(), "seek", mosaik.WithSeed(c.name), mosaik.WithListen(c.listen),
@@ -88,12 +88,12 @@ func (c *computer) start(key groups.Key) {
 	c.net, c.group = net, join(c.t, net, key, groups.ExpectMembers(3))
 }
 
-// Three voters on disk, of which two know only the address of the first. The first dies and the second is restarted in
-// order: the second and the third are a majority, and find each other. If the second has the address that it had, the
-// third finds it, since it is a voter; else the second finds the third, whose address it has written down.
+// Of three durable voters, the second and third know only the address of the first. The first is killed and the second
+// is restarted. The remaining two are a quorum and must find each other. If the second keeps its address, the third
+// redials it because it is a voter. Otherwise the second dials the third at the address that it stored.
 func TestVotersMeetWithoutBootstrap(t *testing.T) {
 	t.Parallel()
-	for name, moves := range map[string]bool{"voters are expected back": false, "addresses are written down": true} {
+	for name, moves := range map[string]bool{"same address": false, "new address": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -104,7 +104,7 @@ func TestVotersMeetWithoutBootstrap(t *testing.T) {
 				for i := range 3 {
 					c := &computer{t: t, fabric: fabric, name: strconv.Itoa(i), listen: "/memory/" + strconv.Itoa(101+i), store: newDisk()}
 					if !moves {
-						c.store = struct{ logstore.Store }{c.store} // is no address book
+						c.store = struct{ logstore.Store }{c.store} // hides the methods that store peer addresses
 					}
 					if i > 0 {
 						c.known = []mosaik.PeerAddr{all[0].net.Addr()}

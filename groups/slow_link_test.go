@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// tally counts commands.
+// callCounter is a state machine that counts commands.
 type tally struct{ n int }
 
 func newTally() *tally { return new(tally) }
@@ -32,16 +32,16 @@ func (m *tally) Apply(groups.ApplyContext, []byte) int {
 
 func (m *tally) Query(struct{}) int { return m.n }
 
-// A member with a slow or a long link gets as many calls through as the link carries, however many wait: each travels
-// once. A strong read of that member does not wait behind them.
+// A member behind a link with low bandwidth or high latency gets the throughput of the link, regardless of the number
+// of pending calls, because each call is sent once. A strong read does not queue behind the calls.
 func TestSlowLinkCarriesCalls(t *testing.T) {
 	t.Parallel()
 	const size, took = 8000, 15 * time.Second
 	for _, c := range []struct {
 		callers int
 		link    testnet.Link
-		least   float64       // calls a second
-		read    time.Duration // limit for a strong read
+		least   float64       // minimum calls per second
+		read    time.Duration // maximum latency of a strong read
 	}{
 		{100, testnet.Link{Delay: time.Millisecond, Bandwidth: 1e6}, 0.7 * 1e6 / size, time.Second},
 		{1000, testnet.Link{Delay: time.Millisecond, Bandwidth: 1e6}, 0.7 * 1e6 / size, time.Second},
@@ -91,7 +91,7 @@ func TestSlowLinkCarriesCalls(t *testing.T) {
 				if n/took.Seconds() < c.least {
 					t.Errorf("%.1f calls a second, want %.1f", n/took.Seconds(), c.least)
 				}
-				// What was sent and is not done yet is no more than the link holds.
+				// The data in flight does not exceed the capacity of the link.
 				if sent := metric(t, reg, "mosaik_groups_sent_bytes_total") - before; sent > 1.1*n*size+1<<20 {
 					t.Errorf("%.0f bytes sent for %.0f calls of %d bytes", sent, n, size)
 				}
@@ -103,7 +103,8 @@ func TestSlowLinkCarriesCalls(t *testing.T) {
 	}
 }
 
-// cutFollower forms a group and cuts one direction between the leader and another member, which it returns.
+// isolateFollowerOneWay starts a group, drops one direction of the link between the leader and a follower, and returns
+// that follower. If receives is true, the follower still receives messages from the leader.
 func cutFollower(t *testing.T, net *testnet.Sim, hears bool) *counterGroup {
 	t.Helper()
 	gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))
@@ -117,7 +118,7 @@ func cutFollower(t *testing.T, net *testnet.Sim, hears bool) *counterGroup {
 	return gs[follower]
 }
 
-// A feed whose acknowledgement is lost ends when it is applied here, with the same result.
+// A Feed whose acknowledgment is lost completes with the same result when the command is applied locally.
 func TestFeedWithoutAck(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		g := cutFollower(t, net, false)
@@ -142,12 +143,12 @@ func TestFeedWithoutAck(t *testing.T) {
 	})
 }
 
-// Calls that were sent and given up keep their place in the session. A call that comes then waits in line.
+// Calls that were sent and then canceled keep their slots in the session. A later call is queued behind them.
 func TestCallBehindThoseGivenUp(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		g := cutFollower(t, net, true)
 		var wg sync.WaitGroup
-		for range 1100 { // more than may be under way
+		for range 1100 { // exceeds the limit on in-flight calls
 			wg.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
@@ -159,7 +160,7 @@ func TestCallBehindThoseGivenUp(t *testing.T) {
 		wg.Wait()
 		time.AfterFunc(2*time.Second, net.Heal)
 		if _, err := g.Execute(t.Context(), 1); err != nil {
-			t.Errorf("a call that waits: %v", err)
+			t.Errorf("the queued call: %v", err)
 		}
 	})
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// slowpoke is a counter whose Apply of a negative amount, and whose Query of true, take until the gate is opened.
+// gatedCounter is a counter that blocks until gate is closed, in Apply for a negative amount and in Query for true.
 type slowpoke struct {
 	counter
 	entered, gate chan struct{}
@@ -46,7 +46,7 @@ func (s *slowpoke) Query(slow bool) int64 {
 
 type slowGroup = groups.Group[int64, bool, int64]
 
-// joinSlow returns the only member of a group whose machine is a slowpoke.
+// joinGated starts a single-member group with a gatedCounter.
 func joinSlow(t *testing.T, opts ...groups.Option) (*slowGroup, *slowpoke) {
 	t.Helper()
 	return joinSlowOn(t, testnet.Loopback(t, 1), opts...)
@@ -63,7 +63,7 @@ func joinSlowOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*slowGro
 	return g, s
 }
 
-// A query, weak or strong, that waits for a machine which applies for long fails when its ctx ends, and works afterwards.
+// A weak or strong query that waits for a slow Apply fails when its context is done. Queries work again afterwards.
 func TestQueryWaitsNoLongerThanContext(t *testing.T) {
 	t.Parallel()
 	g, s := joinSlow(t, quick)
@@ -81,10 +81,10 @@ func TestQueryWaitsNoLongerThanContext(t *testing.T) {
 		_, err := g.Query(ctx, false, c)
 		cancel()
 		if wantError(t, err, context.DeadlineExceeded, groups.ErrNotApplied); errors.Is(err, groups.ErrOutcomeUnknown) {
-			t.Errorf("both: %v", err)
+			t.Errorf("the error wraps both outcomes: %v", err)
 		}
 	}
-	// One that has patience is answered when the command is applied.
+	// A query without a deadline returns once the command is applied.
 	read := make(chan groups.Result[int64], 1)
 	go func() {
 		res, err := g.Query(t.Context(), false, groups.Weak)
@@ -102,7 +102,7 @@ func TestQueryWaitsNoLongerThanContext(t *testing.T) {
 	}
 }
 
-// A query that waits for the machine ends with the group.
+// A query that waits for the state machine fails when the group is closed.
 func TestQueryWaitsNoLongerThanGroup(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -125,8 +125,7 @@ func TestQueryWaitsNoLongerThanGroup(t *testing.T) {
 	close(s.gate)
 }
 
-// A machine that hangs in Apply, or is kept from it by a query, is named by the status and by the errors of those who
-// wait, until it continues.
+// While Apply hangs or is blocked by a query, the status and the errors of waiting calls report it.
 func TestSlowMachineIsNamed(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -152,7 +151,7 @@ func TestSlowMachineIsNamed(t *testing.T) {
 			wg.Go(func() { g.Execute(t.Context(), 1) })
 			eventually(t, "a note", func() bool { return strings.Contains(g.Status().Note, tc.want) })
 			if seconds := metric(t, reg, "mosaik_groups_machine_slow_seconds"); seconds < 5 {
-				t.Errorf("the metric says %v s", seconds)
+				t.Errorf("the metric is %v s", seconds)
 			}
 			if n := log.count(`"level":"WARN"`, "the state machine is slow", strings.TrimSuffix(tc.want, " for ")); n != 1 {
 				t.Errorf("%d warnings", n)
@@ -168,13 +167,13 @@ func TestSlowMachineIsNamed(t *testing.T) {
 			}
 			close(s.gate)
 			wg.Wait()
-			eventually(t, "the note being gone", func() bool { return g.Status().Note == "" })
+			eventually(t, "the note is cleared", func() bool { return g.Status().Note == "" })
 			equal(t, "metric at the end", metric(t, reg, "mosaik_groups_machine_slow_seconds"), 0)
 		})
 	}
 }
 
-// The metrics say which member leads, and how far a member is behind whose machine is slow.
+// The metrics show which member is the leader, and how far a member with a slow state machine lags.
 func TestMemberBehindIsMeasured(t *testing.T) {
 	t.Parallel()
 	net, key, gate := testnet.Loopback(t, 0), groups.RandomKey(), make(chan struct{})
@@ -202,8 +201,8 @@ func TestMemberBehindIsMeasured(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the second member being behind", func() bool { return series(1, "entries_behind") >= calls })
-	equal(t, "the leader is behind by", series(0, "entries_behind"), 0)
+	eventually(t, "the second member lags", func() bool { return series(1, "entries_behind") >= calls })
+	equal(t, "lag of the leader", series(0, "entries_behind"), 0)
 	close(gate)
-	eventually(t, "the second member having caught up", func() bool { return series(1, "entries_behind") == 0 })
+	eventually(t, "the second member catches up", func() bool { return series(1, "entries_behind") == 0 })
 }

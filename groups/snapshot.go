@@ -8,47 +8,48 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 )
 
-// Snapshotter is an optional interface of a [Machine]. A group whose machine has it cuts its log, and gives members that
-// join late the state instead; see [Retention]. Without it every member keeps the whole log in memory until the group
-// ends, and a member that joins applies all commands there ever were. All members must run machines that have it,
-// or none: a member whose machine cannot read a state cannot join a group that has cut its log.
+// Snapshotter is an optional interface of a [Machine] that enables log compaction. Members that join later then fetch a
+// snapshot instead of the compacted entries; see [Retention]. Without it, every member keeps the whole log in memory,
+// and a new member replays all commands. Either all members or none must implement it, because a member that cannot
+// restore a snapshot cannot join a group that has compacted its log.
 //
-// The state must be written canonically: two machines that went through the same commands must write the same bytes,
-// in particular not in the iteration order of a Go map. All members write out the state at the same position of the log,
-// and the group agrees on its hash, so a member that joins can fetch parts from several of them at once and knows that
-// they fit. A member whose bytes have another hash is left out and reports [StateDiverged]: either its machine is not
-// deterministic, so that its answers are wrong as well, or equal states are written in different ways. Then there may be
-// only the leader to fetch from.
+// Snapshots must be canonical: two replicas that applied the same commands must write the same bytes. In particular, do
+// not write a Go map in iteration order. All members take a snapshot at the same log index and agree on its hash, so a
+// new member can fetch chunks from several members in parallel. A member whose snapshot has a different hash does not
+// serve it, and emits [StateDiverged]. In that case, either the state machine is not deterministic and its results are
+// wrong too, or it encodes equal states differently. The leader may then be the only source for snapshots.
 type Snapshotter interface {
-	// Snapshot returns a view of the state as it is now. The group calls it between two calls of Apply, and neither
-	// applies nor answers queries meanwhile, so it should not copy a large state: keep it in a structure that can be
-	// copied on write. A state of up to a few MiB can be encoded at once, see [BytesView].
+	// Snapshot returns a view of the current state. The group calls it between two calls of Apply, and blocks commands
+	// and queries until it returns. Snapshot should therefore not copy a large state; use a copy-on-write data
+	// structure instead. A state of up to a few MiB can be encoded directly and returned with [BytesView].
 	//
-	// If it returns an error, or panics, the group continues without, and asks again every second while a member needs
-	// the state. Status of both members says why. A member that gets the state from no other is stuck, see [ErrStuck].
+	// If Snapshot returns an error or panics, the group continues without a snapshot, and retries every second while a
+	// member needs it. The [Status] of both members shows the error. A member that cannot get a snapshot from any other
+	// member is stuck; see [ErrStuck].
 	Snapshot() (View, error)
 
-	// Restore reads what a View has written. It is called on a machine that newMachine has just made, in a goroutine of
-	// its own while the data arrives, and the machine is used only if it returns nil. What it leaves unread is skipped.
-	// It must return when reading fails. If it returns an error, or panics, it is called again, on another machine,
-	// with pauses up to half a minute; until it succeeds the member is stuck, see [ErrStuck]. Data that comes from
-	// members of the group is what they wrote: it has been checked against its hash.
+	// Restore reads a snapshot that a [View] wrote. It is called on a new state machine, in a separate goroutine, while
+	// the data is still arriving. The state machine is used only if Restore returns nil. Data from other members has
+	// been verified against its hash. Restore must return when a read fails. Any data that it leaves unread is skipped.
+	//
+	// If Restore returns an error or panics, it is retried on another new state machine, with a backoff of up to 30 s.
+	// The member is stuck until Restore succeeds; see [ErrStuck].
 	Restore(r io.Reader) error
 }
 
-// View is the state of a machine at one moment. It must not change, whatever the machine applies meanwhile.
+// View is an immutable point-in-time view of the state. Later calls of Apply must not change it.
 type View interface {
-	// WriteTo writes the whole state to w, the same bytes each time. A state of more than 8 MiB is not kept as bytes:
-	// the group has it written once to hash it, and again for each member that fetches it. So WriteTo may be called any
-	// number of times, concurrently with itself and with everything the machine does. Writes to w may take long; WriteTo
-	// must return soon once one has failed.
+	// WriteTo writes the whole state to w, and must write the same bytes on every call. The group does not cache a
+	// state larger than 8 MiB: it calls WriteTo once to hash the state, and again for each member that fetches it.
+	// WriteTo may therefore be called any number of times, concurrently with itself and with the methods of the state
+	// machine. Writes to w may block for a long time. WriteTo must return promptly after a write fails.
 	WriteTo(w io.Writer) (int64, error)
 
-	// Release says that the view is needed no longer. It is called exactly once, when no WriteTo is under way.
+	// Release frees the resources of the view. It is called exactly once, when no WriteTo call is in progress.
 	Release()
 }
 
-// BytesView returns a view of a state that is encoded already. data must not be changed any more.
+// BytesView returns a view of a state that is already encoded. The caller must not modify data afterwards.
 func BytesView(data []byte) View { return bytesView(data) }
 
 type bytesView []byte
@@ -62,7 +63,7 @@ func (bytesView) Release() {}
 
 // View implements transfer.Snapshotter.
 func (a *adapter[C, Q, R]) View() (transfer.View, error) {
-	a.mu.lock() // a snapshot may mark what is shared from now on
+	a.mu.lock() // Snapshot may modify the state to mark it as copy-on-write
 	defer a.mu.unlock()
 	a.call.Set(host.Viewing, core.Index(a.index))
 	defer a.call.Done()

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// heldDiary is a diary that applies an amount of zero only once hold is closed.
+// gatedSnapCounter is a snapCounter that blocks on an amount of zero until hold is closed.
 type heldDiary struct {
 	diary
 	hold chan struct{}
@@ -23,7 +23,7 @@ func (l *heldDiary) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	return l.diary.Apply(ctx, amount)
 }
 
-// openStore is a store that shows the log that it has opened last.
+// spyStore is a store that exposes the log that it opened last.
 type openStore struct {
 	logstore.Store
 	log logstore.Log
@@ -35,7 +35,7 @@ func (s *openStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log,
 	return log, err
 }
 
-// A member whose machine is slow keeps no snapshots that the group has given up meanwhile.
+// A member with a slow state machine does not keep snapshots that the group has already discarded.
 func TestSlowMachineKeepsNoOldSnapshots(t *testing.T) {
 	simulated(t, 6, func(t *testing.T, net *testnet.Sim) {
 		key, store := groups.RandomKey(), &openStore{Store: logstore.Memory()}
@@ -53,7 +53,7 @@ func TestSlowMachineKeepsNoOldSnapshots(t *testing.T) {
 		}
 		cut(t, g)
 		execute(t, g, 0)
-		for i := 2; i < 6; i++ { // each needs a snapshot that knows it
+		for i := 2; i < 6; i++ { // each new member needs a snapshot that includes it
 			late := joinDiary(t, net.Node(i), key, new(diaryFaults), tight(64))
 			within(t, time.Minute, "online", late.When().Online)
 		}
@@ -61,7 +61,7 @@ func TestSlowMachineKeepsNoOldSnapshots(t *testing.T) {
 		reaches(t, slow, 21)
 		time.Sleep(time.Minute)
 		if kept, err := store.log.Images().List(); err != nil || len(kept) > 0 {
-			t.Errorf("a minute after their last use it has the snapshots of %v, %v", kept, err)
+			t.Errorf("snapshots remain a minute after their last use: %v, %v", kept, err)
 		}
 	})
 }

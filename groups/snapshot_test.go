@@ -24,15 +24,14 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// unhurried are settings under which a member that joins has time to find the others, also on a busy machine, before it
-// founds a group of its own.
+// slowBootstrap gives a joining member enough time to discover the group, even on a busy host, before it bootstraps.
 var unhurried = groups.WithConsensus(groups.Consensus{
 	Heartbeat: 100 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond, BootstrapDelay: 2 * time.Second,
 	Patience: patience,
 })
 
-// diaries returns an online group of n members with diaries, whose logs have been cut after some commands, and the sum of
-// those.
+// startCompactedGroup starts a group of n snapCounters, executes commands, and waits until all logs are compacted. It
+// also returns the sum of the commands.
 func diaries(t testing.TB, n int, faults ...*diaryFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
 	t.Helper()
 	return diariesThatKeep(t, n, tight(64), faults...)
@@ -43,7 +42,7 @@ func diariesThatKeep(t testing.TB, n int, retention groups.Option, faults ...*di
 	return diariesOn(t, testnet.Loopback(t, n), retention, faults...)
 }
 
-// diariesOn is like diariesThatKeep, on all nodes of a network.
+// startCompactedGroupOn is like startCompactedGroupWith, on all nodes of an existing network.
 func diariesOn(t testing.TB, net *testnet.Net, retention groups.Option, faults ...*diaryFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
 	t.Helper()
 	net.DiscoverAll(t.Context())
@@ -70,7 +69,7 @@ func diariesOn(t testing.TB, net *testnet.Net, retention groups.Option, faults .
 	return net, key, gs, sum
 }
 
-// watch collects the events of a member of some kinds.
+// watch collects a member's events of the given kinds. The returned function returns the events so far.
 func watch[C, Q, R any](t testing.TB, g *groups.Group[C, Q, R], kinds ...groups.EventKind) func() []groups.Event {
 	ctx, cancel := context.WithCancel(context.Background())
 	var mu sync.Mutex
@@ -96,17 +95,18 @@ func watch[C, Q, R any](t testing.TB, g *groups.Group[C, Q, R], kinds ...groups.
 	}
 }
 
-// eventually waits for a condition that has no wait of its own.
+// eventually polls ok until it returns true, and fails the test after a timeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(limit(20 * time.Second)); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("does not happen: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// awaitLeader waits until one of the members leads, which may change at any time on a busy machine.
+// awaitLeader waits until a member is the leader and returns its index. On a busy host the leader can change at any
+// time.
 func awaitLeader(t testing.TB, gs []*counterGroup) int {
 	t.Helper()
 	eventually(t, "a leader", func() bool {
@@ -115,11 +115,12 @@ func awaitLeader(t testing.TB, gs []*counterGroup) int {
 	return leaderOf(t, gs)
 }
 
-// A member that joins gets the state from several members, and its log continues where the state ends: its own calls,
-// the calls of others and strong reads are right from the first.
+// A new member fetches a snapshot from several members, and its log continues from the snapshot. Its own calls, the
+// calls of other members and strong reads are correct from the start.
 func TestJoinWithState(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testJoinWithState) // In real time one member can send all of the state before another is scheduled.
+	// in real time, one member can send the whole snapshot before another is scheduled
+	synctest.Test(t, testJoinWithState)
 }
 
 func testJoinWithState(t *testing.T) {
@@ -141,19 +142,18 @@ func testJoinWithState(t *testing.T) {
 	}
 	eventually(t, "event of the fetch", func() bool { return len(fetched()) > 0 })
 	if why := fetched()[0].Reason; !strings.Contains(why, "from 2 members") && !strings.Contains(why, "from 3 members") {
-		t.Errorf("fetched %s, want from the two that do not lead", why)
+		t.Errorf("fetched %s, want from both followers", why)
 	}
 	settled(t, append(gs, late))
 }
 
-// While a member joins with state, the others go on under load, and it ends up with all of it.
+// The group keeps executing commands while a new member fetches a snapshot, and the new member catches up completely.
 //
 // defects: 39
 func TestJoinWithStateUnderLoad(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	// Room for what happens while the state is fetched and compared: a log that is cut sooner makes the joiner begin
-	// again.
+	// Retain the entries that arrive during the fetch. Earlier compaction would make the new member start over.
 	retention := groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 10_000, Chunk: 1000})
 	net, key, gs, _ := diariesThatKeep(t, 3, retention)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -166,7 +166,7 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 						t.Errorf("execute: %v", err)
 						return
 					}
-					time.Sleep(time.Millisecond) // so that a busy machine gets to the handshakes, too
+					time.Sleep(time.Millisecond) // leaves CPU time for the handshakes on a busy host
 				}
 			})
 		}
@@ -185,7 +185,7 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 	t.Logf("%.0f commands/s while a member joined", rate)
 	last := execute(t, gs[0], 0)
 	reaches(t, late, last.Index)
-	// Calls that were given up may still come: each adds one to both.
+	// Canceled calls may still be applied. Each of their commands adds one to both the value and the index.
 	got := query(t, late, groups.Weak)
 	equal(t, "value beyond the index", got.Value-int64(got.Index), last.Value-int64(last.Index))
 	if f.restores.Load() == 0 {
@@ -193,8 +193,8 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 	}
 }
 
-// A machine that does not write its state as the others do is reported, and does no other harm: the state comes from
-// those that agree, here from the leader alone.
+// A member whose snapshot differs from the leader's is reported and otherwise harmless. The snapshot is fetched from
+// the members that match, here only the leader.
 //
 // defects: 41
 func TestDivergingImagesAreReported(t *testing.T) {
@@ -211,17 +211,17 @@ func TestDivergingImagesAreReported(t *testing.T) {
 	late := joinDiary(t, net.Node(3), key, &diaryFaults{}, unhurried, tight(64))
 	within(t, patience, "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, sum)
-	// Those differ that do not write as the leader does, whichever that was.
+	// The members that differ from the leader emit the event, whichever member is the leader.
 	told := func(i int) bool { return len(reports[i]()) > 0 }
 	eventually(t, "reports", func() bool { return told(0) || told(1) && told(2) })
 	for i, g := range gs {
-		eventually(t, "a note on those that have reported, and on no other", func() bool {
+		eventually(t, "a note on exactly the diverged members", func() bool {
 			return strings.Contains(g.Status().Note, "may have diverged from the group: the state after") == told(i)
 		})
 	}
 }
 
-// What fails is tried again: views, and restores.
+// Failed calls of Snapshot and Restore are retried.
 //
 // defects: 38
 func TestFailedSnapshotsAreRepeated(t *testing.T) {
@@ -237,26 +237,26 @@ func TestFailedSnapshotsAreRepeated(t *testing.T) {
 	late := joinDiary(t, net.Node(3), key, f, unhurried, tight(64))
 	failed := watch(t, late, groups.FetchFailed)
 	eventually(t, "catching up", func() bool { return strings.Contains(late.Status().Reason, "catching up") })
-	time.Sleep(300 * time.Millisecond) // views have failed meanwhile
+	time.Sleep(300 * time.Millisecond) // let Snapshot fail a few times
 	if late.Status().Online {
 		t.Fatal("online without the state")
 	}
 	shared.noView.Store(false)
 	eventually(t, "a failed restore", func() bool {
 		st := late.Status()
-		return st.Online || strings.Contains(st.Reason, "no restore today")
+		return st.Online || strings.Contains(st.Reason, "injected restore failure")
 	})
 	within(t, patience, "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, sum)
 	if n := f.restores.Load(); n < 3 {
-		t.Errorf("%d restores, of which two failed", n)
+		t.Errorf("%d calls of Restore, want at least 3", n)
 	}
 	eventually(t, "a report", func() bool {
-		return slices.ContainsFunc(failed(), func(ev groups.Event) bool { return strings.Contains(ev.Reason, "no restore today") })
+		return slices.ContainsFunc(failed(), func(ev groups.Event) bool { return strings.Contains(ev.Reason, "injected restore failure") })
 	})
 }
 
-// The member that leads is killed while another fetches; the fetch, or one after it, continues with the next leader.
+// If the leader is killed while a member fetches a snapshot, the member catches up under the next leader.
 //
 // defects: 38
 func TestLeaderDiesDuringFetch(t *testing.T) {
@@ -282,7 +282,7 @@ func TestLeaderDiesDuringFetch(t *testing.T) {
 	reaches(t, late, res.Index)
 }
 
-// A member that was away for so long that the others have cut what it lacks gets the state, in place of its own.
+// A member that returns after the entries it needs were compacted replaces its state with a snapshot.
 //
 // defects: 36
 func TestLaggardGetsState(t *testing.T) {
@@ -291,7 +291,7 @@ func TestLaggardGetsState(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
-		// Long enough that the one that is away is not taken out meanwhile.
+		// Keep the partitioned member from being removed.
 		patient := groups.WithConsensus(groups.Consensus{RemoveAfter: time.Minute})
 		var gs []*counterGroup
 		for i := range 3 {
@@ -305,12 +305,12 @@ func TestLaggardGetsState(t *testing.T) {
 		away := (leader + 1) % 3
 		fetched := watch(t, gs[away], groups.StateFetched)
 		net.Partition([]int{away})
-		eventually(t, "the silence being noticed", func() bool { return len(gs[leader].Bonds()) == 1 })
+		eventually(t, "the partition is detected", func() bool { return len(gs[leader].Bonds()) == 1 })
 		sum := int64(0)
 		for i := range int64(50) {
 			sum = execute(t, gs[leader], i).Value
 		}
-		time.Sleep(3 * time.Second) // what the other lacks is cut
+		time.Sleep(3 * time.Second) // let the leader compact the missed entries
 		net.Heal()
 		within(t, 20*time.Second, "catching up", func(ctx context.Context) error { return gs[away].When().Committed().Reaches(ctx, 50) })
 		equal(t, "value", query(t, gs[away], groups.Weak).Value, sum)
@@ -320,7 +320,7 @@ func TestLaggardGetsState(t *testing.T) {
 	})
 }
 
-// A node can be closed while it fetches, and while it serves. Every view is released once.
+// A group can be closed while it fetches or serves a snapshot. Every view is released exactly once.
 func TestCloseDuringFetch(t *testing.T) {
 	t.Parallel()
 	shared := new(diaryFaults)
@@ -336,7 +336,7 @@ func TestCloseDuringFetch(t *testing.T) {
 		late.Close()
 	}()
 	time.Sleep(50 * time.Millisecond)
-	close(f.stall) // a Restore must return when reading fails, and this one does not read
+	close(f.stall) // this Restore is not reading, so it would not notice the failure
 	select {
 	case <-closed:
 	case <-time.After(patience):
@@ -348,17 +348,17 @@ func TestCloseDuringFetch(t *testing.T) {
 	if shared.views.Load() == 0 {
 		t.Error("there was no view")
 	}
-	eventually(t, "all views being released", func() bool { return shared.released.Load() == shared.views.Load() })
+	eventually(t, "all views are released", func() bool { return shared.released.Load() == shared.views.Load() })
 }
 
-// bookless is a diary that cannot be written out.
+// nonSnapshotter is a snapCounter without the Snapshotter methods.
 type bookless struct{ d *diary }
 
 func (b bookless) Signature() id.ID                                  { return b.d.Signature() }
 func (b bookless) Apply(ctx groups.ApplyContext, amount int64) int64 { return b.d.Apply(ctx, amount) }
 func (b bookless) Query(struct{}) int64                              { return b.d.sum }
 
-// A member whose program is older than the group's says why it cannot take part.
+// A member that is not a Snapshotter reports why it cannot join a group with a compacted log.
 func TestMemberThatCannotReadStates(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -375,7 +375,7 @@ func TestMemberThatCannotReadStates(t *testing.T) {
 	}
 }
 
-// A machine that cannot write its state out keeps the whole log, and those who join replay it.
+// Without a Snapshotter, members keep the whole log, and new members replay it.
 func TestWithoutSnapshotterTheLogIsKept(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
@@ -387,7 +387,7 @@ func TestWithoutSnapshotterTheLogIsKept(t *testing.T) {
 	}
 	eventually(t, "the log in the status", func() bool { return g.Status().LogEntries > 50 })
 	if g.Status().LogCut {
-		t.Error("the log was cut")
+		t.Error("the log was compacted")
 	}
 	net.Add()
 	net.DiscoverAll(t.Context())
@@ -406,7 +406,7 @@ func TestRetentionIsChecked(t *testing.T) {
 	}
 }
 
-// Only bonded members are given state, and nonsense ends its stream and nothing else.
+// Snapshots are served only to bonded members. A malformed request closes its stream and has no other effect.
 //
 // defects: 43
 func TestStateIsNotForStrangers(t *testing.T) {
@@ -436,24 +436,24 @@ func TestStateIsNotForStrangers(t *testing.T) {
 		}
 		got := make([]byte, 5)
 		if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, []byte{0, 0, 0, 1, byte(snap.Refused)}) {
-			t.Fatalf("answer %v, %v", got, err)
+			t.Fatalf("response %v, %v", got, err)
 		}
 	}
 	s := open()
 	ask(s, gs[0].ID())
 	ask(s, id.Random())
 	for name, bytes := range map[string][]byte{
-		"a frame that is too long": {255, 255, 255, 255},
-		"an empty frame":           frame(nil),
-		"nonsense":                 frame([]byte("nonsense")),
-		"half a question":          frame(make([]byte, 64)),
+		"an oversized frame":  {255, 255, 255, 255},
+		"an empty frame":      frame(nil),
+		"garbage":             frame([]byte("nonsense")),
+		"a truncated request": frame(make([]byte, 64)),
 	} {
 		s := open()
 		if _, err := s.Write(bytes); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := io.ReadFull(s, make([]byte, 1)); err == nil {
-			t.Errorf("%s: answered with %d bytes", name, n)
+			t.Errorf("%s: got a response of %d bytes", name, n)
 		}
 	}
 	refused := 0
@@ -465,7 +465,7 @@ func TestStateIsNotForStrangers(t *testing.T) {
 		}
 	}
 	if refused == 0 || refused > 6 {
-		t.Errorf("%d of 12 streams at once were refused", refused)
+		t.Errorf("%d of 12 concurrent streams were rejected", refused)
 	}
 	late := joinDiary(t, net.Node(3), key, new(diaryFaults), unhurried, tight(64))
 	within(t, patience, "online", late.When().Online)

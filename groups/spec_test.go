@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Members of overlapping groups see exactly their own.
+// With overlapping groups, each member bonds with exactly the members of its own group.
 //
 // spec: groups/bonds/members_can_see_each_other
 func TestMembersSeeEachOther(t *testing.T) {
@@ -53,14 +53,14 @@ func TestMembersSeeEachOther(t *testing.T) {
 	}
 }
 
-// other is a counter with another signature.
+// otherCounter is a counter with a different signature.
 type other struct{ counter }
 
 func newOther() *other { return new(other) }
 
 func (*other) Signature() id.ID { return id.Of("groups test other v1") }
 
-// The group's id follows from the key, the machine and the validators, and from nothing else: settings are in the log.
+// The group id depends on the key, the state machine's signature and the validators, and not on any setting.
 //
 // spec: groups/builder/group_id_derived_from_config
 //
@@ -87,7 +87,7 @@ func TestGroupID(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m.ID() == g0.ID() {
-		t.Error("another machine has the same id")
+		t.Error("another state machine has the same id")
 	}
 }
 
@@ -118,7 +118,7 @@ func TestFeed(t *testing.T) {
 	}
 }
 
-// The first member elects itself, later ones follow it, and when it is killed the others agree on another.
+// The first member elects itself and later members follow it. When it is killed, the others elect a new leader.
 //
 // spec: groups/leader/is_elected
 func TestLeaderIsElected(t *testing.T) {
@@ -128,7 +128,7 @@ func TestLeaderIsElected(t *testing.T) {
 	key := groups.RandomKey()
 	g := []*counterGroup{join(t, net.Node(0), key)}
 	if leader, ok := g[0].Leader(); ok {
-		t.Fatalf("%s leads at once", leader.Short())
+		t.Fatalf("%s is the leader before the bootstrap", leader.Short())
 	}
 	elected := func(i int, limit time.Duration) groups.PeerID {
 		t.Helper()
@@ -161,7 +161,7 @@ func TestLeaderIsElected(t *testing.T) {
 	equal(t, "the leader, as the newest member sees it", elected(3, bootstrapLimit()), first)
 }
 
-// nextLeader waits until another one than the old leads.
+// nextLeader waits until a member other than old is the leader.
 func nextLeader(t *testing.T, g *counterGroup, old groups.PeerID, limit time.Duration) groups.PeerID {
 	t.Helper()
 	return must(t, limit, "a new leader", func(ctx context.Context) (groups.PeerID, error) {
@@ -170,7 +170,8 @@ func nextLeader(t *testing.T, g *counterGroup, old groups.PeerID, limit time.Dur
 			if err != nil || leader != old {
 				return leader, err
 			}
-			// The old one is still believed in. LeaderChanged would miss a change before its call.
+			// The member still reports the old leader. Poll, because LeaderChanged misses a change that precedes the
+			// call.
 			brief, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 			leader, err = g.When().LeaderChanged(brief)
 			cancel()

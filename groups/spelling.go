@@ -5,9 +5,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// keepSpelling returns the key with which to join a group. It is the key of v0.2 if the store has the group under that key
-// and the normalized key belongs to another group, see [Key.FormerlySpelled]. keepSpelling then also changes the keys in
-// the options.
+// keepSpelling returns the key with which to join the group. If the store has the group under the unnormalized key of
+// v0.2, and the normalized key belongs to a different group, it returns the unnormalized key and updates the keys in o
+// to match. See [Key.FormerlySpelled].
 func (o *options) keepSpelling(service *host.Service, key Key, machine id.ID) (Key, error) {
 	origin := o.origin(key)
 	normalized, typed := origin.key.origin(), origin.key.typed

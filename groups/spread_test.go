@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Each of three nodes leads its part of sixty groups: when they came one after the other, so that the first led all;
-// after one has left; and after it is back. Once it is so, it stays so.
+// Leadership of sixty groups is balanced across three nodes: after the first node has bootstrapped them all, after a
+// node has left, and after it has returned. Once balanced, the leaders do not move.
 func TestLeadersSpread(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -41,7 +41,7 @@ func TestLeadersSpread(t *testing.T) {
 			}
 			return n
 		}
-		// A node that leads four more than its part gives nothing away.
+		// A node that leads up to four groups more than its share transfers none.
 		spread := func(least, most int) {
 			t.Helper()
 			net.WaitUntil("the leaders are spread", func() error {
@@ -58,7 +58,7 @@ func TestLeadersSpread(t *testing.T) {
 				}
 				return nil
 			})
-			time.Sleep(10 * time.Second) // until handing over that is under way is over
+			time.Sleep(10 * time.Second) // let transfers in progress finish
 			before := leads()
 			t.Logf("the nodes lead %v", before)
 			time.Sleep(2 * time.Minute)

@@ -20,12 +20,12 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// hangingStore is a store in memory whose disk, while it hangs, takes writes and confirms none.
+// hangingStore is an in-memory store that accepts writes without confirming them while hangs is set.
 type hangingStore struct {
 	logstore.Store
 	hangs atomic.Bool
 	mu    sync.Mutex
-	late  []func() // confirm what was written since it hangs
+	late  []func() // confirmations of the writes submitted during the hang
 }
 
 func newHangingStore() *hangingStore { return &hangingStore{Store: logstore.Memory()} }
@@ -35,7 +35,7 @@ func (s *hangingStore) Open(group id.ID, notify func(uint64, error)) (logstore.L
 	return &hangingLog{l, s, notify, 0}, err
 }
 
-// resume has the disk work again.
+// resume ends the hang and confirms the pending writes.
 func (s *hangingStore) resume() {
 	s.hangs.Store(false)
 	s.mu.Lock()
@@ -64,8 +64,8 @@ func (l *hangingLog) Submit(b logstore.Batch) (uint64, bool, error) {
 	return l.seq, false, err
 }
 
-// The disk of the leader hangs. Another member leads within seconds, a new node takes the vote of the one with the
-// disk, and all this is to be seen on both.
+// When the leader's disk hangs, another member becomes the leader within seconds, and a new node takes over the vote.
+// The affected member and the new leader both report the stall.
 func TestHungDiskIsNamed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -93,9 +93,9 @@ func TestHungDiskIsNamed(t *testing.T) {
 			t.Errorf("the node with the disk: %v", st)
 		}
 		if s := metric(t, reg, "mosaik_groups_disk_stalled_seconds"); s < 6 || s > 12 {
-			t.Errorf("the metric says %v s", s)
+			t.Errorf("the metric is %v s", s)
 		}
-		equal(t, "voters that may fail, as the node with the disk says", metric(t, reg, "mosaik_groups_voters_expendable"), 0)
+		equal(t, "voters that may fail, according to the stalled node", metric(t, reg, "mosaik_groups_voters_expendable"), 0)
 		if n := log.count(`"level":"WARN"`, "the disk does not confirm writes"); n != 1 {
 			t.Errorf("%d warnings on the node with the disk", n)
 		}
@@ -123,7 +123,7 @@ func TestHungDiskIsNamed(t *testing.T) {
 		})
 		execute(t, fresh, 1)
 
-		// Calls on the node with the disk end, and say why.
+		// Calls on the stalled node fail and report the cause.
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		_, err := gs[0].Execute(ctx, 1)
@@ -133,8 +133,8 @@ func TestHungDiskIsNamed(t *testing.T) {
 	})
 }
 
-// Calls without a deadline end within the patience of the group, ten seconds, on members whose disk hangs, and on others
-// if the group depends on that disk. Those are offline then, and say why. All is well when the disk works again.
+// Calls without a deadline fail within Patience (10 s) on a member whose disk hangs, and on other members if the quorum
+// depends on that disk. Those members go offline and report the cause. They recover when the disk resumes.
 func TestCallsEndWhenDisksHang(t *testing.T) {
 	t.Parallel()
 	const needed = "no command is committed: the disks of 1 of "
@@ -175,7 +175,7 @@ func TestCallsEndWhenDisksHang(t *testing.T) {
 						case !works && !errors.Is(err, groups.ErrNotApplied) && !errors.Is(err, groups.ErrOutcomeUnknown):
 							t.Errorf("round %d on node %d: %v", round, i, err)
 						case !works && i != c.hung && !strings.Contains(st.Reason, needed):
-							t.Errorf("round %d: node %d says %s", round, i, st.Reason)
+							t.Errorf("round %d: node %d reports %s", round, i, st.Reason)
 						}
 					}
 				}
@@ -189,8 +189,7 @@ func TestCallsEndWhenDisksHang(t *testing.T) {
 	}
 }
 
-// A member whose disk hangs can be removed although it is connected, by any other member. It joins again when the disk
-// works.
+// Any other member can remove a connected member whose disk hangs. The removed member rejoins when its disk resumes.
 func TestRemoveMemberWithHungDisk(t *testing.T) {
 	t.Parallel()
 	for by := range 2 {
@@ -206,7 +205,7 @@ func TestRemoveMemberWithHungDisk(t *testing.T) {
 			}
 			bad.hangs.Store(true)
 			execute(t, gs[0], 1)
-			net.WaitFor("the disk being known to hang", func() bool {
+			net.WaitFor("the stall is detected", func() bool {
 				return slices.ContainsFunc(gs[by].Members(), func(m groups.Member) bool { return m.Peer == peer && !m.Stalled.IsZero() })
 			})
 			within(t, 3*time.Second, "removal", ctxArg(gs[by].RemoveMember, peer))
@@ -221,12 +220,12 @@ func TestRemoveMemberWithHungDisk(t *testing.T) {
 	}
 }
 
-// A member whose cable is cut, or whose machine loses its power, says nothing about its disk.
+// A member that is partitioned or loses power is not reported as having a stalled disk.
 func TestSilenceIsNoStalledDisk(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(*testnet.Sim, int){
-		"cable": func(net *testnet.Sim, i int) { net.Isolate(i) },
-		"power": func(net *testnet.Sim, i int) { net.PowerOff(i) },
+		"partition": func(net *testnet.Sim, i int) { net.Isolate(i) },
+		"power":     func(net *testnet.Sim, i int) { net.PowerOff(i) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

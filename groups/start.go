@@ -17,37 +17,37 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Source is a state that a group can begin with, see [StartFrom].
+// Source provides the initial state of a group. See [StartFrom].
 type Source struct {
 	open func(context.Context) (io.ReadCloser, error)
 
-	// Of Predecessor, instead of open.
+	// Predecessor sets the following functions instead of open.
 	group  func(Key, options) id.ID
 	follow func(*mosaik.Network, Key, id.ID, options) (earlier, error)
 }
 
-// BackupFile is a file that [Group.Backup] or the command mosaik store backup has written. It need not exist on every
-// node.
+// BackupFile returns a source that reads a file written by [Group.Backup] or by the backup command of the mosaik tool.
+// The file need not exist on every node.
 func BackupFile(path string) Source {
 	return Source{open: func(context.Context) (io.ReadCloser, error) { return os.Open(path) }}
 }
 
-// BackupFrom is a backup that open returns a reader of, from wherever it is kept. It is called in the background, and
-// again, with pauses up to half a minute, if that or reading fails. The context ends with the group.
+// BackupFrom returns a source that reads the backup that open returns. open is called in the background. If opening or
+// reading fails, it is called again with a backoff of up to 30 s. Its context is canceled when the group stops.
 func BackupFrom(open func(context.Context) (io.ReadCloser, error)) Source { return Source{open: open} }
 
-// StartFrom has a group that does not exist yet begin with a state, instead of that of a new machine. The machine must
-// be a [Snapshotter]. Its Restore reads what the View of the machine that was backed up has written: so a machine with
-// another Signature can take over the state of an earlier one, if it reads the earlier bytes. Indices continue where
-// the backup ends.
+// StartFrom bootstraps a new group from a saved state instead of an empty state. The state machine must be a
+// [Snapshotter]. Its signature may differ from the state machine that wrote the backup, provided that its Restore can
+// read the snapshot. Command indices continue from the end of the backup.
 //
-// A member that finds the group in existence joins it, and does not read the source. So the option can stay in the
-// program. Give it to all members: those that have it found the group only with a state, and vote for no founder that
-// has none. The source need not be readable on all of them. A member that cannot read it waits for one that can; its
-// Status says why.
+// If the group already exists, the member joins it without reading the source, so the option can stay in the program.
+// Pass it to all members: a member with the option bootstraps only from a saved state, and does not vote for a
+// bootstrapping member that has none. The source need not be readable on every member. A member that cannot read it
+// waits for a member that can, and its [Status] shows the error.
 //
-// The first member has the state alone at first. With [ExpectMembers] the group takes commands once more than half of
-// that many members have joined and fetched it, so that nothing is lost with the first one.
+// At first, only the bootstrapping member has the state. With [ExpectMembers], the group accepts commands once more
+// than half of the expected members have joined and fetched the state, so that losing the bootstrapping member loses no
+// commands.
 func StartFrom(s Source) Option {
 	return func(o *options) error {
 		if s.open == nil && s.follow == nil {
@@ -58,16 +58,17 @@ func StartFrom(s Source) Option {
 	}
 }
 
-// restorable is the adapter of a machine that is a [Snapshotter].
+// restorable is an adapter without its type parameters. Its state machine is a [Snapshotter].
 type restorable interface {
 	host.Machine
 	View() (transfer.View, error)
 
-	// of returns the machine, whose commands are those of a group from now on.
+	// bind sets the ids that the state machine receives in its ApplyContext, and returns the state machine.
 	of(group, network id.ID) any
 }
 
-// beginner returns the function by which a host gets the state that a history begins with.
+// initialStateLoader returns the function that package host calls to load the initial state of a history. The function
+// prefers a backup written by RestoreStore, if restored is not nil, over start.
 func beginner(fresh func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.Beginning, error) {
 	return func(ctx context.Context, restored io.Reader) (*transfer.Beginning, error) {
 		if restored != nil {
@@ -86,7 +87,7 @@ func beginner(fresh func() restorable, own schema, start *Source) func(context.C
 	}
 }
 
-// readBackup returns the state of a backup, as the machine writes it.
+// readBackup restores a backup into a, applies its commands, and returns a view of the resulting state.
 func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (*transfer.Beginning, error) {
 	in, err := backup.NewReader(guardedReader{ctx, from})
 	if err != nil {
@@ -143,22 +144,22 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 	return &transfer.Beginning{View: view, ID: h.ID, Index: in.Last(), Time: latest}, nil
 }
 
-// applies says why the commands in a backup must not be applied by this program's machine.
+// checkReplay returns an error if this program's state machine must not apply the commands in a backup.
 func (s schema) applies(h *backup.Header) error {
 	was, err := decodeSchema(h.Schema)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: what the backup says of its commands cannot be read: %w", ErrSchemaMismatch, err)
+		return fmt.Errorf("%w: cannot decode the schema of the backup: %w", ErrSchemaMismatch, err)
 	case was.machine != s.machine:
-		return errors.New("the backup was made from the store of a stopped node, and has commands that only the machine can apply that " +
-			"the group had; start a node with that machine from it, and take a backup there")
+		return errors.New("the backup was made from a stopped node's store and has commands that only the original state " +
+			"machine can apply; restore it on a node with that state machine and take a new backup there")
 	case !s.reads(was):
-		return fmt.Errorf("%w: they are %v, and this program's are %v", ErrSchemaMismatch, was, s)
+		return fmt.Errorf("%w: the backup has %v, but this program has %v", ErrSchemaMismatch, was, s)
 	}
 	return nil
 }
 
-// guardedReader ends a read whose result is not needed any more.
+// contextReader is a reader that fails once its context is done.
 type guardedReader struct {
 	ctx  context.Context
 	from io.Reader

@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// diaryBackup returns a backup of a diary after some commands, and their sum.
+// makeBackup returns a backup of a snapCounter after the given number of commands, and their sum.
 func diaryBackup(t testing.TB, commands int64) ([]byte, int64) {
 	t.Helper()
 	net := testnet.Simulated(t, 1)
@@ -36,7 +36,7 @@ func diaryBackup(t testing.TB, commands int64) ([]byte, int64) {
 	return out.Bytes(), sum
 }
 
-// from returns the option to begin with a backup, and counts how often it is opened.
+// startFromBytes returns a StartFrom option for backup b, and counts in opened how often the backup is opened.
 func from(b []byte, opened *atomic.Int32) groups.Option {
 	return groups.StartFrom(groups.BackupFrom(func(context.Context) (io.ReadCloser, error) {
 		opened.Add(1)
@@ -44,8 +44,8 @@ func from(b []byte, opened *atomic.Int32) groups.Option {
 	}))
 }
 
-// Members that were all given a backup found one group that begins with it, whether they found it by a vote or not. Later
-// ones join it without reading the backup.
+// Members that all have a backup bootstrap one group from it, with or without ExpectMembers. Later members join without
+// reading the backup.
 func TestStartFrom(t *testing.T) {
 	t.Parallel()
 	for _, expect := range []int{1, 3} {
@@ -81,7 +81,7 @@ func TestStartFrom(t *testing.T) {
 	}
 }
 
-// A group begins with the backup in a file, which only one member needs. While no member has it, the status names the file.
+// A group starts from a backup file that only one member has. While no member has the file, the status names it.
 func TestBackupFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -105,15 +105,16 @@ func TestBackupFile(t *testing.T) {
 	})
 }
 
-// A member with a backup that is damaged, or not there, founds nothing, and says why; as soon as it can be read it does.
+// A member with a truncated, corrupt or empty backup does not bootstrap, and reports the reason. It bootstraps as soon
+// as the backup is readable.
 func TestStartFromBadBackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		data, sum := diaryBackup(t, 50)
 		for name, b := range map[string][]byte{
-			"cut off": data[:len(data)-1],
-			"damaged": bytes.Replace(data, []byte{100}, []byte{101}, 1),
-			"empty":   nil,
+			"truncated": data[:len(data)-1],
+			"damaged":   bytes.Replace(data, []byte{100}, []byte{101}, 1),
+			"empty":     nil,
 		} {
 			net := testnet.Simulated(t, 1)
 			var mended atomic.Bool
@@ -136,12 +137,12 @@ func TestStartFromBadBackup(t *testing.T) {
 	})
 }
 
-// Where a founding takes a majority that was given a backup, a member without one does not found the group.
+// If a quorum of the expected members has a backup, a member without it cannot bootstrap an empty group.
 func TestStartFromOutvotes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		data, sum := diaryBackup(t, 50)
-		for without := range 3 { // one of them has the lowest rank
+		for without := range 3 { // cover the member with the lowest rank
 			net := testnet.Simulated(t, 3)
 			net.DiscoverAll(t.Context())
 			key := groups.RandomKey()
@@ -165,7 +166,7 @@ func TestStartFromOutvotes(t *testing.T) {
 	})
 }
 
-// successor is the machine that comes after a diary: it reads the state of one, and counts double from then on.
+// successor is the next version of snapCounter. It restores a snapCounter snapshot and then counts each amount twice.
 type successor struct{ diary }
 
 func (*successor) Signature() id.ID { return id.Of("groups test successor v2") }
@@ -174,7 +175,7 @@ func (l *successor) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	return l.diary.Apply(ctx, 2*amount)
 }
 
-// A machine with another signature begins with the state of an earlier one, but does not apply its commands.
+// A state machine with a different signature can restore the snapshot in a backup, but must not replay its commands.
 func TestStartFromAnotherSignature(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -193,11 +194,11 @@ func TestStartFromAnotherSignature(t *testing.T) {
 
 		_, g = begin(withCall(t, data))
 		time.Sleep(10 * time.Second)
-		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "only the machine can apply") {
-			t.Errorf("commands of another machine: %s", s)
+		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "only the original state machine can apply") {
+			t.Errorf("commands of another state machine: %s", s)
 		}
 		if _, err := groups.Join(testnet.Simulated(t, 1).Node(0), groups.RandomKey(), newCounter, from(data, new(atomic.Int32))); !errors.Is(err, groups.ErrNotSnapshotter) {
-			t.Errorf("a machine that is no Snapshotter: %v", err)
+			t.Errorf("a state machine that is not a Snapshotter: %v", err)
 		}
 	})
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// warehouse is a machine with a large state: each command adds a MiB that follows from its number.
+// blockStore is a state machine with a large state. Each non-zero command adds 1 MiB of data that is derived from the
+// command.
 type warehouse struct{ blocks [][]byte }
 
 const blockSize = 1 << 20
@@ -79,7 +80,7 @@ func joinWarehouse(t testing.TB, net *mosaik.Network, key groups.Key) *warehouse
 	return g
 }
 
-// fullWarehouses returns a group of members that hold a state of some MiB and have cut their logs.
+// startBlockStores starts a group with a state of size MiB, and waits until all logs are compacted.
 func fullWarehouses(t testing.TB, members, size int) (*testnet.Net, groups.Key) {
 	t.Helper()
 	net := testnet.Loopback(t, members)
@@ -103,7 +104,7 @@ func fullWarehouses(t testing.TB, members, size int) (*testnet.Net, groups.Key) 
 		deadline := time.Now().Add(20 * time.Second)
 		for st := g.Status(); !st.LogCut || st.Voters != members; st = g.Status() {
 			if time.Now().After(deadline) {
-				t.Fatalf("the log is not cut:\n%v", st)
+				t.Fatalf("the log was not compacted:\n%v", st)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -111,9 +112,8 @@ func fullWarehouses(t testing.TB, members, size int) (*testnet.Net, groups.Key) 
 	return net, key
 }
 
-// BenchmarkJoinWithState measures how long a member takes to join a group of three that hold a large state, all four on
-// this machine. MB/s is over the whole time from Join to the state being in use; the time for finding each other is in
-// it.
+// BenchmarkJoinWithState measures how long a member takes to join a group of three with a large state, with all four
+// nodes on this host. MB/s covers the whole time from Join until the state is usable, including discovery.
 func BenchmarkJoinWithState(b *testing.B) {
 	for _, size := range []int{64, 1024} {
 		b.Run(fmt.Sprintf("%dMiB", size), func(b *testing.B) {
@@ -140,7 +140,7 @@ func BenchmarkJoinWithState(b *testing.B) {
 	}
 }
 
-// Two members at once fetch a state that is too large to be kept as bytes.
+// Two members concurrently fetch a snapshot that is too large to be cached.
 func TestJoinWithLargeState(t *testing.T) {
 	t.Parallel()
 	tier.Need(t, tier.CI, "it transfers tens of MiB")

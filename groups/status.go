@@ -16,120 +16,149 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Role, Preference, Descent and EventKind are types of this package, not aliases of those of the engine and the driver:
-// they were released as groups.Role and so on, and a program can neither import nor look up an internal type. Each has the
-// values of the type inside that it is converted from, which TestConstants checks.
+// Role, Preference, Descent and EventKind are defined types, not aliases of the internal types, because programs can
+// neither import internal packages nor read their documentation. Their values equal the values of the internal types,
+// which TestConstantsMatchInternalValues checks.
 
-// Role is what a member does in the consensus protocol.
+// Role is the role of a member in the consensus protocol.
 type Role uint8
 
 const (
-	// Joining members look for the group, or found it.
+	// Joining members are searching for the group or bootstrapping it.
 	Joining Role = iota
-	// Learner members hold the state without a vote: observers, and voters to be.
+	// Learner members replicate the state without a vote. They are observers, spares or future voters.
 	Learner
-	// Follower members vote and follow a leader, if there is one.
+	// Follower members vote and replicate the leader's log.
 	Follower
-	// Candidate members ask to be elected.
+	// Candidate members are requesting votes in a leader election.
 	Candidate
-	// Leader is the one member that orders commands.
+	// Leader is the member that orders commands.
 	Leader
 )
 
 // String returns the name of the role.
 func (r Role) String() string { return core.Role(r).String() }
 
-// Member is one member of the group, as agreed on by the group.
+// Member describes one member in the committed membership of the group.
 type Member struct {
 	Peer       PeerID
 	Preference Preference
 	Voter      bool
 	Leader     bool
-	Durable    bool      // keeps its log on disk, see [WithStorage]
-	Reachable  bool      // as this member sees it; true for itself
-	LastSeen   time.Time // by this member, zero if never
-	Stalled    time.Time // since when its disk has confirmed no writes though the member is connected; zero if it does
-	Outdated   bool      // it keeps the group from taking commands of Status.NextType: its program does not know them, or it is away
+	// Durable is true if the member keeps its log on disk; see [WithStorage].
+	Durable bool
+	// Reachable is true if the local member can reach this member. It is always true for the local member.
+	Reachable bool
+	// LastSeen is the time of the local member's last contact with this member, or zero if there was none.
+	LastSeen time.Time
+	// Stalled is the time since which the member has been connected but its disk has confirmed no writes. It is zero if
+	// the disk works.
+	Stalled time.Time
+	// Outdated is true if the member prevents the switch to [Status.NextType], because its program does not support
+	// that type or because it is unreachable.
+	Outdated bool
 
 	names *names.Table
 }
 
-// Bond is a proven connection of this member to another.
+// Bond is a connection to another member on which both sides have proven that they know the group key.
 type Bond struct {
 	Peer  PeerID
 	Since time.Time
-	RTT   time.Duration // zero while unknown
+	RTT   time.Duration // round-trip time; zero if unknown
 }
 
-// Refusal says which peer of the group this member has no bond with, and why.
+// Refusal describes a peer with which a bond was rejected, and the reason.
 type Refusal struct {
 	Peer   PeerID
 	Reason string
 	Since  time.Time
-	Retry  time.Time // not tried again before, unless the peer tries or its entry changes
+	Retry  time.Time // time of the next attempt, unless the peer connects or its peer entry changes first
 }
 
-// Status is what a member knows about itself and its group at one moment. For a JSON form take mosaik.Network.Status.
+// Status is a member's view of itself and its group at one point in time. mosaik.Network.Status returns a form that can
+// be encoded as JSON.
 type Status struct {
-	Group     id.ID
-	Name      string // of the group, see [WithName]
-	Self      PeerID
-	Role      Role
-	Term      uint64
-	Leader    PeerID // zero while unknown
-	Online    bool   // the group takes commands here
-	Replaced  bool   // another group has taken over the state, see [Predecessor]: this one takes no commands any more
-	Ready     bool   // a roll-out may continue with the next node: Online, or waiting for more nodes with this program, see [Predecessor]
-	Reason    string // why it is not Online; empty when it is
-	Since     time.Time
-	Committed Index      // applied here
-	History   string     // short name of the history that this member is part of, empty before there is one
-	Lineage   []Ancestor // how that history came about, the latest first
-	Conflicts []string   // short names of connected histories that were bootstrapped separately and do not merge, see [Group.Merge]
-	Note      string     // what else is in progress or wrong, such as a merge; empty most of the time
-	Type      string     // of the commands that the group takes, as [codec.Description] has it; empty while there is no history, and if the codec has none
-	NextType  string     // of the newest program that a member runs, while the group does not take all of its commands; empty otherwise
-	Missing   []Missing  // voters without which there is no majority; empty while there is one
-	Policy    Policy     // settings that the members have in common
-	Voters    int
-	Members   []Member
-	Bonds     []Bond
-	Refused   []Refusal
-	Failed    error // why the group is over on this node, nil while it is not
+	Group id.ID
+	// Name is the display name of the group; see [WithName].
+	Name string
+	Self PeerID
+	Role Role
+	Term uint64
+	// Leader is the current leader, or zero if it is unknown.
+	Leader PeerID
+	// Online is true if this member accepts commands.
+	Online bool
+	// Replaced is true if a successor group has taken over the state, and this group rejects commands; see
+	// [Predecessor].
+	Replaced bool
+	// Ready is true if a rolling restart may continue with the next node. The member is then either online, or waiting
+	// for more nodes with the same program; see [Predecessor].
+	Ready bool
+	// Reason explains why the member is offline. It is empty if Online is true.
+	Reason string
+	Since  time.Time
+	// Committed is the index of the last command that this member has applied.
+	Committed Index
+	// History is the short name of this member's history. It is empty until the member has joined a history.
+	History string
+	// Lineage lists the ancestors of the history, newest first.
+	Lineage []Ancestor
+	// Conflicts lists the short names of connected histories that were bootstrapped separately and do not merge
+	// automatically; see [Group.Merge].
+	Conflicts []string
+	// Note describes other activity or problems, such as a merge in progress. It is usually empty.
+	Note string
+	// Type is the command type that the group accepts, in the format of [codec.Description]. It is empty if there is no
+	// history yet, or if the codec does not describe types.
+	Type string
+	// NextType is the command type of the newest program among the members, as long as the group does not accept all
+	// commands of that type. Otherwise it is empty.
+	NextType string
+	// Missing lists the unavailable voters during quorum loss. It is empty while there is a quorum.
+	Missing []Missing
+	// Policy holds the settings that all members share.
+	Policy  Policy
+	Voters  int
+	Members []Member
+	Bonds   []Bond
+	Refused []Refusal
+	// Failed is the reason why the group has stopped on this node, or nil while it runs.
+	Failed error
 
-	// Fetched and FetchTotal are the bytes of state that were fetched from other members, and all of them, while that
-	// continues; FetchTotal is zero otherwise, and while it is not known.
+	// Fetched and FetchTotal are the received and the total size in bytes of the snapshot that is being fetched.
+	// FetchTotal is zero if no fetch is in progress or the size is not known yet.
 	Fetched, FetchTotal int64
 
-	LogEntries int   // in this member's log, a second ago at most
-	LogBytes   int64 // of those entries
-	LogCut     bool  // earlier entries were given up: who needs them gets the state from this member instead
+	LogEntries int   // number of entries in this member's log; up to one second old
+	LogBytes   int64 // total size of those entries
+	LogCut     bool  // whether the log was compacted, so that lagging members need a snapshot
 
-	role  string // as people read it, see [host.Group.RoleText]
+	role  string // role as displayed, such as "spare"
 	names *names.Table
 }
 
-// Ancestor is a history that the present one goes back to.
+// Ancestor is a history from which the current history descends.
 type Ancestor struct {
-	History  string // short name
-	Commands Index  // how many it had when it was left, or merged
+	History  string // short name of the history
+	Commands Index  // number of commands when it was abandoned or merged
 	How      Descent
-	Lossy    bool // commands that were acknowledged in it may be missing: of a merge, see [Group.Divergences]
+	Lossy    bool // whether acknowledged commands may be missing; for a merge, see [Group.Divergences]
 }
 
-// Descent says how a history became part of another one.
+// Descent describes how an [Ancestor] is related to the current history.
 type Descent uint8
 
 const (
-	// MergedInto histories lost a merge with the present one, which has their commands.
+	// MergedInto marks a history that lost a merge with the current history.
 	MergedInto Descent = iota
-	// ForkedByProof histories were left because their majority was proven never to come back.
+	// ForkedByProof marks a history that was abandoned because a quorum was proven never to return.
 	ForkedByProof
-	// ForkedByOrder histories were left because of a call of Recover.
+	// ForkedByOrder marks a history that was abandoned because of [Group.Recover] or [RecoverStore].
 	ForkedByOrder
-	// ForkedForAvailability histories were left because of [AvailabilityFirst].
+	// ForkedForAvailability marks a history that was abandoned because of [AvailabilityFirst].
 	ForkedForAvailability
-	// BegunFrom is no history but a state that the first one began with, see [StartFrom].
+	// BegunFrom marks the saved state from which the first history was bootstrapped; see [StartFrom].
 	BegunFrom
 )
 
@@ -143,30 +172,30 @@ func lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) (out []Ance
 	return out
 }
 
-// ID, Leader, IsLeader, Committed, Members and Bonds are parts of the Status that cost less to ask for.
+// ID, Leader, IsLeader, Committed, Members and Bonds return parts of the Status at a lower cost.
 
-// Leader returns the leader, if one is known.
+// Leader returns the current leader, and whether a leader is known.
 func (g *Group[C, Q, R]) Leader() (PeerID, bool) {
 	l := g.host.State().Leader
 	return l, !l.IsZero()
 }
 
-// IsLeader reports whether this member leads.
+// IsLeader reports whether this member is the leader.
 func (g *Group[C, Q, R]) IsLeader() bool { return leading(g.host.State()) }
 
-// Committed returns the index of the last command applied here.
+// Committed returns the index of the last command that this member has applied.
 func (g *Group[C, Q, R]) Committed() Index { return Index(g.host.Applied()) }
 
-// Members returns the members, this one included, by peer id. It is empty while this member has not joined yet.
+// Members returns all members, including this one, sorted by peer id. It is empty until this member has joined.
 func (g *Group[C, Q, R]) Members() []Member {
 	s := g.host.State()
 	return members(g.host, s, g.host.NextType(s))
 }
 
-// Bonds returns the bonds that are up, by peer id.
+// Bonds returns the established bonds, sorted by peer id.
 func (g *Group[C, Q, R]) Bonds() []Bond { return bonds(g.host, g.host.State()) }
 
-// Status returns what this member knows. It works on a closed group too.
+// Status returns this member's view of the group. It also works after the group is closed.
 func (g *Group[C, Q, R]) Status() Status {
 	s := g.host.State()
 	next := g.host.NextType(s)
@@ -237,7 +266,7 @@ func bonds(g *host.Group, s *host.State) []Bond {
 	return out
 }
 
-// String describes the member in a line.
+// String returns a one-line description of the member.
 func (m Member) String() string {
 	var b strings.Builder
 	switch {
@@ -262,10 +291,10 @@ func (m Member) String() string {
 	return b.String()
 }
 
-// membersTold bounds the members that a status shows as text.
+// maxMembersShown limits the number of members that Status.String lists.
 const membersTold = 20
 
-// String explains the status in a few lines.
+// String returns a multi-line description of the status.
 func (s Status) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "group %s on %s: ", names.Label(s.Name, s.Group.Short()), s.names.Describe(s.Self))
@@ -275,7 +304,7 @@ func (s Status) String() string {
 	}
 	switch {
 	case s.Failed != nil:
-		fmt.Fprintf(&b, "over%s: %v", since, s.Failed)
+		fmt.Fprintf(&b, "stopped%s: %v", since, s.Failed)
 	case s.Online:
 		fmt.Fprintf(&b, "online as %s%s", role, since)
 	case s.Replaced:
@@ -303,7 +332,7 @@ func (s Status) String() string {
 		}
 		b.WriteString("\n  " + m.String())
 	}
-	if s.Online || s.Failed != nil { // otherwise the reason has them
+	if s.Online || s.Failed != nil { // otherwise Reason already lists them
 		for _, r := range s.Refused {
 			fmt.Fprintf(&b, "\n  no bond to %s: %s", s.names.Describe(r.Peer), r.Reason)
 		}

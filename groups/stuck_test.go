@@ -13,19 +13,19 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// impatient is unhurried for one member: patience is each member's own.
+// shortCallTimeout is slowBootstrap with a Patience of one second, which is local to the member.
 var impatient = groups.WithConsensus(groups.Consensus{
 	Heartbeat: 100 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond, BootstrapDelay: 2 * time.Second, Patience: time.Second,
 })
 
-// wantStuck checks that calls and strong reads on a member end by themselves, without an effect, and say why.
+// wantStuck checks that calls and strong reads on a member fail without a deadline, are not applied, and report why.
 func wantStuck(t *testing.T, g *counterGroup, why string, causes ...error) {
 	t.Helper()
 	causes = append(causes, groups.ErrNotApplied, groups.ErrStuck)
 	check := func(what string, err error) {
 		t.Helper()
 		if err == nil || errors.Is(err, groups.ErrOutcomeUnknown) || errors.Is(err, groups.ErrOffline) || !strings.Contains(err.Error(), why) {
-			t.Fatalf("%s: %v, want one because of %q", what, err, why)
+			t.Fatalf("%s: %v, want an error that contains %q", what, err, why)
 		}
 		wantError(t, err, causes...)
 	}
@@ -38,8 +38,8 @@ func wantStuck(t *testing.T, g *counterGroup, why string, causes ...error) {
 	equal(t, "weak read", query(t, g, groups.Weak), groups.Result[int64]{})
 }
 
-// A member whose machine cannot read the state reports it, fails its calls in time without having sent them, and works
-// once the machine does.
+// A member whose Restore fails reports the error and fails its calls without sending them. It goes online once Restore
+// succeeds.
 func TestStuckWithoutRestore(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -51,12 +51,12 @@ func TestStuckWithoutRestore(t *testing.T) {
 	late := joinDiary(t, net.Node(3), key, f, impatient, tight(64))
 	eventually(t, "a reason", func() bool {
 		why := late.Status().Reason
-		return strings.Contains(why, "Restore: no restore today") && strings.Contains(why, "no progress for ")
+		return strings.Contains(why, "Restore: injected restore failure") && strings.Contains(why, "no progress for ")
 	})
-	wantStuck(t, late, "Restore: no restore today", errNoRestore)
+	wantStuck(t, late, "Restore: injected restore failure", errNoRestore)
 	equal(t, "elsewhere", query(t, gs[1], groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
 	f.fail.Store(0)
-	within(t, 2*patience, "online", late.When().Online) // tries are up to half a minute apart
+	within(t, 2*patience, "online", late.When().Online) // the backoff is up to 30 s
 	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
 	equal(t, "strong", query(t, late, groups.Strong), groups.Result[int64]{Value: sum + 7, Index: 101})
 	if why := late.Status().Reason + late.Status().Note; why != "" {
@@ -64,7 +64,7 @@ func TestStuckWithoutRestore(t *testing.T) {
 	}
 }
 
-// A call that was sent before it turns out that this member cannot read the state took effect, and is not waited for.
+// A call that was sent before Restore failed takes effect, and fails locally with ErrOutcomeUnknown instead of hanging.
 func TestStuckAfterCallWasSent(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -86,7 +86,7 @@ func TestStuckAfterCallWasSent(t *testing.T) {
 	case err := <-failed:
 		wantError(t, err, groups.ErrOutcomeUnknown, groups.ErrStuck, errNoRestore)
 		if errors.Is(err, groups.ErrNotApplied) {
-			t.Errorf("both: %v", err)
+			t.Errorf("the error wraps both outcomes: %v", err)
 		}
 	case <-time.After(patience):
 		t.Fatal("the call still waits")
@@ -94,7 +94,8 @@ func TestStuckAfterCallWasSent(t *testing.T) {
 	equal(t, "elsewhere", query(t, gs[1], groups.Strong).Value, sum+7)
 }
 
-// If no member can write out the state, the member that needs it says who and why, and so do they.
+// If Snapshot fails on every member, the joining member names those members and their errors, and they report the error
+// too.
 func TestStuckWithoutSnapshot(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -107,25 +108,25 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 	eventually(t, "a reason", func() bool {
 		why := late.Status().Reason
 		for i := range gs {
-			if !strings.Contains(why, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the machine's Snapshot: no view today") {
+			if !strings.Contains(why, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the machine's Snapshot: injected snapshot failure") {
 				return false
 			}
 		}
 		return strings.Contains(why, "catching up")
 	})
 	for _, g := range gs {
-		if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write a snapshot") || !strings.Contains(st.Note, "no view today") {
-			t.Errorf("a member whose Snapshot fails does not say so: %v", st)
+		if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write a snapshot") || !strings.Contains(st.Note, "injected snapshot failure") {
+			t.Errorf("a member whose Snapshot fails does not report it: %v", st)
 		}
 	}
-	wantStuck(t, late, "Snapshot: no view today")
+	wantStuck(t, late, "Snapshot: injected snapshot failure")
 	shared.noView.Store(false)
-	within(t, 2*patience, "online", late.When().Online) // likewise
+	within(t, 2*patience, "online", late.When().Online) // the backoff is up to 30 s
 	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
-	eventually(t, "the notes being gone", func() bool { return gs[0].Status().Note == "" && late.Status().Note == "" })
+	eventually(t, "the notes are cleared", func() bool { return gs[0].Status().Note == "" && late.Status().Note == "" })
 }
 
-// A member that has a leader and gets nowhere, while nothing is known to fail, does not keep its callers for ever either.
+// Calls also time out on a member that has a leader but makes no progress, even if no specific failure is known.
 func TestStuckForUnknownReasons(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()

@@ -16,10 +16,11 @@ type tallyGroup = groups.Group[[]byte, struct{}, int]
 
 const (
 	tallied   = 20
-	talliedBy = 200 << 10 // bytes of each command
+	talliedBy = 200 << 10 // size of each command in bytes
 )
 
-// tallies returns groups on n nodes in memory that hold tallied commands. A link needs so long to carry all of them.
+// startLoadedGroup starts an in-memory group on n nodes and executes loadCommands commands. The links are limited so
+// that transferring all commands takes transferTime.
 func tallies(t *testing.T, n int, carried time.Duration) (*testnet.Sim, []*tallyGroup) {
 	link := testnet.Link{Delay: time.Millisecond, Bandwidth: int(tallied * talliedBy / carried.Seconds())}
 	net := testnet.Simulated(t, n, testnet.Links(link), testnet.Patience(5*time.Minute))
@@ -46,7 +47,7 @@ func tallies(t *testing.T, n int, carried time.Duration) (*testnet.Sim, []*tally
 	return net, gs
 }
 
-// hasAll fails the test unless the group comes back with all of its commands.
+// wantAllCommands fails the test unless the group recovers with all of its commands.
 func hasAll(t *testing.T, net *testnet.Sim, gs []*tallyGroup) {
 	t.Helper()
 	voting(t, net.Net, len(gs), gs)
@@ -57,8 +58,8 @@ func hasAll(t *testing.T, net *testnet.Sim, gs []*tallyGroup) {
 	}
 }
 
-// Each of three members in memory crashes and is started again, before the one that crashed next to it would have fetched
-// the state from its beginning. It has enough of it all the same, since each continues with what it has.
+// Three in-memory members crash and restart in turn, faster than a member can fetch the whole state. No command is
+// lost, because each member resumes from the entries that it already has.
 func TestCrashesInTurn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -67,16 +68,16 @@ func TestCrashesInTurn(t *testing.T) {
 			net.Kill(i)
 			time.Sleep(500 * time.Millisecond)
 			net.Restart(i)
-			// The log travels as four messages of 1.25 s each. Three fit into this time, which leaves room for one that
-			// raft repeats while it probes the new member.
+			// The log is sent as four messages of 1.25 s each. Three messages fit into this time, which allows for one
+			// message that Raft repeats while it probes the new member.
 			time.Sleep(4 * time.Second)
 		}
 		hasAll(t, net, gs)
 	})
 }
 
-// Three of five members in memory crash at once and are started again. Of the two others, which have everything, one
-// continues and crashes as well, at once or while the others fetch the state.
+// Three of five in-memory members crash together and restart. One of the two survivors forks the history and then
+// crashes too, either immediately or while the others fetch the state. No command is lost.
 func TestCrashOfTheOneThatContinues(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()

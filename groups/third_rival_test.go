@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A history gives way to another one while a third comes in sight, which is ahead of both. Its member goes where its
-// calls went, whatever the moment, so that none of those that are under way fails.
+// While one history merges into a second, a third history appears that is ahead of both. Regardless of the timing, the
+// member of the first history follows its calls into the winning history, so that no in-flight call fails.
 func TestThirdRivalComesInSight(t *testing.T) {
 	t.Parallel()
 	for i := 0; i < 80; i += tier.Pick(8, 4, 1) {
@@ -37,8 +37,8 @@ func thirdRival(t *testing.T, after time.Duration) {
 			t.Fatal(err)
 		}
 		gs = append(gs, g)
-		within(t, time.Minute, "self-election", g.When().IsLeader)
-		var steps []step // so many that those of the senders below do not count
+		within(t, time.Minute, "bootstrap", g.When().IsLeader)
+		var steps []step // enough commands to outweigh the senders below
 		for n := range 1000 * i {
 			steps = append(steps, step{100 + i, uint64(n + 1)})
 		}
@@ -54,7 +54,7 @@ func thirdRival(t *testing.T, after time.Duration) {
 		wg.Go(func() {
 			for n := uint64(1); ctx.Err() == nil; n++ {
 				if _, err := gs[0].Execute(context.Background(), step{s, n}); err != nil {
-					t.Errorf("the third comes after %v: %v", after, err)
+					t.Errorf("third history connected after %v: %v", after, err)
 					return
 				}
 				time.Sleep(5 * time.Millisecond)

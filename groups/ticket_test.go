@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// ticketed joins one group on each node, which requires tickets of all issuers.
+// joinWithTickets joins a group on every node that requires tickets from all issuers.
 func ticketed(t *testing.T, net *testnet.Sim, issuers ...tickettest.Issuer) (gs []*counterGroup) {
 	t.Helper()
 	var opts []groups.Option
@@ -27,7 +27,7 @@ func ticketed(t *testing.T, net *testnet.Sim, issuers ...tickettest.Issuer) (gs 
 	return gs
 }
 
-// bonds waits until the members have so many bonds each, and checks that they still have after 3 s.
+// wantBonds waits until each member has the given number of bonds, and checks the numbers again after 3 s.
 func bonds(t *testing.T, gs []*counterGroup, want ...int) {
 	t.Helper()
 	count := func() (n []int) {
@@ -47,7 +47,7 @@ func bonds(t *testing.T, gs []*counterGroup, want ...int) {
 	}
 }
 
-// Only members whose ticket the group's validator accepts bond, and the status says why the others do not.
+// Only members with a ticket that the validator accepts can bond. The status reports why the other peers are rejected.
 //
 // spec: groups/auth/jwt_authorized_peers_can_bond
 //
@@ -72,17 +72,17 @@ func TestRequireTicket(t *testing.T) {
 		}
 		for _, r := range gs[0].Status().Refused {
 			if reason, ok := want[r.Peer]; !ok || !strings.Contains(r.Reason, reason) {
-				t.Errorf("node %d is refused because %s, want %q", net.IndexOf(r.Peer), r.Reason, reason)
+				t.Errorf("node %d is rejected because %s, want %q", net.IndexOf(r.Peer), r.Reason, reason)
 			}
 			delete(want, r.Peer)
 		}
 		if len(want) > 0 {
-			t.Errorf("the status does not have the refusals %q", slices.Sorted(maps.Values(want)))
+			t.Errorf("the status lacks the rejections %q", slices.Sorted(maps.Values(want)))
 		}
 	})
 }
 
-// A bond ends when the ticket of one side is removed.
+// A bond is closed when either side's ticket is removed.
 //
 // spec: groups/auth/bond_terminated_on_jwt_ticket_revocation
 //
@@ -150,8 +150,8 @@ func TestRequireTwoTickets(t *testing.T) {
 	})
 }
 
-// A node whose own ticket the group's validator refuses founds no group, and says why. The others are not kept from
-// founding theirs, and take it in once its ticket passes.
+// A node whose own ticket is rejected does not bootstrap, and reports the reason. It does not block the bootstrap of
+// the other nodes, which admit it once it has a valid ticket.
 func TestOwnTicketHoldsBack(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
@@ -172,8 +172,8 @@ func TestOwnTicketHoldsBack(t *testing.T) {
 	})
 }
 
-// A node whose own ticket is refused and that founds the group for itself alone is told so before and after; with a
-// ticket that passes it finds its way to the others.
+// With FoundAlone, a node whose own ticket is rejected bootstraps a separate history, and reports the problem before
+// and after. Once it has a valid ticket, the histories merge.
 func TestOwnTicket(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
@@ -193,7 +193,7 @@ func TestOwnTicket(t *testing.T) {
 		}
 		net.WaitFor("all are online", func() bool { return gs[0].Status().Online && gs[1].Status().Online && gs[2].Status().Online })
 		if st := gs[2].Status(); len(st.Members) != 1 || !refused(st.Note) || !refused(st.String()) {
-			t.Errorf("alone, it does not say why: %v", st)
+			t.Errorf("the isolated member does not report its ticket: %v", st)
 		}
 		for _, g := range gs[:2] {
 			if st := g.Status(); strings.Contains(st.String(), "own ticket") {
@@ -215,7 +215,7 @@ func TestOwnTicket(t *testing.T) {
 		if err := net.Node(2).Discovery().RemoveTicketsOf(v.Class()); err != nil {
 			t.Fatal(err)
 		}
-		net.WaitFor("the ticket being missed", func() bool {
+		net.WaitFor("the removed ticket is detected", func() bool {
 			return refused(gs[2].Status().Reason) && !gs[2].Status().Online && gs[0].Status().Online
 		})
 	})

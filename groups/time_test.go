@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// annals is a machine that keeps the time of each command, and answers with all of them.
+// timeRecorder is a state machine that records the time of each command, and returns all recorded times.
 type annals struct{ times []time.Time }
 
 func newAnnals() *annals { return new(annals) }
@@ -40,7 +40,7 @@ func (a *annals) Snapshot() (groups.View, error) {
 
 func (a *annals) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&a.times) }
 
-// annals2 is the next version of it.
+// timeRecorderV2 is timeRecorder with a new signature.
 type annals2 struct{ annals }
 
 func (*annals2) Signature() id.ID { return id.Of("groups test annals 2") }
@@ -56,7 +56,7 @@ func joinAnnals(t testing.TB, net *mosaik.Network, key groups.Key, opts ...group
 	return g
 }
 
-// note executes a command and returns its time.
+// executeTimed executes a command and returns its time.
 func note(t testing.TB, g *annalsGroup) time.Time {
 	t.Helper()
 	res := must(t, time.Minute, "execute", func(ctx context.Context) (groups.Result[[]time.Time], error) { return g.Execute(ctx, 1) })
@@ -67,7 +67,7 @@ func note(t testing.TB, g *annalsGroup) time.Time {
 	return at
 }
 
-// near fails the test if a time is not what it should be, but for messages that take their time.
+// wantTimeNear fails the test if got differs from want by more than the message latency.
 func near(t testing.TB, what string, got, want time.Time) {
 	t.Helper()
 	if d := got.Sub(want); d > 50*time.Millisecond || d < -50*time.Millisecond {
@@ -75,8 +75,8 @@ func near(t testing.TB, what string, got, want time.Time) {
 	}
 }
 
-// Commands have the time at which they were made, which is the same on all members, whichever leads and however they
-// came by the state. Each member knows the time while nothing happens, also one that has just joined.
+// Each command has the time at which it was submitted. That time is the same on all members, across leader changes and
+// snapshots. Every member knows the current time while the group is idle, including a member that has just joined.
 func TestTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestTime(t *testing.T) {
 		for i := range 3 {
 			g := joinAnnals(t, net.Node(i), key, short)
 			if !g.Time().IsZero() {
-				t.Errorf("before there is a group it is %v", g.Time())
+				t.Errorf("Time is %v before the bootstrap, want zero", g.Time())
 			}
 			gs = append(gs, g)
 		}
@@ -135,7 +135,7 @@ func TestTime(t *testing.T) {
 	})
 }
 
-// A group that begins with a backup continues from the backup's time if the clocks are behind that.
+// A group that starts from a backup continues from the backup's time if the wall clock is behind it.
 func TestTimeOfBackup(t *testing.T) {
 	t.Parallel()
 	var data bytes.Buffer
@@ -148,7 +148,7 @@ func TestTimeOfBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) { // where it is minutes earlier
+	synctest.Test(t, func(t *testing.T) { // a new bubble resets the clock
 		net, reg := testnet.Simulated(t, 0), prometheus.NewRegistry()
 		g := joinAnnals(t, net.Add(mosaik.WithMetrics(reg)), groups.RandomKey(), groups.StartFrom(groups.BackupFrom(
 			func(context.Context) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data.Bytes())), nil })))
@@ -157,12 +157,12 @@ func TestTimeOfBackup(t *testing.T) {
 			t.Errorf("the first command is at %v, the last one of the backup at %v", at, last)
 		}
 		if ahead := metric(t, reg, "mosaik_groups_time_ahead_seconds"); math.Abs(ahead-time.Until(g.Time()).Seconds()) > 0.001 || ahead < 500 {
-			t.Errorf("the metric says %v s ahead, the group %v", ahead, time.Until(g.Time()))
+			t.Errorf("the metric is %v s ahead, but the group is %v ahead", ahead, time.Until(g.Time()))
 		}
 	})
 }
 
-// With the next version of the machine the group's time continues.
+// The group's time continues across a rollout of a new state machine.
 func TestTimeOfPredecessor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

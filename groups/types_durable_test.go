@@ -12,10 +12,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// enterAs is how a program of some version joins.
+// joinFunc joins a group with one version of the program.
 type enterAs func(*testing.T, *mosaik.Network, groups.Key, ...groups.Option) version
 
-// cabinet is a group whose members keep their logs on disk, and what it was told to remember.
+// durableGroup is a group whose members keep their logs on disk. want lists the commands that it should have.
 type cabinet struct {
 	t     *testing.T
 	net   *testnet.Sim
@@ -33,7 +33,7 @@ func newCabinet(t *testing.T, net *testnet.Sim) *cabinet {
 	return c
 }
 
-// enter starts a program on a node. The first node leads where it can.
+// join starts a program on node i. The first node is the preferred leader.
 func (c *cabinet) enter(i int, program enterAs) {
 	opts := []groups.Option{groups.WithStorage(c.disks[i]), groups.ExpectMembers(len(c.gs))}
 	if i > 0 {
@@ -42,7 +42,7 @@ func (c *cabinet) enter(i int, program enterAs) {
 	c.gs[i] = program(c.t, c.net.Node(i), c.key, opts...)
 }
 
-// start starts the programs on the nodes, one after the other, and waits until all vote.
+// start starts one program on each node, and waits until all members vote.
 func (c *cabinet) start(programs ...enterAs) {
 	c.t.Helper()
 	for i, program := range programs {
@@ -54,7 +54,7 @@ func (c *cabinet) start(programs ...enterAs) {
 	c.net.WaitFor("all to vote", func() bool { return c.gs[0].Status().Voters == len(programs) })
 }
 
-// crash ends all nodes at once, and starts them without programs.
+// crash kills all nodes and restarts them without joining the group.
 func (c *cabinet) crash() {
 	for i := range c.gs {
 		c.net.Kill(i)
@@ -64,7 +64,7 @@ func (c *cabinet) crash() {
 	}
 }
 
-// pay has each member pay something, and compares the states.
+// pay executes a payment on each member, and compares the states.
 func (c *cabinet) pay(amount int, note string) {
 	c.t.Helper()
 	for i, g := range c.gs {
@@ -81,8 +81,8 @@ func (c *cabinet) compare() {
 	}
 }
 
-// All members lose power in the middle of an upgrade, and again after it: each reads what the others, and programs
-// before it, have written.
+// All members crash repeatedly during and after an upgrade. Each member can read the entries that other members and
+// earlier programs wrote.
 func TestAllRestartDuringAnUpgrade(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		c := newCabinet(t, net)
@@ -97,7 +97,7 @@ func TestAllRestartDuringAnUpgrade(t *testing.T) {
 		notKnownYet(t, c.gs[1], 30, "lunch", "field Note")
 		c.pay(40, "")
 		c.crash()
-		c.start(enterOld, enterNew, enterNew) // one goes back
+		c.start(enterOld, enterNew, enterNew) // one member is rolled back
 		c.pay(50, "")
 		c.crash()
 		c.start(enterNew, enterNew, enterNew)
@@ -110,9 +110,9 @@ func TestAllRestartDuringAnUpgrade(t *testing.T) {
 	})
 }
 
-// Members that restart may come to have programs that refuse each other, as two versions gave one new field different
-// types. While the old program leads and its type is in force, each applies what the others write. Then the type of the
-// majority wins.
+// Two new versions give the same new field different types, so their members reject each other. While the old program
+// is the leader and its type is active, every member applies the commands of the others. Afterwards, the type of the
+// quorum wins.
 func TestMembersWithTwoNewTypes(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		c := newCabinet(t, net)
@@ -138,7 +138,7 @@ func TestMembersWithTwoNewTypes(t *testing.T) {
 		err := c.gs[2].pay(30, "")
 		wantError(t, err, groups.ErrNotApplied)
 		if !strings.Contains(err.Error(), "field Note is written as uint32 and read as string") {
-			t.Errorf("the error does not say what is different: %v", err)
+			t.Errorf("the error does not describe the difference: %v", err)
 		}
 		restart(2, enterNew)
 		c.gs[2].online(t)
@@ -148,13 +148,13 @@ func TestMembersWithTwoNewTypes(t *testing.T) {
 	})
 }
 
-// begins has a group of its own begin with a backup, in the hands of some program.
+// restoreBackup bootstraps a new group from a backup with the given program.
 func begins(t *testing.T, net *mosaik.Network, program enterAs, data []byte) version {
 	return program(t, net, groups.RandomKey(), from(data, new(atomic.Int32)), groups.FoundAlone())
 }
 
-// A backup that is made during an upgrade, or after it, can be restored: one of the state, and one of a stopped node's
-// store, whose log has commands of two types.
+// Backups made during or after an upgrade can be restored. This holds for backups of a running group, and for backups
+// of a stopped node's store, whose log has commands of two types.
 func TestBackupsOfTwoTypes(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		c := newCabinet(t, net)
@@ -199,7 +199,7 @@ func TestBackupsOfTwoTypes(t *testing.T) {
 			paid(t, g, 1, "dinner")
 		}
 
-		// The old program has no place for the commands of the later log.
+		// The old program cannot represent the commands in the later log.
 		late := begins(t, net.Node(0), oldTeller, after[2])
 		net.WaitFor("a reason", func() bool {
 			return strings.Contains(late.Status().Reason, "this program is older than the commands of the group")

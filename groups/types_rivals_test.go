@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// paymentWithNumber is of another next version: it has the field of paymentWithNote with another type.
+// paymentWithNumber is a competing next version of payment. Its Note has a different type than in paymentWithNote.
 type paymentWithNumber struct {
 	From, To string
 	Amount   uint32
@@ -22,8 +22,8 @@ func enterOther(t *testing.T, net *mosaik.Network, key groups.Key, opts ...group
 	}, opts...)
 }
 
-// Two new programs give one new field different types. The first one to join wins: the group does not take in a member
-// whose commands do not fit those of another member, and calls there say why.
+// If two new programs give the same new field different types, the first to join wins. The group rejects a member whose
+// commands are incompatible with another member's, and calls on the rejected member report the difference.
 func TestFirstOfTwoNewTypesWins(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -37,7 +37,7 @@ func TestFirstOfTwoNewTypesWins(t *testing.T) {
 			err := late.pay(2, "")
 			wantError(t, err, groups.ErrNotApplied)
 			if !strings.Contains(err.Error(), "commands are of different types: field Note is written as ") {
-				t.Errorf("the error does not say what is different: %v", err)
+				t.Errorf("the error does not describe the difference: %v", err)
 			}
 		}
 		refused()

@@ -14,7 +14,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// States of a program and of the next version of it. What is not used yet is left out, so both write the same.
+// The state types of two versions of a program. The new field is omitted while it is empty, so both write the same
+// bytes.
 type (
 	till struct {
 		Total uint64
@@ -25,7 +26,7 @@ type (
 	}
 )
 
-// teller is a machine whose state changes along with its commands.
+// register is a state machine whose state type changes along with its command type.
 type teller[C, S any] struct {
 	state S
 	add   func(*S, C)
@@ -70,7 +71,7 @@ func newTeller(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups
 	return tellerJoins(t, net, key, add, func(n int64, note string) paymentWithNote { return paymentWithNote{"a", "b", uint64(n), note} }, opts)
 }
 
-// The state gets a field along with the commands: members with old and new programs fetch it from each other.
+// When both the state and the commands get a new field, old and new programs can restore each other's snapshots.
 func TestStateChangesWithTheCommands(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -85,7 +86,7 @@ func TestStateChangesWithTheCommands(t *testing.T) {
 		equal(t, "what the new program reads of the old state", gs[2].lines(t), "{50 []}")
 		for i := range 2 {
 			gs[i].Close()
-			if i == 0 { // an old program reads the state of the new one
+			if i == 0 { // an old program restores a snapshot of the new program
 				gs[0] = oldTeller(t, net.Node(0), key, tight(64))
 				equal(t, "what the old program reads of the new state", gs[0].lines(t), "{50}")
 				gs[0].Close()

@@ -16,10 +16,11 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file are the table "Change a type" in docs/types.md: an old and a new program in one
-// group, on the log that the old one has left on disk, and on the state that it has written.
+// The tests in this file check the table of type changes in docs/types.md. Each change is tested with an old and a new
+// program in one group, with the new program on the old program's log, and with the new program on the old program's
+// snapshot.
 
-// receipts counts commands, and shows the last one as its program reads it.
+// receipts is a state machine that counts commands and records the last command as its program decodes it.
 type receipts[C any] struct {
 	Count int
 	last  string
@@ -80,11 +81,11 @@ func (g receiptsGroup[C]) refuses(cmd C, outcome error, says string) {
 	err := g.execute(cmd)
 	wantError(g.t, err, outcome, groups.ErrNotApplied)
 	if !strings.Contains(err.Error(), says) {
-		g.t.Errorf("%s: %q does not say %q", shown(cmd), err, says)
+		g.t.Errorf("%s: %q does not contain %q", shown(cmd), err, says)
 	}
 }
 
-// isTooOld checks that a program does not apply the log that it was started with.
+// wantTooOld checks that the program rejects the log that it was started with.
 func (g receiptsGroup[C]) isTooOld(says string) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -92,11 +93,11 @@ func (g receiptsGroup[C]) isTooOld(says string) {
 	_, err := g.Query(ctx, struct{}{}, groups.Strong)
 	wantError(g.t, err, groups.ErrSchemaMismatch, groups.ErrNotApplied)
 	if !strings.Contains(err.Error(), "older than the commands of the group") || !strings.Contains(err.Error(), says) {
-		g.t.Errorf("the error does not say what is missing: %v", err)
+		g.t.Errorf("the error does not name what the program lacks: %v", err)
 	}
 }
 
-// shows checks how many commands there were, and the last one.
+// wantState checks the number of commands and the last command.
 func (g receiptsGroup[C]) shows(count int, last C) {
 	g.t.Helper()
 	got := must(g.t, time.Minute, "query", func(ctx context.Context) (groups.Result[string], error) {
@@ -105,19 +106,19 @@ func (g receiptsGroup[C]) shows(count int, last C) {
 	equal(g.t, "state", got.Value, fmt.Sprint(count, " ", shown(last)))
 }
 
-// change is a row of the table.
+// typeChange is a row of the table.
 type change[Old, New any] struct {
-	old   Old // what the old program writes
-	asNew New // and the new one reads
+	old   Old // a command of the old program
+	asNew New // old, as the new program reads it
 
-	now   New // what the new program writes while the old one is there
-	asOld Old // and that reads
+	now   New // a command of the new program while the old program is a member
+	asOld Old // compatible, as the old program reads it
 
-	more  New    // what the new program writes, and the old one has no place for
-	lacks string // what the error says then; empty: it has a place for all
-	none  bool   // it has no place for now either
+	more  New    // a command of the new program that the old type cannot represent
+	lacks string // expected in the error for newOnly; empty if the old type can represent all commands
+	none  bool   // the old type cannot represent any new command
 
-	oldCodec codec.Codec[Old] // nil: the default
+	oldCodec codec.Codec[Old] // nil selects the default codec
 	newCodec codec.Codec[New]
 }
 
@@ -148,7 +149,7 @@ func (c change[Old, New]) test(t *testing.T, name string) {
 			count++
 			now.shows(count, c.asNew)
 
-			// The log on disk.
+			// Start the new program on the old program's log.
 			now.Close()
 			old.Close()
 			now = joinReceipts[New](t, net.Node(0), key, append(asNew, disk)...)
@@ -161,7 +162,7 @@ func (c change[Old, New]) test(t *testing.T, name string) {
 				old.isTooOld("")
 			}
 
-			// The state.
+			// Start the new program from the old program's snapshot.
 			key = groups.RandomKey()
 			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, tight(64), groups.FoundAlone())...)
 			for count = 0; !old.Status().LogCut; count++ {
@@ -201,7 +202,7 @@ func TestChangedCommands(t *testing.T) {
 	change[before, more]{
 		old: old, asNew: more{"a", "", 5, 0.5}, now: more{"b", "", 6, 0.5}, asOld: before{"b", 6, 0.5},
 		more: more{"b", "x", 6, 0.5}, lacks: "field Note",
-	}.test(t, "a field more")
+	}.test(t, "an added field")
 	type wider struct {
 		To    string
 		Cents uint64
@@ -236,16 +237,15 @@ func TestChangedCommands(t *testing.T) {
 	}
 	change[before, moved]{
 		old: old, asNew: moved{0.5, 5, "a"}, now: moved{0.5, 6, "b"}, asOld: before{"b", 6, 0.5}, more: moved{0.5, 7, "c"},
-	}.test(t, "other order, a new name with the tag")
+	}.test(t, "reordered fields and a renamed field with a tag")
 	puts := codec.Member[instruction, put](0)
 	change[instruction, instruction]{
 		old: put{"a", "1"}, asNew: put{"a", "1"}, now: put{"b", "2"}, asOld: put{"b", "2"}, more: unput{"a"}, lacks: "member of a union",
 		oldCodec: codec.Must(codec.Union(puts)), newCodec: codec.Must(codec.Union(puts, codec.Member[instruction, unput](1))),
-	}.test(t, "a member of a union more")
+	}.test(t, "an added union member")
 }
 
-// A program whose commands do not fit, or that has a field less, does not come into the group, and leaves the log on
-// disk as it is.
+// A program with incompatible commands or a missing field cannot join the group, and does not modify the log on disk.
 func TestChangedCommandsThatAreRefused(t *testing.T) {
 	type before struct {
 		To    string
@@ -257,8 +257,8 @@ func TestChangedCommandsThatAreRefused(t *testing.T) {
 		Price uint32
 	}
 	type text struct{ To, Cents string }
-	refused(t, "a field less", before{"a", 5}, less{"b"}, "older than the commands of the group: field Cents", false)
-	refused(t, "a new name without the tag", before{"a", 5}, renamed{"b", 5}, "is written and not read", true)
+	refused(t, "a removed field", before{"a", 5}, less{"b"}, "older than the commands of the group: field Cents", false)
+	refused(t, "a renamed field without a tag", before{"a", 5}, renamed{"b", 5}, "is written and not read", true)
 	refused(t, "another kind", before{"a", 5}, text{"b", "5"}, "field Cents is written as ", true)
 }
 

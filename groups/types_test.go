@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Commands of a program and of the next version of it.
+// The command types of two versions of a program.
 type (
 	payment struct {
 		From, To string
@@ -29,7 +29,7 @@ type (
 	}
 )
 
-// book is a machine that has one signature for all versions, and remembers what it applied.
+// commandLog is a state machine that records its commands. It has the same signature for all command types.
 type book[C any] struct{ lines []string }
 
 func (*book[C]) Signature() id.ID { return id.Of("book") }
@@ -41,7 +41,7 @@ func (m *book[C]) Apply(_ groups.ApplyContext, cmd C) []string {
 
 func (m *book[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
 
-// version is a program that is in the group, with the type of its commands left out.
+// versionedMember is a group handle of any program version, without its command type.
 type version interface {
 	ID() id.ID
 	Status() groups.Status
@@ -103,20 +103,20 @@ func paid(t *testing.T, g version, amount int, note string) {
 	}
 }
 
-// notKnownYet checks that a command is refused with an error that names what is not known, and which member does not
-// know it.
+// wantNotKnownYet checks that a command fails with ErrNotKnownYet, and that the error contains all substrings.
 func notKnownYet(t *testing.T, g version, amount int64, note string, says ...string) {
 	t.Helper()
 	err := g.pay(amount, note)
 	wantError(t, err, groups.ErrNotKnownYet, groups.ErrNotApplied)
 	for _, text := range says {
 		if !strings.Contains(err.Error(), text) {
-			t.Errorf("%q does not say %q", err, text)
+			t.Errorf("%q does not contain %q", err, text)
 		}
 	}
 }
 
-// A new field in a command is a rolling restart. While members run both programs the group takes what both know.
+// A field can be added to a command in a rolling restart. While both programs run, the group accepts the commands that
+// both support.
 func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -150,7 +150,7 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 				notKnownYet(t, gs[i], 30, "lunch", "field Note", "runs an older program")
 				notKnownYet(t, gs[i], 1<<40, "", "no uint32")
 				if gs[i].takes(30, "lunch") || gs[i].takes(1<<40, "") || !gs[i].takes(30, "") {
-					t.Errorf("member %d does not say which commands the group takes", i)
+					t.Errorf("member %d: Takes returned the wrong result", i)
 				}
 				for n := range gs {
 					showsUpgrade(t, net.Node(n), gs[n], i)
@@ -159,7 +159,7 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		if !gs[0].takes(40, "lunch") {
-			t.Error("all members know the note, and the group does not take it")
+			t.Error("Takes is false although all members support the new field")
 		}
 		pays(gs[0], 40, "lunch")
 		for _, g := range gs {
@@ -168,7 +168,7 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 			}
 		}
 
-		// Back to the old program: it is too late.
+		// A rollback is impossible once the new type is active.
 		if err := gs[1].Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -185,8 +185,8 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 	})
 }
 
-// showsUpgrade checks that a member says, to programs and to people, which type is in force, which one is to come, and
-// which members lack it: all but those up to the latest.
+// wantUpgradeStatus checks that a member reports the active type, the next type and the outdated members, in the
+// group's status and in the node's status. The members up to index latest run the new program.
 func showsUpgrade(t *testing.T, node *mosaik.Network, g version, latest int) {
 	t.Helper()
 	const inForce, next = "{From string, To string, Amount u32}", "{From string, To string, Amount u64, Note string}"
@@ -206,11 +206,11 @@ func showsUpgrade(t *testing.T, node *mosaik.Network, g version, latest int) {
 		}
 	}
 	if told.Type != inForce || told.NextType != next || outdated != 2-latest {
-		t.Errorf("the node tells %+v", told)
+		t.Errorf("node status: %+v", told)
 	}
 }
 
-// The old program can be brought back until all members run the new one.
+// A member can be rolled back as long as not all members have run the new program.
 func TestOldProgramComesBackInTime(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -230,7 +230,7 @@ func TestOldProgramComesBackInTime(t *testing.T) {
 	})
 }
 
-// A command that was handed over before its member knew the group is applied on all members, or on none.
+// A command that was submitted before its member joined the group is applied on all members or on none.
 func TestCommandBeforeTheGroupIsKnown(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -247,8 +247,8 @@ func TestCommandBeforeTheGroupIsKnown(t *testing.T) {
 	})
 }
 
-// Two histories whose members run programs of different age merge once the commands of both fit, and nothing that was
-// acknowledged is lost.
+// Two histories with different program versions merge once their command types are compatible, and no acknowledged
+// command is lost.
 func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -262,9 +262,9 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		equal(t, "the new one", gs[2].lines(t), "{a b 7 lunch}")
 		if st := gs[2].Status(); !strings.Contains(st.Note, "once all its members know the commands of this history") {
-			t.Errorf("the status does not say what the merge waits for: %s", st)
+			t.Errorf("the status does not report why the merge is delayed: %s", st)
 		}
-		net.Isolate(2) // else the first one that comes back may join the other history
+		net.Isolate(2) // keeps the first restarted member from joining the other history
 		for i := range 2 {
 			gs[i].Close()
 			gs[i] = enterNew(t, net.Node(i), key)
@@ -278,7 +278,7 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 	})
 }
 
-// A call that waits for all members to know its commands is applied then.
+// With WaitForUpgrade, a call is applied once all members support its command.
 func TestCallsWaitForTheUpgrade(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -306,7 +306,7 @@ func TestCallsWaitForTheUpgrade(t *testing.T) {
 	})
 }
 
-// A member that is down holds new commands back until it is removed.
+// A member that is down blocks new command types until it is removed.
 func TestMemberDownHoldsCommandsBack(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -341,14 +341,14 @@ func TestMemberDownHoldsCommandsBack(t *testing.T) {
 	})
 }
 
-// A history with old programs does not merge into one that these cannot read: its members would stop.
+// A history with old programs does not merge into a history that they cannot read, because its members would fail.
 func TestOldHistoryWaitsForItsProgram(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		net.Isolate(1)
 		gs := []version{enterOld(t, net.Node(0), key), enterNew(t, net.Node(1), key)}
 		paid(t, gs[0], 1, "")
-		for i := range 5 { // the longer history is the one that stays
+		for i := range 5 { // the longer history wins
 			paid(t, gs[1], i, "lunch")
 		}
 		net.Heal()
@@ -356,7 +356,7 @@ func TestOldHistoryWaitsForItsProgram(t *testing.T) {
 		paid(t, gs[0], 2, "")
 		equal(t, "the old one", gs[0].lines(t), "{a b 1} {a b 2}")
 		if st := gs[0].Status(); !strings.Contains(st.Note, "once all members of this history know its commands") {
-			t.Errorf("the status does not say what the merge waits for: %s", st)
+			t.Errorf("the status does not report why the merge is delayed: %s", st)
 		}
 	})
 }

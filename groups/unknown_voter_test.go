@@ -9,8 +9,9 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// unknownVoter makes a group of two voters, of which the first is cut off when it has the promotion of a third in its
-// log and does not know that it is committed. The other two, of three, then acknowledge the command 7.
+// isolateBeforePromotion starts a group of two voters and adds a third. It isolates the first member after the
+// promotion is in its log, but before it learns that the promotion is committed. The other two members then commit the
+// command 7.
 func unknownVoter(t *testing.T, net *testnet.Sim, key groups.Key) (first *counterGroup) {
 	t.Helper()
 	a, b := join(t, net.Node(0), key), join(t, net.Node(1), key)
@@ -29,13 +30,13 @@ func unknownVoter(t *testing.T, net *testnet.Sim, key groups.Key) (first *counte
 	}
 	net.Isolate(0)
 	if n := a.Status().Voters; n != 2 {
-		t.Fatalf("the first knows %d voters, want 2: the test shows nothing", n)
+		t.Fatalf("the first knows %d voters, want 2: the setup failed", n)
 	}
 	must(t, 20*time.Second, "execute", func(ctx context.Context) (groups.Result[int64], error) { return b.Execute(ctx, 7) })
 	return a
 }
 
-// A plan does not promise that nothing can be missing while there may be voters that no member here knows of.
+// A recovery plan is not lossless if there may be voters that no survivor knows of.
 func TestPlanWithUnknownVoter(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		a := unknownVoter(t, net, groups.RandomKey())
@@ -47,12 +48,12 @@ func TestPlanWithUnknownVoter(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !p.Needed || p.Lossless {
-			t.Errorf("the plan says that nothing is missing:\n%v", p)
+			t.Errorf("the plan should be needed and lossy:\n%v", p)
 		}
 	})
 }
 
-// Nor does the lineage of a member that went on by itself.
+// An automatic fork is marked lossy if there may be voters that the survivor does not know of.
 func TestForkWithUnknownVoter(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
@@ -66,7 +67,7 @@ func TestForkWithUnknownVoter(t *testing.T) {
 		join(t, net.Node(1), key)
 		join(t, net.Node(2), key)
 		within(t, 2*time.Minute, "online", a.When().Online)
-		net.WaitFor("the lineage says that something may be missing", func() bool {
+		net.WaitFor("the lineage is marked lossy", func() bool {
 			l := a.Status().Lineage
 			return len(l) == 1 && l[0].How == groups.ForkedByProof && l[0].Lossy
 		})

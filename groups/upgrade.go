@@ -10,10 +10,10 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// WaitForUpgrade makes this member's calls wait if their commands use something that the program of another
-// member does not know, such as a new field. By default they fail with [ErrNotKnownYet]. They wait until all
-// members run a program that knows it, or until their context ends. Later calls do not wait for them. Remove a
-// member that is permanently down with [Group.RemoveMember], because the calls wait for it too.
+// WaitForUpgrade makes this member's calls wait if their commands use something, such as a new field, that the program
+// of another member does not support. By default such calls fail with [ErrNotKnownYet]. A call waits until all members
+// support its commands, or until its context is done. It does not block later calls. Calls also wait for members that
+// are down, so remove a permanently lost member with [Group.RemoveMember].
 func WaitForUpgrade() Option {
 	return func(o *options) error {
 		o.waits, o.own = true, append(o.own, "WaitForUpgrade")
@@ -21,10 +21,10 @@ func WaitForUpgrade() Option {
 	}
 }
 
-// Takes reports whether the group takes a command now. The result is false while the program of some member does not know
-// something that the command uses: [Group.Execute] would fail with [ErrNotKnownYet], or wait, see [WaitForUpgrade]. Use it
-// to do the same in an older way meanwhile. The answer is that of the latest state that this member has seen, so Execute
-// may still fail.
+// Takes reports whether the group currently accepts cmd. It returns false while the program of some member does not
+// support the command; [Group.Execute] would then fail with [ErrNotKnownYet], or wait if [WaitForUpgrade] is set. Use
+// Takes to fall back to an older form of the command during an upgrade. The result is based on this member's latest
+// view of the group, so Execute may still fail.
 func (g *Group[C, Q, R]) Takes(cmd C) bool {
 	w := g.payloadWriter(g.host.State().Policy.Types)
 	if w.place == nil {
@@ -32,15 +32,15 @@ func (g *Group[C, Q, R]) Takes(cmd C) bool {
 	}
 	payload, err := encode(g.codec, slices.Clone(w.head), []C{cmd})
 	if err != nil {
-		return true // Execute reports it
+		return true // Execute reports the encoding error
 	}
 	_, lacks := w.fit(payload, 1)
 	return lacks == nil
 }
 
-// otherTypes waits until the log has other types than types, which cannot hold some commands of a call. lacks
-// says why. Unless the option WaitForUpgrade is set, it fails as soon as a member is known to prevent the
-// change.
+// awaitTypeChange waits until the command types of the log differ from types, and returns the new types. unsupported is
+// the reason why types cannot represent the commands of the call. Without WaitForUpgrade, it fails as soon as a member
+// is known to block the change.
 func (g *Group[C, Q, R]) otherTypes(ctx context.Context, op string, types wire.Types, lacks error) (wire.Types, error) {
 	soon, cancel := ctx, context.CancelFunc(func() {})
 	if !g.options.waits {

@@ -10,22 +10,22 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// PeerID is the identity of a node, see [id.PeerID].
+// PeerID is the identity of a node. See [id.PeerID].
 type PeerID = id.PeerID
 
-// When waits for what may become of a group. Each method returns nil once its condition holds, which may be at once, the
-// error of ctx when that ends first, and [ErrClosed] or the reason of a failure when the handle or the group ends first.
-// A When may be used any number of times and concurrently.
+// When waits for conditions of a group. Each method returns without an error as soon as its condition holds, which may
+// be immediately. If ctx is done first, the error wraps the context's error. If the handle is closed or the group stops
+// first, the error wraps [ErrClosed] or the cause of the failure. A When can be reused and is safe for concurrent use.
 type When struct {
 	host *host.Group
 	self id.PeerID
 	done <-chan struct{}
 }
 
-// When returns what the handle can wait for.
+// When returns the methods that wait for conditions of the group.
 func (g *Group[C, Q, R]) When() *When { return &When{host: g.host, self: g.self, done: g.done} }
 
-// wait waits until ok holds for a state.
+// wait blocks until ok returns true for the group's state. what describes the condition in errors.
 func (w *When) wait(ctx context.Context, what string, ok func(*host.State) bool) (*host.State, error) {
 	s, err := w.host.WaitState(ctx, w.done, ok)
 	if err != nil {
@@ -34,7 +34,7 @@ func (w *When) wait(ctx context.Context, what string, ok func(*host.State) bool)
 	return s, nil
 }
 
-// failed is the error of a wait that ended in a state.
+// waitError returns the error of a failed wait, annotated with the relevant details of state s.
 func (w *When) failed(what string, err error, s *host.State) error {
 	if s != nil && s.Online && len(s.Slow) > 0 {
 		return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Slow(s))
@@ -45,23 +45,24 @@ func (w *When) failed(what string, err error, s *host.State) error {
 	return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Why(s))
 }
 
-// Online waits until the group takes commands here: there is a leader, and this member has what that leader had
-// committed when they met. It has applied that if it is new in the group's history or was given its state, and is about
-// to if it was merely without a leader for a while; Committed().Reaches waits for what must be visible.
+// Online waits until this member accepts commands: there is a leader, and this member has received all entries that the
+// leader had committed when they connected. A member that has just joined the history or restored a snapshot has also
+// applied those entries. A member that only lost its leader for a while may still be applying them; use [Watch.Reaches]
+// to wait for a specific command.
 func (w *When) Online(ctx context.Context) error {
 	_, err := w.wait(ctx, "online", func(s *host.State) bool { return s.Online })
 	return err
 }
 
-// Offline waits until the group does not take commands here.
+// Offline waits until this member does not accept commands.
 func (w *When) Offline(ctx context.Context) error {
 	_, err := w.wait(ctx, "offline", func(s *host.State) bool { return !s.Online })
 	return err
 }
 
-// Failed waits until the group has failed on this node: its machine panicked, or its store cannot be used. [Status]
-// Failed says why. The group is over on this node then, so a process that exists for it should end, and be started
-// again.
+// Failed waits until the group has failed on this node, because its state machine panicked or its store is unusable.
+// [Status.Failed] holds the cause. The group does not recover on this node, so a process that depends on it should exit
+// and be restarted.
 func (w *When) Failed(ctx context.Context) error {
 	s, err := w.host.WaitState(ctx, w.done, func(*host.State) bool { return false })
 	if s.Ended != nil && !errors.Is(s.Ended, ErrClosed) {
@@ -70,13 +71,13 @@ func (w *When) Failed(ctx context.Context) error {
 	return w.failed("the group fails", err, s)
 }
 
-// IsLeader waits until this member leads.
+// IsLeader waits until this member is the leader.
 func (w *When) IsLeader(ctx context.Context) error {
 	_, err := w.wait(ctx, "this member leads", leading)
 	return err
 }
 
-// IsFollower waits until another member leads.
+// IsFollower waits until another member is the leader.
 func (w *When) IsFollower(ctx context.Context) error {
 	_, err := w.wait(ctx, "another member leads", func(s *host.State) bool {
 		return !s.Leader.IsZero() && s.Leader != w.self
@@ -89,14 +90,14 @@ func (w *When) LeaderElected(ctx context.Context) (PeerID, error) {
 	return w.leader(ctx, "there is a leader", func(id.PeerID) bool { return true })
 }
 
-// LeaderChanged waits until there is a leader other than the present one and returns it. The present one is the leader
-// known when LeaderChanged is called; if none is known, any leader will do.
+// LeaderChanged waits until the leader differs from the leader at the time of the call, and returns the new leader. If
+// no leader is known at the time of the call, it waits for any leader.
 func (w *When) LeaderChanged(ctx context.Context) (PeerID, error) {
 	present := w.host.State().Leader
 	return w.leader(ctx, "the leader changes", func(l id.PeerID) bool { return l != present })
 }
 
-// LeaderIs waits until the given member leads.
+// LeaderIs waits until peer is the leader.
 func (w *When) LeaderIs(ctx context.Context, peer PeerID) error {
 	_, err := w.leader(ctx, w.host.Names().Describe(peer)+" leads", func(l id.PeerID) bool { return l == peer })
 	return err
@@ -112,21 +113,21 @@ func (w *When) leader(ctx context.Context, what string, ok func(id.PeerID) bool)
 
 func leading(s *host.State) bool { return s.Role == core.RoleLeader }
 
-// Committed returns a watch on the index of the last command applied here.
+// Committed returns a [Watch] for the index of the last command that this member has applied.
 func (w *When) Committed() Watch {
 	from, falls := w.host.Position()
 	return Watch{when: w, from: from, falls: falls}
 }
 
-// Watch waits for the index of the last command applied on this member. It remembers where the index stood when the
-// Watch was made, so what happens between that and a wait is not missed.
+// Watch waits for changes of the index of the last command that this member has applied. It records the index when it
+// is created, so a change between its creation and a wait is not missed.
 type Watch struct {
 	when  *When
 	from  core.Index
-	falls <-chan struct{} // closed when another state is shown
+	falls <-chan struct{} // closed when the visible state is replaced
 }
 
-// Reaches waits until the index is at least i. A weak query then sees the command i.
+// Reaches waits until the index is at least i. A weak query then sees the effect of command i.
 func (w Watch) Reaches(ctx context.Context, i Index) error {
 	err := w.when.host.WaitApplied(ctx, w.when.done, core.Index(i))
 	if err != nil {
@@ -135,7 +136,7 @@ func (w Watch) Reaches(ctx context.Context, i Index) error {
 	return nil
 }
 
-// Advanced waits until the index is higher than when the Watch was made, and returns it.
+// Advanced waits until the index is higher than when the Watch was created, and returns the new index.
 func (w Watch) Advanced(ctx context.Context) (Index, error) {
 	if err := w.Reaches(ctx, Index(w.from)+1); err != nil {
 		return 0, err
@@ -143,16 +144,16 @@ func (w Watch) Advanced(ctx context.Context) (Index, error) {
 	return Index(w.when.host.Applied()), nil
 }
 
-// Changed waits until the index is other than when the Watch was made, and returns it.
+// Changed waits until the index differs from when the Watch was created, and returns the new index.
 func (w Watch) Changed(ctx context.Context) (Index, error) {
 	return w.moves(ctx, "the index changes", true)
 }
 
-// Reverted waits until this member shows another state than the one that grew since the Watch was made, and returns the
-// index, which may be lower. That happens when the member was removed as unreachable and has joined again, and when its
-// history was merged into another one. The group's history itself never goes back.
+// Reverted waits until this member's state is replaced by a state that does not continue it, and returns the new index,
+// which may be lower. This happens when the member was removed as unreachable and has joined again, or when its history
+// lost a merge. Within one history, the index never decreases.
 func (w Watch) Reverted(ctx context.Context) (Index, error) {
-	return w.moves(ctx, "the index goes back", false)
+	return w.moves(ctx, "the state is reverted", false)
 }
 
 func (w Watch) moves(ctx context.Context, what string, forward bool) (Index, error) {

@@ -10,8 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Members that do not agree on what makes a group are in different ones. What each of them says of that is a hint, since
-// the others may well mean to be in another.
+// Nodes with different keys are in different groups. The status mentions peers in other groups only as a hint, because
+// the difference may be intended.
 func TestOthersAreElsewhere(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		a := join(t, net.Node(0), groups.KeyFrom("key"), groups.ExpectMembers(2))
@@ -20,17 +20,17 @@ func TestOthersAreElsewhere(t *testing.T) {
 			return strings.Contains(why, "2 of 2 expected members") && !strings.Contains(why, "in others")
 		})
 		join(t, net.Node(1), groups.KeyFrom("Key"), groups.ExpectMembers(2))
-		net.WaitFor("it sees that the other is elsewhere", func() bool {
+		net.WaitFor("it reports the peer in another group", func() bool {
 			return strings.Contains(a.Status().Reason, "no peer is in this group, and 1 peer in others")
 		})
 	})
 }
 
-// A text that was forgotten is not a key that everybody has.
+// An empty secret does not yield a valid key, so a missing secret cannot open a group to everyone.
 func TestNoKey(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		if k := groups.KeyFrom(""); !k.IsZero() {
-			t.Errorf("the empty text gives %v", k)
+			t.Errorf("the empty string gives %v", k)
 		}
 		if _, err := groups.Join(net.Node(0), groups.KeyFrom(""), newCounter); err == nil || !strings.Contains(err.Error(), "key") {
 			t.Errorf("joined with no key: %v", err)
@@ -38,7 +38,7 @@ func TestNoKey(t *testing.T) {
 	})
 }
 
-// A voter that is there and refused is not called unreachable.
+// A voter that is reachable but rejected is not reported as unreachable.
 func TestMissingAndRefused(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
@@ -51,7 +51,7 @@ func TestMissingAndRefused(t *testing.T) {
 		if err := net.Node(1).Discovery().RemoveTicketsOf(v.Class()); err != nil {
 			t.Fatal(err)
 		}
-		net.WaitFor("the status says why the other is missing", func() bool {
+		net.WaitFor("the status reports why the other is missing", func() bool {
 			st := gs[0].Status()
 			return !st.Online && strings.Contains(st.Reason, "no bond to "+net.Node(1).Discovery().Describe(net.Node(1).ID())+": ") && strings.Contains(st.Reason, "carries none") &&
 				len(st.Missing) == 1 && strings.Contains(st.Missing[0].Why, "carries none")
@@ -59,7 +59,7 @@ func TestMissingAndRefused(t *testing.T) {
 	})
 }
 
-// When the tickets of a group expire, the status says that it needs new ones, and does not advise a recovery.
+// When tickets expire, the status asks for new tickets and does not suggest a recovery.
 func TestTicketsExpire(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")

@@ -12,13 +12,14 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// rolesOf returns what each member says that it is, in text and in the status of its node.
+// rolesOf returns the role of each member, with the leader counted as a follower. It checks that the group's status and
+// the node's status agree.
 func rolesOf(t *testing.T, net *testnet.Net, gs []*counterGroup) (out []string) {
 	t.Helper()
 	for i, g := range gs {
 		role := net.Node(i).Status().Groups[0].Role
 		if text := g.Status().String(); !strings.Contains(text, "online as "+role) {
-			t.Errorf("node %d is %s, and its status says: %s", i, role, text)
+			t.Errorf("node %d is %s, but its status is: %s", i, role, text)
 		}
 		if role == "leader" {
 			role = "follower"
@@ -28,8 +29,8 @@ func rolesOf(t *testing.T, net *testnet.Net, gs []*counterGroup) (out []string) 
 	return out
 }
 
-// Three servers keep the group on disk, and workers in memory. The workers have no vote, so all of them and a server may
-// end at once. One that is told to vote does, and the log warns of it.
+// Three servers keep the group on disk, and several workers keep it in memory. The workers do not vote, so the group
+// survives the simultaneous loss of all workers and one server.
 func TestWorkersDoNotVote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -83,7 +84,8 @@ func waitForRoles(t *testing.T, net *testnet.Net, gs []*counterGroup, want ...st
 	}
 }
 
-// A member in memory that is told to vote does, beside two on disk. The leader warns of it, and so does the member itself.
+// With VoteInMemory, an in-memory member votes alongside two durable members. The leader and the member both log a
+// warning.
 func TestVoteInMemory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -104,7 +106,7 @@ func TestVoteInMemory(t *testing.T) {
 	})
 }
 
-// The fourth member of a group in memory is a spare, until the fifth has come.
+// In an in-memory group of four, one member is a spare.
 func TestSpareIsNoLearner(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey())
@@ -120,7 +122,7 @@ func TestSpareIsNoLearner(t *testing.T) {
 	})
 }
 
-// A member on disk that joins a group in memory takes over all votes, and warns that the group depends on it.
+// A durable member that joins an in-memory group becomes the only voter, and warns that the group depends on it.
 func TestSoleMemberOnDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -138,7 +140,8 @@ func TestSoleMemberOnDisk(t *testing.T) {
 	})
 }
 
-// Two members on disk take the vote of the third, in memory. From then on none of them may fail, and the log warns of that.
+// When two durable members join, the in-memory member loses its vote. The group then tolerates no failure, which is
+// logged as a warning.
 func TestTwoMembersOnDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -191,7 +191,7 @@ func TestTolerantCommandsMayChange(t *testing.T) {
 	s := newDesk(t)
 	runs(s, nil, move{1, 2, 3}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
 	runs(s, []string{"{1 2 3 }"}, moveWithNote{4, 5, 6, "for lunch"}, groups.WithCodec(codec.Must(codec.CBOR[moveWithNote]())))
-	refusedAs[move](s, []string{"they are cbor/1,", "postcard/1 {"})
+	refusedAs[move](s, []string{"the log has cbor/1,", "postcard/1 {"})
 }
 
 // Who leaves a group leaves no log behind, and so nothing that must be read.
