@@ -1,247 +1,204 @@
 package main
 
 import (
-	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
-	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/platform"
+	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
+	"github.com/mosaik-go/mosaik/status"
 )
 
-func groupBackupCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "backup DIR GROUP FILE",
-		Short: "Write the state of a group in the store of a stopped node to a file",
-		Long: `Writes all that the store of a stopped node has of a group to a new file.
-` + naming + `
+func backupCommand() *cobra.Command {
+	var network networkFlags
+	cmd := &cobra.Command{
+		Use:   "backup NETWORK DIR",
+		Short: "Back up all groups and collections of the running nodes on this host",
+		Long: `Backs up each group and collection of this user's nodes on this host to a separate file in DIR, and
+creates DIR if needed. The nodes keep running. Run the command as the user of the service, and with
+the service's $` + local.Env + ` if it sets that variable.
 
-Of several nodes use the one whose log has the highest term and, among those, reaches farthest:
-"mosaik store list" on each directory shows that. While a node runs its program makes backups, with
-Group.Backup.`,
+Each file contains every write that was acknowledged before the group was read. Use "mosaik store
+check" to verify a file, and "mosaik store restore" to restore it on a stopped node.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return withStore(cmd, args[0], false, func(store logstore.Store, all []groups.StoredGroup) error {
-				chosen, err := choose(all, args[1:2])
-				if err != nil {
-					return err
-				}
-				return newFile(args[2], func(w io.Writer) error {
-					index, err := groups.BackupStore(cmd.Context(), store, chosen[0].Group, w)
-					if err == nil {
-						fmt.Fprintf(cmd.OutOrStdout(), "wrote the state of group %s after %s to %s\n", label(&chosen[0]), humanize.Count(index, "command"), args[2])
-					}
-					return err
-				})
-			})
+			net, err := openUnlisted(cmd.Context(), &network, args[0])
+			if err != nil {
+				return err
+			}
+			defer net.Close()
+			return backupLocalGroups(cmd.Context(), net, args[0], args[1], cmd.OutOrStdout())
 		},
 	}
+	network.add(cmd)
+	return cmd
 }
 
-// newFile has a file written that must not be there. It has its name only when it is whole and on disk.
-func newFile(path string, write func(io.Writer) error) error {
-	if _, err := os.Lstat(path); err == nil {
-		return fmt.Errorf("%s exists already", path)
+// openUnlisted opens a node that can query other nodes but does not appear in their catalogs.
+func openUnlisted(ctx context.Context, flags *networkFlags, network string) (*mosaik.Network, error) {
+	opts, err := flags.options()
+	if err != nil {
+		return nil, err
 	}
-	part := path + ".part"
-	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("%s exists: another backup is being written, or one was interrupted; then remove it", part)
-	}
+	opts = append(opts, mosaik.WithLogger(slog.New(slog.DiscardHandler)), func(c *node.Config) error {
+		c.Unlisted = true
+		return nil
+	})
+	return mosaik.New(ctx, network, opts...)
+}
+
+// localMember is a group member on this host.
+type localMember struct {
+	node  mosaik.PeerID
+	group status.Group
+}
+
+// backupLocalGroups writes one file into dir for each group of this user's nodes on this host. It continues after a
+// failure, and prints the result for each group to out.
+func backupLocalGroups(ctx context.Context, net *mosaik.Network, network, dir string, out io.Writer) error {
+	byGroup, err := localMembers(ctx, net, out)
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(f, 1<<20)
-	if err = write(out); err == nil {
-		err = out.Flush()
+	if len(byGroup) == 0 {
+		return fmt.Errorf("no node of this user on this host is a member of a group in network %q", network)
 	}
-	if err == nil {
-		err = f.Sync()
+	if err := platform.MkdirAllSynced(dir, 0o700); err != nil {
+		return err
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = platform.RenameSynced(part, path)
+	failed := 0
+	for _, members := range byGroup {
+		// Try only the members that are online. Without a quorum no member can make a consistent backup, so one attempt
+		// is enough to get the error.
+		if online := slices.DeleteFunc(slices.Clone(members), func(m localMember) bool { return !m.group.Online }); len(online) > 0 {
+			members = online
+		} else {
+			members = members[:1]
+		}
+		g := members[0].group
+		path := filepath.Join(dir, fileNamePrefix(g.Name)+g.ID.Short()+".backup")
+		info, err := backupGroup(ctx, net, members, path)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			failed++
+			fmt.Fprintf(out, "%s (%s): %v\n", g.Name, g.ID.Short(), err)
+			continue
+		}
+		fmt.Fprintf(out, "%s (%s): wrote the state after %s to %s\n", g.Name, g.ID.Short(), humanize.Count(info.Index, "command"), path)
 	}
-	if err != nil {
-		os.Remove(part)
+	if failed > 0 {
+		return fmt.Errorf("failed to back up %s of %d", humanize.Count(failed, "group"), len(byGroup))
 	}
-	return err
+	return nil
 }
 
-func groupCheckCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "check FILE",
-		Short: "Read a backup to its end, and print what it is of",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			f, err := os.Open(args[0])
+// localMembers queries this user's nodes on this host and returns their members, one slice per group, in the order in
+// which the nodes report the groups. It prints a line to out for each node that does not respond.
+func localMembers(ctx context.Context, net *mosaik.Network, out io.Writer) (byGroup [][]localMember, err error) {
+	position := make(map[id.ID]int)
+	queried := make(map[mosaik.PeerID]bool)
+	n := node.Of(net)
+	for _, dir := range local.Dirs() {
+		r, err := local.Open(dir, net.NetworkID(), net.ID())
+		if err != nil {
+			return nil, err
+		}
+		found, err := r.List()
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range found {
+			if queried[f.Addr.ID] {
+				continue
+			}
+			queried[f.Addr.ID] = true
+			n.Host.Learn(f.Addr)
+			st, err := net.StatusOf(ctx, f.Addr.ID)
+			if ctx.Err() != nil {
+				return nil, context.Cause(ctx)
+			}
 			if err != nil {
-				return err
+				fmt.Fprintf(out, "node %s does not respond: %v\n", f.Addr.ID.Short(), err)
+				continue
 			}
-			defer f.Close()
-			info, err := groups.CheckBackup(bufio.NewReaderSize(f, 1<<20))
-			if err != nil {
-				return err
-			}
-			out := cmd.OutOrStdout()
-			fmt.Fprintf(out, "%v\n  group      %s\n", info, info.Group)
-			if info.Name != "" {
-				fmt.Fprintf(out, "  name       %s\n", info.Name)
-			}
-			fmt.Fprintf(out, "  history    %s\n  commands   %s\n", info.History, info.Commands)
-			return nil
-		},
-	}
-}
-
-func groupRestoreCommand() *cobra.Command {
-	var as string
-	cmd := &cobra.Command{
-		Use:   "restore DIR FILE",
-		Short: "Have a group begin with a backup when a stopped node starts",
-		Long: `Puts a backup into the store of a stopped node, which is made if it is not there. When the node
-starts and joins the group, the group begins with that state. The store must have nothing of the
-group yet. For "mosaik node --data DATA" DIR is DATA/store.
-
-If the program sets ExpectMembers, do it on all nodes that begin the group, or at least on a
-majority of them. If members of the group run elsewhere the node joins them, and the backup is not
-used.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var group id.ID
-			if as != "" {
-				var err error
-				if group, err = id.Parse(as); err != nil {
-					return fmt.Errorf("--group: %w", err)
+			for _, g := range st.Groups {
+				i, known := position[g.ID]
+				if !known {
+					i = len(byGroup)
+					position[g.ID], byGroup = i, append(byGroup, nil)
 				}
+				byGroup[i] = append(byGroup[i], localMember{f.Addr.ID, g})
 			}
-			f, err := os.Open(args[1])
-			if err != nil {
-				return err
-			}
-			defer f.Close()
-			in, err := checked(f)
-			if err != nil {
-				return fmt.Errorf("%s: %w", args[1], err) // before a directory is made
-			}
-			fresh, err := checkTarget(args[0])
-			if err != nil {
-				return err
-			}
-			store, err := openStore(args[0])
-			if err != nil {
-				return err
-			}
-			info, err := groups.RestoreStore(cmd.Context(), store, group, in)
-			if errors.Is(err, groups.ErrStored) {
-				err = fmt.Errorf("%w; \"mosaik store delete\" removes it", err)
-			}
-			if err = errors.Join(err, store.Close()); err != nil {
-				return err
-			}
-			if group.IsZero() {
-				group = info.Group
-			}
-			if fresh {
-				fmt.Fprintf(cmd.OutOrStdout(), "made a new store in %s\n", args[0])
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "group %s begins with the state after %s when its node starts\n", group, humanize.Count(info.Index, "command"))
-			return nil
-		},
-	}
-	cmd.Flags().StringVar(&as, "group", "", "`id` of the group, if it is not the one that was backed up")
-	return cmd
-}
-
-// checked reads a backup to its end, and returns a reader of all of it. What can be read only once, such as a pipe, is
-// not checked.
-func checked(f *os.File) (io.Reader, error) {
-	in := bufio.NewReaderSize(f, 1<<20)
-	if _, err := in.Peek(1); err != nil {
-		return nil, err
-	}
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return in, err
-	}
-	if _, err := groups.CheckBackup(in); err != nil {
-		return nil, err
-	}
-	_, err := f.Seek(0, io.SeekStart)
-	in.Reset(f)
-	return in, err
-}
-
-// checkTarget reports whether a directory is to become a new store. It refuses one that is neither a store nor empty:
-// the program would open another one, and begin without the backup.
-func checkTarget(dir string) (fresh bool, err error) {
-	is, err := isStore(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return true, nil
-	}
-	if is || err != nil {
-		return false, err
-	}
-	if err := storeWithin(dir); err != nil {
-		return false, err
-	}
-	files, err := os.ReadDir(dir)
-	if err != nil {
-		return false, err
-	}
-	var other string
-	for _, f := range files {
-		if !slices.Contains(ofVolume, f.Name()) {
-			other = f.Name()
 		}
 	}
-	if other != "" {
-		return false, fmt.Errorf("%s is neither a store nor empty: it has %s. Give the very directory that the program opens as its store (pebble.Open); "+
-			"with another one it begins without the backup", dir, other)
-	}
-	return true, nil
+	return byGroup, nil
 }
 
-// ofVolume is what file systems have in the root of a volume that is otherwise empty.
-var ofVolume = []string{"lost+found", ".snapshot", ".zfs"}
-
-func groupDeleteCommand() *cobra.Command {
-	var yes bool
-	cmd := &cobra.Command{
-		Use:   "delete DIR GROUP...",
-		Short: "Remove groups from the store of a stopped node",
-		Long: `Prints what the store has of the groups, and with --yes removes it.
-` + naming + `
-
-A node that joins the group again is a new member, and gets everything from the others. If no other
-node has the group its state is lost: make a backup first.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
-				chosen, err := choose(all, args[1:])
-				if err != nil {
-					return err
-				}
-				out := cmd.OutOrStdout()
-				for i := range chosen {
-					printStored(out, &chosen[i])
-					if !yes {
-						continue
-					}
-					if err := groups.DeleteStored(cmd.Context(), store, chosen[i].Group); err != nil {
-						return err
-					}
-					fmt.Fprintln(out, "deleted")
-				}
-				if !yes {
-					fmt.Fprintln(out, "nothing was changed; --yes deletes it from this store")
-				}
-				return nil
-			})
-		},
+// backupGroup writes a backup of a group to a new file. It tries the members in order until one succeeds. The backup is
+// verified while it is written, and path is created only if the backup is valid.
+func backupGroup(ctx context.Context, net *mosaik.Network, members []localMember, path string) (info groups.BackupInfo, err error) {
+	if _, err := os.Lstat(path); err == nil {
+		return info, fmt.Errorf("%s already exists; use a new directory for each backup", path)
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it, rather than print what would be deleted")
-	return cmd
+	var errs []error
+	for _, m := range members {
+		err = createFileAtomic(path, func(w io.Writer) error {
+			pr, pw := io.Pipe()
+			verified := make(chan error, 1)
+			go func() {
+				var err error
+				if info, err = groups.CheckBackup(pr); err == nil {
+					_, err = io.Copy(io.Discard, pr) // ignore trailing data
+				}
+				pr.CloseWithError(err)
+				verified <- err
+			}()
+			err := node.Of(net).BackupOf(ctx, m.node, m.group.ID, io.MultiWriter(w, pw))
+			pw.CloseWithError(err) // a nil error closes the pipe with io.EOF
+			if verifyErr := <-verified; err == nil {
+				err = verifyErr
+			}
+			return err
+		})
+		if err == nil {
+			return info, nil
+		}
+		errs = append(errs, err)
+	}
+	return info, errors.Join(errs...)
+}
+
+// fileNamePrefix converts a group name into a file name prefix that ends in a dash. It replaces each character other
+// than a letter or digit with a dash, and returns "" if the name has no letter or digit.
+func fileNamePrefix(name string) string {
+	name = strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return r
+		}
+		return '-'
+	}, name)
+	if name = strings.Trim(name, "-"); name == "" {
+		return ""
+	}
+	const maxLen = 100 // bytes; file systems allow 255
+	for len(name) > maxLen {
+		name = name[:strings.LastIndexFunc(name, func(rune) bool { return true })]
+	}
+	return name + "-"
 }

@@ -11,49 +11,50 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// maxSaid is how much of what a process writes to standard error is kept.
-const maxSaid = 4 << 10
+// maxStderrBytes limits how much of a child process's standard error is returned to the caller.
+const maxStderrBytes = 4 << 10
 
-// runChild has a process answer a call. If ctx ends or the answer gets too long, it is killed with all that it has
-// started.
+// runChild runs command with request on its standard input and returns its standard output. If the command fails, the
+// error is its standard error, if any. If ctx is canceled or the output exceeds [functions.MaxBytes], runChild kills
+// the process and its process group.
 func runChild(ctx context.Context, command []string, request string) (string, error) {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	child := exec.CommandContext(ctx, command[0], command[1:]...)
 	child.Stdin = strings.NewReader(request)
 	child.WaitDelay = time.Second
-	killAll(child)
-	tooLong := functions.Errorf(functions.ResourceExhausted, "the answer has more than %d bytes", functions.MaxBytes)
-	out := head{most: functions.MaxBytes, over: func() { kill(tooLong) }}
-	said := head{most: maxSaid, over: func() {}}
-	child.Stdout, child.Stderr = &out, &said
+	killGroupOnCancel(child)
+	tooLarge := functions.Errorf(functions.ResourceExhausted, "the response exceeds %d bytes", functions.MaxBytes)
+	stdout := limitedBuffer{limit: functions.MaxBytes, onOverflow: func() { kill(tooLarge) }}
+	stderr := limitedBuffer{limit: maxStderrBytes, onOverflow: func() {}}
+	child.Stdout, child.Stderr = &stdout, &stderr
 	err := child.Run()
 	switch {
-	case context.Cause(ctx) == tooLong:
-		return "", tooLong
+	case context.Cause(ctx) == tooLarge:
+		return "", tooLarge
 	case ctx.Err() != nil && err != nil:
-		return "", functions.Errorf(functions.Unavailable, "the process was killed because the call or its node has ended")
-	case errors.Is(err, exec.ErrWaitDelay): // it has ended well, and left a process behind
+		return "", functions.Errorf(functions.Unavailable, "the process was killed because the call was canceled or the node is shutting down")
+	case errors.Is(err, exec.ErrWaitDelay): // the process succeeded, but a descendant still holds its output open
 		err = nil
 	}
-	if why := strings.TrimSpace(said.kept.String()); err != nil && why != "" {
-		err = errors.New(why)
+	if msg := strings.TrimSpace(stderr.buf.String()); err != nil && msg != "" {
+		err = errors.New(msg)
 	}
-	return out.kept.String(), err
+	return stdout.buf.String(), err
 }
 
-// head keeps the first bytes that are written to it, and calls over when there are more.
-type head struct {
-	kept bytes.Buffer // not embedded: its ReadFrom would take everything
-	most int
-	over func()
+// limitedBuffer keeps the first limit bytes written to it. It discards the rest and calls onOverflow.
+type limitedBuffer struct {
+	buf        bytes.Buffer // not embedded, because io.Copy would use its ReadFrom and bypass the limit
+	limit      int
+	onOverflow func()
 }
 
-func (h *head) Write(b []byte) (int, error) {
-	keep := min(len(b), h.most-h.kept.Len())
-	h.kept.Write(b[:keep])
+func (l *limitedBuffer) Write(b []byte) (int, error) {
+	keep := min(len(b), l.limit-l.buf.Len())
+	l.buf.Write(b[:keep])
 	if keep < len(b) {
-		h.over()
+		l.onOverflow()
 	}
 	return len(b), nil
 }

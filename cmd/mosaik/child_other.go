@@ -7,13 +7,14 @@ import (
 	"os/exec"
 )
 
-// killAll does nothing: only the process itself is killed.
-func killAll(*exec.Cmd) {}
+// killGroupOnCancel does nothing on this platform, so cancellation kills only the process itself.
+func killGroupOnCancel(*exec.Cmd) {}
 
-// heir does nothing: a console sends its signals to all of its processes.
-func heir(*exec.Cmd) {}
+// enableSignalForwarding does nothing on this platform, because a console sends signals to all of its processes.
+func enableSignalForwarding(*exec.Cmd) {}
 
-func passOn(*exec.Cmd, os.Signal) {}
+// forwardSignal does nothing on this platform; see [enableSignalForwarding].
+func forwardSignal(*exec.Cmd, os.Signal) {}
 
-// tell sends a signal. Where there is only one to kill, the others do nothing.
-func tell(c *exec.Cmd, s os.Signal) { _ = c.Process.Signal(s) }
+// signalChild sends s to the child. Signals that the platform does not support have no effect.
+func signalChild(c *exec.Cmd, s os.Signal) { _ = c.Process.Signal(s) }

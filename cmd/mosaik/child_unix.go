@@ -10,21 +10,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killAll has a command run in a process group of its own, which is killed as a whole when the command's context ends.
-func killAll(c *exec.Cmd) {
+// killGroupOnCancel configures c to run in a new process group, and to kill that group when c's context is canceled.
+func killGroupOnCancel(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
 }
 
-// heir prepares a command that gets the signals of this process, and ends with it. At a terminal it shares the process
-// group, so it can read keys. Otherwise it has one of its own, and signals reach all that it has started.
-func heir(c *exec.Cmd) {
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: !atTerminal()}
-	endWithParent(c.SysProcAttr)
+// enableSignalForwarding prepares c for [forwardSignal] and [signalChild]. If this process is in the foreground of a
+// terminal, the child stays in the same process group so that it can read from the terminal. Otherwise the child gets a
+// new process group, so that signals also reach its descendants.
+func enableSignalForwarding(c *exec.Cmd) {
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: !isForeground()}
+	setParentDeathSignal(c.SysProcAttr)
 }
 
-// atTerminal reports whether this process is in the foreground of a terminal.
-func atTerminal() bool {
+// isForeground reports whether this process is in the foreground process group of a terminal.
+func isForeground() bool {
 	tty, err := os.Open("/dev/tty")
 	if err != nil {
 		return false
@@ -34,15 +35,17 @@ func atTerminal() bool {
 	return err == nil && group == unix.Getpgrp()
 }
 
-// passOn gives an heir a signal that this process got. A terminal sends those of its keys, and of its end, to both.
-func passOn(c *exec.Cmd, s os.Signal) {
+// forwardSignal forwards a signal that this process received to the child. If both are in the terminal's foreground
+// process group, the child has already received SIGINT and SIGHUP from the terminal, so only SIGTERM is forwarded.
+func forwardSignal(c *exec.Cmd, s os.Signal) {
 	if c.SysProcAttr.Setpgid || s == syscall.SIGTERM {
-		tell(c, s)
+		signalChild(c, s)
 	}
 }
 
-// tell sends a signal to an heir. One that has ended needs none.
-func tell(c *exec.Cmd, s os.Signal) {
+// signalChild sends s to the child, or to the child's process group if it has a separate group. It ignores errors,
+// because the child may already have exited.
+func signalChild(c *exec.Cmd, s os.Signal) {
 	pid := c.Process.Pid
 	if c.SysProcAttr.Setpgid {
 		_ = syscall.Kill(-pid, s.(syscall.Signal))

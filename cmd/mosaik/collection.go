@@ -22,13 +22,15 @@ func collectionCommand(k *collection.Kind) *cobra.Command {
 	root := &cobra.Command{
 		Use:   k.Name,
 		Short: fmt.Sprintf("Read, write and watch a %s of a running network", k.Name),
-		Long: fmt.Sprintf(`Reads and writes a %s that programs of a running network have opened. Keys and values are JSON.
-Strings and bytes need no quotes; in quotes, bytes are Base64, as get prints them. Several parts of
-an element are separated by tabs. Write -- in front of arguments that begin with a dash.`, k.Name),
+		Long: fmt.Sprintf(`Reads and writes a %s that nodes of a running network have opened.
+
+Keys and values are JSON. Strings and bytes need no quotes; quoted bytes are Base64, which is how
+get prints them. The parts of an element are separated by tabs. Put -- before arguments that start
+with a dash.`, k.Name),
 	}
-	verb := func(use, short string, run func(cmd *cobra.Command, c collection.Config, args []string) error) *cobra.Command {
+	addSubcommand := func(use, short string, run func(cmd *cobra.Command, c collection.Config, args []string) error) *cobra.Command {
 		var flags networkFlags
-		var require requireFlags
+		var access accessFlags
 		var wait time.Duration
 		cmd := &cobra.Command{
 			Use:   use,
@@ -38,31 +40,31 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 				if err != nil {
 					return err
 				}
-				access, err := require.options()
+				accessOpts, err := access.options()
 				if err != nil {
 					return err
 				}
 				return run(cmd, collection.Config{
-					Network: args[0], Name: args[1], Options: opts, Access: access, Wait: wait,
-					In: inputOf(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
+					Network: args[0], Name: args[1], Options: opts, Access: accessOpts, Wait: wait,
+					In: interruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
 				}, args[2:])
 			},
 		}
 		flags.add(cmd)
-		require.add(cmd)
-		cmd.Flags().DurationVar(&wait, "wait", 10*time.Second, "how long to look for the programs that have it")
+		access.add(cmd)
+		cmd.Flags().DurationVar(&wait, "wait", 10*time.Second, "how long to wait for a node that has the collection")
 		root.AddCommand(cmd)
 		return cmd
 	}
-	name, one, all := "NETWORK NAME", "one element, or all", "all elements"
+	name, one, all := "NETWORK NAME", "one element or all elements", "all elements"
 	if k.GetArgs == "" {
 		one, all = "the value", "the value"
 	}
-	verb(joined("get", name, k.GetArgs), "Print "+one, func(cmd *cobra.Command, c collection.Config, args []string) error {
+	addSubcommand(joinNonEmpty("get", name, k.GetArgs), "Print "+one, func(cmd *cobra.Command, c collection.Config, args []string) error {
 		return k.Get(cmd.Context(), c, args)
 	})
 	var ttl time.Duration
-	put := verb(joined("put", name, k.PutArgs), k.PutHelp, func(cmd *cobra.Command, c collection.Config, args []string) error {
+	put := addSubcommand(joinNonEmpty("put", name, k.PutArgs), k.PutHelp, func(cmd *cobra.Command, c collection.Config, args []string) error {
 		return k.Put(cmd.Context(), c, args, ttl)
 	})
 	if k.CanExpire {
@@ -70,34 +72,34 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 		put.Flags().DurationVar(&ttl, "expire", 0, "deprecated: use --ttl")
 	}
 	if k.DeleteArgs != "" {
-		verb(joined("delete", name, k.DeleteArgs), "Remove an element, and print it", func(cmd *cobra.Command, c collection.Config, args []string) error {
+		addSubcommand(joinNonEmpty("delete", name, k.DeleteArgs), "Remove an element and print it", func(cmd *cobra.Command, c collection.Config, args []string) error {
 			return k.Remove(cmd.Context(), c, args)
 		})
 	}
 	if k.Name == "queue" {
-		verb(joined("jobs", name), "Print the entries with their state as jobs", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		addSubcommand(joinNonEmpty("jobs", name), "Print each job with its state", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 			return collection.Jobs(cmd.Context(), c)
 		})
-		verb(joined("retry", name, "KEY"), "Make a job ready that was set aside or has a delay", func(cmd *cobra.Command, c collection.Config, args []string) error {
+		addSubcommand(joinNonEmpty("retry", name, "KEY"), "Make a failed (dead-letter) or delayed job ready", func(cmd *cobra.Command, c collection.Config, args []string) error {
 			return collection.Retry(cmd.Context(), c, args[0])
 		})
 	}
-	verb(joined("watch", name), "Print "+all+", and then each change", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+	addSubcommand(joinNonEmpty("watch", name), "Print "+all+" and then each change", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return k.Watch(cmd.Context(), c)
 	})
 	var jobStates bool
-	export := verb(joined("export", name), "Print "+all+" as lines of JSON", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+	export := addSubcommand(joinNonEmpty("export", name), "Print "+all+" as JSON Lines", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return k.Export(cmd.Context(), c, jobStates)
 	})
 	if k.Name == "queue" {
-		export.Flags().BoolVar(&jobStates, "job-states", false, "include which jobs are delayed, taken or failed, so that an import keeps that")
+		export.Flags().BoolVar(&jobStates, "job-states", false, "include job states (delayed, claimed, failed), so that an import restores them")
 	}
-	verb(joined("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
-		added, known, err := k.Import(cmd.Context(), c)
+	addSubcommand(joinNonEmpty("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		added, existing, err := k.Import(cmd.Context(), c)
 		if err == nil || added > 0 {
 			text := humanize.Count(added, "element") + " added"
-			if known > 0 {
-				text += fmt.Sprintf(", %s %s", humanize.Number(known), k.ImportExisting)
+			if existing > 0 {
+				text += fmt.Sprintf(", %s %s", humanize.Number(existing), k.ImportExisting)
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
 		}
@@ -106,7 +108,8 @@ an element are separated by tabs. Write -- in front of arguments that begin with
 	return root
 }
 
-func joined(parts ...string) (use string) {
+// joinNonEmpty joins the non-empty parts with spaces. At least one part must be non-empty.
+func joinNonEmpty(parts ...string) (use string) {
 	for _, p := range parts {
 		if p != "" {
 			use += " " + p

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 )
 
-// dhtCommand shows what nodes across the internet find of a network.
+// dhtCommand returns "mosaik dht", which lists and checks a network's announcements in the DHT.
 func dhtCommand() *cobra.Command {
 	var identity identityFlags
 	var secret string
@@ -15,30 +15,30 @@ func dhtCommand() *cobra.Command {
 	cfg := inspect.DHTConfig{}
 	cmd := &cobra.Command{
 		Use:   "dht NETWORK",
-		Short: "Show what the DHT holds for a network, and check it",
-		Long: `Shows which nodes of a network are announced in the mainline DHT, where nodes with reach internet
-find each other, and tries to reach each. It also announces this machine there for a test, at a
-place that no network uses, and checks that another search finds it.
+		Short: "List and check the DHT announcements of a network",
+		Long: `Lists the nodes of a network that are announced in the mainline DHT, and dials each of them. Nodes
+with reach internet use the DHT to discover each other. The command also announces this host under
+a test key that no network uses, and checks that a second lookup finds it.
 
-The command asks nodes on the internet, unless --router names others.`,
+The command contacts DHT nodes on the internet unless --router specifies other routers.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cfg.Options, err = identity.options(); err != nil {
 				return err
 			}
 			if secret != "" {
-				cfg.Options = append(cfg.Options, flagged("secret", mosaik.WithSecret(secret)))
+				cfg.Options = append(cfg.Options, flagOption("secret", mosaik.WithSecret(secret)))
 			}
 			if len(routers) > 0 {
-				cfg.Options = append(cfg.Options, flagged("router", mosaik.WithDHTRouters(routers...)))
+				cfg.Options = append(cfg.Options, flagOption("router", mosaik.WithDHTRouters(routers...)))
 			}
 			cfg.Network, cfg.Out = args[0], cmd.OutOrStdout()
 			return inspect.DHT(cmd.Context(), cfg)
 		},
 	}
-	cmd.Flags().StringVar(&secret, "secret", "", "the network's secret, if it has one; other users see it in the process list, unlike $"+mosaik.SecretEnv)
-	cmd.Flags().StringArrayVar(&routers, "router", nil, "`address` of a node of the DHT to begin with, such as 10.0.0.5:6881; may be repeated (default $"+mosaik.DHTRoutersEnv+", or public ones)")
-	mayBeEmpty(cmd, "router")
+	cmd.Flags().StringVar(&secret, "secret", "", secretFlagUsage)
+	cmd.Flags().StringArrayVar(&routers, "router", nil, "`address` of a DHT bootstrap router, such as 10.0.0.5:6881; may be repeated (default $"+mosaik.DHTRoutersEnv+", or public routers)")
+	allowEmpty(cmd, "router")
 	identity.add(cmd)
-	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON, see docs/monitoring.md")
+	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/monitoring.md)")
 	return cmd
 }

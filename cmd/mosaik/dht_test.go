@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// runDHT runs the command with routers on loopback: it sends nothing beyond the machine.
+// runDHT runs "mosaik dht" with the loopback routers of d, so that no packet leaves the host.
 func runDHT(t *testing.T, d *dhttest.DHT, args ...string) (string, error) {
 	t.Helper()
 	args = append([]string{"dht"}, args...)
@@ -32,17 +32,18 @@ func runDHT(t *testing.T, d *dhttest.DHT, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// The command shows who is announced for a network, and who of them belongs to it.
-func TestDHT(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for many seconds")
+// TestDHTListsAnnouncements checks that the command lists the announced nodes and reports which of them belong to the
+// network.
+func TestDHTListsAnnouncements(t *testing.T) {
+	tier.Need(t, tier.CI, "it takes many seconds")
 	t.Parallel()
 	d, err := dhttest.New(12)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(d.Close)
-	open := func(name, called string) *mosaik.Network {
-		opened, err := mosaik.New(t.Context(), name, mosaik.WithName(called), mosaik.WithoutRegistry(), func(c *node.Config) error {
+	open := func(name, nodeName string) *mosaik.Network {
+		opened, err := mosaik.New(t.Context(), name, mosaik.WithName(nodeName), mosaik.WithoutRegistry(), func(c *node.Config) error {
 			c.Sources = []agent.Source{dht.New(dht.Config{Network: id.Of("dht command"), Routers: d.Routers()})}
 			return nil
 		})
@@ -53,31 +54,31 @@ func TestDHT(t *testing.T) {
 		return opened
 	}
 	open("dht command", "member")
-	open("another network", "stranger")            // which announces itself at the same place
-	hole, err := net.Listen("tcp4", "127.0.0.1:0") // connections to it are never accepted
+	open("another network", "stranger")                 // announces itself under the same DHT key
+	blackhole, err := net.Listen("tcp4", "127.0.0.1:0") // never accepts connections
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { hole.Close() })
-	dead := hole.Addr().(*net.TCPAddr).AddrPort()
-	deaf, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(dead))
+	t.Cleanup(func() { blackhole.Close() })
+	dead := blackhole.Addr().(*net.TCPAddr).AddrPort()
+	silentUDP, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(dead))
 	if err != nil {
 		t.Skip("the port is in use:", err)
 	}
-	t.Cleanup(func() { deaf.Close() })
+	t.Cleanup(func() { silentUDP.Close() })
 	d.Announce(dht.Place(id.Of("dht command"), ""), dead)
 
 	line := func(text string) *regexp.Regexp { return regexp.MustCompile(`(?m)^` + text + `$`) }
 	var out string
-	for begin := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		if out, err = runDHT(t, d, "dht command"); err != nil {
 			t.Fatal(err)
 		}
 		if strings.Contains(out, "3 entries, 1 member") {
 			break
 		}
-		if time.Since(begin) > 30*time.Second {
-			t.Fatalf("the entries are not in the DHT:\n%s", out)
+		if time.Since(start) > 30*time.Second {
+			t.Fatalf("timed out waiting for the DHT entries:\n%s", out)
 		}
 	}
 	for _, want := range []string{
@@ -101,7 +102,7 @@ func TestDHT(t *testing.T) {
 		err = json.Unmarshal([]byte(out), &view)
 	}
 	if err != nil || view.Answered == 0 || len(view.SeenAs) != 1 || view.Entries == nil || len(view.Entries) > 0 {
-		t.Errorf("with a secret that no node has: %v\n%s", err, out)
+		t.Errorf("with a different secret: %v\n%s", err, out)
 	}
 
 	d.Close()

@@ -13,14 +13,14 @@ func doctorCommand() *cobra.Command {
 	cfg := doctor.Config{}
 	cmd := &cobra.Command{
 		Use:   "doctor [NETWORK]",
-		Short: "Find what keeps nodes apart, and what to do about it",
-		Long: `Checks this machine: file descriptors, UDP buffers, clock, registry directory, interfaces, packet
-size and port. With a network it also looks for its nodes, as a program with the same flags and
-environment would: names in DNS, firewalls, the secret, clocks of others, and whether all nodes
-reach each other. It dials the nodes that are announced on the LAN or in the DHT, and names the
-addresses that do not respond.
+		Short: "Diagnose host and connectivity problems, and suggest fixes",
+		Long: `Checks this host's file descriptor limit, UDP buffers, clock, registry directory, interfaces, MTU
+and port. With NETWORK, it also looks for that network's nodes as a program with the same flags and
+environment would. It then checks DNS names, firewalls, the secret, clock skew, and whether all
+nodes reach each other. It dials the nodes that are announced on the LAN or in the DHT, and lists
+the addresses that do not respond.
 
-It changes nothing. The exit code is 1 if there is a problem.`,
+The command changes nothing. The exit code is 1 if it finds a problem.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := network.options()
 			if err != nil {
@@ -35,6 +35,6 @@ It changes nothing. The exit code is 1 if there is a problem.`,
 	}
 	network.add(cmd)
 	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print a list of JSON objects: state, check, found, remedy")
-	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to look for the first node")
+	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to wait for the first node")
 	return cmd
 }

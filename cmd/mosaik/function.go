@@ -19,10 +19,10 @@ func callCommand() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "call NETWORK FUNCTION [JSON]",
-		Short: "Call a function that a node of the network serves, and print its answer",
-		Long: `Calls a function by name. The argument is JSON, as is the answer; strings and
-bytes need no quotes, and strings are printed without. Without an argument the function gets null,
-or an empty string.`,
+		Short: "Call a function and print its response",
+		Long: `Calls a function by name. The argument and the response are JSON. Strings and bytes need no quotes,
+and a string response is printed without quotes. If the argument is omitted, the function receives
+null or an empty string.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := flags.options()
 			if err != nil {
@@ -37,15 +37,15 @@ or an empty string.`,
 			if len(args) > 2 {
 				request = args[2]
 			}
-			for answer, err := range functions.CallJSON(cmd.Context(), net, args[1], request, functions.Timeout(timeout)) {
+			for response, err := range functions.CallJSON(cmd.Context(), net, args[1], request, functions.Timeout(timeout)) {
 				if err != nil {
 					return err
 				}
 				var text string
-				if strings.HasPrefix(answer, `"`) && json.Unmarshal([]byte(answer), &text) == nil {
-					answer = strings.TrimSuffix(text, "\n")
+				if strings.HasPrefix(response, `"`) && json.Unmarshal([]byte(response), &text) == nil {
+					response = strings.TrimSuffix(text, "\n")
 				}
-				if _, err := fmt.Fprintln(cmd.OutOrStdout(), answer); err != nil {
+				if _, err := fmt.Fprintln(cmd.OutOrStdout(), response); err != nil {
 					return err
 				}
 			}
@@ -53,19 +53,19 @@ or an empty string.`,
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for a handler and its answer")
+	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for a handler and its response")
 	return cmd
 }
 
 func serveCommand() *cobra.Command {
 	var flags networkFlags
-	var atOnce int
+	var concurrency int
 	cmd := &cobra.Command{
 		Use:   "serve NETWORK FUNCTION COMMAND...",
 		Short: "Serve a function by running a command for each call",
-		Long: `Serves a function that takes a text and answers with a text: each call runs the command, which reads
-the request from standard input and writes the answer to standard output. If it fails, the caller
-gets what it has written to standard error. Put -- before a command with flags:
+		Long: `Serves a function from string to string. Each call runs COMMAND, which reads the request from
+standard input and writes the response to standard output. If COMMAND fails, the caller receives its
+standard error. Put -- before a command that has flags:
 
   mosaik serve my-network upper -- tr a-z A-Z
   mosaik call my-network upper hello`,
@@ -84,7 +84,7 @@ gets what it has written to standard error. Put -- before a command with flags:
 			defer net.Close()
 			_, err = functions.Serve(net, args[1], func(ctx context.Context, request string) (string, error) {
 				return runChild(ctx, args[2:], request)
-			}, functions.Concurrency(atOnce))
+			}, functions.Concurrency(concurrency))
 			if err != nil {
 				return err
 			}
@@ -94,6 +94,6 @@ gets what it has written to standard error. Put -- before a command with flags:
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().IntVar(&atOnce, "at-once", 4, "calls, and so processes, that run at once")
+	cmd.Flags().IntVar(&concurrency, "at-once", 4, "maximum number of concurrent calls; each call runs one process")
 	return cmd
 }

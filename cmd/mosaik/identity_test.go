@@ -26,53 +26,53 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// ticketOffice is a directory with a signing key and an empty revocation file.
-type ticketOffice struct {
+// ticketFixture is a directory with a signing key and an empty revocation file.
+type ticketFixture struct {
 	t   *testing.T
 	dir string
 }
 
-func newTicketOffice(t *testing.T) ticketOffice {
-	o := ticketOffice{t, t.TempDir()}
-	o.run("ticket", "keygen", o.path("ops.key"))
-	o.write("revoked.txt", "")
-	return o
+func newTicketFixture(t *testing.T) ticketFixture {
+	f := ticketFixture{t, t.TempDir()}
+	f.run("ticket", "keygen", f.path("ops.key"))
+	f.write("revoked.txt", "")
+	return f
 }
 
-func (o ticketOffice) path(name string) string { return filepath.Join(o.dir, name) }
+func (f ticketFixture) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (o ticketOffice) check(err error) {
-	o.t.Helper()
+func (f ticketFixture) check(err error) {
+	f.t.Helper()
 	if err != nil {
-		o.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
-func (o ticketOffice) write(name, text string) {
-	o.t.Helper()
-	o.check(os.WriteFile(o.path(name), []byte(text), 0o600))
+func (f ticketFixture) write(name, text string) {
+	f.t.Helper()
+	f.check(os.WriteFile(f.path(name), []byte(text), 0o600))
 }
 
-func (o ticketOffice) run(args ...string) string {
-	o.t.Helper()
-	out, err := run(o.t, args...)
+func (f ticketFixture) run(args ...string) string {
+	f.t.Helper()
+	out, err := run(f.t, args...)
 	if err != nil {
-		o.t.Fatalf("%s: %v\n%s", args, err, out)
+		f.t.Fatalf("%s: %v\n%s", args, err, out)
 	}
 	return strings.TrimSpace(out)
 }
 
-func (o ticketOffice) issue(peer string) string {
-	o.t.Helper()
-	return o.run("ticket", "issue", o.path("ops.key"), peer, "--audience", "orders")
+func (f ticketFixture) issue(peer string) string {
+	f.t.Helper()
+	return f.run("ticket", "issue", f.path("ops.key"), peer, "--audience", "orders")
 }
 
 // identity creates an identity with a ticket, and returns its id and the flags that present both.
-func (o ticketOffice) identity(name string) (peer string, flags []string) {
-	o.t.Helper()
-	peer = o.run("ticket", "id", o.path(name+".key"))
-	o.write(name+".jwt", o.issue(peer))
-	return peer, []string{"--identity", o.path(name + ".key"), "--ticket", o.path(name + ".jwt")}
+func (f ticketFixture) identity(name string) (peer string, flags []string) {
+	f.t.Helper()
+	peer = f.run("ticket", "id", f.path(name+".key"))
+	f.write(name+".jwt", f.issue(peer))
+	return peer, []string{"--identity", f.path(name + ".key"), "--ticket", f.path(name + ".jwt")}
 }
 
 // networkCommands returns the commands that join a network.
@@ -86,15 +86,15 @@ func networkCommands(cmd *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
-// Every command that joins a network reads an identity and a ticket. Here the ticket belongs to another node, so each
-// command fails before it opens its node.
-func TestEveryNetworkCommandTakesTicket(t *testing.T) {
+// TestEveryNetworkCommandReadsTicket checks that every command that joins a network supports --identity and --ticket.
+// The ticket belongs to another node, so each command fails before it opens its node.
+func TestEveryNetworkCommandReadsTicket(t *testing.T) {
 	t.Parallel()
-	o := newTicketOffice(t)
-	o.identity("own")
-	o.identity("other")
+	f := newTicketFixture(t)
+	f.identity("own")
+	f.identity("other")
 	router, err := net.ListenPacket("udp", "127.0.0.1:0")
-	o.check(err)
+	f.check(err)
 	defer router.Close()
 	commands := networkCommands(rootCommand())
 	if len(commands) < 40 {
@@ -105,11 +105,11 @@ func TestEveryNetworkCommandTakesTicket(t *testing.T) {
 		for range strings.Fields(cmd.Use)[1:] {
 			args = append(args, os.Args[0]) // valid as a name and as a program
 		}
-		args = append(args, "--identity", o.path("own.key"), "--ticket", o.path("other.jwt"))
+		args = append(args, "--identity", f.path("own.key"), "--ticket", f.path("other.jwt"))
 		want := "bound to another peer"
 		switch cmd.Name() {
-		case "node": // it waits for a valid ticket
-			args, want = append(args, "--data", o.dir), "--identity and --data exclude each other"
+		case "node": // it would wait for a valid ticket
+			args, want = append(args, "--data", f.dir), "--identity and --data are mutually exclusive"
 		case "dht":
 			args = append(args, "--router", router.LocalAddr().String())
 		case "web":
@@ -123,22 +123,22 @@ func TestEveryNetworkCommandTakesTicket(t *testing.T) {
 
 func TestTicketFlagErrors(t *testing.T) {
 	t.Parallel()
-	o := newTicketOffice(t)
+	f := newTicketFixture(t)
 	for args, want := range map[string]string{
-		"status net --ticket DIR/own.jwt":                                 "--ticket needs --identity",
+		"status net --ticket DIR/own.jwt":                                 "--ticket requires --identity",
 		"status net --ticket DIR/own.jwt --identity DIR/typo.key":         "--identity: ",
 		"map get net m --require-ticket audience=orders":                  "keys=FILE is missing",
 		"map get net m --require-ticket keys=DIR/ops.key.pub,aud=orders":  `unknown setting "aud"`,
 		"map get net m --require-ticket keys=DIR/ops.key.pub,audience=":   "audience has no value",
-		"node net --require-ticket keys=DIR/ops.key.pub":                  "none is given",
-		"web net --require-ticket keys=DIR/ops.key.pub":                   "need each other",
+		"node net --require-ticket keys=DIR/ops.key.pub":                  "no collection is specified",
+		"web net --require-ticket keys=DIR/ops.key.pub":                   "requires --collection",
 		"web net --require-ticket keys=DIR/ops.key.pub --collection jobs": "is not KIND/NAME",
-		"ticket revoke DIR/revoked.txt laptop":                            "is not the id of a node",
-		"ticket revoke DIR/typo.txt 0123456789":                           "want the file that the validators read",
+		"ticket revoke DIR/revoked.txt laptop":                            "is not a node id",
+		"ticket revoke DIR/typo.txt 0123456789":                           "specify the file that the validators read",
 	} {
 		fields := strings.Fields(args)
 		for i := range fields {
-			fields[i] = strings.ReplaceAll(fields[i], "DIR", o.dir)
+			fields[i] = strings.ReplaceAll(fields[i], "DIR", f.dir)
 		}
 		if _, err := run(t, fields...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", args, err, want)
@@ -146,13 +146,14 @@ func TestTicketFlagErrors(t *testing.T) {
 	}
 }
 
-// The settings of --require-ticket give the signature that a program gets from the corresponding options.
-func TestParseValidator(t *testing.T) {
+// TestParseValidatorMatchesOptions checks that the settings of --require-ticket produce the same validator signature as
+// the corresponding jwt options.
+func TestParseValidatorMatchesOptions(t *testing.T) {
 	t.Parallel()
-	o := newTicketOffice(t)
-	file := o.path("ops.key.pub")
+	f := newTicketFixture(t)
+	file := f.path("ops.key.pub")
 	key, err := readSigningKey(file)
-	o.check(err)
+	f.check(err)
 	for settings, opts := range map[string][]jwt.Option{
 		"keys=FILE,audience=orders":                           {jwt.KeyFile(file), jwt.Audience("orders")},
 		"\ufeffkeys='FILE', audience = \"orders\",\r\n":       {jwt.KeyFile(file), jwt.Audience("orders")},
@@ -162,62 +163,63 @@ func TestParseValidator(t *testing.T) {
 		"keys=FILE,subject=shop,bind-by=aud,bind-by=node": {jwt.KeyFile(file), jwt.Subject("shop"), jwt.BindByAudience(), jwt.BindByClaim("node")},
 	} {
 		want, err := jwt.NewValidator(opts...)
-		o.check(err)
+		f.check(err)
 		if got, err := parseValidator(strings.ReplaceAll(settings, "FILE", file)); err != nil || got.Signature() != want.Signature() {
-			t.Errorf("%q gives another validator: %v", settings, err)
+			t.Errorf("%q: wrong signature or error %v", settings, err)
 		}
 	}
 }
 
-// Commands with a ticket use collections, functions and streams that require one, until their node is revoked.
+// TestCommandsWithTicket checks that commands with a ticket can use collections, functions and streams that require a
+// ticket, until their node is revoked.
 func TestCommandsWithTicket(t *testing.T) {
 	tier.Need(t, tier.CI, "it opens a node for each command")
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	o, network := newTicketOffice(t), testnet.Loopback(t, 1)
+	f, network := newTicketFixture(t), testnet.Loopback(t, 1)
 	service := network.Node(0)
-	ticket, err := jwt.ParseTicket([]byte(o.issue(service.ID().String())))
-	o.check(err)
-	o.check(service.Discovery().AddTicket(ticket))
-	valid, err := jwt.NewValidator(jwt.KeyFile(o.path("ops.key.pub")), jwt.Audience("orders"), jwt.RevokedFile(o.path("revoked.txt")))
-	o.check(err)
+	ticket, err := jwt.ParseTicket([]byte(f.issue(service.ID().String())))
+	f.check(err)
+	f.check(service.Discovery().AddTicket(ticket))
+	valid, err := jwt.NewValidator(jwt.KeyFile(f.path("ops.key.pub")), jwt.Audience("orders"), jwt.RevokedFile(f.path("revoked.txt")))
+	f.check(err)
 	guarded := []collections.Option{collections.RequireTicket(valid), collections.WithGroup(groups.FoundAlone())}
 	queue, err := collections.NewPriorityQueue[int, string, string](service, "jobs", guarded...)
-	o.check(err)
-	first, err := jwt.NewValidator(jwt.KeyFile(o.path("ops.key.pub")))
-	o.check(err)
+	f.check(err)
+	first, err := jwt.NewValidator(jwt.KeyFile(f.path("ops.key.pub")))
+	f.check(err)
 	lock, err := collections.NewLock(service, "nightly", append(guarded, collections.CreatedWith(collections.RequireTicket(first)))...)
-	o.check(err)
+	f.check(err)
 	_, err = functions.Serve(service, "echo", func(_ context.Context, s string) (string, error) { return s, nil }, functions.RequireCallerTicket(valid))
-	o.check(err)
+	f.check(err)
 	prices, err := streams.Consume[string](service, streams.Named("prices"), streams.RequireTicket(valid))
-	o.check(err)
-	o.check(queue.When().Online(ctx))
-	o.check(lock.When().Online(ctx))
+	f.check(err)
+	f.check(queue.When().Online(ctx))
+	f.check(lock.When().Online(ctx))
 
-	peer, present := o.identity("cli")
-	present = append(present, "--peer", service.Addr().String())
-	require := []string{"--require-ticket", fmt.Sprintf("keys=%s,audience=orders", o.path("ops.key.pub"))}
+	peer, clientFlags := f.identity("cli")
+	clientFlags = append(clientFlags, "--peer", service.Addr().String())
+	requireArgs := []string{"--require-ticket", fmt.Sprintf("keys=%s,audience=orders", f.path("ops.key.pub"))}
 	command := func(line string, more ...string) []string {
-		args := slices.Concat(strings.Fields(line), present, more)
+		args := slices.Concat(strings.Fields(line), clientFlags, more)
 		args[slices.Index(args, "NET")] = network.Name()
 		return args
 	}
-	o.run(command("queue put NET jobs 1 payout 12", require...)...)
-	mustContain(t, o.run(command("queue jobs NET jobs", require...)...), "payout")
-	o.run(append(command("lock NET nightly --join --wait 30s", require...), "--created-with-ticket", "keys="+o.path("ops.key.pub"), "--", os.Args[0], "-test.list=^$")...)
-	mustContain(t, o.run(command("call NET echo hello")...), "hello")
-	mustContain(t, o.run(command("peers NET")...), service.ID().Short())
+	f.run(command("queue put NET jobs 1 payout 12", requireArgs...)...)
+	mustContain(t, f.run(command("queue jobs NET jobs", requireArgs...)...), "payout")
+	f.run(append(command("lock NET nightly --join --wait 30s", requireArgs...), "--created-with-ticket", "keys="+f.path("ops.key.pub"), "--", os.Args[0], "-test.list=^$")...)
+	mustContain(t, f.run(command("call NET echo hello")...), "hello")
+	mustContain(t, f.run(command("peers NET")...), service.ID().Short())
 	publish := rootCommand()
 	publish.SetArgs(command("stream pub NET prices --wait 30s"))
 	publish.SetIn(strings.NewReader("ETH 1\n"))
-	o.check(publish.ExecuteContext(ctx))
+	f.check(publish.ExecuteContext(ctx))
 	_, err = prices.Recv(ctx)
-	o.check(err)
+	f.check(err)
 
-	_, own := o.identity("web")
-	page := serveNetwork(t, slices.Concat([]string{network.Name(), "--peer", service.Addr().String(), "--collection", "queue/jobs"}, own, require)...)
+	_, identity := f.identity("web")
+	page := startWeb(t, slices.Concat([]string{network.Name(), "--peer", service.Addr().String(), "--collection", "queue/jobs"}, identity, requireArgs)...)
 	network.WaitUntil("mosaik web reads the queue", func() error {
 		response, err := http.Get(strings.TrimSuffix(page, "/") + "/api/queues/jobs/payout")
 		if err != nil {
@@ -230,9 +232,9 @@ func TestCommandsWithTicket(t *testing.T) {
 		return nil
 	})
 
-	keeper, own := o.identity("keeper")
+	daemonID, identity := f.identity("keeper")
 	daemon := rootCommand()
-	daemon.SetArgs(slices.Concat([]string{"node", network.Name(), "--peer", service.Addr().String(), "--queue", "jobs"}, own, require))
+	daemon.SetArgs(slices.Concat([]string{"node", network.Name(), "--peer", service.Addr().String(), "--queue", "jobs"}, identity, requireArgs))
 	daemon.SetOut(io.Discard)
 	daemon.SetErr(io.Discard)
 	var running sync.WaitGroup
@@ -243,8 +245,8 @@ func TestCommandsWithTicket(t *testing.T) {
 			t.Errorf("mosaik node: %v", err)
 		}
 	})
-	network.WaitFor("mosaik node keeps the queue", func() bool {
-		return slices.ContainsFunc(queue.Status().Group.Members, func(m groups.Member) bool { return m.Peer.String() == keeper })
+	network.WaitFor("mosaik node replicates the queue", func() bool {
+		return slices.ContainsFunc(queue.Status().Group.Members, func(m groups.Member) bool { return m.Peer.String() == daemonID })
 	})
 
 	failsWith := func(reason string, args []string) error {
@@ -253,8 +255,10 @@ func TestCommandsWithTicket(t *testing.T) {
 		}
 		return nil
 	}
-	network.WaitUntil("the missing flag is named", func() error { return failsWith("--require-ticket", command("queue jobs NET jobs --wait 500ms")) })
-	o.run("ticket", "revoke", o.path("revoked.txt"), peer)
-	o.check(failsWith("is revoked", []string{"ticket", "verify", o.path("cli.jwt"), "--keys", o.path("ops.key.pub"), "--revoked", o.path("revoked.txt")}))
-	network.WaitUntil("the node is rejected", func() error { return failsWith("is revoked", command("queue jobs NET jobs --wait 500ms", require...)) })
+	network.WaitUntil("the error names the missing flag", func() error { return failsWith("--require-ticket", command("queue jobs NET jobs --wait 500ms")) })
+	f.run("ticket", "revoke", f.path("revoked.txt"), peer)
+	f.check(failsWith("is revoked", []string{"ticket", "verify", f.path("cli.jwt"), "--keys", f.path("ops.key.pub"), "--revoked", f.path("revoked.txt")}))
+	network.WaitUntil("the node is rejected", func() error {
+		return failsWith("is revoked", command("queue jobs NET jobs --wait 500ms", requireArgs...))
+	})
 }

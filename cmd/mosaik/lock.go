@@ -20,23 +20,25 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// Exit codes of "mosaik lock" where the command has none. From 124 on they are those of timeout(1), which scripts know.
+// Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match
+// timeout(1).
 const (
-	codeLost       = 123
-	codeTaken      = 124
-	codeFailed     = 125
-	codeNotStarted = 126
-	codeNotFound   = 127
-	codeSignal     = 128 // and the number of the signal
+	exitLockLost    = 123
+	exitLockTimeout = 124
+	exitLockFailed  = 125
+	exitCannotStart = 126
+	exitNotFound    = 127
+	exitSignalBase  = 128 // plus the signal number
 )
 
-// lockGrace is how long a command may take to end after its lock was lost.
-const lockGrace = 5 * time.Second
+// lockGracePeriod is the delay between SIGTERM and SIGKILL after the lock is lost. It is also the timeout for releasing
+// the lock.
+const lockGracePeriod = 5 * time.Second
 
-// lockFlags are what "mosaik lock" can be told.
+// lockFlags holds the flags of "mosaik lock".
 type lockFlags struct {
 	network     networkFlags
-	require     requireFlags
+	require     accessFlags
 	wait, lease time.Duration
 	try, join   bool
 }
@@ -46,85 +48,87 @@ func lockCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock NETWORK NAME COMMAND...",
 		Short: "Run a command while holding a lock",
-		Long: `Takes a lock, runs the command, and frees the lock when the command has ended. Others get the lock
-in the order in which they have asked for it. Put -- before a command with flags:
+		Long: `Acquires a lock, runs COMMAND, and releases the lock when COMMAND exits. Waiters acquire the lock in
+the order of their requests. Put -- before a command that has flags:
 
   mosaik lock my-network nightly --wait 10m -- backup.sh --all
 
-$MOSAIK_LOCK_TOKEN is higher for each holder than for those before, so a resource can refuse what
-comes from one that has lost the lock. SIGINT, SIGTERM and SIGHUP are passed on to the command. If
-the lock is lost, the command gets SIGTERM, and SIGKILL 5 s later.
+COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
+resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
+COMMAND. If the lock is lost, COMMAND receives SIGTERM, and SIGKILL 5 s later.
 
-The exit code is that of the command, or 128 and the number of the signal that ended it, or
+mosaik exits with the exit code of COMMAND, with 128 plus the number of the signal that terminated
+COMMAND, or with one of these codes:
 
-  123  the lock was lost while the command ran
-  124  the lock was not free within --wait, or not at once with --try
-  125  the lock could not be taken for another reason
-  126  the command could not be started
-  127  the command was not found
-    1  wrong flags or arguments; nothing was run`,
+  123  the lock was lost while COMMAND was running
+  124  the lock was not acquired within --wait, or not immediately with --try
+  125  the lock could not be acquired for another reason
+  126  COMMAND could not be started
+  127  COMMAND was not found
+    1  invalid flags or arguments; COMMAND was not run`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return lockAndRun(cmd, &flags, args[0], args[1], args[2:])
 		},
 	}
 	flags.network.add(cmd)
 	flags.require.add(cmd)
-	cmd.Flags().DurationVar(&flags.wait, "wait", 0, "how long to wait for the lock; 0, the default, means for ever")
-	cmd.Flags().BoolVar(&flags.try, "try", false, "do not wait while another one holds the lock")
-	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays taken when this process or its host has crashed")
-	cmd.Flags().BoolVar(&flags.join, "join", false, "only take a lock that programs of the network have opened; without it, this command may be the first")
+	cmd.Flags().DurationVar(&flags.wait, "wait", 0, "how long to wait for the lock; by default there is no timeout")
+	cmd.Flags().BoolVar(&flags.try, "try", false, "exit immediately if the lock is held")
+	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays held after this process or its host crashes")
+	cmd.Flags().BoolVar(&flags.join, "join", false, "use only a lock that another node has opened; by default the command creates the lock if needed")
 	return cmd
 }
 
 func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, command []string) error {
 	if _, err := exec.LookPath(command[0]); err != nil {
-		return notStarted(err)
+		return startError(err)
 	}
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	defer signal.Stop(signals)
 
-	ctx := context.WithoutCancel(cmd.Context()) // the signals that end it are for the command
+	ctx := context.WithoutCancel(cmd.Context()) // signals are forwarded to the child instead
 	opts, err := flags.network.options()
 	if err != nil {
 		return err
 	}
-	own, err := flags.require.options()
+	lockOpts, err := flags.require.options()
 	if err != nil {
 		return err
 	}
 	net, err := mosaik.New(ctx, network, opts...)
 	if err != nil {
-		return &exitError{codeFailed, err}
+		return &exitError{exitLockFailed, err}
 	}
 	defer net.Close()
-	own = append(own, collections.LeaseTime(flags.lease))
+	lockOpts = append(lockOpts, collections.LeaseTime(flags.lease))
 	if flags.join {
-		own = append(own, collections.Observer())
+		lockOpts = append(lockOpts, collections.Observer())
 	}
-	lock, err := collections.NewLock(net, name, own...)
+	lock, err := collections.NewLock(net, name, lockOpts...)
 	if err != nil {
-		return &exitError{codeFailed, err}
+		return &exitError{exitLockFailed, err}
 	}
 	defer lock.Close()
 
-	waiting, stop := context.WithCancel(ctx)
+	waitCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	var lease *collections.Lease
-	taken := make(chan struct{})
+	acquired := make(chan struct{})
 	go func() {
-		defer close(taken)
-		lease, err = takeLock(waiting, cmd, lock, flags)
+		defer close(acquired)
+		lease, err = acquireLock(waitCtx, cmd, lock, flags)
 	}()
 	select {
-	case <-taken:
+	case <-acquired:
 	case s := <-signals:
 		stop()
-		<-taken
-		return &exitError{codeOf(s), errors.New("interrupted")} // a lease that was got all the same ends with the lock
+		<-acquired
+		// lock.Close releases a lease that raced with the signal
+		return &exitError{signalExitCode(s), errors.New("interrupted")}
 	}
 	if err != nil {
 		return err
@@ -133,22 +137,23 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	child.Env = append(os.Environ(), "MOSAIK_LOCK_TOKEN="+strconv.FormatUint(lease.Token(), 10))
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 	result := runLocked(cmd, child, lease, signals)
-	ending, cancel := context.WithTimeout(ctx, lockGrace)
+	releaseCtx, cancel := context.WithTimeout(ctx, lockGracePeriod)
 	defer cancel()
-	if err := lease.Release(ending); err != nil && !errors.Is(err, collections.ErrLost) {
-		cmd.PrintErrf("mosaik: the lock is free in %v at the latest: %v\n", flags.lease, err)
+	if err := lease.Release(releaseCtx); err != nil && !errors.Is(err, collections.ErrLost) {
+		cmd.PrintErrf("mosaik: failed to release the lock, which expires within %v: %v\n", flags.lease, err)
 	}
 	return result
 }
 
-// takeLock waits for the lock as the flags say.
-func takeLock(ctx context.Context, cmd *cobra.Command, lock *collections.Lock, flags *lockFlags) (*collections.Lease, error) {
+// acquireLock acquires the lock, honoring --wait and --try. Without --try it keeps retrying while the lock's group is
+// offline. Errors are of type *exitError.
+func acquireLock(ctx context.Context, cmd *cobra.Command, lock *collections.Lock, flags *lockFlags) (*collections.Lease, error) {
 	if flags.wait > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, flags.wait)
 		defer cancel()
 	}
-	for said := false; ; said = true {
+	for reported := false; ; reported = true {
 		var lease *collections.Lease
 		var err error
 		if flags.try {
@@ -160,71 +165,73 @@ func takeLock(ctx context.Context, cmd *cobra.Command, lock *collections.Lock, f
 		case lease != nil:
 			return lease, nil
 		case err == nil || errors.Is(err, context.DeadlineExceeded):
-			why := lock.Status().Reason
+			reason := lock.Status().Reason
 			if holder, held := lock.Holder(); held {
-				why = "held by " + holder
+				reason = "held by " + holder
 			}
-			return nil, &exitError{codeTaken, fmt.Errorf("the lock was not free: %s", why)}
+			return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock was not free: %s", reason)}
 		case flags.try || !errors.Is(err, groups.ErrOffline):
-			return nil, &exitError{codeFailed, err}
-		case !said:
+			return nil, &exitError{exitLockFailed, err}
+		case !reported:
 			cmd.PrintErrf("mosaik: waiting: %v\n", err)
 		}
 	}
 }
 
-// runLocked runs the command until it ends, or is ended because the lease was lost.
+// runLocked runs child until it exits and forwards signals to it. If the lease is lost, runLocked sends SIGTERM to the
+// child, and SIGKILL after lockGracePeriod.
 func runLocked(cmd *cobra.Command, child *exec.Cmd, lease *collections.Lease, signals <-chan os.Signal) error {
-	runtime.LockOSThread() // the command ends with the thread
+	runtime.LockOSThread() // the parent-death signal is tied to the thread that starts the child
 	defer runtime.UnlockOSThread()
-	heir(child)
+	enableSignalForwarding(child)
 	if err := child.Start(); err != nil {
-		return notStarted(err)
+		return startError(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- child.Wait() }()
+	done := make(chan error, 1)
+	go func() { done <- child.Wait() }()
 	lost, kill := lease.Done(), (<-chan time.Time)(nil)
 	for {
 		select {
 		case s := <-signals:
-			passOn(child, s)
+			forwardSignal(child, s)
 		case <-lost:
-			cmd.PrintErrf("mosaik: the lock is lost: the command is told to end, and killed after %v\n", lockGrace)
-			tell(child, syscall.SIGTERM)
-			lost, kill = nil, time.After(lockGrace)
+			cmd.PrintErrf("mosaik: lock lost; sending SIGTERM to the command, and SIGKILL after %v\n", lockGracePeriod)
+			signalChild(child, syscall.SIGTERM)
+			lost, kill = nil, time.After(lockGracePeriod)
 		case <-kill:
-			tell(child, syscall.SIGKILL)
-		case err := <-ended:
+			signalChild(child, syscall.SIGKILL)
+		case err := <-done:
 			select {
 			case <-lease.Done():
-				return &exitError{codeLost, errors.New("the lock was lost before the command had ended")}
+				return &exitError{exitLockLost, errors.New("the lock was lost before the command exited")}
 			default:
-				return endOf(err)
+				return childExitError(err)
 			}
 		}
 	}
 }
 
-// endOf returns how a command has ended as the exit code of this one.
-func endOf(err error) error {
+// childExitError converts the result of Cmd.Wait into an error that makes mosaik exit with the child's exit code.
+func childExitError(err error) error {
 	e, ok := errors.AsType[*exec.ExitError](err)
 	if !ok {
 		return err
 	}
 	if s, ok := e.Sys().(syscall.WaitStatus); ok && s.Signaled() {
-		return &exitError{code: codeOf(s.Signal())}
+		return &exitError{code: signalExitCode(s.Signal())}
 	}
 	return &exitError{code: e.ExitCode()}
 }
 
-func codeOf(s os.Signal) int {
+func signalExitCode(s os.Signal) int {
 	n, _ := s.(syscall.Signal)
-	return codeSignal + int(n)
+	return exitSignalBase + int(n)
 }
 
-func notStarted(err error) error {
+// startError maps a failure to start the child to exit code 126 or 127.
+func startError(err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-		return &exitError{codeNotFound, err}
+		return &exitError{exitNotFound, err}
 	}
-	return &exitError{codeNotStarted, err}
+	return &exitError{exitCannotStart, err}
 }

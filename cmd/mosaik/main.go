@@ -1,20 +1,54 @@
-// Command mosaik shows what the library does and, as it grows, lets an operator look into a network.
+// Command mosaik runs, inspects and operates mosaik networks.
 //
-//	mosaik demo           five processes form a group, lose their leader to kill -9, and lose no command
-//	mosaik node           a node that others find, and that keeps collections for them
-//	mosaik doctor         what keeps nodes apart, and what to do about it
-//	mosaik status         who is in a running network; peers, groups and streams show more of each
-//	mosaik dht            what nodes across the internet find of a network
-//	mosaik stream pub     publish lines of standard input to a stream
-//	mosaik stream sub     print what a stream brings
-//	mosaik store list     what the store of a stopped node holds
-//	mosaik store recover  have that node continue without voters that are lost for good
-//	mosaik lock           run a command while holding a lock
-//	mosaik ticket         make keys, and issue, explain and revoke tickets
-//	mosaik tdx            explain and check proofs of Intel TDX
-//	mosaik version        the version of the command
-//	mosaik web            a page that shows a network, and an HTTP interface to it
+// Run nodes:
+//
+//	node      run a long-lived node that replicates collections
+//	web       serve the web page and the HTTP API
+//	demo      demonstrate leader election and failover on one host
+//
+// Inspect a running network:
+//
+//	status    show nodes, groups and streams
+//	peers     show the nodes
+//	groups    show the groups and their members
+//	streams   show the streams
+//	doctor    diagnose host and connectivity problems
+//	dht       list and check DHT announcements
+//
+// Use a network from a shell:
+//
+//	map       read, write and watch a map
+//	set       read, write and watch a set
+//	vec       read, write and watch a list
+//	cell      read, write and watch a cell
+//	queue     read, write and watch a priority queue and its jobs
+//	lock      run a command while holding a lock
+//	call      call a function
+//	serve     serve a function by running a command
+//	stream    publish to a stream, or print its items
+//
+// Back up and repair:
+//
+//	backup    back up the groups of running nodes
+//	merge     merge two conflicting histories of a group
+//	store     list, back up, restore, recover or delete the groups of a stopped node
+//	group     deprecated name of store
+//
+// Control access:
+//
+//	ticket    generate keys, and issue, inspect, verify and revoke tickets
+//	tdx       build images and check quotes for Intel TDX attestation (experimental)
+//
+// Other commands:
+//
+//	version     print the version
+//	completion  print a shell completion script
+//
+// Run "mosaik COMMAND --help" for details. The file docs/reference.md lists all commands, flags, exit codes and
+// environment variables.
 package main
+
+//go:generate go test -run ^TestReferenceIsCurrent$ . -update
 
 import (
 	"context"
@@ -30,10 +64,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
 
+// Exit codes of all commands. They follow the shell convention of 128 plus the signal number.
+const (
+	exitInterrupted = exitSignalBase + int(syscall.SIGINT)
+	exitBrokenPipe  = exitSignalBase + int(syscall.SIGPIPE)
+)
+
 func main() {
 	p2p.DiscardLibraryLogs()
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
 		signals = append(signals, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
@@ -44,26 +84,26 @@ func main() {
 	switch {
 	case ok:
 		if exit.err != nil {
-			complain(exit.err)
+			printError(exit.err)
 		}
 		os.Exit(exit.code)
 	case isClosedPipe(err):
-		os.Exit(codeSignal + int(syscall.SIGPIPE)) // without a word, as other programs
+		os.Exit(exitBrokenPipe) // silently, like a process killed by SIGPIPE
 	case interrupted:
 		fmt.Fprintln(os.Stderr, "mosaik: interrupted")
-		os.Exit(130) // as shells have it for Ctrl-C
+		os.Exit(exitInterrupted)
 	case err != nil:
-		complain(err)
+		printError(err)
 		os.Exit(1)
 	}
 }
 
-// complain prints an error. Those of package mosaik begin with its name and what was called.
-func complain(err error) {
+// printError prints err to standard error. It strips the prefixes that package mosaik adds, to avoid repeating them.
+func printError(err error) {
 	fmt.Fprintln(os.Stderr, "mosaik:", strings.TrimPrefix(strings.TrimPrefix(err.Error(), "mosaik: "), "open: "))
 }
 
-// exitError ends the program with a code of its own. Without err it prints nothing.
+// exitError makes the program exit with a specific code. If err is nil, nothing is printed.
 type exitError struct {
 	code int
 	err  error
@@ -79,7 +119,7 @@ func (e *exitError) Error() string {
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use: "mosaik",
-		Long: `Looks into networks of mosaik nodes and into their stores. To see what mosaik does:
+		Long: `Runs, inspects and operates mosaik networks, and the stores of stopped nodes. For a demonstration:
 
   mosaik demo`,
 		SilenceUsage:  true,
@@ -87,12 +127,13 @@ func rootCommand() *cobra.Command {
 		Version:       version(),
 	}
 	root.SetVersionTemplate("mosaik {{.Version}}\n")
-	root.AddCommand(lookCommands()...)
+	root.AddCommand(statusCommands()...)
 	root.AddCommand(collectionCommands()...)
-	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(), streamCommand(), lockCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(), ticketCommand(), tdxCommand(), versionCommand(), webCommand())
-	root.AddCommand(dhtCommand())
+	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
+		streamCommand(), lockCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
+		ticketCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	withUsage(root)
+	configureUsage(root)
 	return root
 }

@@ -17,21 +17,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// deployPage has the manifest and the unit file.
+// deployPage is the manual page that contains the Kubernetes manifest and the systemd unit.
 const deployPage = "../../docs/howto/deploy.md"
 
-// labelled is the metadata of an object.
-type labelled struct {
+// objectMeta is the metadata of a Kubernetes object.
+type objectMeta struct {
 	Name   string
 	Labels map[string]string
 }
 
-// object is what the manifest uses of the Kubernetes API, v1 and apps/v1. What is not here is an error: write it down only
-// after a look into the reference.
-type object struct {
+// kubeObject is the subset of the Kubernetes v1 and apps/v1 APIs that the manifest uses. Decoding rejects all other
+// fields. Check the Kubernetes API reference before adding a field.
+type kubeObject struct {
 	APIVersion string `yaml:"apiVersion"`
 	Kind       string
-	Metadata   labelled
+	Metadata   objectMeta
 	Spec       struct {
 		// Service
 		ClusterIP                string `yaml:"clusterIP"`
@@ -41,7 +41,7 @@ type object struct {
 			Port           int
 		}
 		Selector struct {
-			App         string            // of a Service
+			App         string            // Service only
 			MatchLabels map[string]string `yaml:"matchLabels"`
 		}
 		// StatefulSet
@@ -49,7 +49,7 @@ type object struct {
 		Replicas            int
 		PodManagementPolicy string `yaml:"podManagementPolicy"`
 		Template            struct {
-			Metadata labelled
+			Metadata objectMeta
 			Spec     struct {
 				TerminationGracePeriodSeconds int `yaml:"terminationGracePeriodSeconds"`
 				SecurityContext               struct {
@@ -61,7 +61,7 @@ type object struct {
 			}
 		}
 		VolumeClaimTemplates []struct {
-			Metadata labelled
+			Metadata objectMeta
 			Spec     struct {
 				AccessModes []string `yaml:"accessModes"`
 				Resources   struct{ Requests map[string]string }
@@ -95,8 +95,9 @@ type container struct {
 	} `yaml:"volumeMounts"`
 }
 
-// The manifest has only fields that there are, its parts fit together, and the command takes its flags and variables.
-func TestManifest(t *testing.T) {
+// TestKubernetesManifest checks that the manifest uses only known fields, that its objects are consistent, and that
+// mosaik accepts its flags and environment variables.
+func TestKubernetesManifest(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(deployPage)
 	if err != nil {
@@ -104,12 +105,12 @@ func TestManifest(t *testing.T) {
 	}
 	found := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(found) != 1 {
-		t.Fatalf("the page has %d manifests", len(found))
+		t.Fatalf("got %d manifests, want 1", len(found))
 	}
-	objects := make(map[string]*object)
+	objects := make(map[string]*kubeObject)
 	for in := yaml.NewDecoder(bytes.NewReader(found[0][1])); ; {
 		in.KnownFields(true)
-		o := new(object)
+		o := new(kubeObject)
 		if err := in.Decode(o); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
@@ -119,17 +120,17 @@ func TestManifest(t *testing.T) {
 	}
 	service, set := objects["v1 Service"], objects["apps/v1 StatefulSet"]
 	if service == nil || set == nil || len(objects) != 2 {
-		t.Fatalf("the manifest has %v", objects)
+		t.Fatalf("got objects %v, want a Service and a StatefulSet", objects)
 	}
 	pod := set.Spec.Template
 	if len(pod.Spec.Containers) != 1 {
-		t.Fatal("the pod has not one container")
+		t.Fatal("the pod must have exactly one container")
 	}
 	c := pod.Spec.Containers[0]
 	var flags = make(map[string]string)
 	cmd, rest, err := rootCommand().Find(c.Args)
 	if err != nil || cmd.Name() != "node" {
-		t.Fatalf("the command is %v, %v", cmd, err)
+		t.Fatalf("got command %v and error %v, want mosaik node", cmd, err)
 	}
 	if err := cmd.ParseFlags(rest); err != nil {
 		t.Fatal(err)
@@ -144,37 +145,37 @@ func TestManifest(t *testing.T) {
 	env := make(map[string]string)
 	for _, v := range c.Env {
 		if env[v.Name] = v.Value; !slices.Contains(known, v.Name) || (v.Value == "") == (v.ValueFrom.SecretKeyRef.Key == "") {
-			t.Errorf("variable %+v", v)
+			t.Errorf("invalid environment variable %+v", v)
 		}
 	}
 	if _, err := transport.ParseReach(env[mosaik.ReachEnv]); err != nil {
 		t.Error(err)
 	}
-	for what, fits := range map[string]bool{
-		"the service selects the pods":           service.Spec.Selector.App != "" && service.Spec.Selector.App == pod.Metadata.Labels["app"],
-		"the set selects the pods":               set.Spec.Selector.MatchLabels["app"] == pod.Metadata.Labels["app"],
-		"the set has the service":                set.Spec.ServiceName == service.Metadata.Name,
-		"nodes look for the service":             env[mosaik.PeersEnv] == service.Metadata.Name,
-		"the service is headless":                service.Spec.ClusterIP == "None" && service.Spec.PublishNotReadyAddresses,
-		"as many members as pods":                flags["members"] == fmt.Sprint(set.Spec.Replicas) && set.Spec.PodManagementPolicy == "Parallel",
-		"time to stop":                           pod.Spec.TerminationGracePeriodSeconds >= 30,
-		"the probe asks the node":                flags["http"] == fmt.Sprintf(":%d", c.ReadinessProbe.HTTPGet.Port) && c.ReadinessProbe.HTTPGet.Path == "/ready",
-		"the data is on the volume":              len(c.VolumeMounts) == 1 && strings.HasPrefix(flags["data"], c.VolumeMounts[0].MountPath+"/") && c.VolumeMounts[0].Name == set.Spec.VolumeClaimTemplates[0].Metadata.Name,
-		"the user of the process has the volume": pod.Spec.SecurityContext.FSGroup == pod.Spec.SecurityContext.RunAsUser,
+	for condition, ok := range map[string]bool{
+		"the service selects the pods":        service.Spec.Selector.App != "" && service.Spec.Selector.App == pod.Metadata.Labels["app"],
+		"the StatefulSet selects the pods":    set.Spec.Selector.MatchLabels["app"] == pod.Metadata.Labels["app"],
+		"the StatefulSet names the service":   set.Spec.ServiceName == service.Metadata.Name,
+		"the service is the bootstrap peer":   env[mosaik.PeersEnv] == service.Metadata.Name,
+		"the service is headless":             service.Spec.ClusterIP == "None" && service.Spec.PublishNotReadyAddresses,
+		"--members equals the number of pods": flags["members"] == fmt.Sprint(set.Spec.Replicas) && set.Spec.PodManagementPolicy == "Parallel",
+		"the grace period is at least 30 s":   pod.Spec.TerminationGracePeriodSeconds >= 30,
+		"the readiness probe requests /ready": flags["http"] == fmt.Sprintf(":%d", c.ReadinessProbe.HTTPGet.Port) && c.ReadinessProbe.HTTPGet.Path == "/ready",
+		"the data is on the volume":           len(c.VolumeMounts) == 1 && strings.HasPrefix(flags["data"], c.VolumeMounts[0].MountPath+"/") && c.VolumeMounts[0].Name == set.Spec.VolumeClaimTemplates[0].Metadata.Name,
+		"the process can write to the volume": pod.Spec.SecurityContext.FSGroup == pod.Spec.SecurityContext.RunAsUser,
 	} {
-		if !fits {
-			t.Errorf("not so: %s", what)
+		if !ok {
+			t.Errorf("condition is false: %s", condition)
 		}
 	}
 	for _, p := range service.Spec.Ports {
 		if p.Port != transport.DefaultPort || p.Protocol != "TCP" && p.Protocol != "UDP" {
-			t.Errorf("port %+v", p)
+			t.Errorf("invalid port %+v", p)
 		}
 	}
 }
 
-// The command takes the flags of all its lines on the page.
-func TestDeployedCommands(t *testing.T) {
+// TestDeployPageCommandsParse checks that mosaik accepts the flags of every command line on the deployment page.
+func TestDeployPageCommandsParse(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(deployPage)
 	if err != nil {
@@ -182,7 +183,7 @@ func TestDeployedCommands(t *testing.T) {
 	}
 	lines := regexp.MustCompile("(?m)(?:^ *|\\$ |`|/)mosaik ([a-z][^`\n&]*)").FindAllStringSubmatch(string(page), -1)
 	if len(lines) < 8 {
-		t.Fatalf("only %d lines were found", len(lines))
+		t.Fatalf("found only %d command lines", len(lines))
 	}
 	for _, l := range lines {
 		cmd, rest, err := rootCommand().Find(strings.Fields(l[1]))

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// Every command that takes a reach can turn Multicast DNS off.
+// TestNoMDNSFlag checks that every command with --reach also has --no-mdns, and that the flag takes effect.
 func TestNoMDNSFlag(t *testing.T) {
 	t.Parallel()
 	var check func(*cobra.Command)

@@ -18,8 +18,8 @@ func mergeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "merge NETWORK HISTORY",
 		Short: "Merge two conflicting histories of a group or collection",
-		Long: `Merges the history of a group on this host with the conflicting history HISTORY, which the log and
-"mosaik groups" name. Run it as the user of the service, on a host with a running member.
+		Long: `Merges the history of a group on this host with the conflicting history HISTORY, whose id appears in
+the log and in "mosaik groups". Run it as the user of the service, on a host with a running member.
 
 Histories that are on disk and were bootstrapped separately usually belong to different
 installations, so they merge only on request. By default the commands of the losing history are
@@ -34,20 +34,20 @@ Without --yes the command only prints what it would merge.`,
 				return err
 			}
 			defer net.Close()
-			holders, err := localGroups(ctx, net, out)
+			byGroup, err := localMembers(ctx, net, out)
 			if err != nil {
 				return err
 			}
-			h, err := inConflict(slices.Concat(holders...), history)
+			member, err := findConflict(slices.Concat(byGroup...), history)
 			if err != nil {
 				return err
 			}
-			what := fmt.Sprintf("the histories %s and %s of %s (%s)", h.group.History, history, h.group.Name, h.group.ID.Short())
+			what := fmt.Sprintf("the histories %s and %s of %s (%s)", member.group.History, history, member.group.Name, member.group.ID.Short())
 			if !yes {
 				fmt.Fprintf(out, "nothing was changed; --yes merges %s\n", what)
 				return nil
 			}
-			if err := node.Of(net).MergeOn(ctx, h.node, h.group.ID, history); err != nil {
+			if err := node.Of(net).MergeOn(ctx, member.node, member.group.ID, history); err != nil {
 				return fmt.Errorf("merge %s: %w", what, err)
 			}
 			fmt.Fprintf(out, "merged %s\n", what)
@@ -55,28 +55,28 @@ Without --yes the command only prints what it would merge.`,
 		},
 	}
 	network.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "merge, rather than print what would be merged")
+	cmd.Flags().BoolVar(&yes, "yes", false, "merge the histories instead of only printing them")
 	return cmd
 }
 
-// inConflict returns a member on this host that reports a conflict with a history.
-func inConflict(all []holder, history string) (holder, error) {
+// findConflict returns a member that reports a conflict with the given history.
+func findConflict(members []localMember, history string) (localMember, error) {
 	var others []string
-	for _, h := range all {
-		if h.group.History == "" {
-			continue // it has joined neither history
+	for _, m := range members {
+		if m.group.History == "" {
+			continue // the member has not joined either history
 		}
-		if slices.Contains(h.group.Conflicts, history) {
-			return h, nil
+		if slices.Contains(m.group.Conflicts, history) {
+			return m, nil
 		}
-		for _, name := range h.group.Conflicts {
-			if text := name + " of " + h.group.Name; !slices.Contains(others, text) {
+		for _, name := range m.group.Conflicts {
+			if text := name + " of " + m.group.Name; !slices.Contains(others, text) {
 				others = append(others, text)
 			}
 		}
 	}
 	if len(others) == 0 {
-		return holder{}, errors.New("no node of this user on this host reports a history conflict in that network")
+		return localMember{}, errors.New("no node of this user on this host reports a history conflict in that network")
 	}
-	return holder{}, fmt.Errorf("no node on this host is in conflict with history %q, only with %s", history, strings.Join(others, ", "))
+	return localMember{}, fmt.Errorf("no node on this host is in conflict with history %q, only with %s", history, strings.Join(others, ", "))
 }

@@ -19,56 +19,56 @@ import (
 )
 
 func nodeCommand() *cobra.Command {
-	network := networkFlags{identityFlags: identityFlags{mayWait: true}}
-	var require requireFlags
+	network := networkFlags{identityFlags: identityFlags{allowMissingTicket: true}}
+	var access accessFlags
 	var advertise, tags []string
 	var name, level, quota string
 	var noMapping bool
 	cfg := daemon.Config{}
 	cmd := &cobra.Command{
 		Use:   "node NETWORK",
-		Short: "Run a node that others find, and that keeps collections for them",
-		Long: `Runs a node until SIGTERM or Ctrl-C, and prints what others need to join. Programs that come later
-find the network through it, also when all others have stopped.
+		Short: "Run a long-lived node that acts as a bootstrap peer and replicates collections",
+		Long: `Runs a node until it receives SIGTERM or Ctrl-C, and prints how to join its network. Programs that
+start later can use the node as a bootstrap peer, even if all other nodes have stopped.
 
-With --map, --queue and their like it keeps collections, whatever types they have. Three such nodes
-are a replicated store for shells and programs in any language:
+With --map, --queue and the other collection flags, the node replicates collections of any type.
+Three such nodes form a replicated store for shell scripts and programs in any language:
 
   mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
   mosaik map put shop stock apples 12
 
-A collection that "mosaik map put" writes first has text for keys and values. Go programs that open
-it first give it their own types.
+If "mosaik map put" makes the first write, the collection's keys and values are strings. If a Go
+program opens the collection first, the collection has that program's types.
 
-The secret of the collections, if they have one, is in $` + collectionSecretEnv + `.`,
+If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := network.options()
 			if err != nil {
 				return err
 			}
 			if len(advertise) > 0 {
-				opts = append(opts, flagged("advertise", mosaik.WithAdvertise(advertise...)))
+				opts = append(opts, flagOption("advertise", mosaik.WithAdvertise(advertise...)))
 			}
 			if len(tags) > 0 {
-				opts = append(opts, flagged("tag", mosaik.WithTags(tags...)))
+				opts = append(opts, flagOption("tag", mosaik.WithTags(tags...)))
 			}
 			if noMapping {
 				opts = append(opts, mosaik.WithoutPortMapping())
 			}
 			if name != "" {
-				opts = append(opts, flagged("name", mosaik.WithName(name)))
+				opts = append(opts, flagOption("name", mosaik.WithName(name)))
 			}
 			if network.identity != "" && cfg.Data != "" {
-				return errors.New("--identity and --data exclude each other: the node's identity is the file node.key in the data directory")
+				return errors.New("--identity and --data are mutually exclusive: the node's identity is the file node.key in the data directory")
 			}
-			if cfg.Access, err = require.options(); err != nil {
+			if cfg.Access, err = access.options(); err != nil {
 				return err
 			}
-			if require.given() && len(cfg.Keep) == 0 {
-				return errors.New("--require-ticket applies to the collections that the node keeps, and none is given")
+			if access.isSet() && len(cfg.Collections) == 0 {
+				return errors.New("--require-ticket applies to the collections that the node replicates, but no collection is specified")
 			}
-			var least slog.Level
-			if err := least.UnmarshalText([]byte(level)); err != nil {
+			var minLevel slog.Level
+			if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 				return fmt.Errorf("--log: unknown level %q: want debug, info, warn or error", level)
 			}
 			if quota != "" {
@@ -78,49 +78,50 @@ The secret of the collections, if they have one, is in $` + collectionSecretEnv 
 				}
 				cfg.Quota = new(int64(bytes))
 			}
-			if err := checkData(cfg.Data); err != nil {
+			if err := checkDataDir(cfg.Data); err != nil {
 				return fmt.Errorf("--data: %w", err)
 			}
 			cfg.Network, cfg.Options, cfg.Out = args[0], opts, cmd.OutOrStdout()
-			cfg.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: least}))
+			cfg.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: minLevel}))
 			return daemon.Run(cmd.Context(), cfg)
 		},
 	}
 	network.add(cmd)
-	require.add(cmd)
+	access.add(cmd)
 	flags := cmd.Flags()
 	for _, k := range collection.Kinds {
-		flags.Var(&keepFlag{&cfg.Keep, k.Name, k.Keep}, k.Name, "`name` of a "+k.Name+" to keep; may be repeated")
+		flags.Var(&collectionFlag{&cfg.Collections, k.Name, k.Keep}, k.Name, "`name` of a "+k.Name+" to replicate; may be repeated")
 	}
-	flags.Var(&keepFlag{&cfg.Keep, "lock", keepLock}, "lock", "`name` of a lock to keep; may be repeated")
-	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and its collections; without it they are lost when it ends")
-	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that keep the collections, the same on all: more than half must be there before one begins")
+	flags.Var(&collectionFlag{&cfg.Collections, "lock", openLock}, "lock", "`name` of a lock to replicate; may be repeated")
+	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
+	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection, such as 512MiB; it is stored in the collection, and 0 removes it")
-	flags.StringArrayVar(&advertise, "advertise", nil, "`address` at which others reach the node, behind a router or the published port of a container; may be repeated")
-	flags.BoolVar(&noMapping, "no-port-mapping", false, "with reach internet: do not ask the router (NAT-PMP, UPnP) to pass ports on to the node")
-	flags.StringVar(&name, "name", "", "readable name of the node (default the names of host and program)")
-	flags.StringArrayVar(&tags, "tag", nil, "`tag` by which programs can choose the node; may be repeated")
-	flags.StringVar(&cfg.HTTP, "http", "", "`address` for /ready, /metrics and /status, such as :8080; every client that reaches it can read them")
-	flags.StringVar(&level, "log", "info", "least `level` of messages on standard error: debug, info, warn or error")
-	flags.BoolVar(&cfg.JSON, "json", false, "print how to join as a line of JSON, and another one when addresses change")
+	flags.StringArrayVar(&advertise, "advertise", nil, "`address` that other nodes dial, such as a router's forwarded port or a container's published port; may be repeated")
+	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
+	flags.StringVar(&name, "name", "", "display name of the node (default HOSTNAME/PROGRAM)")
+	flags.StringArrayVar(&tags, "tag", nil, "`tag` that programs can use to select the node; may be repeated")
+	flags.StringVar(&cfg.HTTP, "http", "", "`address` for /ready, /metrics and /status, such as :8080; there is no authentication")
+	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")
+	flags.BoolVar(&cfg.JSON, "json", false, "print the join information as one line of JSON, and again when the addresses change")
 	return cmd
 }
 
-// checkData refuses a directory that is a store itself: a backup was restored there, and the node would begin without it.
-func checkData(dir string) error {
+// checkDataDir rejects a data directory that is itself a store. That happens when a backup was restored into the data
+// directory instead of its store subdirectory, and the node would then start without the backup.
+func checkDataDir(dir string) error {
 	if dir == "" {
 		return nil
 	}
 	store := filepath.Join(dir, daemon.StoreName)
-	outer, _ := isStore(dir) // if it cannot be read, opening the store says why
+	outer, _ := isStore(dir) // pebble.Open reports unreadable directories later
 	inner, _ := isStore(store)
 	if outer && !inner {
-		return fmt.Errorf("%s is the directory of a store, and this node has its store in %s: restore backups there", dir, store)
+		return fmt.Errorf("%s is a store directory, but this node's store is in %s; restore backups there", dir, store)
 	}
 	return nil
 }
 
-func keepLock(net *mosaik.Network, name string, opts ...collections.Option) (collection.Kept, error) {
+func openLock(net *mosaik.Network, name string, opts ...collections.Option) (collection.Kept, error) {
 	l, err := collections.NewLock(net, name, opts...)
 	if err != nil {
 		return nil, err
@@ -128,26 +129,26 @@ func keepLock(net *mosaik.Network, name string, opts ...collections.Option) (col
 	return l, nil
 }
 
-// keepFlag is a flag that adds a collection of one kind to those that a node keeps.
-type keepFlag struct {
-	to   *[]daemon.Item
+// collectionFlag is a repeatable flag that appends collections of one kind to a list.
+type collectionFlag struct {
+	list *[]daemon.Collection
 	kind string
 	open func(*mosaik.Network, string, ...collections.Option) (collection.Kept, error)
 }
 
 // Set implements pflag.Value.
-func (f *keepFlag) Set(name string) error {
-	*f.to = append(*f.to, daemon.Item{Kind: f.kind, Name: name, Open: f.open})
+func (f *collectionFlag) Set(name string) error {
+	*f.list = append(*f.list, daemon.Collection{Kind: f.kind, Name: name, Open: f.open})
 	return nil
 }
 
 // String implements pflag.Value.
-func (f *keepFlag) String() string {
-	if f.to == nil { // of pflag's zero value
+func (f *collectionFlag) String() string {
+	if f.list == nil { // pflag calls String on the zero value
 		return ""
 	}
 	var names []string
-	for _, i := range *f.to {
+	for _, i := range *f.list {
 		if i.Kind == f.kind {
 			names = append(names, i.Name)
 		}
@@ -156,4 +157,4 @@ func (f *keepFlag) String() string {
 }
 
 // Type implements pflag.Value.
-func (*keepFlag) Type() string { return "name" }
+func (*collectionFlag) Type() string { return "name" }

@@ -2,5 +2,6 @@ package main
 
 import "syscall"
 
-// endWithParent has a process get SIGTERM when the thread that started it ends, as it does when this process is killed.
-func endWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGTERM }
+// setParentDeathSignal makes the kernel send SIGTERM to the child when the thread that started it exits, for example
+// because this process was killed.
+func setParentDeathSignal(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGTERM }

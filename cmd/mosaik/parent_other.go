@@ -4,5 +4,5 @@ package main
 
 import "syscall"
 
-// endWithParent does nothing: a command lives on when this process is killed.
-func endWithParent(*syscall.SysProcAttr) {}
+// setParentDeathSignal does nothing on this platform, so the child keeps running if this process is killed.
+func setParentDeathSignal(*syscall.SysProcAttr) {}

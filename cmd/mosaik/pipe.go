@@ -10,11 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
-// failOnClosedPipe has writes to standard output and standard error fail once their reader has ended, as behind "| head".
-// Without it they end the process: its node would not say goodbye, and others would list it as lost for some minutes.
+// failOnClosedPipe makes writes to standard output and standard error return an error when the reader has exited, as in
+// "mosaik ... | head". By default SIGPIPE would kill the process. Its node would then not shut down gracefully, and
+// other nodes would list it as lost for several minutes.
 func failOnClosedPipe() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
 
-// isClosedPipe reports whether a command ended because the reader of its standard output has.
+// isClosedPipe reports whether err is a broken-pipe error from a write to standard output.
 func isClosedPipe(err error) bool {
 	e, ok := errors.AsType[*fs.PathError](err)
 	return ok && e.Path == os.Stdout.Name() && platform.IsBrokenPipe(e)

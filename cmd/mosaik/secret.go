@@ -9,36 +9,39 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// The environment variables with the secrets of the collections and locks that a command opens.
+// These environment variables hold the secrets of the collections and locks that a command opens.
 const (
 	collectionSecretEnv       = "MOSAIK_COLLECTION_SECRET"
 	collectionFormerSecretEnv = "MOSAIK_COLLECTION_FORMER_SECRET"
 	collectionFirstSecretEnv  = "MOSAIK_COLLECTION_FIRST_SECRET"
 )
 
-// noSecret is the value of these variables that stands for no secret.
+// noSecret is the variable value that means "no secret".
 const noSecret = "none"
 
-// collectionSecrets are the values of these variables. An empty one is not set.
+// collectionSecrets holds the values of the collection secret variables. An empty string means that the variable is not
+// set.
 type collectionSecrets struct {
 	current string
-	former  string // is also accepted, while the secret is being changed
-	first   string // the collection was created with it; the default is current
+	former  string // also accepted during a secret rotation
+	first   string // the secret that the collection was created with; defaults to current
 }
 
 func collectionSecretsFromEnv() (collectionSecrets, error) {
 	s := collectionSecrets{secretFromEnv(collectionSecretEnv), secretFromEnv(collectionFormerSecretEnv), secretFromEnv(collectionFirstSecretEnv)}
-	if _, set := os.LookupEnv(collectionSecretEnv); s.current == "" && (set || s.changed()) {
+	if _, set := os.LookupEnv(collectionSecretEnv); s.current == "" && (set || s.rotated()) {
 		return s, fmt.Errorf("$%s is empty: set it to the secret, or to %q", collectionSecretEnv, noSecret)
 	}
-	if s.former != "" && s.first == "" { // A default would work now, and open an empty collection once former is removed.
-		return s, fmt.Errorf("$%s needs $%s: set it to the secret that the collections were created with, or to %q, and keep it permanently",
+	// A default for first would work during the rotation, but would open an empty collection once former is removed.
+	if s.former != "" && s.first == "" {
+		return s, fmt.Errorf("$%s requires $%s: set it to the secret that the collections were created with, or to %q, and keep it permanently",
 			collectionFormerSecretEnv, collectionFirstSecretEnv, noSecret)
 	}
 	return s, nil
 }
 
-// secretFromEnv returns a secret as it was written, because v0.2 derived the id of a stored collection from that text.
+// secretFromEnv returns the value of the variable name. It does not normalize a real secret, because v0.2 derived the
+// id of a stored collection from the exact string.
 func secretFromEnv(name string) string {
 	secret := os.Getenv(name)
 	if clean := input.Setting(secret); clean == "" || clean == noSecret {
@@ -47,16 +50,16 @@ func secretFromEnv(name string) string {
 	return secret
 }
 
-// changed reports whether the collection may have been created with another secret than the current one.
-func (s collectionSecrets) changed() bool { return s.former != "" || s.first != "" }
+// rotated reports whether the collection may have been created with a secret other than the current secret.
+func (s collectionSecrets) rotated() bool { return s.former != "" || s.first != "" }
 
-// created returns the option for the secret that the collection was created with.
-func (s collectionSecrets) created() []collections.Option {
+// creationOptions returns the option for the secret that the collection was created with.
+func (s collectionSecrets) creationOptions() []collections.Option {
 	return withSecret(cmp.Or(s.first, s.current))
 }
 
-// accepted returns the options for the secrets that members can have now.
-func (s collectionSecrets) accepted() []collections.Option {
+// acceptedOptions returns the options for the secrets that members may currently use.
+func (s collectionSecrets) acceptedOptions() []collections.Option {
 	switch {
 	case s.former == "" || s.former == s.current:
 		return withSecret(s.current)

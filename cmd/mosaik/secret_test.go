@@ -10,15 +10,15 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The variables open the same collection as a program's options. Two handles of one node also need the same current secrets
-// if one has CreatedWith, so the test covers those too.
+// TestCollectionSecretsFromEnvironment checks that the variables open the same collection as the equivalent options. It
+// also covers the current secrets, because two handles on one node must agree on them if either uses CreatedWith.
 func TestCollectionSecretsFromEnvironment(t *testing.T) {
 	type options = []collections.Option
 	a, b, optional := collections.WithSecret("a"), collections.WithSecret("b"), collections.WithSecretOptional()
 	for _, c := range []struct {
 		current, former, first string
 		createdWithTicket      []string
-		program                options // nil: the settings are invalid
+		program                options // nil if the variables are invalid
 	}{
 		{current: "a\n", program: options{collections.CreatedWith(a), a}},
 		{current: "none", program: options{collections.CreatedWith()}},
@@ -38,7 +38,7 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 		if c.current == "" {
 			os.Unsetenv(collectionSecretEnv)
 		}
-		command, err := (&requireFlags{created: c.createdWithTicket}).options()
+		command, err := (&accessFlags{created: c.createdWithTicket}).options()
 		if c.program == nil {
 			if err == nil || !strings.Contains(err.Error(), "$MOSAIK_COLLECTION_") {
 				t.Errorf("%+v: got %v", c, err)
@@ -58,7 +58,7 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 				defer handles[i].Close()
 			}
 			if handles[0].Status().Group.Group != handles[1].Status().Group.Group {
-				t.Errorf("%+v opens another collection", c)
+				t.Errorf("%+v opens a different collection", c)
 			}
 		})
 	}

@@ -9,25 +9,25 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// lookCommands show who is in a running network.
-func lookCommands() []*cobra.Command {
+// statusCommands returns the commands that show the state of a running network.
+func statusCommands() []*cobra.Command {
 	const common = `
 
-The command joins the network as a node that no other lists, asks all others for their status and
-prints what they say. Without --reach and --peer it sees the nodes of this user on this machine.`
+The command joins the network as an unlisted node and requests the status of every other node.
+Without --reach and --peer, it sees only this user's nodes on this host.`
 	return []*cobra.Command{
-		lookCommand("status", "Show who is in a running network: nodes, groups and streams",
-			"Shows the nodes of a running network, who leads which group, what is offline and why, and streams."+common, inspect.Overview),
-		lookCommand("peers", "Show the nodes of a running network",
-			"Shows the nodes of a running network: addresses, how this machine reaches them, round-trip times,\nuptime, how many others they see, versions, tags."+common, inspect.Peers),
-		lookCommand("groups", "Show the groups of a running network and their members",
-			"Shows each group of a running network: who leads, who lags by how much, who is offline and why."+common, inspect.Groups),
-		lookCommand("streams", "Show the streams of a running network",
-			"Shows each stream of a running network: producers, consumers, and how many items wait\nor were dropped."+common, inspect.Streams),
+		statusCommand("status", "Show the nodes, groups and streams of a running network",
+			"Shows the nodes of a running network, each group's leader, the groups that are offline and why,\nand the streams."+common, inspect.Overview),
+		statusCommand("peers", "Show the nodes of a running network",
+			"Shows the nodes of a running network: addresses, path from this host, round-trip time, uptime,\nnumber of known peers, version and tags."+common, inspect.Peers),
+		statusCommand("groups", "Show the groups of a running network and their members",
+			"Shows each group of a running network: its leader, each member's replication lag, and the members\nthat are offline and why."+common, inspect.Groups),
+		statusCommand("streams", "Show the streams of a running network",
+			"Shows each stream of a running network: its producers and consumers, and the number of queued and\ndropped items."+common, inspect.Streams),
 	}
 }
 
-func lookCommand(name, short, long string, render func(status.Network) string) *cobra.Command {
+func statusCommand(name, short, long string, render func(status.Network) string) *cobra.Command {
 	var network networkFlags
 	cfg := inspect.Config{Render: render}
 	cmd := &cobra.Command{
@@ -44,8 +44,8 @@ func lookCommand(name, short, long string, render func(status.Network) string) *
 		},
 	}
 	network.add(cmd)
-	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON, see docs/monitoring.md; with --watch one object a line")
-	cmd.Flags().BoolVar(&cfg.Watch, "watch", false, "look again every second, until interrupted")
-	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to look for the first node")
+	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/monitoring.md); with --watch, one object per line")
+	cmd.Flags().BoolVar(&cfg.Watch, "watch", false, "refresh every second until interrupted")
+	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to wait for the first node")
 	return cmd
 }

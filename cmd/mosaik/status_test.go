@@ -16,8 +16,9 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The four commands show nodes of a real network, and leave no trace in it.
-func TestLookIntoNetwork(t *testing.T) {
+// TestStatusCommands checks that status, peers, groups and streams show the nodes of a real network, and that those
+// nodes do not list the command's node.
+func TestStatusCommands(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -29,7 +30,7 @@ func TestLookIntoNetwork(t *testing.T) {
 	key := groups.RandomKey()
 	var members []*groups.Group[int64, struct{}, int64]
 	for _, n := range net.Nodes() {
-		g, err := groups.Join(n, key, func() *tally { return new(tally) }, groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}))
+		g, err := groups.Join(n, key, func() *counter { return new(counter) }, groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +53,7 @@ func TestLookIntoNetwork(t *testing.T) {
 	if _, err := members[0].Execute(ctx, 1); err != nil {
 		t.Fatal(err)
 	}
-	net.WaitFor("all vote and have the command", func() bool {
+	net.WaitFor("all members are voters and have committed the command", func() bool {
 		for _, g := range members {
 			if st := g.Status(); !st.Online || st.Voters != 3 || st.Committed != 1 {
 				return false
@@ -61,24 +62,24 @@ func TestLookIntoNetwork(t *testing.T) {
 		return true
 	})
 
-	reach := []string{net.Name(), "--peer", net.Node(2).Addr().String(), "--secret", "a long secret"}
-	look := func(args ...string) string {
+	connectArgs := []string{net.Name(), "--peer", net.Node(2).Addr().String(), "--secret", "a long secret"}
+	show := func(args ...string) string {
 		t.Helper()
-		text, err := run(t, append(args, reach...)...)
+		text, err := run(t, append(args, connectArgs...)...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return text
 	}
 	leader, _ := members[0].Leader()
-	leads := net.Node(net.IndexOf(leader)).Status()
-	mustContain(t, look("status"), "3 nodes, 1 group, 1 stream\n", leads.Label(), "tally (", "3 of 3", "prices")
-	mustContain(t, look("peers"), "3 nodes\n", "one (", "two (", "three (", "127.0.0.1:", "shop")
-	mustContain(t, look("groups"), "is online: 1 command, ", leads.Label()+"  ", "leader", "follower")
-	mustContain(t, look("streams"), "prices: 1 producer, 1 consumer\n", net.Node(0).Status().Name, "WAITING")
+	leaderStatus := net.Node(net.IndexOf(leader)).Status()
+	mustContain(t, show("status"), "3 nodes, 1 group, 1 stream\n", leaderStatus.Label(), "counter (", "3 of 3", "prices")
+	mustContain(t, show("peers"), "3 nodes\n", "one (", "two (", "three (", "127.0.0.1:", "shop")
+	mustContain(t, show("groups"), "is online: 1 command, ", leaderStatus.Label()+"  ", "leader", "follower")
+	mustContain(t, show("streams"), "prices: 1 producer, 1 consumer\n", net.Node(0).Status().Name, "WAITING")
 	for _, command := range []string{"status", "peers", "groups", "streams"} {
 		var all status.Network
-		if err := json.Unmarshal([]byte(look(command, "--json")), &all); err != nil {
+		if err := json.Unmarshal([]byte(show(command, "--json")), &all); err != nil {
 			t.Fatal(err)
 		}
 		if len(all.Nodes) != 3 || !all.Nodes[0].Answered || len(all.Groups) != 1 || all.Groups[0].Leader != leader || len(all.Groups[0].Notes) != 0 || len(all.Streams) != 2 {
@@ -87,18 +88,18 @@ func TestLookIntoNetwork(t *testing.T) {
 	}
 	for _, n := range net.Nodes() {
 		if st := n.Status(); st.Known != 2 || len(st.Notes) != 0 {
-			t.Errorf("a node has noticed the command: it sees %d peers\n%s", st.Known, st)
+			t.Errorf("the command changed a node's status: it knows %d peers\n%s", st.Known, st)
 		}
 	}
 
-	// Watching sees a node go.
+	// --watch reports the loss of a node.
 	watching, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	r, w := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
 		root := rootCommand()
-		root.SetArgs(append([]string{"status", "--watch", "--json"}, reach...))
+		root.SetArgs(append([]string{"status", "--watch", "--json"}, connectArgs...))
 		root.SetOut(w)
 		err := root.ExecuteContext(watching)
 		w.Close()
@@ -109,7 +110,7 @@ func TestLookIntoNetwork(t *testing.T) {
 	next := func() (all status.Network) {
 		t.Helper()
 		if !lines.Scan() {
-			t.Fatal("the watch has ended: ", lines.Err())
+			t.Fatal("the watch stopped: ", lines.Err())
 		}
 		if err := json.Unmarshal(lines.Bytes(), &all); err != nil {
 			t.Fatal(err)
@@ -117,33 +118,33 @@ func TestLookIntoNetwork(t *testing.T) {
 		return all
 	}
 	if first := next(); len(first.Nodes) != 3 {
-		t.Errorf("%d nodes at first", len(first.Nodes))
+		t.Errorf("got %d nodes in the first update, want 3", len(first.Nodes))
 	}
 	gone := net.IndexOf(leader)
 	net.Kill(gone)
 	for {
 		all := next()
-		if len(all.Groups) == 1 && all.Groups[0].Online && all.Groups[0].Leader != leader && strings.Contains(strings.Join(all.Groups[0].Notes, "\n"), leads.Label()) {
+		if len(all.Groups) == 1 && all.Groups[0].Online && all.Groups[0].Leader != leader && strings.Contains(strings.Join(all.Groups[0].Notes, "\n"), leaderStatus.Label()) {
 			break
 		}
 	}
 	interrupt()
 	go io.Copy(io.Discard, r)
 	if err := <-done; err != nil {
-		t.Errorf("an interrupted watch: %v", err)
+		t.Errorf("interrupted watch: got %v, want nil", err)
 	}
 }
 
-// Without nodes the command fails, and says what to check.
-func TestLookIntoNothing(t *testing.T) {
+// TestStatusWithoutNodes checks that the command fails with troubleshooting hints if it finds no node.
+func TestStatusWithoutNodes(t *testing.T) {
 	net := testnet.Loopback(t, 0)
 	net.Add(mosaik.WithSecret("right"))
 	t.Setenv(mosaik.SecretEnv, "wrong")
 	var text string
 	var err error
-	for _, wait := range []string{"200ms", "2s", "20s"} { // until the node has refused it
+	for _, wait := range []string{"200ms", "2s", "20s"} { // retry until the node has rejected the secret
 		if text, err = run(t, "status", net.Name(), "--wait", wait, "--peer", net.Node(0).Addr().String()); err == nil {
-			t.Fatalf("it found\n%s", text)
+			t.Fatalf("found a node despite the wrong secret:\n%s", text)
 		}
 		if strings.Contains(err.Error(), "refused") {
 			break

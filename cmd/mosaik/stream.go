@@ -13,28 +13,28 @@ import (
 func streamCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stream",
-		Short: "Publish lines to a stream, or print what is published",
-		Long: `Feeds a stream from standard input, and prints a stream, one item in a line.
+		Short: "Publish lines to a stream, or print its items",
+		Long: `Publishes standard input to a stream, or prints a stream, with one item per line.
 
   mosaik stream sub my-network prices &
   seq 10 | mosaik stream pub my-network prices
 
-Items of Go programs are JSON, strings are lines. The other programs say what the items are:
-sub prints any stream, and pub checks each line and names what is wrong with it. Between two
-shells, items are text unless pub has a --format.`,
+The Go programs on the stream determine the item type. Strings are plain lines, and all other types
+are JSON. sub can print any stream; pub validates each line and reports the invalid lines. If no Go
+program takes part, items are strings unless pub is given --format.`,
 	}
 	cmd.AddCommand(streamPubCommand(), streamSubCommand())
 	return cmd
 }
 
-// streamFlags are what both verbs have.
+// streamFlags holds the flags shared by pub and sub.
 type streamFlags struct {
 	network networkFlags
 	format  string
 }
 
 func (f *streamFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.format, "format", "", "what items are: text, bytes or json; by default what the programs at the other ends have")
+	cmd.Flags().StringVar(&f.format, "format", "", "item format: text, bytes or json; by default, the item type of the remote programs")
 	f.network.add(cmd)
 }
 
@@ -45,7 +45,7 @@ func (f *streamFlags) config(cmd *cobra.Command, args []string) (stream.Config, 
 	}
 	return stream.Config{
 		Network: args[0], Stream: args[1], Format: stream.Format(f.format), Options: opts,
-		In: inputOf(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
+		In: interruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
 	}, nil
 }
 
@@ -75,10 +75,10 @@ func streamPubCommand() *cobra.Command {
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the first consumer; 0 waits for ever")
-	cmd.Flags().IntVar(&history, "history", 0, "items to keep for consumers that come later")
-	cmd.Flags().StringVar(&lag, "lag", "block", "for consumers that lag: disconnect, drop-newest, drop-oldest or block")
-	cmd.Flags().StringVar(&key, "key", "", "with --format json: the member by which consumers can choose")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the first consumer; by default there is no timeout")
+	cmd.Flags().IntVar(&history, "history", 0, "number of items to retain for consumers that subscribe later")
+	cmd.Flags().StringVar(&lag, "lag", "block", "policy for slow consumers: disconnect, drop-newest, drop-oldest or block")
+	cmd.Flags().StringVar(&key, "key", "", "name of the JSON field that holds the key by which consumers filter items")
 	return cmd
 }
 
@@ -88,7 +88,7 @@ func streamSubCommand() *cobra.Command {
 	var keys []string
 	cmd := &cobra.Command{
 		Use:   "sub NETWORK STREAM",
-		Short: "Print what is published, one item in a line",
+		Short: "Print the items of a stream, one per line",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := flags.config(cmd, args)
 			if err != nil {
@@ -99,8 +99,8 @@ func streamSubCommand() *cobra.Command {
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().IntVarP(&count, "count", "n", 0, "end after so many items; 0 means no end")
-	cmd.Flags().StringArrayVar(&keys, "key", nil, "only items with this `key`; may be repeated")
-	mayBeEmpty(cmd, "key")
+	cmd.Flags().IntVarP(&count, "count", "n", 0, "exit after this many items; by default there is no limit")
+	cmd.Flags().StringArrayVar(&keys, "key", nil, "receive only items with this `key`; may be repeated")
+	allowEmpty(cmd, "key")
 	return cmd
 }

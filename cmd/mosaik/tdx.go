@@ -25,71 +25,71 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/tdx/image"
 )
 
-// maxEvidence bounds the files of quotes, event logs and profiles, in bytes.
-const maxEvidence = 1 << 20
+// maxEvidenceBytes limits the size of a quote, event log or profile file.
+const maxEvidenceBytes = 1 << 20
 
-// maxImage bounds a kernel, an initrd and a firmware, in bytes.
-const maxImage = 1 << 30
+// maxImageBytes limits the size of a kernel, initrd or firmware file.
+const maxImageBytes = 1 << 30
 
-// tdxMachine is the machine that commands examine if they get no QUOTE. Tests replace it.
-type tdxMachine struct {
+// tdxHost is the host that the commands examine when QUOTE is omitted. Tests substitute a fake.
+type tdxHost struct {
 	newAttester func() (attest.Attester, error)
-	commandLine string // path of the file with the kernel's command line
+	cmdlinePath string // path of the file that contains the kernel command line
 }
 
-func tdxCommand() *cobra.Command { return tdxCommandOn(tdxMachine{tdx.NewAttester, "/proc/cmdline"}) }
+func tdxCommand() *cobra.Command { return tdxCommandOn(tdxHost{tdx.NewAttester, "/proc/cmdline"}) }
 
-func tdxCommandOn(m tdxMachine) *cobra.Command {
+func tdxCommandOn(host tdxHost) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tdx",
-		Short: "Explain and check proofs of Intel TDX: which program a machine runs (experimental)",
-		Long: `Nodes in guests with Intel TDX can prove which program they run. Attestation is experimental: it
-has never run on real hardware.
+		Short: "Build images and check quotes for Intel TDX attestation (experimental)",
+		Long: `A node in an Intel TDX guest can prove which program it runs. Attestation is experimental: it has
+never run on real hardware.
 
-  mosaik tdx build ./cmd/orders ...           an image that runs one program and can prove it
-  mosaik tdx inspect                          what this machine proves
-  mosaik tdx collateral FILE --from URL ...   what Intel says of a processor, for nodes that check
+  mosaik tdx build ./cmd/orders ...           build an image that runs one program
+  mosaik tdx inspect                          show the measurements of this host
+  mosaik tdx collateral FILE --from URL ...   fetch the collateral for verifying quotes
 
-The profile of a program says what it measures, and other nodes require it. docs/attestation.md
-has more.`,
+A profile lists the expected measurements of a program, and other nodes can require a match. See
+docs/attestation.md.`,
 	}
-	cmd.AddCommand(tdxInspectCommand(m), tdxLearnCommand(m), tdxCheckCommand(m), tdxCollateralCommand(time.Now), tdxMeasureCommand(), tdxBuildCommand())
+	cmd.AddCommand(tdxInspectCommand(host), tdxLearnCommand(host), tdxCheckCommand(host), tdxCollateralCommand(time.Now), tdxMeasureCommand(), tdxBuildCommand())
 	return cmd
 }
 
-// evidenceFlags say where evidence comes from, and how it is verified.
+// evidenceFlags select the source of the evidence and how it is verified.
 type evidenceFlags struct {
-	machine         tdxMachine
+	host            tdxHost
 	log, collateral string
 }
 
 func (f *evidenceFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.log, "log", "", "`file` with the event log that belongs to QUOTE")
-	cmd.Flags().StringVar(&f.collateral, "collateral", "", "`file` or folder with collateral: check the firmware and revoked keys, too")
+	cmd.Flags().StringVar(&f.collateral, "collateral", "", "collateral `file` or directory; enables the checks of firmware and revoked keys")
 }
 
-// evidence reads a quote from a file or, without one, gets it from this machine.
-func (f *evidenceFlags) evidence(cmd *cobra.Command, args []string) (e attest.Evidence, q tdx.Quote, err error) {
+// load reads the quote from the file args[0], or requests a quote from this host if args is empty.
+func (f *evidenceFlags) load(cmd *cobra.Command, args []string) (e attest.Evidence, q tdx.Quote, err error) {
 	if len(args) == 0 {
-		a, err := f.machine.newAttester()
+		a, err := f.host.newAttester()
 		if err == nil {
 			e, err = a.Attest(cmd.Context(), [64]byte{})
 		} else if !errors.Is(err, fs.ErrPermission) {
-			err = fmt.Errorf("this machine is not a TDX guest, or its kernel cannot attest: give a QUOTE file\n%w", err)
+			err = fmt.Errorf("this host is not a TDX guest, or its kernel cannot attest; specify a QUOTE file\n%w", err)
 		}
 		if err != nil {
 			return e, q, err
 		}
 	} else {
 		e.Kind = tdx.Kind
-		text, err := input.ReadFile(args[0], maxEvidence)
+		data, err := input.ReadFile(args[0], maxEvidenceBytes)
 		if err != nil {
 			return e, q, err
 		}
-		e.Quote = decoded(text)
+		e.Quote = decodeQuote(data)
 	}
 	if f.log != "" {
-		if e.Log, err = input.ReadFile(f.log, maxEvidence); err != nil {
+		if e.Log, err = input.ReadFile(f.log, maxEvidenceBytes); err != nil {
 			return e, q, err
 		}
 	}
@@ -102,32 +102,32 @@ func (f *evidenceFlags) evidence(cmd *cobra.Command, args []string) (e attest.Ev
 	return e, q, err
 }
 
-// looksLikeSNP reports whether a file has the size, a version and the signature algorithm of an SEV-SNP report.
+// looksLikeSNP reports whether b has the size, version and signature algorithm of an SEV-SNP report.
 func looksLikeSNP(b []byte) bool {
-	const size, atAlgorithm = 1184, 0x34
+	const size, algorithmOffset = 1184, 0x34
 	if len(b) < size {
 		return false
 	}
 	version := binary.LittleEndian.Uint32(b)
-	return version >= 2 && version <= 5 && binary.LittleEndian.Uint32(b[atAlgorithm:]) == 1
+	return version >= 2 && version <= 5 && binary.LittleEndian.Uint32(b[algorithmOffset:]) == 1
 }
 
-// decoded returns a quote that is a file of bytes, hexadecimal digits or base64.
-func decoded(text []byte) []byte {
-	if len(text) > 1 && (text[0] == 4 || text[0] == 5) && text[1] == 0 { // the version
-		return text
+// decodeQuote returns the raw bytes of a quote that is encoded as binary, hexadecimal or Base64.
+func decodeQuote(data []byte) []byte {
+	if len(data) > 1 && (data[0] == 4 || data[0] == 5) && data[1] == 0 { // a binary quote starts with version 4 or 5
+		return data
 	}
-	digits := strings.Join(strings.Fields(input.Setting(string(text))), "")
+	digits := strings.Join(strings.Fields(input.Setting(string(data))), "")
 	if b, err := hex.DecodeString(strings.TrimPrefix(digits, "0x")); err == nil {
 		return b
 	}
 	if b, err := base64.StdEncoding.DecodeString(digits); err == nil {
 		return b
 	}
-	return text
+	return data
 }
 
-// verify checks evidence as nodes do, but for what it was made for.
+// verify verifies the evidence as a node would, except that it accepts any report data.
 func (f *evidenceFlags) verify(e attest.Evidence, q *tdx.Quote) (attest.Claims, error) {
 	opt := tdx.ChainOnly()
 	if f.collateral != "" {
@@ -140,14 +140,14 @@ func (f *evidenceFlags) verify(e attest.Evidence, q *tdx.Quote) (attest.Claims, 
 	return v.Verify(e, q.Report, time.Now())
 }
 
-// checkLog compares the file of --log with verified claims, which have events only for the registers that the log leads to.
-// It fails if the log matches no register, and warns if it matches only some.
+// checkLog checks the --log file against the verified claims, which contain events only for the registers that the log
+// reproduces. It returns an error if the log matches no register, and prints a warning if it matches only some.
 func (f *evidenceFlags) checkLog(cmd *cobra.Command, c attest.Claims) error {
 	if f.log == "" {
 		return nil
 	}
 	if len(c.Events) == 0 {
-		return fmt.Errorf("--log: %s is not the event log of this quote: it is from another boot, damaged, or not an event log", f.log)
+		return fmt.Errorf("--log: %s is not the event log of this quote: it is from another boot, corrupt, or not an event log", f.log)
 	}
 	for _, name := range []string{"rtmr0", "rtmr1", "rtmr2", "rtmr3"} {
 		if !allZero(c.Registers[name]) && !slices.ContainsFunc(c.Events, func(e attest.Event) bool { return e.Register == name }) {
@@ -159,29 +159,30 @@ func (f *evidenceFlags) checkLog(cmd *cobra.Command, c attest.Claims) error {
 
 func allZero(d attest.Digest) bool { return bytes.Equal(d, make([]byte, len(d))) }
 
-// chainOnly says what a verification without collateral leaves out.
-const chainOnly = "firmware and revoked keys are not checked: give the collateral with --collateral"
+// chainOnlyWarning lists the checks that are skipped without collateral.
+const chainOnlyWarning = "firmware and revoked keys are not checked; specify the collateral with --collateral"
 
 func tdxWarn(cmd *cobra.Command, format string, args ...any) {
 	fmt.Fprintln(cmd.ErrOrStderr(), "warning:", fmt.Sprintf(format, args...))
 }
 
-// warnWithoutACPI warns about a profile that says nothing about ACPI tables.
+// warnWithoutACPI prints a warning if the profile has no ACPI policy.
 func warnWithoutACPI(cmd *cobra.Command, p attest.Profile, remedy string) {
 	if p.ACPI == "" {
-		tdxWarn(cmd, `the profile has no "acpi", so attest.Require refuses it without attest.AllowAnyACPI: %s`, remedy)
+		tdxWarn(cmd, `the profile has no "acpi", so attest.Require rejects it without attest.AllowAnyACPI: %s`, remedy)
 	}
 }
 
-// warnACPIOff warns about the profile of an image that cannot run under TDX. A TDX guest has no 8259 interrupt controller,
-// and Linux sets up the timer of the local APIC only if it finds the APIC in the ACPI tables.
+// warnACPIOff prints a warning if the profile has acpi=off, because such an image cannot boot under TDX. A TDX guest
+// has no 8259 interrupt controller, and Linux sets up the local APIC timer only if it finds the APIC in the ACPI
+// tables.
 func warnACPIOff(cmd *cobra.Command, p attest.Profile) {
 	if p.ACPI == attest.ACPIOff {
 		tdxWarn(cmd, `with acpi=off the image does not boot in a TDX guest, which then has no interrupt controller: use "mosaik tdx build --acpi confined"`)
 	}
 }
 
-// inspection is what "mosaik tdx inspect --json" prints.
+// inspection is the output of "mosaik tdx inspect --json".
 type inspection struct {
 	Version    int                      `json:"version"`
 	Registers  map[string]attest.Digest `json:"registers"`
@@ -196,17 +197,18 @@ type inspection struct {
 	Refused    string                   `json:"refused,omitempty"`
 }
 
-func tdxInspectCommand(m tdxMachine) *cobra.Command {
-	flags := evidenceFlags{machine: m}
+func tdxInspectCommand(host tdxHost) *cobra.Command {
+	flags := evidenceFlags{host: host}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "inspect [QUOTE]",
-		Short: "Explain a quote: what it measures, on which machine, and why it is refused",
-		Long: `Explains a quote: what it measures, on which machine, and why nodes refuse it. QUOTE is a file;
-without it this machine makes one. With --collateral the firmware and revoked keys are checked,
-too. The exit code is 0 also for a quote that nodes refuse: in scripts use "mosaik tdx check".`,
+		Short: "Show a quote's measurements and platform, and whether nodes accept it",
+		Long: `Shows the measurements and platform of a quote, and whether nodes accept it. QUOTE is a file; if it
+is omitted, this host generates a quote. With --collateral, the command also checks the firmware and
+revoked keys. The exit code is 0 even if the quote is rejected, so use "mosaik tdx check" in
+scripts.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			e, q, err := flags.evidence(cmd, args)
+			e, q, err := flags.load(cmd, args)
 			if err != nil {
 				return err
 			}
@@ -232,8 +234,8 @@ too. The exit code is 0 also for a quote that nodes refuse: in scripts use "mosa
 	return cmd
 }
 
-// print shows a quote as text. Texts in it are untrusted, so they are quoted.
-func (i *inspection) print(out io.Writer, checked bool) {
+// print writes the inspection in human-readable form. It quotes strings from the evidence, which are untrusted.
+func (i *inspection) print(out io.Writer, withCollateral bool) {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(out, "%-15s "+format+"\n", append([]any{name}, args...)...)
 	}
@@ -250,31 +252,32 @@ func (i *inspection) print(out io.Writer, checked bool) {
 	}
 	switch {
 	case i.Refused != "":
-		line("refused", "%s", i.Refused)
-	case !checked:
-		line("accepted", "Intel has signed it; %s", chainOnly)
+		line("rejected", "%s", i.Refused)
+	case !withCollateral:
+		line("accepted", "signed by Intel; %s", chainOnlyWarning)
 	default:
-		line("accepted", "the firmware is %s; this holds until %s", i.Level, i.Until.UTC().Format(time.RFC3339))
+		line("accepted", "the firmware is %s; valid until %s", i.Level, i.Until.UTC().Format(time.RFC3339))
 	}
 }
 
-func tdxLearnCommand(m tdxMachine) *cobra.Command {
-	flags := evidenceFlags{machine: m}
+func tdxLearnCommand(host tdxHost) *cobra.Command {
+	flags := evidenceFlags{host: host}
 	var acpi, key string
 	cmd := &cobra.Command{
 		Use:   "learn NAME [QUOTE]",
-		Short: "Print the profile of the program that this machine runs, or that QUOTE is of",
-		Long: `Prints a profile for nodes that require this program. NAME is of the program and its version.
+		Short: "Print the profile of the program that is measured on this host or in QUOTE",
+		Long: `Prints a profile that other nodes can require. NAME identifies the program and its version.
 
-Run it on a machine of your own, where you know that the right program was booted. Say with --acpi
-what keeps the owner of another machine from changing the program through ACPI tables:
+Run the command in a guest that you control and that you know has booted the right program. Use
+--acpi to state what prevents the operator of another host from altering the program through ACPI
+tables:
 
-  off        the kernel's command line has acpi=off; this is checked only without QUOTE
-  confined   the kernel does not run the code in the tables, or keeps that code from its memory
-  measured   nothing else does: the tables become part of the profile. It then fits only
-             machines whose memory size, number of processors and devices give the same tables`,
+  off        The kernel command line has acpi=off. This is checked only if QUOTE is omitted.
+  confined   The kernel does not run the code in the tables, or denies it access to its memory.
+  measured   The tables become part of the profile. The profile then matches only guests whose
+             memory size, processor count and devices produce the same tables.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			e, q, err := flags.evidence(cmd, args[1:])
+			e, q, err := flags.load(cmd, args[1:])
 			if err != nil {
 				return err
 			}
@@ -283,7 +286,7 @@ what keeps the owner of another machine from changing the program through ACPI t
 				err = flags.checkLog(cmd, c)
 			}
 			if err == nil && attest.ACPI(acpi) == attest.ACPIOff {
-				err = m.checkACPIOff(cmd, c, len(args) > 1)
+				err = host.checkACPIOff(cmd, c, len(args) > 1)
 			}
 			if err != nil {
 				return err
@@ -293,8 +296,8 @@ what keeps the owner of another machine from changing the program through ACPI t
 				p.Registers[name] = c.Registers[name]
 			}
 			if p.ACPI == attest.ACPIMeasured {
-				if p.Steps = tables(c.Events); p.Steps == nil {
-					return errors.New("--acpi measured: there is no event log that shows the tables; with QUOTE, give it with --log")
+				if p.Steps = acpiTableSteps(c.Events); p.Steps == nil {
+					return errors.New("--acpi measured: there is no event log that lists the ACPI tables; with QUOTE, specify the log with --log")
 				}
 			}
 			for _, event := range c.Events {
@@ -302,61 +305,64 @@ what keeps the owner of another machine from changing the program through ACPI t
 					p.Parts = append(p.Parts, event)
 				}
 			}
-			warnWithoutACPI(cmd, p, "give --acpi off, confined or measured")
+			warnWithoutACPI(cmd, p, "use --acpi off, confined or measured")
 			return printProfile(cmd, p, key)
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().StringVar(&acpi, "acpi", "", "`off`, confined or measured, see above")
-	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key, as \"mosaik ticket keygen\" writes it: sign the profile")
+	cmd.Flags().StringVar(&acpi, "acpi", "", "ACPI `policy`: off, confined or measured")
+	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key from \"mosaik ticket keygen\", to sign the profile")
 	return cmd
 }
 
-// checkACPIOff fails if the guest is known to run without acpi=off, and warns if its command line is not known.
-func (m tdxMachine) checkACPIOff(cmd *cobra.Command, c attest.Claims, fromFile bool) error {
+// checkACPIOff returns an error if the guest is known to run without acpi=off. It prints a warning if the guest's
+// command line is unavailable.
+func (h tdxHost) checkACPIOff(cmd *cobra.Command, c attest.Claims, fromFile bool) error {
 	if len(c.Events) > 0 {
-		return errors.New("--acpi off: the guest has an event log, which the kernel gets from an ACPI table: it does not run with acpi=off")
+		return errors.New("--acpi off: the guest has an event log, which the kernel gets from an ACPI table, so it does not run with acpi=off")
 	}
 	if fromFile {
 		tdxWarn(cmd, "--acpi off is not checked: a quote does not show the kernel's command line; look for acpi=off in /proc/cmdline of the guest")
 		return nil
 	}
-	line, err := input.ReadFile(m.commandLine, maxEvidence)
+	line, err := input.ReadFile(h.cmdlinePath, maxEvidenceBytes)
 	if err != nil {
 		tdxWarn(cmd, "--acpi off is not checked: %v", err)
 	} else if !image.IgnoresACPI(string(line)) {
-		return fmt.Errorf("--acpi off: the command line in %s does not have acpi=off", m.commandLine)
+		return fmt.Errorf("--acpi off: the command line in %s does not have acpi=off", h.cmdlinePath)
 	}
 	return nil
 }
 
-// tables returns the ACPI tables that a machine has measured. The rest of their register differs between machines.
-func tables(events []attest.Event) (steps []attest.Step) {
-	place := 0
+// acpiTableSteps returns the events in rtmr0 that measure ACPI tables. The other events in that register differ between
+// hosts.
+func acpiTableSteps(events []attest.Event) (steps []attest.Step) {
+	index := 0
 	for _, e := range events {
 		if e.Register != "rtmr0" {
 			continue
 		}
 		if e.Name == "ACPI tables" {
-			steps = append(steps, attest.Step{Event: e, Place: place})
+			steps = append(steps, attest.Step{Event: e, Place: index})
 		}
-		place++
+		index++
 	}
 	return steps
 }
 
-// printProfile prints a profile, signed if there is a key file.
+// printProfile prints p as JSON. If key is not empty, the profile is signed with the key in that file.
 func printProfile(cmd *cobra.Command, p attest.Profile, key string) error {
-	text, err := profileText(p, key)
+	data, err := marshalProfile(p, key)
 	if err == nil {
-		_, err = cmd.OutOrStdout().Write(text)
+		_, err = cmd.OutOrStdout().Write(data)
 	}
 	return err
 }
 
-func profileText(p attest.Profile, key string) ([]byte, error) {
+// marshalProfile encodes p as JSON, signed with the key in the file key unless key is empty.
+func marshalProfile(p attest.Profile, key string) ([]byte, error) {
 	if key != "" {
-		private, err := readPublisher(key)
+		private, err := readPublisherKey(key)
 		if err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
@@ -364,26 +370,26 @@ func profileText(p attest.Profile, key string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	text, err := json.MarshalIndent(p, "", "  ")
+	data, err := json.MarshalIndent(p, "", "  ")
 	if err == nil {
-		_, err = attest.ParseProfile(text)
+		_, err = attest.ParseProfile(data)
 	}
-	return append(text, '\n'), err
+	return append(data, '\n'), err
 }
 
-// readPublisher reads an Ed25519 private key in any form that package jwt reads.
-func readPublisher(path string) (ed25519.PrivateKey, error) {
-	text, err := input.ReadFile(path, maxEvidence)
+// readPublisherKey reads an Ed25519 private key in any format that package jwt supports.
+func readPublisherKey(path string) (ed25519.PrivateKey, error) {
+	data, err := input.ReadFile(path, maxEvidenceBytes)
 	if err != nil {
 		return nil, err
 	}
-	key, err := jwt.ParseKey(text)
+	key, err := jwt.ParseKey(data)
 	if err != nil {
 		return nil, err
 	}
 	private, ok := key.Crypto().(ed25519.PrivateKey)
 	if !ok {
-		return nil, errors.New("want a private key for EdDSA")
+		return nil, errors.New("not an EdDSA private key")
 	}
 	return private, nil
 }
@@ -392,19 +398,20 @@ func tdxMeasureCommand() *cobra.Command {
 	var firmware, kernel, initrd, commandLine, acpi, key string
 	cmd := &cobra.Command{
 		Use:   "measure NAME",
-		Short: "Compute the profile of a program from the files that its machine is booted with",
-		Long: `Computes the profile of a machine that QEMU boots with these files, without such a machine. NAME
-is of the program and its version. The firmware is OVMF.fd of Debian 13 or later (package ovmf).
+		Short: "Compute the profile of a program from its boot files",
+		Long: `Computes the profile of a guest that QEMU boots from the given files, without running the guest.
+NAME identifies the program and its version. The firmware must be OVMF.fd from the ovmf package of
+Debian 13 or later.
 
-With acpi=off in the command line, the profile says that ACPI tables cannot change the program, but
-the guest gets no timer interrupts under TDX. See "mosaik tdx build --help".`,
+With acpi=off in the command line, the profile states that ACPI tables cannot alter the program, but
+the guest receives no timer interrupts under TDX. See "mosaik tdx build --help".`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch attest.ACPI(acpi) {
 			case "", attest.ACPIOff, attest.ACPIConfined:
 			case attest.ACPIMeasured:
-				return errors.New("--acpi: the tables are not known before the machine runs: use \"mosaik tdx learn\" there")
+				return errors.New("--acpi: the ACPI tables are unknown until the guest runs; use \"mosaik tdx learn\" in the guest")
 			default:
-				return fmt.Errorf("--acpi: %q is not confined", acpi)
+				return fmt.Errorf("--acpi: unknown policy %q: want confined", acpi)
 			}
 			f := image.Files{CommandLine: commandLine}
 			for _, file := range []struct {
@@ -414,11 +421,11 @@ the guest gets no timer interrupts under TDX. See "mosaik tdx build --help".`,
 				if file.path == "" {
 					return fmt.Errorf("--%s is missing", file.flag)
 				}
-				text, err := input.ReadFile(file.path, maxImage)
+				data, err := input.ReadFile(file.path, maxImageBytes)
 				if err != nil {
 					return err
 				}
-				*file.to = text
+				*file.to = data
 			}
 			p, err := image.Measure(args[0], f)
 			if err != nil {
@@ -430,38 +437,38 @@ the guest gets no timer interrupts under TDX. See "mosaik tdx build --help".`,
 			if acpi != "" {
 				p.ACPI = attest.ACPI(acpi)
 			}
-			warnWithoutACPI(cmd, p, "give --acpi confined if the kernel does not run the code in ACPI tables")
+			warnWithoutACPI(cmd, p, "use --acpi confined if the kernel does not run the code in ACPI tables")
 			warnACPIOff(cmd, p)
 			return printProfile(cmd, p, key)
 		},
 	}
-	cmd.Flags().StringVar(&firmware, "firmware", "", "`file` for -bios")
-	cmd.Flags().StringVar(&kernel, "kernel", "", "`file` for -kernel")
-	cmd.Flags().StringVar(&initrd, "initrd", "", "`file` for -initrd")
-	cmd.Flags().StringVar(&commandLine, "append", "", "`text` for -append: the kernel's command line")
-	mayBeEmpty(cmd, "append")
-	cmd.Flags().StringVar(&acpi, "acpi", "", "\"`confined`\" if the kernel keeps code in ACPI tables from its memory")
-	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key: sign the profile")
+	cmd.Flags().StringVar(&firmware, "firmware", "", "`file` for QEMU's -bios")
+	cmd.Flags().StringVar(&kernel, "kernel", "", "`file` for QEMU's -kernel")
+	cmd.Flags().StringVar(&initrd, "initrd", "", "`file` for QEMU's -initrd")
+	cmd.Flags().StringVar(&commandLine, "append", "", "`string` for QEMU's -append: the kernel command line")
+	allowEmpty(cmd, "append")
+	cmd.Flags().StringVar(&acpi, "acpi", "", "ACPI `policy`: confined, if the kernel denies code in ACPI tables access to its memory")
+	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key, to sign the profile")
 	return cmd
 }
 
-func tdxCheckCommand(m tdxMachine) *cobra.Command {
-	flags := evidenceFlags{machine: m}
+func tdxCheckCommand(host tdxHost) *cobra.Command {
+	flags := evidenceFlags{host: host}
 	cmd := &cobra.Command{
 		Use:   "check PROFILE [QUOTE]",
-		Short: "Compare this machine, or what QUOTE is of, with a profile",
-		Long: `Compares this machine, or the one that QUOTE is of, with the profile in a file, and names the
-first part that differs. The exit code is 1 if one does.`,
+		Short: "Compare the measurements of this host or of QUOTE with a profile",
+		Long: `Compares the measurements of this host, or the measurements in QUOTE, with the profile in the file
+PROFILE. If they differ, the command reports the first difference and exits with code 1.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := input.ReadFile(args[0], maxEvidence)
+			data, err := input.ReadFile(args[0], maxEvidenceBytes)
 			if err != nil {
 				return err
 			}
-			p, err := attest.ParseProfile(text)
+			p, err := attest.ParseProfile(data)
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			e, q, err := flags.evidence(cmd, args[1:])
+			e, q, err := flags.load(cmd, args[1:])
 			if err != nil {
 				return err
 			}
@@ -475,9 +482,9 @@ first part that differs. The exit code is 1 if one does.`,
 			if err != nil {
 				return err
 			}
-			warnWithoutACPI(cmd, p, `make it again with "mosaik tdx learn --acpi"`)
+			warnWithoutACPI(cmd, p, `regenerate it with "mosaik tdx learn --acpi"`)
 			if flags.collateral == "" {
-				tdxWarn(cmd, chainOnly)
+				tdxWarn(cmd, chainOnlyWarning)
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the program is %s\n", p.Name)
 			return err

@@ -25,8 +25,9 @@ const (
 	realImage = "../../tickets/tdx/image/testdata/"
 )
 
-// intel answers like Intel's service, with collateral that it has signed.
-func intel(t *testing.T, change func(path string, h http.Header, body string) string) *httptest.Server {
+// fakeIntelService starts a server that mimics Intel's collateral service with recorded, signed collateral. If change
+// is not nil, it can modify each response; an empty body becomes a 404.
+func fakeIntelService(t *testing.T, change func(path string, h http.Header, body string) string) *httptest.Server {
 	t.Helper()
 	var f map[string]string
 	text, err := os.ReadFile(realTDX + "tdx_quote_collateral.json")
@@ -59,7 +60,7 @@ func intel(t *testing.T, change func(path string, h http.Header, body string) st
 			body, header, chain = signed("enclaveIdentity", "qe_identity"), "SGX-Enclave-Identity-Issuer-Chain", f["qe_identity_issuer_chain"]
 		case "/sgx/certification/v4/pckcrl?encoding=der&ca=platform":
 			body, header, chain = der(f["pck_crl"]), "SGX-PCK-CRL-Issuer-Chain", f["pck_crl_issuer_chain"]
-		case "/sgx/certification/v4/rootcacrl": // as digits, like Intel's cache
+		case "/sgx/certification/v4/rootcacrl": // hexadecimal, as Intel's caching service returns it
 			body = f["root_ca_crl"]
 		case "/root.der":
 			body = der(f["root_ca_crl"])
@@ -82,7 +83,7 @@ func intel(t *testing.T, change func(path string, h http.Header, body string) st
 	return s
 }
 
-// Collateral comes from a service, and replaces the file only if it can be used.
+// TestTDXCollateral checks that the command fetches collateral, and replaces the file only if the collateral is valid.
 func TestTDXCollateral(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "collateral.json")
@@ -93,11 +94,11 @@ func TestTDXCollateral(t *testing.T) {
 		cmd.SetErr(io.Discard)
 		return cmd.ExecuteContext(t.Context())
 	}
-	if err := fetch(intel(t, nil)); err != nil {
+	if err := fetch(fakeIntelService(t, nil)); err != nil {
 		t.Fatal(err)
 	}
 	out, err := run(t, "tdx", "inspect", realTDX+"tdx_quote", "--collateral", path)
-	if err != nil || !strings.Contains(out, "refused         the collateral of this node expired at 2025-07-19") {
+	if err != nil || !strings.Contains(out, "rejected        the collateral of this node expired at 2025-07-19") {
 		t.Errorf("%s, %v", out, err)
 	}
 	before, err := os.ReadFile(path)
@@ -108,11 +109,11 @@ func TestTDXCollateral(t *testing.T) {
 	noRoot := func(path string, _ http.Header, body string) string {
 		return map[bool]string{false: body}[strings.HasSuffix(path, "rootcacrl")]
 	}
-	s := intel(t, noRoot)
+	s := fakeIntelService(t, noRoot)
 	if err := fetch(s, "--root-crl", s.URL+"/root.der"); err != nil {
 		t.Error(err)
 	}
-	onlyEarly := intel(t, func(path string, h http.Header, body string) string {
+	onlyEarly := fakeIntelService(t, func(path string, h http.Header, body string) string {
 		if strings.HasPrefix(path, "/tdx/") && h.Get("Early") == "" {
 			return ""
 		}
@@ -128,19 +129,19 @@ func TestTDXCollateral(t *testing.T) {
 		},
 		"not tcbInfo with a signature": func(string, http.Header, string) string { return "hello" },
 		"no header TCB-Info":           func(_ string, h http.Header, body string) string { h.Del("TCB-Info-Issuer-Chain"); return body },
-		"more than":                    func(string, http.Header, string) string { return strings.Repeat("x", maxEvidence+1) },
+		"more than":                    func(string, http.Header, string) string { return strings.Repeat("x", maxEvidenceBytes+1) },
 	} {
-		if err := fetch(intel(t, change)); err == nil || !strings.Contains(err.Error(), want) {
+		if err := fetch(fakeIntelService(t, change)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 	for want, args := range map[string][]string{
-		"--from and --model":    {"tdx", "collateral", path},
-		"FILE is missing":       {"tdx", "collateral"},
-		"12 hexadecimal":        {"tdx", "collateral", path, "--from", s.URL, "--model", "x"},
-		"neither standard":      {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--update", "x"},
-		"expired at 2025-07-19": {"tdx", "collateral", path, "--from", onlyEarly.URL, "--model", "b0c06f000000", "--update", "early"},
-		"neither platform":      {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--ca", "x"},
+		"--from and --model are required": {"tdx", "collateral", path},
+		"FILE is missing":                 {"tdx", "collateral"},
+		"12 hexadecimal":                  {"tdx", "collateral", path, "--from", s.URL, "--model", "x"},
+		"neither standard":                {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--update", "x"},
+		"expired at 2025-07-19":           {"tdx", "collateral", path, "--from", onlyEarly.URL, "--model", "b0c06f000000", "--update", "early"},
+		"neither platform":                {"tdx", "collateral", path, "--from", s.URL, "--model", "b0c06f000000", "--ca", "x"},
 	} {
 		if _, err := run(t, args...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", args, err, want)
@@ -151,11 +152,11 @@ func TestTDXCollateral(t *testing.T) {
 		t.Errorf("the file was changed: %v", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".*")); len(left) > 0 {
-		t.Errorf("left behind: %q", left)
+		t.Errorf("temporary files remain: %q", left)
 	}
 }
 
-// Files that are no firmware and no kernel are named.
+// TestTDXMeasure checks that the command computes a profile, and rejects invalid flags and boot files.
 func TestTDXMeasure(t *testing.T) {
 	t.Parallel()
 	files := []string{"--firmware", realImage + "firmware.fd", "--kernel", realImage + "kernel", "--initrd", realImage + "kernel"}
@@ -165,8 +166,8 @@ func TestTDXMeasure(t *testing.T) {
 	for want, args := range map[string][]string{
 		"--firmware is missing":  nil,
 		"does not have acpi=off": append([]string{"--acpi", "off"}, files...),
-		"use \"mosaik tdx learn": {"--acpi", "measured", "--firmware", "none"}, // before it reads files
-		`"on" is not confined`:   {"--acpi", "on", "--firmware", "none"},
+		"use \"mosaik tdx learn": {"--acpi", "measured", "--firmware", "none"}, // checked before any file is read
+		`unknown policy "on"`:    {"--acpi", "on", "--firmware", "none"},
 		"no description for TDX": {"--firmware", realTDX + "tdx_quote", "--kernel", realTDX + "tdx_quote", "--initrd", realTDX + "tdx_quote"},
 	} {
 		if _, err := run(t, append([]string{"tdx", "measure", "x"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
@@ -175,7 +176,7 @@ func TestTDXMeasure(t *testing.T) {
 	}
 }
 
-// A profile that was learned from a quote fits this quote, and no other program.
+// TestTDXLearnAndCheck checks that a profile learned from a quote matches that quote and no other program.
 func TestTDXLearnAndCheck(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -213,10 +214,10 @@ func TestTDXLearnAndCheck(t *testing.T) {
 		t.Errorf("%s, %v", out, err)
 	}
 	if _, err := run(t, "tdx", "check", profile, realTDX+"tdx_quote_td15ex"); err == nil || !strings.Contains(err.Error(), "the program is not orders 1: mrtd differs") {
-		t.Errorf("another program: %v", err)
+		t.Errorf("another program: got %v", err)
 	}
 	if _, err := run(t, "tdx", "learn", "orders 1", asHex, "--acpi", "on"); err == nil || !strings.Contains(err.Error(), "acpi is") {
-		t.Errorf("an unknown choice: %v", err)
+		t.Errorf("unknown ACPI policy: got %v", err)
 	}
 	out, err := run(t, "tdx", "inspect", asHex, "--json")
 	var i inspection
@@ -231,12 +232,12 @@ func TestTDXLearnAndCheck(t *testing.T) {
 		t.Errorf("%s, %v", out, err)
 	}
 	if _, err := run(t, "tdx", "inspect", profile); err == nil || !strings.Contains(err.Error(), profile+": ") {
-		t.Errorf("a file that is no quote: %v", err)
+		t.Errorf("file that is not a quote: got %v", err)
 	}
 }
 
-// The ACPI tables of a machine are in its profile, and not the rest of their register.
-func TestTDXLearnTables(t *testing.T) {
+// TestTDXLearnACPITables checks that a profile contains the measured ACPI tables, but not the rest of their register.
+func TestTDXLearnACPITables(t *testing.T) {
 	t.Parallel()
 	quote, log := realLog+"cos-113-tdx-quote.dat", []string{"--log", realLog + "ccel_data_unpadded.dat"}
 	learn := []string{"tdx", "learn", "orders 1", quote, "--acpi", "measured"}
@@ -272,8 +273,8 @@ func TestTDXLearnTables(t *testing.T) {
 	check("ACPI tables differs", log...)
 }
 
-// Builds of the same source in different folders give the same bytes.
-func TestTDXBuild(t *testing.T) {
+// TestTDXBuildIsReproducible checks that builds of the same source in different directories are identical.
+func TestTDXBuildIsReproducible(t *testing.T) {
 	tier.Need(t, tier.Long, "it compiles a part of the standard library")
 	t.Parallel()
 	build := func() map[string]string {
@@ -287,9 +288,9 @@ func TestTDXBuild(t *testing.T) {
 			}
 		}
 		out := filepath.Join(dir, "image")
-		if said, err := run(t, "tdx", "build", filepath.Join(dir, "main.go"), "--name", "orders 1", "--out", out, "--arg", "x", "--file", "etc/motd="+filepath.Join(dir, "go.mod"),
+		if output, err := run(t, "tdx", "build", filepath.Join(dir, "main.go"), "--name", "orders 1", "--out", out, "--arg", "x", "--file", "etc/motd="+filepath.Join(dir, "go.mod"),
 			"--kernel", realImage+"kernel", "--firmware", realImage+"firmware.fd"); err != nil {
-			t.Fatalf("%v\n%s", err, said)
+			t.Fatalf("%v\n%s", err, output)
 		}
 		files := make(map[string]string)
 		for _, name := range []string{"kernel", "initrd", "firmware.fd", "profile.json", "run.sh", "build.lock"} {
@@ -309,8 +310,9 @@ func TestTDXBuild(t *testing.T) {
 	}
 }
 
-// A real guest whose kernel did not measure its initrd has no profile, because every program would match it.
-func TestTDXLearnUnmeasured(t *testing.T) {
+// TestTDXLearnRejectsUnmeasuredInitrd uses the quote of a real guest whose kernel did not measure its initrd. No
+// profile can be learned from it, because every program would match.
+func TestTDXLearnRejectsUnmeasuredInitrd(t *testing.T) {
 	t.Parallel()
 	tdxFails(t, noTDX, "is all zeros", "learn", "orders", realTDX+"tdx_quote_outdated", "--acpi", "confined")
 }

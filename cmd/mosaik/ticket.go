@@ -23,14 +23,15 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// maxTokenFile bounds the file of a token or a key, and standard input, in bytes.
-const maxTokenFile = 1 << 20
+// maxTokenBytes limits the size of a token or key that is read from a file or from standard input.
+const maxTokenBytes = 1 << 20
 
 func ticketCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ticket",
-		Short: "Make keys, and issue, explain and revoke tickets",
-		Long: `A ticket says that a node may take part in what requires one. Who has the private key issues them:
+		Short: "Generate keys, and issue, inspect, verify and revoke tickets",
+		Long: `A ticket is a signed credential that admits one node to the resources that require it. The holder of
+the private key issues tickets:
 
   mosaik ticket keygen ops.key       # writes ops.key and ops.key.pub
   mosaik ticket id node.key          # prints PEER, the id of a node
@@ -39,7 +40,8 @@ func ticketCommand() *cobra.Command {
   mosaik ticket revoke revoked.txt PEER
 
 Commands that join a network present a ticket with --identity node.key --ticket node.jwt.
-TOKEN is a file, - for standard input, or the token itself.`,
+
+TOKEN is a file name, - for standard input, or the token itself.`,
 	}
 	cmd.AddCommand(ticketKeygenCommand(), ticketIDCommand(), ticketIssueCommand(), ticketInspectCommand(), ticketVerifyCommand(), ticketRevokeCommand())
 	return cmd
@@ -50,8 +52,8 @@ func ticketKeygenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keygen FILE",
 		Short: "Write a new private key to FILE and its public key to FILE.pub",
-		Long: `Writes a new private key to FILE, for who issues tickets, and its public key to FILE.pub, for
-all nodes. FILE.pub is a set of JWK: add further keys to its list to change keys without a restart.`,
+		Long: `Writes a new private key to FILE for the issuer, and its public key to FILE.pub for all nodes.
+FILE.pub is a JWK set. To rotate keys without a restart, add the new key to that set.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if alg = strings.ToUpper(input.Setting(alg)); alg == "EDDSA" {
 				alg = "EdDSA"
@@ -64,26 +66,26 @@ all nodes. FILE.pub is a set of JWK: add further keys to its list to change keys
 			if err != nil {
 				return err
 			}
-			if err := writeNew(args[0], private, 0o600); err != nil {
+			if err := createFile(args[0], private, 0o600); err != nil {
 				return err
 			}
 			out := cmd.OutOrStdout()
 			written := fmt.Sprintf("%s: private key for %s, keep it secret\n", args[0], key.Algorithm())
 			public, err := key.Public()
-			if err != nil { // HMAC
-				fmt.Fprintln(out, written+"who checks tickets needs the same key, and can issue tickets with it")
+			if err != nil { // HMAC has no public key
+				fmt.Fprintln(out, written+"every validator needs the same key, and can issue tickets with it")
 				return nil
 			}
-			one, err := public.JWK()
+			publicJWK, err := public.JWK()
 			if err != nil {
 				return err
 			}
-			set, err := json.MarshalIndent(map[string][]json.RawMessage{"keys": {one}}, "", "  ")
+			set, err := json.MarshalIndent(map[string][]json.RawMessage{"keys": {publicJWK}}, "", "  ")
 			if err != nil {
 				return err
 			}
-			if err := writeNew(args[0]+".pub", set, 0o644); err != nil {
-				return errors.Join(err, os.Remove(args[0])) // not beside the public key of another one
+			if err := createFile(args[0]+".pub", set, 0o644); err != nil {
+				return errors.Join(err, os.Remove(args[0])) // do not leave the new key next to an unrelated public key
 			}
 			fmt.Fprintf(out, "%s%s.pub: public key for all nodes\n", written, args[0])
 			return nil
@@ -93,30 +95,30 @@ all nodes. FILE.pub is a set of JWK: add further keys to its list to change keys
 	return cmd
 }
 
-// writeNew writes a file that must not be there yet. If it fails there is none.
-func writeNew(path string, text []byte, mode fs.FileMode) error {
+// createFile writes data and a newline to the file path, which must not exist. It removes the file if the write fails.
+func createFile(path string, data []byte, mode fs.FileMode) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(append(text, '\n'))
+	_, err = file.Write(append(data, '\n'))
 	if err = errors.Join(err, file.Close()); err != nil {
 		err = errors.Join(err, os.Remove(path))
 	}
 	return err
 }
 
-// claimFlags are what a token says, or has to say.
+// claimFlags hold the claims that a token is issued with, or that a validator requires.
 type claimFlags struct {
 	issuers, audiences, claims []string
 	subject                    string
 }
 
 func (f *claimFlags) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&f.issuers, "issuer", nil, "`name` of who issues the ticket (iss)")
+	flags.StringArrayVar(&f.issuers, "issuer", nil, "`name` of the issuer (iss)")
 	flags.StringArrayVar(&f.audiences, "audience", nil, "`name` of an intended audience (aud); may be repeated")
-	flags.StringVar(&f.subject, "subject", "", "`name` of the holder (sub) in place of the node's id")
-	flags.StringArrayVar(&f.claims, "claim", nil, "any other claim, as `NAME=VALUE`; the value is JSON or text; may be repeated")
+	flags.StringVar(&f.subject, "subject", "", "`name` of the holder (sub), instead of the node id")
+	flags.StringArrayVar(&f.claims, "claim", nil, "additional claim, as `NAME=VALUE`; the value is JSON or a plain string; may be repeated")
 }
 
 func (f *claimFlags) options() (opts []jwt.Option, err error) {
@@ -145,10 +147,10 @@ func (f *claimFlags) options() (opts []jwt.Option, err error) {
 
 func ticketIssueCommand() *cobra.Command {
 	var claims claimFlags
-	var life time.Duration
+	var lifetime time.Duration
 	cmd := &cobra.Command{
 		Use:   "issue KEYFILE PEER",
-		Short: "Print a ticket for the node with the id PEER",
+		Short: "Issue a ticket for the node with id PEER and print it",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			key, err := readSigningKey(args[0])
 			if err != nil {
@@ -158,8 +160,8 @@ func ticketIssueCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if life < 0 {
-				return fmt.Errorf("--for: %v: want the time for which the ticket is valid", life)
+			if lifetime < 0 {
+				return fmt.Errorf("--for: %v is negative", lifetime)
 			}
 			opts, err := claims.options()
 			if err != nil {
@@ -169,7 +171,7 @@ func ticketIssueCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t, err := issuer.Issue(peer, life)
+			t, err := issuer.Issue(peer, lifetime)
 			if err != nil {
 				return err
 			}
@@ -178,13 +180,13 @@ func ticketIssueCommand() *cobra.Command {
 		},
 	}
 	claims.add(cmd.Flags())
-	cmd.Flags().DurationVar(&life, "for", 24*time.Hour, "how long the ticket is valid; 0 for ever, which nodes refuse unless told otherwise")
+	cmd.Flags().DurationVar(&lifetime, "for", 24*time.Hour, "how long the ticket is valid; 0 means no expiry, which validators reject by default")
 	return cmd
 }
 
 // readSigningKey reads a file with one key that signs or verifies tickets.
 func readSigningKey(path string) (jwt.Key, error) {
-	text, err := input.ReadFile(path, maxTokenFile)
+	text, err := input.ReadFile(path, maxTokenBytes)
 	if err != nil {
 		return jwt.Key{}, err
 	}
@@ -199,22 +201,23 @@ func ticketRevokeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "revoke FILE PEER...",
 		Short: "Revoke all tickets of the nodes with these ids",
-		Long: `Adds node ids to FILE, the revocation file of the validators (jwt.RevokedFile). PEER has 64 digits,
-or the first 10. Each node that reads FILE disconnects these nodes within a second, and rejects all
-their current and future tickets. Run the command on each host, or copy FILE there.`,
+		Long: `Adds node ids to FILE, the revocation file of the validators (jwt.RevokedFile). PEER is a full id of
+64 hexadecimal digits, or its first 10 digits. Each node that reads FILE disconnects the revoked
+nodes within a second, and rejects all their current and future tickets. Run the command on each
+host, or copy FILE to each host.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var peers []string
 			for _, arg := range args[1:] {
 				peer, ok := revocation.NodeID(input.Text(arg))
 				if !ok {
-					return fmt.Errorf("%q is not the id of a node: want 64 hexadecimal digits, or the first 10", arg)
+					return fmt.Errorf("%q is not a node id: want 64 hexadecimal digits, or the first 10", arg)
 				}
 				peers = append(peers, peer)
 			}
 			for _, peer := range peers {
 				switch added, err := revocation.Add(args[0], peer); {
-				case errors.Is(err, fs.ErrNotExist): // a new file would revoke nothing
-					return fmt.Errorf("%w: want the file that the validators read", err)
+				case errors.Is(err, fs.ErrNotExist): // no validator would read a new file
+					return fmt.Errorf("%w; specify the file that the validators read", err)
 				case err != nil:
 					return err
 				case added:
@@ -228,19 +231,19 @@ their current and future tickets. Run the command on each host, or copy FILE the
 	}
 }
 
-// checkFlags describe the validator that checks a token, and the node that presents it.
-type checkFlags struct {
+// verifyFlags describe the validator that checks a token, and the node that presents it.
+type verifyFlags struct {
 	validatorFlags
 	peer string
 }
 
-func (f *checkFlags) add(cmd *cobra.Command) {
+func (f *verifyFlags) add(cmd *cobra.Command) {
 	f.validatorFlags.add(cmd.Flags())
-	cmd.Flags().StringVar(&f.peer, "peer", "", "`id` of the node that has the ticket (default the one that it names)")
+	cmd.Flags().StringVar(&f.peer, "peer", "", "`id` of the node that presents the ticket (default the ticket's subject)")
 }
 
-// check returns the node that a ticket lets in and until when, or why it is refused.
-func (f *checkFlags) check(cmd *cobra.Command, t tickets.Ticket, token *jwt.Token) (id.PeerID, tickets.Expiration, error) {
+// validate returns the node that the ticket admits and the ticket's expiration, or the reason for rejecting the ticket.
+func (f *verifyFlags) validate(cmd *cobra.Command, t tickets.Ticket, token *jwt.Token) (id.PeerID, tickets.Expiration, error) {
 	text := f.peer
 	if text == "" {
 		text = token.Subject
@@ -250,9 +253,9 @@ func (f *checkFlags) check(cmd *cobra.Command, t tickets.Ticket, token *jwt.Toke
 	case err != nil && f.peer != "":
 		return peer, tickets.Expiration{}, fmt.Errorf("--peer: %w", err)
 	case err != nil && token.Confirms != "":
-		return peer, tickets.Expiration{}, errors.New("the ticket names the key of its node: say with --peer which node has it")
+		return peer, tickets.Expiration{}, errors.New("the ticket is bound to a key thumbprint; specify its node with --peer")
 	case err != nil && len(f.bindBy) > 0:
-		return peer, tickets.Expiration{}, errors.New("the subject of the ticket is not a node id: say with --peer which node has it")
+		return peer, tickets.Expiration{}, errors.New("the ticket's subject is not a node id; specify its node with --peer")
 	}
 	v, err := f.validator()
 	if err != nil {
@@ -268,23 +271,23 @@ func (f *checkFlags) check(cmd *cobra.Command, t tickets.Ticket, token *jwt.Toke
 }
 
 func ticketVerifyCommand() *cobra.Command {
-	var flags checkFlags
+	var flags verifyFlags
 	cmd := &cobra.Command{
 		Use:   "verify TOKEN",
-		Short: "Check a ticket as a node would; the exit code is 1 if it is refused",
+		Short: "Verify a ticket as a node would; exit with code 1 if it is rejected",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !flags.hasKeys() {
-				return errors.New("--keys is missing: the file with the keys that verify tickets")
+				return errors.New("--keys is missing; specify the file with the keys that verify tickets")
 			}
 			t, token, err := readTicket(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			peer, until, err := flags.check(cmd, t, &token)
+			peer, until, err := flags.validate(cmd, t, &token)
 			if err != nil {
-				return fmt.Errorf("refused: %w", err)
+				return fmt.Errorf("rejected: %w", err)
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "accepted: node %s, %s\n", peer, ending(until.At, time.Now()))
+			fmt.Fprintf(cmd.OutOrStdout(), "accepted: node %s, %s\n", peer, describeExpiry(until.At, time.Now()))
 			return nil
 		},
 	}
@@ -293,27 +296,27 @@ func ticketVerifyCommand() *cobra.Command {
 }
 
 func ticketInspectCommand() *cobra.Command {
-	var flags checkFlags
+	var flags verifyFlags
 	cmd := &cobra.Command{
 		Use:   "inspect TOKEN",
-		Short: "Explain a ticket: whose it is, until when, and why it is refused",
-		Long: `Explains a ticket: whose it is, until when, and why nodes refuse it. With --keys, and whatever else
-the nodes ask for, the signature and the claims are checked, too.`,
+		Short: "Show a ticket's holder, validity and claims, and whether nodes accept it",
+		Long: `Shows the holder, validity and claims of a ticket. With --keys, the command also verifies the ticket
+and shows why it is rejected, if it is. Pass the same validator settings as the nodes use.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t, token, err := readTicket(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			out, now := cmd.OutOrStdout(), time.Now()
-			explain(out, &token, now)
+			printToken(out, &token, now)
 			if !flags.hasKeys() {
-				fmt.Fprintln(out, "signature   not checked: give the keys with --keys")
+				fmt.Fprintln(out, "signature   not checked; specify the keys with --keys")
 				return nil
 			}
-			if _, _, err := flags.check(cmd, t, &token); err != nil {
-				fmt.Fprintln(out, "refused     "+err.Error())
+			if _, _, err := flags.validate(cmd, t, &token); err != nil {
+				fmt.Fprintln(out, "rejected    "+err.Error())
 			} else {
-				fmt.Fprintln(out, "accepted    the signature is right, and so is all that was asked for")
+				fmt.Fprintln(out, "accepted    the signature and all required claims are valid")
 			}
 			return nil
 		},
@@ -322,12 +325,12 @@ the nodes ask for, the signature and the claims are checked, too.`,
 	return cmd
 }
 
-// readTicket reads a token from an argument, the file that it names, or standard input.
+// readTicket reads the token that arg specifies: "-" for standard input, a file name, or the token itself.
 func readTicket(cmd *cobra.Command, arg string) (t tickets.Ticket, token jwt.Token, err error) {
 	var text []byte
 	if arg == "-" {
-		text, err = input.ReadAll(inputOf(cmd), maxTokenFile)
-	} else if text, err = input.ReadFile(arg, maxTokenFile); err != nil && strings.Count(arg, ".") == 2 {
+		text, err = input.ReadAll(interruptibleStdin(cmd), maxTokenBytes)
+	} else if text, err = input.ReadFile(arg, maxTokenBytes); err != nil && strings.Count(arg, ".") == 2 {
 		text, err = []byte(arg), nil // the token itself
 	}
 	if err != nil {
@@ -343,8 +346,8 @@ func parseTicket(text []byte) (t tickets.Ticket, token jwt.Token, err error) {
 	return t, token, err
 }
 
-// explain prints what a token says. Texts in it are untrusted, so they are quoted.
-func explain(out io.Writer, t *jwt.Token, now time.Time) {
+// printToken prints the claims of a token. It quotes strings from the token, which are untrusted.
+func printToken(out io.Writer, t *jwt.Token, now time.Time) {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(out, "%-11s "+format+"\n", append([]any{name}, args...)...)
 	}
@@ -355,12 +358,12 @@ func explain(out io.Writer, t *jwt.Token, now time.Time) {
 	case err == nil:
 		line("for", "node %s", peer)
 	default:
-		line("for", "%q, which is not the id of a node: only validators that bind by the audience or another claim can accept it", t.Subject)
+		line("for", "%q, which is not a node id: only validators that bind by the audience or another claim can accept it", t.Subject)
 	}
 	if t.NotBefore.After(now) {
 		line("valid", "from %s, in %s", t.NotBefore.Format(time.RFC3339), humanize.Span(t.NotBefore.Sub(now)))
 	}
-	line("valid", "%s", ending(t.Expires, now))
+	line("valid", "%s", describeExpiry(t.Expires, now))
 	if t.Issuer != "" || !t.IssuedAt.IsZero() {
 		by, at := "", ""
 		if t.Issuer != "" {
@@ -378,7 +381,7 @@ func explain(out io.Writer, t *jwt.Token, now time.Time) {
 	var others []string
 	for name, value := range t.Claims {
 		if !slices.Contains([]string{"sub", "cnf", "exp", "nbf", "iat", "iss", "aud"}, name) {
-			others = append(others, fmt.Sprintf("%q: %s", name, strings.Map(visible, string(value))))
+			others = append(others, fmt.Sprintf("%q: %s", name, strings.Map(sanitizeRune, string(value))))
 		}
 	}
 	slices.Sort(others)
@@ -387,19 +390,19 @@ func explain(out io.Writer, t *jwt.Token, now time.Time) {
 	}
 }
 
-// visible replaces what could steer a terminal.
-func visible(r rune) rune {
+// sanitizeRune replaces unprintable characters, which could control a terminal.
+func sanitizeRune(r rune) rune {
 	if unicode.IsPrint(r) || r == ' ' {
 		return r
 	}
 	return unicode.ReplacementChar
 }
 
-// ending says until when a ticket is valid.
-func ending(at, now time.Time) string {
+// describeExpiry formats the expiration time at relative to now. The zero time means that the ticket does not expire.
+func describeExpiry(at, now time.Time) string {
 	switch left := at.Sub(now); {
 	case at.IsZero():
-		return "for ever"
+		return "without expiry"
 	case left <= 0:
 		return fmt.Sprintf("until %s: it expired %s ago", at.Format(time.RFC3339), humanize.Span(-left))
 	default:

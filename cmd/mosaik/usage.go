@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// helpWidth is how wide help gets.
+// helpWidth is the column at which flag descriptions wrap.
 const helpWidth = "98"
 
 const usageTemplate = `Usage:
@@ -28,33 +28,33 @@ Flags:
 {{.LocalFlags.FlagUsagesWrapped ` + helpWidth + ` | trimTrailingWhitespaces}}{{end}}
 {{- if .HasAvailableSubCommands}}
 
-"{{.CommandPath}} COMMAND --help" says more about a command.{{end}}
+"{{.CommandPath}} COMMAND --help" shows the help for a command.{{end}}
 `
 
-// kinds describes the types of flags.
-var kinds = map[string]string{"int": "a number", "duration": "a duration such as 5s or 2m", "bool": "true or false"}
+// flagTypeNames maps a pflag type to its description in error messages.
+var flagTypeNames = map[string]string{"int": "a number", "duration": "a duration such as 5s or 2m", "bool": "true or false"}
 
-// withUsage has a command and those below it hold their arguments against their usage lines, and say what is wrong with
-// them.
-func withUsage(cmd *cobra.Command) {
+// configureUsage sets the usage template and the flag error handler of cmd and its subcommands, and makes each command
+// validate its arguments against its usage line.
+func configureUsage(cmd *cobra.Command) {
 	cmd.SetUsageTemplate(usageTemplate)
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag may be right for the command that was meant
+		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag may be valid for the intended subcommand
 			return unknownCommand(cmd, cmd.Flags().Arg(0))
 		}
 		if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-			err = fmt.Errorf("--%s: %q is not %s", e.GetFlag().Name, e.GetValue(), cmp.Or(kinds[e.GetFlag().Value.Type()], "a value for it"))
+			err = fmt.Errorf("--%s: %q is not %s", e.GetFlag().Name, e.GetValue(), cmp.Or(flagTypeNames[e.GetFlag().Value.Type()], "a valid value"))
 		}
 		if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
 			if short := e.GetSpecifiedShortnames(); short != "" {
-				return fmt.Errorf("-%s is taken for a flag, which there is not: write -- in front of arguments that begin with a dash", short)
+				return fmt.Errorf("unknown flag -%s; put -- before arguments that start with a dash", short)
 			}
 		}
 		return fmt.Errorf("%w\n\"%s --help\" lists the flags", err, cmd.CommandPath())
 	})
 	cmd.SuggestFor = synonyms[cmd.Name()]
 	for _, c := range cmd.Commands() {
-		withUsage(c)
+		configureUsage(c)
 	}
 	switch {
 	case cmd.HasSubCommands():
@@ -67,7 +67,7 @@ func withUsage(cmd *cobra.Command) {
 		}
 	default:
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
-			if err := cmp.Or(checkGiven(cmd), checkNumbers(cmd)); err != nil {
+			if err := cmp.Or(checkEmptyFlags(cmd), checkNegativeFlags(cmd)); err != nil {
 				return err
 			}
 			if err := checkArgs(cmd.Use, args); err != nil {
@@ -78,7 +78,7 @@ func withUsage(cmd *cobra.Command) {
 	}
 }
 
-// synonyms are what people type for the names of commands, besides what is spelled alike.
+// synonyms maps a command name to other words that users may type for it. Cobra already suggests similar spellings.
 var synonyms = map[string][]string{
 	"get": {"list", "ls", "read", "show"}, "put": {"add", "set", "push", "write"}, "delete": {"remove", "rm", "del"},
 	"pub": {"publish", "write", "send"}, "sub": {"subscribe", "read", "watch"}, "watch": {"follow", "tail"},
@@ -86,37 +86,38 @@ var synonyms = map[string][]string{
 }
 
 func unknownCommand(cmd *cobra.Command, name string) error {
-	meant := ""
-	cmd.SuggestionsMinimumDistance = 2 // letters
-	if like := cmd.SuggestionsFor(name); len(like) > 0 {
-		meant = fmt.Sprintf(": did you mean %s?", strings.Join(like[:min(len(like), 3)], " or "))
+	hint := ""
+	cmd.SuggestionsMinimumDistance = 2 // edit distance
+	if similar := cmd.SuggestionsFor(name); len(similar) > 0 {
+		hint = fmt.Sprintf(": did you mean %s?", strings.Join(similar[:min(len(similar), 3)], " or "))
 	}
-	return fmt.Errorf("unknown command %q%s\n\"%s --help\" lists the commands", name, meant, cmd.CommandPath())
+	return fmt.Errorf("unknown command %q%s\n\"%s --help\" lists the commands", name, hint, cmd.CommandPath())
 }
 
-// emptiable is the annotation of flags whose value may be empty.
-const emptiable = "mosaik_emptiable"
+// allowEmptyAnnotation marks the flags whose value may be empty.
+const allowEmptyAnnotation = "mosaik_emptiable"
 
-// mayBeEmpty lets flags be given without a value: lists that may have nothing in them, and text.
-func mayBeEmpty(cmd *cobra.Command, names ...string) {
+// allowEmpty exempts the named flags from [checkEmptyFlags].
+func allowEmpty(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
-		if err := cmd.Flags().SetAnnotation(name, emptiable, []string{}); err != nil {
-			panic(err) // there is no such flag
+		if err := cmd.Flags().SetAnnotation(name, allowEmptyAnnotation, []string{}); err != nil {
+			panic(err) // the flag is not defined
 		}
 	}
 }
 
-// checkGiven looks for flags that were given without a value, such as --secret "$SECRET" where that variable is not set.
-// A node that runs on and keeps data is not started with one. Other commands warn: scripts may rely on them.
-func checkGiven(cmd *cobra.Command) (err error) {
+// checkEmptyFlags detects flags with an empty value, such as --secret "$SECRET" when the variable is not set. It
+// returns an error for "mosaik node", which is long-lived and stores data. For the other commands it only prints a
+// warning, because existing scripts may pass empty values.
+func checkEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			values = list.GetSlice()
 		}
 		empty := slices.ContainsFunc(values, func(v string) bool { return input.Setting(v) == "" })
-		if _, allowed := f.Annotations[emptiable]; err == nil && empty && !allowed {
-			err = fmt.Errorf("--%s is empty: leave it out, or set the variable that it comes from", f.Name)
+		if _, allowed := f.Annotations[allowEmptyAnnotation]; err == nil && empty && !allowed {
+			err = fmt.Errorf("--%s is empty; omit the flag, or set the variable that it comes from", f.Name)
 		}
 	})
 	if err != nil && cmd.Name() != "node" {
@@ -126,8 +127,8 @@ func checkGiven(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// checkNumbers refuses negative numbers and durations. No flag has a use for them.
-func checkNumbers(cmd *cobra.Command) (err error) {
+// checkNegativeFlags rejects negative numbers and durations, which no flag accepts.
+func checkNegativeFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if t := f.Value.Type(); err == nil && (t == "int" || t == "duration") && strings.HasPrefix(f.Value.String(), "-") {
 			err = fmt.Errorf("--%s: %s is negative", f.Name, f.Value)
@@ -136,16 +137,16 @@ func checkNumbers(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// data are the arguments that may be empty.
-var data = []string{"KEY", "ELEMENT", "VALUE", "JSON"}
+// dataArgs lists the arguments that carry user data and may therefore be empty.
+var dataArgs = []string{"KEY", "ELEMENT", "VALUE", "JSON"}
 
-// checkArgs holds arguments against a usage line such as "delete DIR GROUP...". What is in brackets may be missing.
+// checkArgs validates args against a usage line such as "delete DIR GROUP...". Arguments in brackets are optional.
 func checkArgs(use string, args []string) error {
 	names := strings.Fields(use)[1:]
 	var missing []string
 	for i, name := range names {
 		switch plain := strings.TrimSuffix(name, "..."); {
-		case i < len(args) && args[i] == "" && !slices.Contains(data, strings.Trim(plain, "[]")):
+		case i < len(args) && args[i] == "" && !slices.Contains(dataArgs, strings.Trim(plain, "[]")):
 			return fmt.Errorf("%s is empty", strings.Trim(plain, "[]."))
 		case i >= len(args) && !strings.HasPrefix(name, "["):
 			missing = append(missing, plain)

@@ -11,8 +11,8 @@ import (
 func TestCheckArgs(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		use, args string // args between commas
-		want      string // error; empty: none
+		use, args string // args is comma-separated
+		want      string // error message, or "" for success
 	}{
 		{"version", "", ""},
 		{"version", "x", `unexpected argument "x"`},
@@ -40,15 +40,17 @@ func TestCheckArgs(t *testing.T) {
 	}
 }
 
-// Negative numbers look like flags, and a time that is over is none.
-func TestNegativeArguments(t *testing.T) {
+// TestNegativeValuesAreRejected checks the errors for a negative argument, which looks like a flag, and for negative
+// flag values.
+func TestNegativeValuesAreRejected(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string]string{
-		"write -- in front of arguments": "map put net m k -5.5",
-		"--expire: -5s":                  "map put net m k 1 --expire -5s",
-		"--count: -1":                    "stream sub net s --count -1",
-		"--wait: -1s":                    "status net --wait -1s",
-		"--history: -1":                  "stream pub net s --history -1 --wait 1ms",
+		"put -- before arguments": "map put net m k -5.5",
+		"--ttl: -5s":              "map put net m k 1 --ttl -5s",
+		"--expire: -5s":           "map put net m k 1 --expire -5s",
+		"--count: -1":             "stream sub net s --count -1",
+		"--wait: -1s":             "status net --wait -1s",
+		"--history: -1":           "stream pub net s --history -1 --wait 1ms",
 	} {
 		if _, err := run(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", args, err)
@@ -56,25 +58,26 @@ func TestNegativeArguments(t *testing.T) {
 	}
 }
 
-// A variable that is not set must not open a network to all, or leave data in memory, without a word.
+// TestEmptyFlags checks that an unset shell variable cannot silently open a network to everyone or keep data only in
+// memory.
 func TestEmptyFlags(t *testing.T) {
 	t.Parallel()
-	const text = " is empty: leave it out"
+	const text = " is empty; omit the flag"
 	for _, args := range [][]string{{"--data", ""}, {"--secret", "\n"}, {"--tag", "a", "--tag", ""}} {
 		if _, err := run(t, append([]string{"node", "net"}, args...)...); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%q: %v", args, err)
 		}
 	}
 	if out, err := run(t, "status", "no such network", "--secret", "", "--wait", "1ms"); err == nil || !strings.Contains(out, "warning: --secret"+text) {
-		t.Errorf("an empty secret of another command: %v\n%s", err, out)
+		t.Errorf("empty --secret for status: got %v\n%s", err, out)
 	}
-	// The first of several nodes may have an empty list of others.
+	// The first node of a network may have an empty peer list.
 	if _, err := run(t, "status", "no such network", "--peer", "", "--wait", "1ms"); err == nil || !strings.Contains(err.Error(), "no node of network") {
-		t.Errorf("an empty --peer: %v", err)
+		t.Errorf("empty --peer: got %v", err)
 	}
 }
 
-// A command that does not exist is named, also if its flags do not exist either.
+// TestUnknownCommand checks that an unknown command is reported as such, even if it is followed by unknown flags.
 func TestUnknownCommand(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
@@ -90,8 +93,9 @@ func TestUnknownCommand(t *testing.T) {
 	}
 }
 
-// The help of every command fits a terminal, and names its values.
-func TestHelpFits(t *testing.T) {
+// TestHelpFits100Columns checks that the help of every command fits in 100 columns and does not show pflag's type
+// names.
+func TestHelpFits100Columns(t *testing.T) {
 	t.Parallel()
 	var all func(*cobra.Command)
 	all = func(cmd *cobra.Command) {
@@ -100,11 +104,11 @@ func TestHelpFits(t *testing.T) {
 			t.Errorf("%s: %v", cmd.CommandPath(), err)
 		}
 		if strings.Contains(text, "stringArray") {
-			t.Errorf("%s shows the names of types", cmd.CommandPath())
+			t.Errorf("%s shows a pflag type name", cmd.CommandPath())
 		}
 		for line := range strings.Lines(text) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 100 {
-				t.Errorf("%s: a line of %d characters: %s", cmd.CommandPath(), n, line)
+				t.Errorf("%s: line has %d characters: %s", cmd.CommandPath(), n, line)
 			}
 		}
 		for _, c := range cmd.Commands() {

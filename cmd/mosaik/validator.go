@@ -25,19 +25,19 @@ type validatorFlags struct {
 	keys                        string
 	fixedKeys, revoked, bindBy  []string
 	leeway, maxAge, maxLifetime time.Duration
-	eternal                     bool
+	allowNonExpiring            bool
 }
 
 func (f *validatorFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.keys, "keys", "", "`file` with the keys that verify tickets (jwt.KeyFile)")
-	flags.StringArrayVar(&f.fixedKeys, "fixed-key", nil, "`file` with one key that programs have in jwt.Keys; may be repeated")
+	flags.StringArrayVar(&f.fixedKeys, "fixed-key", nil, "`file` with a key that programs pass to jwt.Keys; may be repeated")
 	flags.StringArrayVar(&f.revoked, "revoked", nil, "`file` with the ids of revoked nodes and tickets; may be repeated")
-	flags.StringArrayVar(&f.bindBy, "bind-by", nil, "`claim` that can have the node's id: aud, or a private claim; may be repeated")
+	flags.StringArrayVar(&f.bindBy, "bind-by", nil, "`claim` that may contain the node id: aud or a private claim; may be repeated")
 	f.claims.add(flags)
-	flags.DurationVar(&f.leeway, "leeway", 0, "by how much clocks may differ")
-	flags.DurationVar(&f.maxAge, "max-age", 0, "how long ago the ticket may have been issued")
-	flags.DurationVar(&f.maxLifetime, "max-lifetime", 0, "for how long the ticket may be valid")
-	flags.BoolVar(&f.eternal, "allow-non-expiring", false, "accept tickets that never expire")
+	flags.DurationVar(&f.leeway, "leeway", 0, "allowed clock skew")
+	flags.DurationVar(&f.maxAge, "max-age", 0, "maximum time since the ticket was issued")
+	flags.DurationVar(&f.maxLifetime, "max-lifetime", 0, "maximum validity period of the ticket")
+	flags.BoolVar(&f.allowNonExpiring, "allow-non-expiring", false, "accept tickets that never expire")
 }
 
 func (f *validatorFlags) hasKeys() bool { return f.keys != "" || len(f.fixedKeys) > 0 }
@@ -74,21 +74,21 @@ func (f *validatorFlags) validator() (tickets.Validator, error) {
 	if f.maxLifetime != 0 {
 		opts = append(opts, jwt.MaxLifetime(f.maxLifetime))
 	}
-	if f.eternal {
+	if f.allowNonExpiring {
 		opts = append(opts, jwt.AllowNonExpiring())
 	}
 	return jwt.NewValidator(opts...)
 }
 
-// parseValidator returns the validator with the given settings: the names and values of [validatorFlags] as one CSV record,
-// such as "keys=ops.key.pub,audience=orders".
+// parseValidator builds a validator from settings, a CSV record with the names and values of [validatorFlags], such as
+// "keys=ops.key.pub,audience=orders".
 func parseValidator(settings string) (tickets.Validator, error) {
 	var f validatorFlags
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.add(flags)
 	record := csv.NewReader(strings.NewReader(strings.ReplaceAll(input.Text(settings), "\n", ",")))
 	record.LazyQuotes, record.TrimLeadingSpace = true, true
-	fields, _ := record.Read() // with LazyQuotes it fails only for an empty text
+	fields, _ := record.Read() // with LazyQuotes, Read fails only on empty input
 	for _, field := range fields {
 		name, value, hasValue := strings.Cut(field, "=")
 		name, value = strings.TrimLeft(strings.TrimSpace(name), "-"), strings.TrimSpace(value)
@@ -100,7 +100,7 @@ func parseValidator(settings string) (tickets.Validator, error) {
 			return nil, fmt.Errorf("unknown setting %q: want NAME=VALUE with the flags of \"mosaik ticket verify\", such as keys=ops.key.pub,audience=orders", name)
 		case !hasValue:
 			value = flag.NoOptDefVal
-		case name != "claim": // quotes make the value of a claim a JSON string
+		case name != "claim": // keep the quotes of a claim, which make its value a JSON string
 			value = input.Setting(value)
 		}
 		if value == "" {
@@ -111,31 +111,31 @@ func parseValidator(settings string) (tickets.Validator, error) {
 		}
 	}
 	if !f.hasKeys() {
-		return nil, errors.New("keys=FILE is missing: the file with the keys that verify tickets")
+		return nil, errors.New("keys=FILE is missing; specify the file with the keys that verify tickets")
 	}
 	return f.validator()
 }
 
-// requireFlags describe the validators of a collection. A command needs them besides a ticket, because the validators are
-// part of the collection's id.
-type requireFlags struct {
+// accessFlags describe the ticket validators of a collection. A command needs them in addition to a ticket, because the
+// validators are part of the collection's id.
+type accessFlags struct {
 	current []string
 	created []string // see collections.CreatedWith
 }
 
-func (f *requireFlags) add(cmd *cobra.Command) {
+func (f *accessFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.current, "require-ticket", nil,
-		"`settings` of the collection's ticket validator, the same as in its programs, such as keys=ops.key.pub,audience=orders; "+
+		"`settings` of the collection's ticket validator, as configured in its programs, such as keys=ops.key.pub,audience=orders; "+
 			"the names are the flags of \"mosaik ticket verify\"; may be repeated")
 	cmd.Flags().StringArrayVar(&f.created, "created-with-ticket", nil,
-		"`settings` of the validator that the collection was created with, if that has changed since; none if it had no validator; may be repeated")
+		"`settings` of the validator that the collection was created with, if it has changed since, or \"none\" if it had no validator; may be repeated")
 }
 
-// given reports whether one of the flags is set.
-func (f *requireFlags) given() bool { return len(f.current)+len(f.created) > 0 }
+// isSet reports whether either flag is set.
+func (f *accessFlags) isSet() bool { return len(f.current)+len(f.created) > 0 }
 
-// options returns the validators, and the collection's secrets from the environment.
-func (f *requireFlags) options() ([]collections.Option, error) {
+// options returns the collection options for the validators, and for the secrets in the environment.
+func (f *accessFlags) options() ([]collections.Option, error) {
 	secrets, err := collectionSecretsFromEnv()
 	if err != nil {
 		return nil, err
@@ -144,43 +144,43 @@ func (f *requireFlags) options() ([]collections.Option, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := append(secrets.accepted(), validators...)
+	opts := append(secrets.acceptedOptions(), validators...)
 	switch {
 	case len(f.created) > 0:
 		validators, err = requireTickets("created-with-ticket", slices.DeleteFunc(slices.Clone(f.created), func(s string) bool { return input.Setting(s) == "none" }))
-	case !secrets.changed():
+	case !secrets.rotated():
 		return opts, nil
 	}
-	return append(opts, collections.CreatedWith(append(secrets.created(), validators...)...)), err
+	return append(opts, collections.CreatedWith(append(secrets.creationOptions(), validators...)...)), err
 }
 
-// webOptions applies the validators and secrets to the collections that are given as KIND/NAME.
-func (f *requireFlags) webOptions(guarded []string) (opts []web.Option, err error) {
+// webOptions applies the validators and secrets to the given collections, each of which has the form KIND/NAME.
+func (f *accessFlags) webOptions(names []string) (opts []web.Option, err error) {
 	access, err := f.options()
 	if err != nil {
 		return nil, err
 	}
-	if f.given() && len(guarded) == 0 {
-		return nil, errors.New("--require-ticket and --collection need each other: the first is the validator, the second names its collections")
+	if f.isSet() && len(names) == 0 {
+		return nil, errors.New("--require-ticket requires --collection, which names the collections that the validator applies to")
 	}
-	if len(access) == 0 && len(guarded) > 0 {
-		return nil, errors.New("--collection needs --require-ticket or $" + collectionSecretEnv)
+	if len(access) == 0 && len(names) > 0 {
+		return nil, errors.New("--collection requires --require-ticket or $" + collectionSecretEnv)
 	}
 	kinds := []string{"lock", "once"}
 	for _, k := range collection.Kinds {
 		kinds = append(kinds, k.Name)
 	}
-	for _, given := range guarded {
-		kind, name, _ := strings.Cut(input.Setting(given), "/")
+	for _, arg := range names {
+		kind, name, _ := strings.Cut(input.Setting(arg), "/")
 		if name == "" || !slices.Contains(kinds, kind) {
-			return nil, fmt.Errorf("--collection: %q is not KIND/NAME, where KIND is one of %s", given, strings.Join(kinds, ", "))
+			return nil, fmt.Errorf("--collection: %q is not KIND/NAME, where KIND is one of %s", arg, strings.Join(kinds, ", "))
 		}
 		opts = append(opts, web.Collection(kind, name, access...))
 	}
 	return opts, nil
 }
 
-// requireTickets returns one option for each value of a flag.
+// requireTickets returns one RequireTicket option for each value of the named flag.
 func requireTickets(flag string, values []string) (opts []collections.Option, err error) {
 	for _, settings := range values {
 		v, err := parseValidator(settings)

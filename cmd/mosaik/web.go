@@ -25,72 +25,73 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// webTokenEnv is the environment variable with the token for the page.
+// webTokenEnv is the environment variable that holds the access token.
 const webTokenEnv = "MOSAIK_WEB_TOKEN"
 
-// Limits of the HTTP server. The handler limits the rest.
+// Limits and timeouts of "mosaik web". The handler enforces the limits that are not listed here.
 const (
-	webHeadTime = 10 * time.Second // for the head of a request
-	webIdleTime = 2 * time.Minute  // that a connection waits for the next request
-	webPartTime = time.Second      // for answers under way when the command ends
-	webHeadMost = 64 << 10         // bytes
-	webTokenMax = 4 << 10          // bytes of the file
-	webLookTime = 5 * time.Second  // until the command says that it finds no node
+	webReadHeaderTimeout = 10 * time.Second
+	webIdleTimeout       = 2 * time.Minute
+	webShutdownTimeout   = time.Second // for in-flight responses when the command exits
+	maxWebHeaderBytes    = 64 << 10
+	maxWebTokenBytes     = 4 << 10         // size of the token file
+	webDiscoveryTimeout  = 5 * time.Second // until the command warns that it found no node
 )
 
 type webConfig struct {
-	network       string
-	options       []mosaik.Option
-	http          string // address
-	tokenFile     string
-	origins       []string
-	collections   []web.Option // of the collections that require tickets
-	readOnly      bool
-	out, complain io.Writer
+	network     string
+	options     []mosaik.Option
+	http        string // listen address
+	tokenFile   string
+	origins     []string
+	collections []web.Option // options for the collections that require tickets or secrets
+	readOnly    bool
+	out, errOut io.Writer
 }
 
 func webCommand() *cobra.Command {
 	var network networkFlags
-	var require requireFlags
-	var guarded []string
+	var access accessFlags
+	var collectionNames []string
 	cfg := webConfig{}
 	cmd := &cobra.Command{
 		Use:   "web NETWORK",
-		Short: "Serve a page that shows a running network, and an HTTP interface to it",
-		Long: `Joins the network, prints the address of a page that shows it, and serves that until Ctrl-C.
-Under /api/ programs in any language read and write collections, call functions and follow streams:
+		Short: "Serve the web page and the HTTP API for a running network",
+		Long: `Joins the network, prints the URL of its web page, and serves the page until Ctrl-C. Under /api/,
+programs in any language can read and write collections, call functions and subscribe to streams:
 
   curl http://127.0.0.1:7070/api/status
 
-Programs on the same machine need nothing else. On another address than a loopback one all clients
-need a token: that in $` + webTokenEnv + ` or in a file, or else a random one, which is printed.
-Always set a token behind a reverse proxy: the server cannot detect every proxy on the same host.`,
+On a loopback address, no token is required by default. On any other address, all clients need a
+token. The token comes from --token-file or $` + webTokenEnv + `; otherwise the command generates
+one and prints it as part of the URL. Always set a token behind a reverse proxy, because the server
+cannot detect every proxy on the same host.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cfg.options, err = network.options(); err != nil {
 				return err
 			}
-			if cfg.collections, err = require.webOptions(guarded); err != nil {
+			if cfg.collections, err = access.webOptions(collectionNames); err != nil {
 				return err
 			}
-			cfg.network, cfg.out, cfg.complain = args[0], cmd.OutOrStdout(), cmd.ErrOrStderr()
+			cfg.network, cfg.out, cfg.errOut = args[0], cmd.OutOrStdout(), cmd.ErrOrStderr()
 			return cfg.run(cmd.Context())
 		},
 	}
 	network.add(cmd)
-	require.add(cmd)
+	access.add(cmd)
 	flags := cmd.Flags()
-	flags.StringArrayVar(&guarded, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+collectionSecretEnv+" apply, such as queue/jobs; may be repeated")
-	flags.StringVar(&cfg.http, "http", "127.0.0.1:7070", "`address` of the page")
-	flags.StringVar(&cfg.tokenFile, "token-file", "", "`file` with the token that clients need, of at least 16 characters (default $"+webTokenEnv+")")
-	flags.StringArrayVar(&cfg.origins, "origin", nil, "`origin` of a web site whose pages may use the interface, such as https://shop.example; may be repeated")
-	flags.BoolVar(&cfg.readOnly, "read-only", false, "refuse all that may change something")
+	flags.StringArrayVar(&collectionNames, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+collectionSecretEnv+" apply, such as queue/jobs; may be repeated")
+	flags.StringVar(&cfg.http, "http", "127.0.0.1:7070", "`address` to serve HTTP on")
+	flags.StringVar(&cfg.tokenFile, "token-file", "", "`file` with the access token, which must have at least 16 characters (default $"+webTokenEnv+")")
+	flags.StringArrayVar(&cfg.origins, "origin", nil, "`origin` of a web site whose pages may use the API, such as https://shop.example; may be repeated")
+	flags.BoolVar(&cfg.readOnly, "read-only", false, "reject all requests that may modify state")
 	return cmd
 }
 
-// run serves until ctx ends.
+// run serves HTTP until ctx is canceled.
 func (c *webConfig) run(ctx context.Context) error {
 	if _, err := strconv.ParseUint(c.http, 10, 16); err == nil {
-		return fmt.Errorf("--http: %s is a port alone: write :%s for all interfaces, or 127.0.0.1:%s for this machine", c.http, c.http, c.http)
+		return fmt.Errorf("--http: %s is only a port; use :%s for all interfaces, or 127.0.0.1:%s for this host", c.http, c.http, c.http)
 	}
 	for _, o := range c.origins {
 		if err := http.NewCrossOriginProtection().AddTrustedOrigin(o); err != nil {
@@ -102,13 +103,13 @@ func (c *webConfig) run(ctx context.Context) error {
 		return fmt.Errorf("--http: %w", err)
 	}
 	defer listener.Close()
-	local := isLocal(listener.Addr())
+	local := isLoopback(listener.Addr())
 	token, err := c.token(local)
 	if err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(c.complain, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	network, err := mosaik.New(ctx, c.network, append([]mosaik.Option{mosaik.WithLogger(log), mosaik.WithName(pageName())}, c.options...)...)
+	log := slog.New(slog.NewTextHandler(c.errOut, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	network, err := mosaik.New(ctx, c.network, append([]mosaik.Option{mosaik.WithLogger(log), mosaik.WithName(webNodeName())}, c.options...)...)
 	if err != nil {
 		return err
 	}
@@ -120,52 +121,54 @@ func (c *webConfig) run(ctx context.Context) error {
 	if c.readOnly {
 		opts = append(opts, web.ReadOnly())
 	}
-	fmt.Fprintln(c.out, pageAddress(listener.Addr(), local, token))
+	fmt.Fprintln(c.out, pageURL(listener.Addr(), local, token))
 	return serveWeb(ctx, listener, web.Handler(network, opts...), func() {
-		if err := inspect.Settle(ctx, network, webLookTime); err != nil && ctx.Err() == nil {
-			fmt.Fprintf(c.complain, "mosaik: %v\nThe page shows nodes when they come.\n", inspect.NotFound(network, webLookTime))
+		if err := inspect.Settle(ctx, network, webDiscoveryTimeout); err != nil && ctx.Err() == nil {
+			fmt.Fprintf(c.errOut, "mosaik: %v\nThe page shows nodes as they join.\n", inspect.NotFound(network, webDiscoveryTimeout))
 		}
 	})
 }
 
-// pageName returns the name of the node: that of the machine, and what the node is for.
-func pageName() string {
+// webNodeName returns the node name, HOSTNAME/web.
+func webNodeName() string {
 	host, _ := os.Hostname()
 	host, _, _ = strings.Cut(host, ".")
 	return names.Clean(strings.Trim(host+"/web", "/"))
 }
 
-// serveWeb answers requests until ctx ends, and does something else beside that.
-func serveWeb(ctx context.Context, listener net.Listener, handler http.Handler, beside func()) error {
-	server := &http.Server{Handler: handler, ReadHeaderTimeout: webHeadTime, IdleTimeout: webIdleTime, MaxHeaderBytes: webHeadMost}
+// serveWeb serves requests until ctx is canceled or the server fails. It runs background concurrently, and waits for it
+// to return.
+func serveWeb(ctx context.Context, listener net.Listener, handler http.Handler, background func()) error {
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: webReadHeaderTimeout, IdleTimeout: webIdleTimeout, MaxHeaderBytes: maxWebHeaderBytes}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
-	besides := make(chan struct{})
+	backgroundDone := make(chan struct{})
 	go func() {
-		defer close(besides)
-		beside()
+		defer close(backgroundDone)
+		background()
 	}()
 	var err error
 	select {
 	case err = <-served:
 		err = fmt.Errorf("serve HTTP: %w", err)
 	case <-ctx.Done():
-		parting, cancel := context.WithTimeout(context.Background(), webPartTime)
+		shutdownCtx, cancel := context.WithTimeout(context.Background(), webShutdownTimeout)
 		defer cancel()
-		if server.Shutdown(parting) != nil {
+		if server.Shutdown(shutdownCtx) != nil {
 			server.Close()
 		}
 		<-served
 	}
-	<-besides
+	<-backgroundDone
 	return err
 }
 
-// token returns the token that clients need; empty: they need none.
+// token returns the access token that clients must present, or "" if no token is required. It generates a random token
+// if none is configured and the listen address is not a loopback address.
 func (c *webConfig) token(local bool) (string, error) {
 	token, from := input.Setting(os.Getenv(webTokenEnv)), "$"+webTokenEnv
 	if c.tokenFile != "" {
-		text, err := input.ReadFile(c.tokenFile, webTokenMax)
+		text, err := input.ReadFile(c.tokenFile, maxWebTokenBytes)
 		if err != nil {
 			return "", fmt.Errorf("--token-file: %w", err)
 		}
@@ -182,13 +185,13 @@ func (c *webConfig) token(local bool) (string, error) {
 	return token, nil
 }
 
-func isLocal(a net.Addr) bool {
+func isLoopback(a net.Addr) bool {
 	at, err := netip.ParseAddrPort(a.String())
 	return err == nil && at.Addr().Unmap().IsLoopback()
 }
 
-// pageAddress returns the address of the page for a browser.
-func pageAddress(a net.Addr, local bool, token string) string {
+// pageURL returns the URL to open in a browser, including the token if there is one.
+func pageURL(a net.Addr, local bool, token string) string {
 	address := a.String()
 	if at, err := netip.ParseAddrPort(address); err == nil && at.Addr().IsUnspecified() {
 		if host, err := os.Hostname(); err == nil {

@@ -10,25 +10,25 @@ import (
 	"testing"
 )
 
-// serveNetwork runs "mosaik web" until the test ends, and returns the address that it prints.
-func serveNetwork(t *testing.T, args ...string) string {
+// startWeb runs "mosaik web" until the test finishes, and returns the URL that it prints.
+func startWeb(t *testing.T, args ...string) string {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
-	out, print := io.Pipe()
+	out, w := io.Pipe()
 	root := rootCommand()
 	root.SetArgs(append([]string{"web", "--http", "127.0.0.1:0"}, args...))
-	root.SetOut(print)
-	ended := make(chan struct{})
+	root.SetOut(w)
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		if err := root.ExecuteContext(ctx); err != nil {
 			t.Errorf("mosaik web: %v", err)
 		}
-		print.Close()
+		w.Close()
 	}()
 	t.Cleanup(func() {
 		stop()
-		<-ended
+		<-done
 	})
 	address, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
@@ -45,7 +45,7 @@ func TestWebToken(t *testing.T) {
 	}
 	for want, args := range map[string]string{
 		"--token-file: the token has 5 characters": "--token-file=" + file,
-		"7070 is a port alone":                     "--http=7070",
+		"7070 is only a port":                      "--http=7070",
 		"--origin: ":                               "--origin=shop.example",
 		"NETWORK is missing":                       "--read-only",
 	} {
@@ -60,7 +60,7 @@ func TestWebToken(t *testing.T) {
 	if err := os.WriteFile(file, []byte("correct horse&battery\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	page := serveNetwork(t, t.Name(), "--token-file", file)
+	page := startWeb(t, t.Name(), "--token-file", file)
 	if !strings.HasSuffix(page, "/?token=correct+horse%26battery") {
 		t.Errorf("got %s", page)
 	}

@@ -1,3 +1,3 @@
-// Package command runs the mosaik command as its users do: from shell scripts, with signals, and on hosts
-// that are network namespaces.
+// Package command tests the mosaik binary end to end: from shell scripts, with signals, and on hosts that are simulated
+// with network namespaces.
 package command

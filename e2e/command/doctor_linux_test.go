@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// doctor runs "mosaik doctor" after a preparation in the shell, with mounts of its own.
+// doctor runs the shell commands in prepare and then "mosaik doctor", in a private mount namespace.
 func (h *host) doctor(prepare string, args ...string) string {
 	h.t.Helper()
 	cmd := h.command("sh", append([]string{"-ec", prepare + "\nexec mosaik doctor \"$@\"", "sh"}, args...)...)
@@ -26,35 +26,35 @@ func (h *host) doctor(prepare string, args ...string) string {
 	return out
 }
 
-// inside runs a command of the system on the machine.
-func (h *host) inside(name string, args ...string) {
+// mustRun runs a system command on the host, and fails the test if the command fails.
+func (h *host) mustRun(name string, args ...string) {
 	h.t.Helper()
 	proctest.MustRun(h.t, h.command(name, args...), h.enter())
 }
 
-// Each fault is made for real, found, and has its remedy.
+// TestDoctor injects real faults and checks that the doctor detects each fault and suggests a remedy.
 func TestDoctor(t *testing.T) {
 	t.Parallel()
-	all := []string{"", "--reach", "lan"}
+	lanArgs := []string{"", "--reach", "lan"}
 	for name, c := range map[string]struct {
 		fault   func(t *testing.T, here, there *host)
-		prepare string   // in the shell of the doctor
-		args    []string // THERE is the address of the other machine
-		want    []string // parts of the output, in order
+		prepare string   // shell commands that run before the doctor
+		args    []string // THERE stands for the address of the other host
+		want    []string // substrings of the output, in order
 	}{
-		"nothing is wrong": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
+		"no fault": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
 			[]string{"ok       registry", "ok       reach: lan", "ok       interface eth0", "ok       port 4001: free", "ok       peer THERE: node ", "ok       nodes: 1 node answered"}},
-		"few files": {nil, "ulimit -n 300", nil,
+		"low file descriptor limit": {nil, "ulimit -n 300", nil,
 			[]string{"warning  file descriptors: a process may have 300\n", "-> raise the limit"}},
-		"the registry is open to others": {nil, `mkdir -m 755 "$MOSAIK_REGISTRY"`, nil,
+		"registry accessible to other users": {nil, `mkdir -m 755 "$MOSAIK_REGISTRY"`, nil,
 			[]string{"problem  registry", "open to other users", "-> make the directory readable for its owner alone"}},
-		"small packets": {func(_ *testing.T, here, _ *host) { here.inside("ip", "link", "set", "eth0", "mtu", "1280") }, "", all[1:],
+		"small MTU": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "eth0", "mtu", "1280") }, "", lanArgs[1:],
 			[]string{"warning  interface eth0", "1,280 bytes at most", "-> if the network carries larger ones: ip link set dev eth0 mtu 1500"}},
-		"no network": {func(_ *testing.T, here, _ *host) { here.inside("ip", "link", "set", "eth0", "down") }, "", all[1:],
+		"no network": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "eth0", "down") }, "", lanArgs[1:],
 			[]string{"problem  interfaces: none but loopback", "-> connect this machine"}},
-		"no loopback": {func(_ *testing.T, here, _ *host) { here.inside("ip", "link", "set", "lo", "down") }, "", nil,
+		"no loopback": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "lo", "down") }, "", nil,
 			[]string{"problem  interface lo: it is down", "-> as root: ip link set dev lo up"}},
-		"the port is taken": {func(t *testing.T, here, _ *host) {
+		"port in use": {func(t *testing.T, here, _ *host) {
 			err := here.net.Inside(here.i, func() error {
 				l, err := net.Listen("tcp", ":4001")
 				if err == nil {
@@ -65,41 +65,41 @@ func TestDoctor(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-		}, "", all[1:], []string{"problem  port 4001: another program has it (TCP)", "-> stop that program"}},
+		}, "", lanArgs[1:], []string{"problem  port 4001: another program has it (TCP)", "-> stop that program"}},
 		"reach host": {nil, "", []string{"well", "--peer", "THERE"},
 			[]string{"problem  reach: host", "-> set MOSAIK_REACH=lan", "ok       peer THERE"}},
-		"an unknown name": {nil, `echo "nameserver 127.0.0.1" >resolv.conf; mount --bind resolv.conf /etc/resolv.conf`,
+		"unresolvable name": {nil, `echo "nameserver 127.0.0.1" >resolv.conf; mount --bind resolv.conf /etc/resolv.conf`,
 			[]string{"well", "--reach", "lan", "--peer", "db1.example"},
 			[]string{"problem  peer db1.example: look up db1.example", "-> check the spelling", "problem  nodes: none of network \"well\"", "-> solve the problems above"}},
 		"nothing listens": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE:4007"},
 			[]string{"problem  peer THERE:4007: nothing listens at THERE:4007", "-> start the node there"}},
-		"a firewall for all": {func(t *testing.T, here, there *host) {
+		"firewall blocks all traffic": {func(t *testing.T, here, there *host) {
 			if err := here.net.Cut(here.i, there.i); err != nil {
 				t.Fatal(err)
 			}
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
 			[]string{"problem  peer THERE: no answer from THERE:4001", "-> check that the machine is up"}},
-		"a firewall for UDP": {func(_ *testing.T, _, there *host) {
-			there.inside("ip", "rule", "add", "prio", "10", "ipproto", "udp", "sport", "4001", "blackhole")
+		"firewall blocks UDP": {func(_ *testing.T, _, there *host) {
+			there.mustRun("ip", "rule", "add", "prio", "10", "ipproto", "udp", "sport", "4001", "blackhole")
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
 			[]string{"warning  peer THERE: node ", "over TCP, and not over UDP", "-> open the UDP port", "ok       nodes: 1 node answered"}},
 		"another secret": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE", "--secret", "guess"},
 			[]string{"ok       peer THERE", "another network secret", "-> set the same MOSAIK_SECRET"}},
-		"nodes that miss each other": {func(_ *testing.T, here, _ *host) {
+		"members do not discover each other": {func(_ *testing.T, here, _ *host) {
 			here.start("node", "apart", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")
 		}, "", []string{"apart", "--reach", "lan"},
 			[]string{"warning  finding peers by lan: no node on another machine answers", "MOSAIK_SECRET", "UDP port 5353", "multicast",
 				"problem  group map stock", "expected members", "-> start the members that are missing"}},
-		"another network has the port": {func(_ *testing.T, here, _ *host) { here.start("node", "first", "--reach", "lan", "--log", "error") },
+		"port used by another network": {func(_ *testing.T, here, _ *host) { here.start("node", "first", "--reach", "lan", "--log", "error") },
 			"", []string{"second", "--reach", "lan", "--wait", "100ms"},
 			[]string{"warning  port 4001: node ", "in another network", "-> give the node another port (--listen :4002)"}},
 		"no DHT": {nil, "export MOSAIK_DHT_ROUTERS=THERE:6881", []string{"well", "--reach", "internet", "--peer", "THERE"},
 			[]string{"ok       finding peers by lan: no node on another machine answers; the given", "warning  finding peers by dht: no DHT node responds", "-> let UDP out"}},
-		"a slow clock": {func(t *testing.T, _, there *host) {
-			proctest.Start(t, there.command("late", "slow"), there.enter()).Next()
-		}, "", []string{"slow", "--reach", "lan", "--peer", "THERE:LATE"},
+		"clock skew": {func(t *testing.T, _, there *host) {
+			proctest.Start(t, there.command("skewed", "slow"), there.enter()).Next()
+		}, "", []string{"slow", "--reach", "lan", "--peer", "THERE"},
 			[]string{"problem  clocks: ", "5m behind this machine's", "-> run a time service on both"}},
-		"a short secret": {nil, "", []string{"alone", "--secret", "guess", "--wait", "100ms"},
+		"short secret": {nil, "", []string{"alone", "--secret", "guess", "--wait", "100ms"},
 			[]string{"warning  secret: it has 5 characters", "-> take a random one", "problem  nodes: none of network \"alone\"", "-> check the name, and that a program of this user runs"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,30 +112,31 @@ func TestDoctor(t *testing.T) {
 			if c.fault != nil {
 				c.fault(t, here, there)
 			}
-			place := func(text string) string {
-				return strings.ReplaceAll(strings.ReplaceAll(text, "THERE", there.net.Addr(there.i)), ":LATE", "")
+			expand := func(text string) string {
+				return strings.ReplaceAll(text, "THERE", there.net.Addr(there.i))
 			}
 			args := make([]string, len(c.args))
 			for i, a := range c.args {
-				args[i] = place(a)
+				args[i] = expand(a)
 			}
-			out := here.doctor(place(c.prepare), args...)
+			out := here.doctor(expand(c.prepare), args...)
 			rest := out
 			for _, want := range c.want {
-				_, after, found := strings.Cut(rest, place(want))
+				_, after, found := strings.Cut(rest, expand(want))
 				if !found {
-					t.Fatalf("%q is missing, or not in its place:\n%s", place(want), out)
+					t.Fatalf("%q is missing or out of order:\n%s", expand(want), out)
 				}
 				rest = after
 			}
 			if failed := strings.Contains(out, "\nproblem "); failed != strings.Contains(out, " found\n") {
-				t.Errorf("the end does not say whether there are problems:\n%s", out)
+				t.Errorf("the summary does not match the reported problems:\n%s", out)
 			}
 		})
 	}
 }
 
-// A firewall lets Multicast DNS pass and blocks the only other node. The node on the doctor's own host must not hide that.
+// TestDoctorLANFirewall uses a firewall that passes Multicast DNS but blocks the only remote node. The doctor must
+// report the problem even though a node on its own host responds.
 func TestDoctorLANFirewall(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for dials to time out")
 	t.Parallel()
@@ -149,7 +150,8 @@ func TestDoctorLANFirewall(t *testing.T) {
 	t.Cleanup(lan.Close)
 	const here, there = 0, 1
 	err = errors.Join(lan.IP(here, "addr add 10.9.0.1/24 dev eth0"), lan.IP(there, "addr add 10.9.0.2/24 dev eth0",
-		"neigh add 10.9.0.1 lladdr 02:00:00:00:00:01 dev eth0")) // The wrong Ethernet address drops all but multicast.
+		// The wrong Ethernet address drops everything except multicast.
+		"neigh add 10.9.0.1 lladdr 02:00:00:00:00:01 dev eth0"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +174,7 @@ func TestDoctorLANFirewall(t *testing.T) {
 	start(here, "status").Expect(`10\.9\.0\.2:4001`)
 }
 
-// Programs get the same as JSON.
+// TestDoctorJSON checks the output of --json.
 func TestDoctorJSON(t *testing.T) {
 	t.Parallel()
 	var results []struct{ State, Check, Found, Remedy string }

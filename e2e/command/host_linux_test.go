@@ -38,7 +38,7 @@ func hosts(t *testing.T, n int) []*host {
 	return out
 }
 
-// enter starts a process in the namespace of the host.
+// enter returns an option that starts a process in the host's network namespace.
 func (h *host) enter() proctest.Option {
 	return proctest.Via(func(start func() error) error { return h.net.Inside(h.i, start) })
 }
@@ -55,7 +55,7 @@ func (h *host) run(args ...string) (string, error) {
 	return proctest.Run(h.t, h.command("mosaik", args...), h.enter())
 }
 
-// start runs mosaik until the test ends. It returns after the first line of output.
+// start runs mosaik until the test finishes. It returns after the first line of output.
 func (h *host) start(args ...string) {
 	h.t.Helper()
 	p := proctest.Start(h.t, h.command("mosaik", args...), h.enter())

@@ -9,48 +9,48 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// At a terminal, a command can read keys, and gets the signals of keys once.
-func TestLockAtTerminal(t *testing.T) {
+// TestLockInTerminal checks that the child can read from the terminal, and that it receives Ctrl-C only once.
+func TestLockInTerminal(t *testing.T) {
 	t.Parallel()
-	keys, terminal := openTerminal(t)
-	l := underLock(t, `read line; trap 'echo int' INT; trap 'echo term; exit 4' TERM; echo "$line"; while :; do sleep 0.05; done`)
-	l.cmd.Stdin, l.cmd.SysProcAttr.Setctty = terminal, true
-	keys.WriteString("up\n")
+	master, slave := openTerminal(t)
+	l := newLockProcess(t, `read line; trap 'echo int' INT; trap 'echo term; exit 4' TERM; echo "$line"; while :; do sleep 0.05; done`)
+	l.cmd.Stdin, l.cmd.SysProcAttr.Setctty = slave, true
+	master.WriteString("up\n")
 	l.start()
-	keys.WriteString("\x03")
-	l.says("int\n")
+	master.WriteString("\x03")
+	l.expectLine("int\n")
 	l.Signal(syscall.SIGTERM)
-	l.says("term\n")
-	l.ends(4)
+	l.expectLine("term\n")
+	l.expectExit(4)
 }
 
-// openTerminal returns the two ends of a pseudoterminal.
-func openTerminal(t *testing.T) (keys, terminal *os.File) {
+// openTerminal returns the master and slave sides of a new pseudoterminal.
+func openTerminal(t *testing.T) (master, slave *os.File) {
 	t.Helper()
-	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { keys.Close() })
-	n, err := unix.IoctlGetInt(int(keys.Fd()), unix.TIOCGPTN)
+	t.Cleanup(func() { master.Close() })
+	n, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
 	if err == nil {
-		err = unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0)
+		err = unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0)
 	}
 	if err == nil {
-		terminal, err = os.OpenFile("/dev/pts/"+strconv.Itoa(n), os.O_RDWR|syscall.O_NOCTTY, 0)
+		slave, err = os.OpenFile("/dev/pts/"+strconv.Itoa(n), os.O_RDWR|syscall.O_NOCTTY, 0)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { terminal.Close() })
-	return keys, terminal
+	t.Cleanup(func() { slave.Close() })
+	return master, slave
 }
 
-// A command is told to end when mosaik is killed.
-func TestLockIsKilled(t *testing.T) {
+// TestLockChildGetsSIGTERMWhenParentIsKilled checks the parent-death signal.
+func TestLockChildGetsSIGTERMWhenParentIsKilled(t *testing.T) {
 	t.Parallel()
-	l := underLock(t, `trap 'echo told; exit' TERM; echo up; while :; do sleep 0.05; done`).start()
+	l := newLockProcess(t, `trap 'echo signaled; exit' TERM; echo up; while :; do sleep 0.05; done`).start()
 	l.Signal(syscall.SIGKILL)
-	l.says("told\n")
-	l.ends(-1)
+	l.expectLine("signaled\n")
+	l.expectExit(-1)
 }

@@ -16,107 +16,110 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// exitLockLost is the documented exit code of mosaik lock for a lock that was lost.
+// exitLockLost is the documented exit code of "mosaik lock" when the lock is lost.
 const exitLockLost = 123
 
-// locked is mosaik lock with a shell script that runs under the lock.
-type locked struct {
+// lockProcess is a "mosaik lock" process that runs a shell script.
+type lockProcess struct {
 	*proctest.Process // nil before start
 	t                 *testing.T
 	cmd               *exec.Cmd
-	read              string // the output that says has read
+	consumed          string // the output that expectLine has consumed
 }
 
-// underLock prepares a shell script that runs under a lock of its own, without a terminal.
-func underLock(t *testing.T, script string, flags ...string) *locked {
+// newLockProcess prepares a process that runs script under a lock that is private to the test, without a terminal.
+func newLockProcess(t *testing.T, script string, flags ...string) *lockProcess {
 	cmd := exec.Command("mosaik", slices.Concat([]string{"lock", t.Name() + t.TempDir(), "l"}, flags, []string{"--", "sh", "-c", script})...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	return &locked{t: t, cmd: cmd}
+	return &lockProcess{t: t, cmd: cmd}
 }
 
-// start returns when the script has printed "up".
-func (l *locked) start() *locked {
+// start starts the process and waits until the script prints "up".
+func (l *lockProcess) start() *lockProcess {
 	l.t.Helper()
 	l.Process = proctest.Start(l.t, l.cmd)
-	l.says("up\n")
+	l.expectLine("up\n")
 	return l
 }
 
-// says waits for the next line of output and compares it.
-func (l *locked) says(want string) {
+// expectLine waits for the next line of output and checks that it equals want.
+func (l *lockProcess) expectLine(want string) {
 	l.t.Helper()
 	line := l.Next() + "\n"
-	if l.read += line; line != want {
+	if l.consumed += line; line != want {
 		l.t.Fatalf("the command printed %q, want %q", line, want)
 	}
 }
 
-// ends waits until mosaik and all its descendants have exited, and compares the exit code.
-func (l *locked) ends(code int) {
+// expectExit waits until mosaik and all its descendants have exited, and checks the exit code and that no output is
+// left.
+func (l *lockProcess) expectExit(code int) {
 	l.t.Helper()
 	if got := l.ExitCode(); got != code {
 		l.t.Errorf("mosaik exited with %v, want %d", l.cmd.ProcessState, code)
 	}
-	if rest := strings.TrimPrefix(l.Output(), l.read); rest != "" {
-		l.t.Errorf("the command printed %q", rest)
+	if rest := strings.TrimPrefix(l.Output(), l.consumed); rest != "" {
+		l.t.Errorf("unexpected output %q", rest)
 	}
 }
 
-// A command gets the signals of mosaik once, and so does all that it has started.
-func TestLockPassesSignalsOn(t *testing.T) {
+// TestLockForwardsSignals checks that each signal reaches the child exactly once, and also reaches the child's
+// descendants.
+func TestLockForwardsSignals(t *testing.T) {
 	t.Parallel()
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
 			if signal.Ignored(s) {
-				t.Skip("this process ignores the signal, as under nohup, and so do those that it starts")
+				t.Skip("this process and its children ignore the signal, as under nohup")
 			}
-			l := underLock(t, `trap 'echo told; [ $((n += 1)) = 2 ] && exit 3' INT TERM HUP; echo up; while :; do sleep 0.05; done`).start()
+			l := newLockProcess(t, `trap 'echo signaled; [ $((n += 1)) = 2 ] && exit 3' INT TERM HUP; echo up; while :; do sleep 0.05; done`).start()
 			for range 2 {
 				l.Signal(s)
-				l.says("told\n")
+				l.expectLine("signaled\n")
 			}
-			l.ends(3)
+			l.expectExit(3)
 			up := filepath.Join(t.TempDir(), "up") // a shell may miss a signal just before it starts a program
 			if err := os.WriteFile(up, []byte("up\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			l = underLock(t, "tail -f "+up+"; echo no").start()
+			l = newLockProcess(t, "tail -f "+up+"; echo no").start()
 			l.Signal(s)
-			l.ends(128 + int(s))
+			l.expectExit(128 + int(s))
 		})
 	}
 }
 
-// A command whose lock is lost is told to end, and killed if it does not.
-func TestLockIsLost(t *testing.T) {
+// TestLockLossTerminatesChild checks that the child gets SIGTERM when the lock is lost, and SIGKILL if it keeps
+// running.
+func TestLockLossTerminatesChild(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
-		"ends":  `trap 'echo told; exit 0' TERM; echo up; while :; do sleep 0.05; done`,
-		"stays": `trap 'echo told' TERM; echo up; while :; do sleep 0.05; done`,
+		"exits on SIGTERM": `trap 'echo signaled; exit 0' TERM; echo up; while :; do sleep 0.05; done`,
+		"ignores SIGTERM":  `trap 'echo signaled' TERM; echo up; while :; do sleep 0.05; done`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			const lease = 2 * time.Second
-			l := underLock(t, script, "--lease", lease.String()).start()
+			l := newLockProcess(t, script, "--lease", lease.String()).start()
 			l.Signal(syscall.SIGSTOP)
-			time.Sleep(lease) // what the test is about
+			time.Sleep(lease) // let the lease expire
 			l.Signal(syscall.SIGCONT)
-			l.says("told\n")
-			l.ends(exitLockLost)
+			l.expectLine("signaled\n")
+			l.expectExit(exitLockLost)
 		})
 	}
 }
 
-// One that waits says why, and a signal ends it.
-func TestWaitForLockEnds(t *testing.T) {
+// TestLockWaitIsInterruptible checks that a waiting process prints the reason for the wait, and exits on a signal.
+func TestLockWaitIsInterruptible(t *testing.T) {
 	t.Parallel()
-	l := underLock(t, "echo no", "--join")
+	l := newLockProcess(t, "echo no", "--join")
 	l.Process = proctest.Start(t, l.cmd, proctest.MergeStderr())
-	if l.read = l.Next() + "\n"; !strings.HasPrefix(l.read, "mosaik: waiting: ") {
-		t.Errorf("the command printed %q", l.read)
+	if l.consumed = l.Next() + "\n"; !strings.HasPrefix(l.consumed, "mosaik: waiting: ") {
+		t.Errorf("the command printed %q", l.consumed)
 	}
 	l.Signal(syscall.SIGTERM)
-	l.says("mosaik: interrupted\n")
-	l.ends(128 + int(syscall.SIGTERM))
+	l.expectLine("mosaik: interrupted\n")
+	l.expectExit(128 + int(syscall.SIGTERM))
 }

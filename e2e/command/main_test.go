@@ -19,12 +19,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
-// TestMain builds the command. The test binary itself is the programs shelf and late.
+// TestMain builds mosaik. The test binary also serves as the helper programs "typednode" and "skewed".
 func TestMain(m *testing.M) {
-	testscript.Main(suite{m}, map[string]func(){"shelf": shelf, "late": late})
+	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain})
 }
 
-// suite runs the tests in private namespaces, with the command on PATH.
+// suite runs the tests in private namespaces, with mosaik on PATH.
 type suite struct{ m *testing.M }
 
 func (s suite) Run() int {
@@ -34,8 +34,8 @@ func (s suite) Run() int {
 	})
 }
 
-// shelf is a program that has a collection of each kind, until it is killed.
-func shelf() {
+// typedNodeMain runs a node with typed collections of each kind until it is killed.
+func typedNodeMain() {
 	net, err := mosaik.New(context.Background(), os.Args[1])
 	if err == nil {
 		_, err = collections.NewMap[string, price](net, "prices")
@@ -62,8 +62,8 @@ func shelf() {
 	select {}
 }
 
-// late is a program on a machine whose clock is five minutes slow.
-func late() {
+// skewedNodeMain runs a node whose clock is five minutes behind.
+func skewedNodeMain() {
 	net, err := mosaik.New(context.Background(), os.Args[1], mosaik.WithReach(mosaik.LAN), func(c *node.Config) error {
 		c.Clock = func() time.Time { return time.Now().Add(-5 * time.Minute) }
 		return nil

@@ -10,8 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// On the host that all can dial, the command sees nodes behind routers without a flag.
-func TestStatusOfNodesBehindRouters(t *testing.T) {
+// TestStatusOfNodesBehindNAT checks that "mosaik status" on a publicly reachable host sees nodes behind a NAT, without
+// any flag.
+func TestStatusOfNodesBehindNAT(t *testing.T) {
 	t.Parallel()
 	all := hosts(t, 3)
 	for i := range all[1:] {
@@ -25,11 +26,11 @@ func TestStatusOfNodesBehindRouters(t *testing.T) {
 		h.start("node", "wan", "--map", "stock", "--members", "3", "--reach", "internet", "--peer", h.net.Addr(0), "--log", "error")
 	}
 	var out string
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		var err error
 		if out, err = all[0].run("status", "wan"); err == nil && strings.Contains(out, "3 nodes") && strings.Contains(out, "3 of 3") {
 			return
 		}
 	}
-	t.Errorf("not all nodes have answered:\n%s", out)
+	t.Errorf("not all nodes responded:\n%s", out)
 }

@@ -26,11 +26,11 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest/fake"
 )
 
-// A built image boots in an emulated machine that, like a TDX guest, has no 8259 and no SMM. Its program joins a network
-// outside it. The firmware measures what the profile says.
-// Firmware that finds a TPM writes the same digests into the TPM as into the registers of TDX.
+// TestTDXImageBoots boots a built image in an emulated guest that, like a TDX guest, has no 8259 and no SMM. It checks
+// that the program joins a network outside the guest, and that the firmware's measurements match the profile. The guest
+// has a TPM, into which the firmware writes the same digests as into the TDX registers.
 //
-// MOSAIK_DEBS is a folder with the packages linux-image-*-cloud-amd64 and ovmf of Debian 13, see .ci/guest.
+// MOSAIK_DEBS names a directory with the Debian 13 packages linux-image-*-cloud-amd64 and ovmf; see .ci/guest.
 func TestTDXImageBoots(t *testing.T) {
 	t.Parallel()
 	debs := os.Getenv("MOSAIK_DEBS")
@@ -76,12 +76,12 @@ func TestTDXImageBoots(t *testing.T) {
 	image.Dir = build.Root()
 	proctest.MustRun(t, image)
 	memory := filepath.Join(t.TempDir(), "memory")
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // emulation is slow on a busy machine
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // emulation is slow on a loaded host
 	defer cancel()
 	running, stop := bootWithTPM(ctx, t, dir, memory)
 	defer stop()
 	if err := out.Send(running, "hello"); err != nil {
-		t.Fatalf("no node of the guest subscribes: %v\n%s", err, out.Status())
+		t.Fatalf("the guest did not subscribe: %v\n%s", err, out.Status())
 	}
 	if consumers := out.Consumers(); len(consumers) != 1 || consumers[0].Consumer() == net.ID() {
 		t.Errorf("the consumers are %v", consumers)
@@ -97,19 +97,21 @@ func TestTDXImageBoots(t *testing.T) {
 		t.Fatal(err)
 	}
 	measured := measuredByFirmware(t, memory)
-	slices.SortStableFunc(measured, func(a, b attest.Event) int { return strings.Compare(a.Register, b.Register) }) // like the profile
+	// same order as the profile
+	slices.SortStableFunc(measured, func(a, b attest.Event) int { return strings.Compare(a.Register, b.Register) })
 	for i, want := range profile.Parts {
 		if i >= len(measured) || measured[i].Register != want.Register || !bytes.Equal(measured[i].Digest, want.Digest) {
-			t.Errorf("the firmware has not measured %s %s %s", want.Register, want.Name, want.Digest)
+			t.Errorf("the firmware did not measure %s %s %s", want.Register, want.Name, want.Digest)
 		}
 	}
 	if t.Failed() || len(measured) != len(profile.Parts) {
-		t.Errorf("the firmware has measured\n%s", fmt.Sprintln(measured))
+		t.Errorf("the firmware measured\n%s", fmt.Sprintln(measured))
 	}
 }
 
-// bootWithTPM starts an image in an emulated machine with a TPM. The machine's memory is in a file, from which its event log
-// can be read. The context ends with the machine. Call stop to end both; it can be called again.
+// bootWithTPM boots an image in an emulated guest with a TPM. The guest's memory is backed by the file memory, so that
+// the event log can be read from it. The returned context is canceled when the guest or the TPM exits. The stop
+// function stops both and is idempotent.
 func bootWithTPM(ctx context.Context, t *testing.T, dir, memory string) (running context.Context, stop func()) {
 	t.Helper()
 	state := t.TempDir()
@@ -141,9 +143,10 @@ func bootWithTPM(ctx context.Context, t *testing.T, dir, memory string) (running
 	if version, err := exec.CommandContext(ctx, "qemu-system-x86_64", "--version").Output(); err != nil {
 		t.Fatal(err)
 	} else if regexp.MustCompile(`version [1-9]\.`).Match(version) {
-		args = append(args, "-fw_cfg", "name=etc/boot/kernel,file=kernel") // newer ones show the firmware the unchanged kernel by themselves
+		// QEMU 10 and later pass the unmodified kernel to the firmware by default
+		args = append(args, "-fw_cfg", "name=etc/boot/kernel,file=kernel")
 	}
-	guest := start(filepath.Join(dir, "run.sh"), args...) // it becomes QEMU
+	guest := start(filepath.Join(dir, "run.sh"), args...) // the script execs QEMU
 	return running, func() {
 		cancel()
 		<-guest
@@ -151,8 +154,8 @@ func bootWithTPM(ctx context.Context, t *testing.T, dir, memory string) (running
 	}
 }
 
-// measuredByFirmware finds the event log of a TPM in the memory of a machine. It returns what firmware measures into rtmr1
-// and rtmr2 where there is TDX.
+// measuredByFirmware finds the TPM event log in a guest's memory file. It returns the events that the firmware would
+// measure into rtmr1 and rtmr2 under TDX.
 func measuredByFirmware(t *testing.T, path string) (events []attest.Event) {
 	t.Helper()
 	f, err := os.Open(path)
@@ -169,7 +172,7 @@ func measuredByFirmware(t *testing.T, path string) (events []attest.Event) {
 		t.Fatal(err)
 	}
 	defer unix.Munmap(memory)
-	// The first event: 4 bytes register 0, 4 bytes type 3, 20 bytes of zeros, and its data with the size in front.
+	// The first event consists of register 0 (4 bytes), type 3 (4 bytes), 20 zero bytes, and its length-prefixed data.
 	first := append([]byte{4: 3, 28: 0x21, 31: 0}, "Spec ID Event03\x00"...)
 	for rest := memory; ; {
 		at := bytes.Index(rest, first)
@@ -183,8 +186,8 @@ func measuredByFirmware(t *testing.T, path string) (events []attest.Event) {
 	}
 }
 
-// tpmEvents reads events with one digest each: 4 bytes register, 4 bytes type, 4 bytes number of digests, 2 bytes algorithm,
-// 48 bytes digest, and the data with its size in front.
+// tpmEvents parses events that have one digest each. An event consists of the register (4 bytes), the type (4 bytes),
+// the digest count (4 bytes), the algorithm (2 bytes), the digest (48 bytes) and the length-prefixed data.
 func tpmEvents(log []byte) (events []attest.Event) {
 	const separator = 4
 	le := binary.LittleEndian
@@ -197,7 +200,7 @@ func tpmEvents(log []byte) (events []attest.Event) {
 		case register >= 8:
 			e.Register = "rtmr2"
 		}
-		// A TPM gets a separator into each register from 0 to 7, and TDX one into rtmr1.
+		// The firmware writes a separator into each TPM register from 0 to 7, but only one separator into rtmr1.
 		repeated := kind == separator && slices.ContainsFunc(events, func(o attest.Event) bool { return bytes.Equal(o.Digest, e.Digest) })
 		if e.Register != "" && !repeated {
 			events = append(events, e)

@@ -16,7 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// The commands in docs/web.md print what is there. Dots stand for what differs.
+// TestWebManual runs the commands in docs/web.md and compares their output with the page. An ellipsis matches any text
+// within a line.
 func TestWebManual(t *testing.T) {
 	t.Parallel()
 	tier.Tool(t, "curl")

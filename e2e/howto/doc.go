@@ -1,3 +1,3 @@
-// Package howto runs the commands of the pages in docs/howto on hosts that are network namespaces, and
-// compares their output with the pages.
+// Package howto runs the commands on the pages in docs/howto and compares their output with the pages. Each host is a
+// network namespace.
 package howto

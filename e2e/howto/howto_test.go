@@ -20,54 +20,54 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// howto is where the pages are whose commands these tests run.
-const howto = "../../docs/howto"
+// pagesDir is the directory of the pages under test.
+const pagesDir = "../../docs/howto"
 
-// readerPatience bounds how long a command may take until it prints what the page says, on a busy machine.
-const readerPatience = time.Minute
+// stepTimeout limits how long a command is retried. It allows for a loaded host.
+const stepTimeout = time.Minute
 
-// Every page does what it says: its commands run in the order of the page, each on the host that its prompt names, and
-// print what the page shows. "..." stands for any text. A command is repeated until it does, as a reader would.
+// TestPages runs the commands of each page in order, each on the host that its prompt names, and compares the output
+// with the page. "..." matches any text. A command is retried until it succeeds and its output matches.
 func TestPages(t *testing.T) {
 	if !netlab.Private() {
 		tier.Unavailable(t, "network namespaces are not available")
 	}
-	pages, err := filepath.Glob(filepath.Join(howto, "*.md"))
+	pages, err := filepath.Glob(filepath.Join(pagesDir, "*.md"))
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no pages", err)
 	}
-	bin := programs(t)
+	bin := buildPrograms(t)
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps := parse(string(text))
+		steps := parseSteps(string(text))
 		if len(steps) == 0 {
 			continue
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
-			play(t, bin, steps)
+			runSteps(t, bin, steps)
 		})
 	}
 }
 
-// step is one command of a page.
+// step is one command of a page, with its expected output.
 type step struct {
-	host    int // from 0
+	host    int // zero-based
 	command string
 	output  []string
 }
 
 var (
-	console = regexp.MustCompile("(?s)```console\n(.*?)```")
-	prompt  = regexp.MustCompile(`^host([1-9])\$ (.*)$`)
+	consoleBlock = regexp.MustCompile("(?s)```console\n(.*?)```")
+	prompt       = regexp.MustCompile(`^host([1-9])\$ (.*)$`)
 )
 
-// parse finds the commands of a page.
-func parse(page string) (steps []step) {
-	for _, block := range console.FindAllStringSubmatch(page, -1) {
+// parseSteps extracts the steps from the console blocks of a page.
+func parseSteps(page string) (steps []step) {
+	for _, block := range consoleBlock.FindAllStringSubmatch(page, -1) {
 		for line := range strings.Lines(block[1]) {
 			line = strings.TrimSuffix(line, "\n")
 			if m := prompt.FindStringSubmatch(line); m != nil {
@@ -81,8 +81,8 @@ func parse(page string) (steps []step) {
 	return steps
 }
 
-// programs makes a directory with the commands that the pages use.
-func programs(t *testing.T) string {
+// buildPrograms builds the programs that the pages use and returns their directory.
+func buildPrograms(t *testing.T) string {
 	t.Helper()
 	bin := t.TempDir()
 	self, err := os.Executable()
@@ -91,22 +91,22 @@ func programs(t *testing.T) string {
 	}
 	err = errors.Join(
 		os.Symlink(self, filepath.Join(bin, "curl")), // see TestMain
-		build.Programs(bin, written(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theatre", "./examples/shop"),
-		build.Programs(filepath.Join(bin, "pricebook2"), changed(t), "./examples/pricebook"))
+		build.Programs(bin, pagePrograms(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theatre", "./examples/shop"),
+		build.Programs(filepath.Join(bin, "pricebook2"), changedPricebook(t), "./examples/pricebook"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return bin
 }
 
-var program = regexp.MustCompile("(?s)```go\n// main.go\n(.*?)```")
+var programBlock = regexp.MustCompile("(?s)```go\n// main.go\n(.*?)```")
 
-// written returns the overlay that has the programs of pages, each in a directory of its own.
-func written(t *testing.T) map[string]string {
+// pagePrograms returns a build overlay that places each program listed on a page in a separate directory.
+func pagePrograms(t *testing.T) map[string]string {
 	t.Helper()
 	replace := make(map[string]string)
 	for page, name := range map[string]string{"service.md": "theatre", "servers-and-workers.md": "shop"} {
-		found := program.FindSubmatch(must(os.ReadFile(filepath.Join(howto, page))))
+		found := programBlock.FindSubmatch(must(os.ReadFile(filepath.Join(pagesDir, page))))
 		if found == nil {
 			t.Fatalf("%s has no program", page)
 		}
@@ -116,14 +116,14 @@ func written(t *testing.T) map[string]string {
 }
 
 var (
-	shellCommand = regexp.MustCompile("(?s)```sh\n(.*?)```")
-	diff         = regexp.MustCompile("(?s)```diff\n(.*?)```")
+	shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
+	diffBlock  = regexp.MustCompile("(?s)```diff\n(.*?)```")
 )
 
-// changed makes the changes of the page that changes the program, and returns the overlay for go build.
-func changed(t *testing.T) map[string]string {
+// changedPricebook applies the edits in change.md to the pricebook example, and returns the result as a build overlay.
+func changedPricebook(t *testing.T) map[string]string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(howto, "change.md"))
+	page, err := os.ReadFile(filepath.Join(pagesDir, "change.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,12 +133,12 @@ func changed(t *testing.T) map[string]string {
 			t.Fatal(err)
 		}
 	}
-	for _, m := range shellCommand.FindAllStringSubmatch(string(page), -1) {
+	for _, m := range shellBlock.FindAllStringSubmatch(string(page), -1) {
 		cmd := exec.Command("sh", "-ec", m[1])
 		cmd.Dir = dir
 		proctest.MustRun(t, cmd)
 	}
-	for _, m := range diff.FindAllStringSubmatch(string(page), -1) {
+	for _, m := range diffBlock.FindAllStringSubmatch(string(page), -1) {
 		for _, hunk := range strings.Split(m[1], "--- ")[1:] {
 			name, lines, _ := strings.Cut(hunk, "\n")
 			name = filepath.Join(dir, name)
@@ -174,8 +174,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// play runs the steps of one page on hosts of their own.
-func play(t *testing.T, bin string, steps []step) {
+// runSteps runs the steps of one page on a new set of hosts.
+func runSteps(t *testing.T, bin string, steps []step) {
 	count := 0
 	for _, s := range steps {
 		count = max(count, s.host+1)
@@ -199,13 +199,13 @@ func play(t *testing.T, bin string, steps []step) {
 	}
 }
 
-// shell is a terminal on a host.
+// shell is a bash process on one host.
 type shell struct {
-	t     *testing.T
-	name  string
-	dir   string
-	bash  *proctest.Process
-	turns int
+	t        *testing.T
+	name     string
+	dir      string
+	bash     *proctest.Process
+	commands int
 }
 
 func newShell(t *testing.T, net *netlab.Network, i int, bin, names string) *shell {
@@ -228,65 +228,65 @@ func newShell(t *testing.T, net *netlab.Network, i int, bin, names string) *shel
 	return s
 }
 
-// run repeats a command until it ends well and prints what the page shows.
-func (s *shell) run(do step) {
+// run retries a command until it succeeds and its output matches the page.
+func (s *shell) run(st step) {
 	s.t.Helper()
-	for deadline := time.Now().Add(readerPatience); ; time.Sleep(100 * time.Millisecond) {
-		output, ok := s.enter(do.command)
-		if ok && fits(output, do.output) {
+	for deadline := time.Now().Add(stepTimeout); ; time.Sleep(100 * time.Millisecond) {
+		output, ok := s.runOnce(st.command)
+		if ok && matchesPage(output, st.output) {
 			return
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("%s$ %s\nprinted (exit code zero: %v)\n%s\nthe page says\n%s",
-				s.name, do.command, ok, strings.Join(output, "\n"), strings.Join(do.output, "\n"))
+			s.t.Fatalf("%s$ %s\nprinted (exit code zero: %v)\n%s\nbut the page shows\n%s",
+				s.name, st.command, ok, strings.Join(output, "\n"), strings.Join(st.output, "\n"))
 		}
 	}
 }
 
-// ended is what a shell says when a process in its background ends.
-var ended = regexp.MustCompile(`^bash: line \d+: +\d+ (Killed|Terminated) `)
+// jobNotice matches the message that bash prints when a background process is killed.
+var jobNotice = regexp.MustCompile(`^bash: line \d+: +\d+ (Killed|Terminated) `)
 
-// enter runs a command once. What processes in the background print goes to a file.
-func (s *shell) enter(command string) (output []string, ok bool) {
+// runOnce runs a command once. The output of background processes goes to a log file.
+func (s *shell) runOnce(command string) (output []string, ok bool) {
 	s.t.Helper()
 	if background, found := strings.CutSuffix(command, "&"); found {
 		command = background + " >>.log 2>&1 </dev/null &"
 	}
-	s.turns++
-	end := fmt.Sprintf("-- end of %d: ", s.turns)
-	s.bash.Send(fmt.Sprintf("%s\ncode=$?; echo; echo '%s'$code", command, end))
+	s.commands++
+	marker := fmt.Sprintf("-- end of %d: ", s.commands)
+	s.bash.Send(fmt.Sprintf("%s\ncode=$?; echo; echo '%s'$code", command, marker))
 	for {
 		line := s.bash.Next()
-		if code, found := strings.CutPrefix(line, end); found {
+		if code, found := strings.CutPrefix(line, marker); found {
 			for len(output) > 0 && output[len(output)-1] == "" {
 				output = output[:len(output)-1]
 			}
 			return output, code == "0"
 		}
-		if !ended.MatchString(line) {
+		if !jobNotice.MatchString(line) {
 			output = append(output, line)
 		}
 	}
 }
 
-// differs is what is another at each run: ids, times, who leads, and the width of columns.
-var differs = regexp.MustCompile(`[0-9a-f]{10,}|[0-9]+:[0-9]+:[0-9]+|leader|follower| +`)
+// volatile matches the parts of the output that vary between runs: ids, times, roles and column widths.
+var volatile = regexp.MustCompile(`[0-9a-f]{10,}|[0-9]+:[0-9]+:[0-9]+|leader|follower| +`)
 
-// fits reports whether a command printed what a page shows.
-func fits(output, page []string) bool {
-	var marks []string
-	pattern := regexp.QuoteMeta(differs.ReplaceAllStringFunc(strings.Join(page, "\n"), func(found string) string {
+// matchesPage reports whether a command's output matches the lines on the page.
+func matchesPage(output, page []string) bool {
+	var wildcards []string
+	pattern := regexp.QuoteMeta(volatile.ReplaceAllStringFunc(strings.Join(page, "\n"), func(found string) string {
 		switch {
 		case found == "leader" || found == "follower":
-			marks = append(marks, "(leader|follower)") // but not a learner
+			wildcards = append(wildcards, "(leader|follower)") // but not a learner
 		case strings.TrimSpace(found) == "":
-			marks = append(marks, " +")
+			wildcards = append(wildcards, " +")
 		default:
-			marks = append(marks, "[0-9a-f:]+")
+			wildcards = append(wildcards, "[0-9a-f:]+")
 		}
 		return "\x00"
 	}))
-	for _, m := range marks {
+	for _, m := range wildcards {
 		pattern = strings.Replace(pattern, "\x00", m, 1)
 	}
 	pattern = strings.ReplaceAll(pattern, `\.\.\.`, `(?s:.*)`)

@@ -15,7 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
-// TestMain makes the test binary as much of curl as the pages need, when it is started under that name.
+// TestMain runs the tests. When the test binary is invoked as curl, it implements the subset of curl that the pages
+// use.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "curl" {
 		if err := curl(os.Args[1:]); err != nil {
@@ -41,11 +42,11 @@ func curl(args []string) error {
 	if err != nil {
 		return err
 	}
-	answer, err := http.DefaultClient.Do(r)
+	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	out := os.Stdout
 	if *file != "" {
 		if out, err = os.Create(*file); err != nil {
@@ -53,11 +54,11 @@ func curl(args []string) error {
 		}
 		defer out.Close()
 	}
-	if _, err = io.Copy(out, answer.Body); err != nil {
+	if _, err = io.Copy(out, resp.Body); err != nil {
 		return err
 	}
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("the server answered %s", answer.Status)
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("the server responded with %s", resp.Status)
 	}
 	return nil
 }

@@ -12,36 +12,36 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// announcement is what others need to join.
+// announcement is the information that other nodes need to join the network. It is the output of "mosaik node --json".
 type announcement struct {
-	Network   string    `json:"network"`
-	NetworkID id.ID     `json:"network_id"`
-	ID        id.PeerID `json:"id"`
-	Name      string    `json:"name"`
-	Reach     string    `json:"reach"`          // host, lan or internet
-	Secret    bool      `json:"secret"`         // others need the network's secret
-	Peers     []string  `json:"peers"`          // addresses for --peer on other machines, if any are known
-	Addrs     []string  `json:"addrs"`          // all addresses, as multiaddrs
-	Kept      []string  `json:"kept"`           // collections, as "map prices"
-	Data      string    `json:"data,omitempty"` // directory; none: collections are in memory
+	Network     string    `json:"network"`
+	NetworkID   id.ID     `json:"network_id"`
+	ID          id.PeerID `json:"id"`
+	Name        string    `json:"name"`
+	Reach       string    `json:"reach"`          // host, lan or internet
+	Secret      bool      `json:"secret"`         // whether the network has a secret
+	Peers       []string  `json:"peers"`          // addresses for --peer on other hosts, if any
+	Addrs       []string  `json:"addrs"`          // all addresses, as multiaddrs
+	Collections []string  `json:"kept"`           // replicated collections, such as "map prices"
+	Data        string    `json:"data,omitempty"` // data directory; empty if the collections are in memory
 
-	noRegistry error // why programs of this machine do not find the node; nil: they do
-	noMDNS     bool  // Multicast DNS is turned off
+	registryErr error // why the same-host registry is unusable; nil if it works
+	noMDNS      bool  // whether Multicast DNS is off
 }
 
-// announce prints how to join, now and whenever the node's addresses have changed, until ctx ends.
+// announce prints the announcement at startup and whenever the node's addresses change, until ctx is canceled.
 func (d *daemon) announce(ctx context.Context) {
 	changed, stop := d.net.Discovery().Watch()
 	defer stop()
 	var last []string
 	for first := true; ; first = false {
-		if a := d.describe(); first || !slices.Equal(a.Addrs, last) {
+		if a := d.announcement(); first || !slices.Equal(a.Addrs, last) {
 			last = a.Addrs
 			text := a.String()
 			if d.cfg.JSON {
 				line, err := json.Marshal(a)
 				if err != nil {
-					panic(err) // it is text
+					panic(err) // all fields can be marshaled
 				}
 				text = string(line) + "\n"
 			}
@@ -55,24 +55,25 @@ func (d *daemon) announce(ctx context.Context) {
 	}
 }
 
-func (d *daemon) describe() announcement {
+func (d *daemon) announcement() announcement {
 	a := announcement{
-		Network: d.cfg.Network, NetworkID: d.net.NetworkID(), ID: d.net.ID(), Name: d.opened.Name,
-		Reach: d.opened.Reach.String(), Secret: d.opened.Secret != "", Data: d.cfg.Data,
-		Addrs: append([]string{}, d.net.Addr().Addrs...), Kept: []string{},
+		Network: d.cfg.Network, NetworkID: d.net.NetworkID(), ID: d.net.ID(), Name: d.nodeConfig.Name,
+		Reach: d.nodeConfig.Reach.String(), Secret: d.nodeConfig.Secret != "", Data: d.cfg.Data,
+		Addrs: append([]string{}, d.net.Addr().Addrs...), Collections: []string{},
 	}
-	a.Peers = dialled(a.Addrs)
-	a.noRegistry = d.net.Discovery().Status().Registry.Err
-	a.noMDNS = d.opened.WithoutMDNS
-	for _, k := range d.kept {
-		a.Kept = append(a.Kept, k.label())
+	a.Peers = peerAddresses(a.Addrs)
+	a.registryErr = d.net.Discovery().Status().Registry.Err
+	a.noMDNS = d.nodeConfig.WithoutMDNS
+	for _, r := range d.replicas {
+		a.Collections = append(a.Collections, r.label())
 	}
 	return a
 }
 
-// dialled returns what people on other machines write for these multiaddrs: host:port, once for TCP and QUIC, and without
-// the port that is the default. Relays and link-local addresses are left out, since they mean nothing to them.
-func dialled(addrs []string) []string {
+// peerAddresses converts multiaddrs to the host:port form that --peer takes. It omits the default port and removes
+// duplicates, such as TCP and QUIC on the same port. It skips relay, loopback and link-local addresses, which are not
+// useful on other hosts.
+func peerAddresses(addrs []string) []string {
 	out := []string{}
 	for _, a := range addrs {
 		parts := strings.Split(a, "/")
@@ -97,37 +98,37 @@ func dialled(addrs []string) []string {
 	return out
 }
 
-// String returns the announcement for people.
+// String returns the announcement in human-readable form.
 func (a announcement) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s (%s) is in network %s\n", a.Name, a.ID.Short(), a.Network)
-	if len(a.Kept) > 0 {
+	if len(a.Collections) > 0 {
 		where := "in memory"
 		if a.Data != "" {
 			where = "in " + a.Data
 		}
-		fmt.Fprintf(&b, "  keeps         %s, %s\n", strings.Join(a.Kept, ", "), where)
+		fmt.Fprintf(&b, "  replicates    %s, %s\n", strings.Join(a.Collections, ", "), where)
 	}
-	if a.noRegistry == nil {
-		fmt.Fprintln(&b, "  this machine  programs of this user find it by the network's name")
+	if a.registryErr == nil {
+		fmt.Fprintln(&b, "  this host     programs of this user find it by the network's name")
 	} else {
-		fmt.Fprintf(&b, "  this machine  programs do not find it by the network's name: %v\n", a.noRegistry)
+		fmt.Fprintf(&b, "  this host     programs do not find it by the network's name: %v\n", a.registryErr)
 	}
 	if a.Reach == transport.ReachHost.String() {
-		fmt.Fprintln(&b, "  others        cannot reach it: start it with --reach lan, or MOSAIK_REACH=lan")
+		fmt.Fprintln(&b, "  other hosts   cannot reach it: start it with --reach lan, or MOSAIK_REACH=lan")
 	} else if a.noMDNS && a.Reach == transport.ReachLAN.String() {
-		fmt.Fprintln(&b, "  others        need its address, because Multicast DNS is turned off")
+		fmt.Fprintln(&b, "  other hosts   need its address, because Multicast DNS is turned off")
 		for _, address := range a.Peers {
 			fmt.Fprintf(&b, "                MOSAIK_REACH=lan MOSAIK_PEERS=%s\n", address)
 		}
 	} else {
-		fmt.Fprintf(&b, "  others        find it by the name with MOSAIK_REACH=%s\n", a.Reach)
+		fmt.Fprintf(&b, "  other hosts   find it by the network's name with MOSAIK_REACH=%s\n", a.Reach)
 		for _, address := range a.Peers {
-			fmt.Fprintf(&b, "                or where that fails with MOSAIK_PEERS=%s\n", address)
+			fmt.Fprintf(&b, "                or, if that fails, with MOSAIK_PEERS=%s\n", address)
 		}
 	}
 	if a.Secret {
-		fmt.Fprintln(&b, "  secret        all need the same MOSAIK_SECRET")
+		fmt.Fprintln(&b, "  secret        all nodes need the same MOSAIK_SECRET")
 	}
 	return b.String()
 }

@@ -1,4 +1,5 @@
-// Package daemon is the command's long-running node: it tells others how to join, and keeps collections for them.
+// Package daemon implements "mosaik node", a long-lived node that prints how to join its network and replicates
+// collections.
 package daemon
 
 import (
@@ -21,51 +22,67 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// Config says what the node does.
+// Config configures [Run].
 type Config struct {
+	// Network is the network name.
 	Network string
+	// Options are additional node options.
 	Options []mosaik.Option
-	Keep    []Item
-	Access  []collections.Option // the ticket validators of all kept collections
-	Members int                  // nodes that keep the collections, see [collections.ExpectMembers]; zero: not told
-	Quota   *int64               // bytes for each collection, see [collections.Quota]; nil: the collections keep the quota that they have
-	Data    string               // directory for the node's key and store; empty: all is in memory
-	HTTP    string               // address for probes and metrics; empty: none
-	JSON    bool                 // print the announcement as JSON
-	Out     io.Writer
-	Log     *slog.Logger
+	// Collections lists the collections to replicate.
+	Collections []Collection
+	// Access holds the ticket validators and secrets, which apply to all collections.
+	Access []collections.Option
+	// Members is the number of nodes that replicate the collections; see [collections.ExpectMembers]. Zero means
+	// unknown.
+	Members int
+	// Quota is the size limit of each collection in bytes; see [collections.Quota]. Nil leaves the stored quotas
+	// unchanged.
+	Quota *int64
+	// Data is the directory for the node's key and store. If it is empty, all state is in memory.
+	Data string
+	// HTTP is the listen address for /ready, /status and /metrics. If it is empty, no HTTP server runs.
+	HTTP string
+	// JSON selects JSON output for the announcement.
+	JSON bool
+	// Out receives the announcements.
+	Out io.Writer
+	// Log is the logger of the node and its store. It must not be nil.
+	Log *slog.Logger
 }
 
-// Item is a collection to keep.
-type Item struct {
-	Kind string // as the command has it
+// Collection describes a collection that the node replicates.
+type Collection struct {
+	// Kind is the kind's name on the command line, such as "map".
+	Kind string
+	// Name is the name of the collection.
 	Name string
+	// Open opens a replica of the collection without knowing its types.
 	Open func(*mosaik.Network, string, ...collections.Option) (collection.Kept, error)
 }
 
-// label returns how people call the collection.
-func (i Item) label() string { return i.Kind + " " + i.Name }
+// label returns the kind and name, such as "map prices".
+func (c Collection) label() string { return c.Kind + " " + c.Name }
 
-// kept is a collection that is open.
-type kept struct {
-	Item
+// replica is an open collection.
+type replica struct {
+	Collection
 	collection.Kept
 }
 
-// daemon is a running node.
+// daemon is a running node. Its fields are read-only once Run has started its goroutines.
 type daemon struct {
-	cfg     Config
-	net     *mosaik.Network
-	opened  *node.Config // what the node was opened with
-	kept    []kept
-	metrics *prometheus.Registry
+	cfg        Config
+	net        *mosaik.Network
+	nodeConfig *node.Config // the configuration that net was opened with
+	replicas   []replica
+	metrics    *prometheus.Registry
 }
 
-// StoreName is the directory of the store in that of the node.
+// StoreName is the name of the store's subdirectory in the data directory.
 const StoreName = "store"
 
-// Run runs the node until ctx ends, and then closes everything in order. It fails earlier if a collection has failed here,
-// which a restart may repair.
+// Run runs the node until ctx is canceled, and then shuts it down gracefully. It returns an error earlier if the HTTP
+// server fails, or if a collection fails on this node. A restart may repair the collection.
 func Run(ctx context.Context, cfg Config) (err error) {
 	d := &daemon{cfg: cfg, metrics: prometheus.NewRegistry()}
 	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(cfg.Log), mosaik.WithTags(collection.KeeperTag)}, cfg.Options...)
@@ -81,47 +98,47 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		opts = append(opts, mosaik.WithStorage(store), mosaik.WithKeyFile(filepath.Join(cfg.Data, "node.key")))
 	}
 	opts = append(opts, func(c *node.Config) error {
-		c.Passing = false // others are to find this node
-		d.opened = c
+		c.Passing = false // other nodes must be able to discover this node
+		d.nodeConfig = c
 		return nil
 	})
 	if d.net, err = mosaik.New(ctx, cfg.Network, opts...); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.net.Close()) }()
-	if err := d.keep(); err != nil {
+	if err := d.openCollections(); err != nil {
 		return err
 	}
-	work, end := context.WithCancelCause(ctx)
+	runCtx, stop := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer end(nil)
-	if err := d.serveHTTP(work, &wg, end); err != nil {
+	defer stop(nil)
+	if err := d.serveHTTP(runCtx, &wg, stop); err != nil {
 		return err
 	}
-	for _, k := range d.kept {
+	for _, r := range d.replicas {
 		wg.Go(func() {
-			if k.When().Online(work) == nil {
-				cfg.Log.Info("a collection takes writes", "collection", k.label())
+			if r.When().Online(runCtx) == nil {
+				cfg.Log.Info("collection is online", "collection", r.label())
 			}
 		})
 		wg.Go(func() {
-			if k.When().Failed(work) == nil {
-				end(fmt.Errorf("%s has failed on this node: %w", k.label(), k.Status().Group.Failed))
+			if r.When().Failed(runCtx) == nil {
+				stop(fmt.Errorf("%s has failed on this node: %w", r.label(), r.Status().Group.Failed))
 			}
 		})
 	}
-	wg.Go(func() { d.announce(work) })
-	<-work.Done()
+	wg.Go(func() { d.announce(runCtx) })
+	<-runCtx.Done()
 	if ctx.Err() == nil {
-		return context.Cause(work)
+		return context.Cause(runCtx)
 	}
 	cfg.Log.Info("leaving the network")
 	return nil
 }
 
-// keep opens the collections.
-func (d *daemon) keep() error {
+// openCollections opens the configured collections.
+func (d *daemon) openCollections() error {
 	opts := slices.Clone(d.cfg.Access)
 	if d.cfg.Quota != nil {
 		opts = append(opts, collections.Quota(*d.cfg.Quota))
@@ -129,21 +146,21 @@ func (d *daemon) keep() error {
 	if d.cfg.Members > 0 {
 		opts = append(opts, collections.ExpectMembers(d.cfg.Members))
 	}
-	for _, i := range d.cfg.Keep {
-		h, err := i.Open(d.net, i.Name, opts...)
+	for _, c := range d.cfg.Collections {
+		h, err := c.Open(d.net, c.Name, opts...)
 		if err != nil {
-			return fmt.Errorf("keep %s: %w", i.label(), err)
+			return fmt.Errorf("open %s: %w", c.label(), err)
 		}
-		d.kept = append(d.kept, kept{i, h})
+		d.replicas = append(d.replicas, replica{c, h})
 	}
 	return nil
 }
 
-// ready returns why a roll-out should wait for this node; empty: it need not.
-func (d *daemon) ready() string {
-	for _, k := range d.kept {
-		if s := k.Status(); !s.Group.Ready {
-			return k.label() + ": " + s.Group.Reason
+// notReadyReason returns why a rolling update should wait for this node, or "" if the node is ready.
+func (d *daemon) notReadyReason() string {
+	for _, r := range d.replicas {
+		if s := r.Status(); !s.Group.Ready {
+			return r.label() + ": " + s.Group.Reason
 		}
 	}
 	return ""

@@ -17,19 +17,19 @@ import (
 
 // Limits of the HTTP server.
 const (
-	requestTimeout = 10 * time.Second
-	partingTime    = time.Second // for answers under way when the node ends
-	headMost       = 16 << 10    // bytes
+	requestTimeout  = 10 * time.Second
+	shutdownTimeout = time.Second // for in-flight responses when the node stops
+	maxHeaderBytes  = 16 << 10
 )
 
-// serveHTTP answers probes and has the metrics, until ctx ends. It does nothing if there is no address. A server that
-// fails ends the node.
-func (d *daemon) serveHTTP(ctx context.Context, wg *sync.WaitGroup, end context.CancelCauseFunc) error {
+// serveHTTP starts the HTTP server, if an address is configured. The server's goroutines are tracked by wg and run
+// until ctx is canceled. If the server fails, they call stop with the error.
+func (d *daemon) serveHTTP(ctx context.Context, wg *sync.WaitGroup, stop context.CancelCauseFunc) error {
 	if d.cfg.HTTP == "" {
 		return nil
 	}
 	if _, err := strconv.ParseUint(d.cfg.HTTP, 10, 16); err == nil {
-		return fmt.Errorf("--http: %s is a port alone: write :%s for all interfaces, or 127.0.0.1:%s for this machine", d.cfg.HTTP, d.cfg.HTTP, d.cfg.HTTP)
+		return fmt.Errorf("--http: %s is only a port; use :%s for all interfaces, or 127.0.0.1:%s for this host", d.cfg.HTTP, d.cfg.HTTP, d.cfg.HTTP)
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", d.cfg.HTTP)
 	if err != nil {
@@ -37,18 +37,18 @@ func (d *daemon) serveHTTP(ctx context.Context, wg *sync.WaitGroup, end context.
 	}
 	d.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	server := &http.Server{
-		Handler: d.handler(), ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: headMost,
+		Handler: d.handler(), ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: maxHeaderBytes,
 	}
 	wg.Go(func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			end(fmt.Errorf("serve HTTP: %w", err))
+			stop(fmt.Errorf("serve HTTP: %w", err))
 		}
 	})
 	wg.Go(func() {
 		<-ctx.Done()
-		parting, cancel := context.WithTimeout(context.Background(), partingTime)
+		shutdownCtx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 		defer cancel()
-		if server.Shutdown(parting) != nil {
+		if server.Shutdown(shutdownCtx) != nil {
 			server.Close()
 		}
 	})
@@ -59,8 +59,8 @@ func (d *daemon) serveHTTP(ctx context.Context, wg *sync.WaitGroup, end context.
 func (d *daemon) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
-		if why := d.ready(); why != "" {
-			http.Error(w, why, http.StatusServiceUnavailable)
+		if reason := d.notReadyReason(); reason != "" {
+			http.Error(w, reason, http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ready")
@@ -69,7 +69,7 @@ func (d *daemon) handler() http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		out := json.NewEncoder(w)
 		out.SetIndent("", "  ")
-		_ = out.Encode(d.net.Status()) // the client is gone
+		_ = out.Encode(d.net.Status()) // fails only if the client has disconnected
 	})
 	mux.Handle("GET /metrics", promhttp.HandlerFor(d.metrics, promhttp.HandlerOpts{}))
 	return mux

@@ -1,4 +1,5 @@
-// Package stream is the command's verbs for streams: it publishes lines of its input, and prints what others publish.
+// Package stream implements "mosaik stream pub", which publishes lines of input, and "mosaik stream sub", which prints
+// the items of a stream.
 package stream
 
 import (
@@ -19,46 +20,61 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// Format says what the items of a stream are.
+// Format is the item type of a stream.
 type Format string
 
-// The formats.
+// The supported formats.
 const (
-	Any   Format = ""      // what the programs at the other ends have: strings are lines, all else is JSON
-	Text  Format = "text"  // strings: lines without their ends
-	Bytes Format = "bytes" // byte strings: lines without their ends, or blocks
-	JSON  Format = "json"  // JSON values, one in a line when printed
+	Any   Format = ""      // the remote programs' type: strings are plain lines, other types are JSON
+	Text  Format = "text"  // strings, one per line, without the line terminator
+	Bytes Format = "bytes" // byte strings, one per line, without the line terminator
+	JSON  Format = "json"  // JSON values, one per line
 )
 
-// Config is what the verbs work with.
+// Config configures [Publish] and [Subscribe].
 type Config struct {
+	// Network is the network name.
 	Network string
-	Stream  string
-	Format  Format
+	// Stream is the stream name.
+	Stream string
+	// Format is the item type.
+	Format Format
+	// Options are additional node options.
 	Options []mosaik.Option
 
-	// Publishing.
-	In      io.Reader     // reads must fail when the context ends
-	Wait    time.Duration // for a consumer, before the first item and after the last; zero: for ever
+	// The following fields apply to Publish.
+
+	In io.Reader
+	// Wait is the timeout for the first consumer. Zero means no timeout.
+	Wait time.Duration
+	// History is the number of items to retain for consumers that subscribe later.
 	History int
-	Lag     streams.Policy
-	Key     string // JSON: the member whose value is the key
+	// Lag is the policy for slow consumers.
+	Lag streams.Policy
+	// Key names the JSON field that holds an item's key. Empty means that items have no keys.
+	Key string
 
-	// Subscribing.
-	Out   io.Writer
-	Keys  []string
-	Count int // items to print before the end; zero: no end
+	// The following fields apply to Subscribe.
 
-	Log io.Writer // what is not an item
+	// Out receives the items, one per line.
+	Out io.Writer
+	// Keys restricts the subscription to items with these keys. Empty means all items.
+	Keys []string
+	// Count is the number of items after which Subscribe returns. Zero means no limit.
+	Count int
+
+	// Log receives the status messages of both functions.
+	Log io.Writer
 }
 
-// maxLine is the longest line.
-const maxLine = streams.MaxItemBytes
+// maxLineBytes is the maximum length of an input line.
+const maxLineBytes = streams.MaxItemBytes
 
-// Publish sends the lines of In, and returns at its end, when all was sent. Lines that are no items of the format are
-// told of with their numbers and left out; then the error says how many.
+// Publish sends each line of c.In as an item, and returns when the input is exhausted and all items are sent. It skips
+// lines that are invalid for the format, logs their line numbers, and finally returns an error with their count.
+// Canceling ctx is not an error.
 func Publish(ctx context.Context, c Config) error {
-	net, err := mosaik.New(ctx, c.Network, c.quiet()...)
+	net, err := mosaik.New(ctx, c.Network, c.nodeOptions()...)
 	if err != nil {
 		return err
 	}
@@ -73,29 +89,31 @@ func Publish(ctx context.Context, c Config) error {
 	case JSON:
 		var key func(document) string
 		if c.Key != "" {
-			key = func(d document) string { return d.member(c.Key) }
+			key = func(d document) string { return d.field(c.Key) }
 		}
-		return publishAs(ctx, net, c, parse, key)
+		return publishAs(ctx, net, c, parseDocument, key)
 	default:
 		return c.unknownFormat()
 	}
 }
 
-// producing returns the options for producers.
-func (c Config) producing() []streams.Option {
-	return []streams.Option{streams.History(c.History), streams.OnLag(c.Lag), streams.StallTimeout(-1)} // a pipe waits for its reader
+// producerOptions returns the options that all producers use.
+func (c Config) producerOptions() []streams.Option {
+	// like a pipe, wait for a slow reader indefinitely
+	return []streams.Option{streams.History(c.History), streams.OnLag(c.Lag), streams.StallTimeout(-1)}
 }
 
-// publishAny sends lines as items of the type that the stream has; text if no program has said which.
+// publishAny sends lines as items of the type that the remote programs declare, or as strings if no program declares a
+// type.
 func publishAny(ctx context.Context, net *mosaik.Network, c Config) error {
-	opts := append(c.producing(), streams.WithCodec(codec.Must(codec.JSON("postcard/1", "string"))))
+	opts := append(c.producerOptions(), streams.WithCodec(codec.Must(codec.JSON("postcard/1", "string"))))
 	if c.Key != "" {
 		opts = append(opts, streams.WithKey(func(item json.RawMessage) string {
 			var line string
 			if json.Unmarshal(item, &line) == nil {
 				item = json.RawMessage(line)
 			}
-			return document{item}.member(c.Key)
+			return document{item}.field(c.Key)
 		}))
 	}
 	p, err := streams.ProduceJSON(net, c.Stream, opts...)
@@ -103,12 +121,12 @@ func publishAny(ctx context.Context, net *mosaik.Network, c Config) error {
 		return err
 	}
 	send := func(line []byte) error { return p.SendText(ctx, string(line)) }
-	return publish(ctx, net, c, p, "a program that says what its items are", send)
+	return publish(ctx, net, c, p, "a program that declares the item type", send)
 }
 
-// publishAs sends lines as items of a type.
+// publishAs sends lines as items of type T.
 func publishAs[T any](ctx context.Context, net *mosaik.Network, c Config, read func([]byte) (T, error), key func(T) string) error {
-	opts := append(c.producing(), streams.Named(c.Stream))
+	opts := append(c.producerOptions(), streams.Named(c.Stream))
 	if key != nil {
 		opts = append(opts, streams.WithKey(key))
 	}
@@ -125,15 +143,15 @@ func publishAs[T any](ctx context.Context, net *mosaik.Network, c Config, read f
 	})
 }
 
-// producer is what producers of all types have.
+// producer is the part of a producer's API that does not depend on the item type.
 type producer interface {
 	When() *streams.When
 	Status() streams.Status
 	Close() error
 }
 
-// first returns the context to wait for a consumer with.
-func (c Config) first(ctx context.Context) (context.Context, context.CancelFunc) {
+// waitContext returns the context that bounds the wait for the first consumer.
+func (c Config) waitContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if c.Wait == 0 {
 		return context.WithCancel(ctx)
 	}
@@ -144,12 +162,13 @@ func (c Config) unknownFormat() error {
 	return fmt.Errorf("unknown format %q: want text, bytes or json", c.Format)
 }
 
-// publish sends lines through a producer, and closes it.
+// publish waits for a consumer, calls send for each input line, and closes p. The awaited argument describes the
+// consumer in the log.
 func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awaited string, send func(line []byte) error) error {
 	defer p.Close()
-	j := &journal{out: c.Log}
-	j.say("publishing %q as %s; waiting for %s", c.Stream, net.Discovery().Describe(net.ID()), awaited)
-	stop := watch(j, net, c.Format, p.Status)
+	log := &logger{out: c.Log}
+	log.printf("publishing %q as %s; waiting for %s", c.Stream, net.Discovery().Describe(net.ID()), awaited)
+	stop := watch(log, net, c.Format, p.Status)
 	defer stop()
 	lines := make(chan []byte)
 	failed := make(chan error, 1)
@@ -157,62 +176,63 @@ func publish(ctx context.Context, net *mosaik.Network, c Config, p producer, awa
 	if c.Format != Bytes {
 		in = input.Reader(in)
 	}
-	first, cancel := c.first(ctx)
+	waitCtx, cancel := c.waitContext(ctx)
 	defer cancel()
-	first, empty := context.WithCancelCause(first)
-	go scan(ctx, in, lines, failed, func() { empty(errEmpty) })
-	if err := p.When().Online(first); errors.Is(err, errEmpty) {
-		if len(failed) == 0 { // else it could not be read
-			j.say("%v", errEmpty)
+	waitCtx, cancelWait := context.WithCancelCause(waitCtx)
+	go scanLines(ctx, in, lines, failed, func() { cancelWait(errEmptyInput) })
+	if err := p.When().Online(waitCtx); errors.Is(err, errEmptyInput) {
+		if len(failed) == 0 { // a read error is returned below
+			log.printf("%v", errEmptyInput)
 		}
 	} else if err != nil {
 		return ignoreCancel(ctx, err)
 	}
 	if c.Format == Any {
 		if _, items, err := streams.SchemaOf(ctx, net, net.ID(), c.Stream); err == nil && items != "" {
-			j.say("items are %s", items)
+			log.printf("items are %s", items)
 		}
 	}
-	number, bad := 0, 0
+	lineNumber, skipped := 0, 0
 	for line := range lines {
-		number++
+		lineNumber++
 		switch err := send(line); {
 		case errors.Is(err, streams.ErrEncode):
-			bad++
-			j.say("line %d is left out: %s", number, strings.TrimPrefix(err.Error(), streams.ErrEncode.Error()+": "))
+			skipped++
+			log.printf("skipped line %d: %s", lineNumber, strings.TrimPrefix(err.Error(), streams.ErrEncode.Error()+": "))
 		case err != nil:
 			return ignoreCancel(ctx, err)
 		}
 	}
 	stop()
-	unsent := p.Close()
-	j.say("sent: %v", p.Status().Stats)
+	closeErr := p.Close()
+	log.printf("sent: %v", p.Status().Stats)
 	select {
 	case err := <-failed:
 		return ignoreCancel(ctx, err)
 	default:
 	}
-	if unsent != nil {
-		return unsent
+	if closeErr != nil {
+		return closeErr
 	}
-	if bad > 0 {
+	if skipped > 0 {
 		what := string(c.Format)
 		if c.Format == Any {
 			what = "of the stream's type"
 		}
-		return fmt.Errorf("%s of %s left out, since not %s", humanize.Number(bad), humanize.Count(number, "line"), what)
+		return fmt.Errorf("skipped %s of %s: not %s", humanize.Number(skipped), humanize.Count(lineNumber, "line"), what)
 	}
 	return nil
 }
 
-// errEmpty ends the wait for a consumer.
-var errEmpty = errors.New("the input is empty")
+// errEmptyInput cancels the wait for a consumer when there is nothing to send.
+var errEmptyInput = errors.New("the input is empty")
 
-// scan hands over the lines of in until ctx ends. If there is none, it calls empty.
-func scan(ctx context.Context, in io.Reader, lines chan<- []byte, failed chan<- error, empty func()) {
+// scanLines sends the lines of in to lines until the input is exhausted or ctx is canceled, and then closes lines. It
+// sends a read error to failed, and calls onEmpty if it read no line.
+func scanLines(ctx context.Context, in io.Reader, lines chan<- []byte, failed chan<- error, onEmpty func()) {
 	defer close(lines)
 	s := bufio.NewScanner(in)
-	s.Buffer(nil, maxLine)
+	s.Buffer(nil, maxLineBytes)
 	n := 1
 	for ; s.Scan(); n++ {
 		select {
@@ -225,20 +245,21 @@ func scan(ctx context.Context, in io.Reader, lines chan<- []byte, failed chan<- 
 		failed <- fmt.Errorf("read line %d of the input: %w", n, err)
 	}
 	if n == 1 {
-		empty()
+		onEmpty()
 	}
 }
 
-// Subscribe prints what is published until ctx ends, or Count items have come.
+// Subscribe prints each item to c.Out until ctx is canceled or it has printed c.Count items. Canceling ctx is not an
+// error.
 func Subscribe(ctx context.Context, c Config) error {
-	net, err := mosaik.New(ctx, c.Network, c.quiet()...)
+	net, err := mosaik.New(ctx, c.Network, c.nodeOptions()...)
 	if err != nil {
 		return err
 	}
 	defer net.Close()
 	switch c.Format {
 	case Any:
-		return subscribe(ctx, net, c, func(v json.RawMessage) []byte { return v }, streams.WithCodec[json.RawMessage](printed{codec.Must(codec.For[string]())}))
+		return subscribe(ctx, net, c, func(v json.RawMessage) []byte { return v }, streams.WithCodec[json.RawMessage](displayCodec{codec.Must(codec.For[string]())}))
 	case Text:
 		return subscribe(ctx, net, c, func(s string) []byte { return []byte(s) })
 	case Bytes:
@@ -251,13 +272,13 @@ func Subscribe(ctx context.Context, c Config) error {
 }
 
 func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show func(T) []byte, more ...streams.Option) error {
-	j := &journal{out: c.Log}
+	log := &logger{out: c.Log}
 	opts := []streams.Option{streams.Named(c.Stream), streams.OnGap(func(g streams.Gap) {
 		about := ""
 		if !g.Exact {
 			about = "about "
 		}
-		j.say("missed %s%s of %s: %v", about, humanize.Count(g.Lost, "item"), net.Discovery().Describe(g.Producer), g.Cause)
+		log.printf("missed %s%s of %s: %v", about, humanize.Count(g.Lost, "item"), net.Discovery().Describe(g.Producer), g.Cause)
 	})}
 	opts = append(opts, more...)
 	if len(c.Keys) > 0 {
@@ -268,14 +289,14 @@ func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show f
 		return err
 	}
 	defer in.Close()
-	j.say("waiting for %q as %s", c.Stream, net.Discovery().Describe(net.ID()))
-	stop := watch(j, net, c.Format, in.Status)
+	log.printf("waiting for %q as %s", c.Stream, net.Discovery().Describe(net.ID()))
+	stop := watch(log, net, c.Format, in.Status)
 	defer stop()
 	for n := 0; c.Count == 0 || n < c.Count; n++ {
 		v, err := in.Recv(ctx)
 		if err != nil {
 			stop()
-			j.say("%v", in.Status())
+			log.printf("%v", in.Status())
 			return ignoreCancel(ctx, err)
 		}
 		if _, err := c.Out.Write(append(show(v), '\n')); err != nil {
@@ -285,7 +306,7 @@ func subscribe[T any](ctx context.Context, net *mosaik.Network, c Config, show f
 	return nil
 }
 
-// ignoreCancel makes an interrupt an ordinary end.
+// ignoreCancel returns nil if err results from canceling ctx, and err otherwise.
 func ignoreCancel(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		return nil
@@ -293,10 +314,10 @@ func ignoreCancel(ctx context.Context, err error) error {
 	return err
 }
 
-// document is a JSON value. It travels as its text.
+// document is a JSON value that is sent in its text form.
 type document struct{ text json.RawMessage }
 
-func parse(line []byte) (document, error) {
+func parseDocument(line []byte) (document, error) {
 	var d document
 	if err := input.CheckUTF8(line); err != nil {
 		return d, err
@@ -317,8 +338,9 @@ func (d *document) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// member returns the value of a member of the value, as text; empty if there is none.
-func (d document) member(name string) string {
+// field returns the value of the named field: the contents of a string, or the JSON of any other value. It returns ""
+// if the document is not an object or has no such field.
+func (d document) field(name string) string {
 	var all map[string]json.RawMessage
 	if json.Unmarshal(d.text, &all) != nil {
 		return ""
@@ -330,7 +352,7 @@ func (d document) member(name string) string {
 	return string(all[name])
 }
 
-// quiet returns the options of the node, which does not log: the journal tells what matters here.
-func (c Config) quiet() []mosaik.Option {
+// nodeOptions returns the node's options. They disable the node's log, because the watcher reports the relevant events.
+func (c Config) nodeOptions() []mosaik.Option {
 	return append([]mosaik.Option{mosaik.WithLogger(slog.New(slog.DiscardHandler))}, c.Options...)
 }

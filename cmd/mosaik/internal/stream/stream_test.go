@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// Lines go in on one side and come out on the other, in each format.
+// TestPublishSubscribe checks that a subscriber prints the published lines, in each format.
 func TestPublishSubscribe(t *testing.T) {
 	for _, c := range []struct {
 		format   Format
@@ -38,16 +38,16 @@ func TestPublishSubscribe(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			// The registry of this machine is left alone: one side is told of the other.
+			// Both sides use a bootstrap peer, so that the test does not touch this host's registry.
 			network := "test of stream pub and sub " + t.Name()
-			meet, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
+			bootstrap, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer meet.Close()
+			defer bootstrap.Close()
 			cfg := Config{
 				Network: network, Stream: "lines", Format: c.format, Log: io.Discard,
-				Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(meet.Addr())},
+				Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(bootstrap.Addr())},
 			}
 			var out bytes.Buffer
 			sub, pub := cfg, cfg
@@ -68,37 +68,38 @@ func TestPublishSubscribe(t *testing.T) {
 	}
 }
 
-// Ends of different formats say so, both of them, and the publisher says that it waits.
+// TestFormatMismatch checks that both sides report a format mismatch, and that the publisher reports that it is
+// waiting.
 func TestFormatMismatch(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	network := "test of stream formats"
-	meet, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
+	bootstrap, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer meet.Close()
-	ends, stop := context.WithCancel(ctx)
+	defer bootstrap.Close()
+	runCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	said := new(transcript)
-	end := func(format Format) Config {
+	log := new(syncBuffer)
+	config := func(format Format) Config {
 		return Config{
-			Network: network, Stream: "lines", Format: format, Log: said, In: strings.NewReader("1\n"), Out: io.Discard,
-			Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(meet.Addr())},
+			Network: network, Stream: "lines", Format: format, Log: log, In: strings.NewReader("1\n"), Out: io.Discard,
+			Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(bootstrap.Addr())},
 		}
 	}
 	done := make(chan error, 2)
-	go func() { done <- Publish(ends, end(JSON)) }()
-	go func() { done <- Subscribe(ends, end(Text)) }()
+	go func() { done <- Publish(runCtx, config(JSON)) }()
+	go func() { done <- Subscribe(runCtx, config(Text)) }()
 	for _, want := range []string{
-		"waiting for a consumer", "a consumer was refused", "no items from a producer", "here it is json", "here it is text",
+		"waiting for a consumer", "rejected a consumer", "no items from a producer", "this side uses json", "this side uses text",
 	} {
-		for !strings.Contains(said.String(), want) {
+		for !strings.Contains(log.String(), want) {
 			select {
 			case <-time.After(10 * time.Millisecond):
 			case <-ctx.Done():
-				t.Fatalf("no message has %q:\n%s", want, said)
+				t.Fatalf("the log does not contain %q:\n%s", want, log)
 			}
 		}
 	}
@@ -110,65 +111,65 @@ func TestFormatMismatch(t *testing.T) {
 	}
 }
 
-// Ends with different secrets say so, both of them.
+// TestSecretMismatch checks that both sides report a secret mismatch exactly once.
 func TestSecretMismatch(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	t.Setenv(local.Env, filepath.Join(t.TempDir(), "registry"))
-	ends, stop := context.WithCancel(ctx)
+	runCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 2)
-	var said [2]*transcript
-	for i := range said {
-		said[i] = new(transcript)
+	var log [2]*syncBuffer
+	for i := range log {
+		log[i] = new(syncBuffer)
 		c := Config{
-			Network: "test of stream secrets", Stream: "lines", Format: Text, Log: said[i], In: strings.NewReader("1\n"), Out: io.Discard,
+			Network: "test of stream secrets", Stream: "lines", Format: Text, Log: log[i], In: strings.NewReader("1\n"), Out: io.Discard,
 		}
 		if i == 0 {
-			go func() { done <- Subscribe(ends, c) }()
+			go func() { done <- Subscribe(runCtx, c) }()
 			continue
 		}
 		c.Options = []mosaik.Option{mosaik.WithSecret("abc")}
-		go func() { done <- Publish(ends, c) }()
+		go func() { done <- Publish(runCtx, c) }()
 	}
-	for i, s := range said {
-		for !strings.Contains(s.String(), "both ends need the same --secret") {
+	for i, s := range log {
+		for !strings.Contains(s.String(), "both sides need the same --secret") {
 			select {
 			case <-time.After(10 * time.Millisecond):
 			case <-ctx.Done():
-				t.Fatalf("end %d says nothing of the secret:\n%s", i, s)
+				t.Fatalf("side %d does not report the secret mismatch:\n%s", i, s)
 			}
 		}
 	}
 	stop()
-	for range said {
+	for range log {
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}
-	for i, s := range said {
+	for i, s := range log {
 		if n := strings.Count(s.String(), "--secret"); n != 1 {
-			t.Errorf("end %d says it %d times:\n%s", i, n, s)
+			t.Errorf("side %d reports the mismatch %d times:\n%s", i, n, s)
 		}
 	}
 }
 
-// Lines that are no items are named and left out; what follows is sent.
-func TestBadLines(t *testing.T) {
+// TestInvalidLinesAreSkipped checks that invalid lines are reported and skipped, and that the following lines are sent.
+func TestInvalidLinesAreSkipped(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const network = "test of bad lines"
-	meet, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
+	bootstrap, err := mosaik.New(ctx, network, mosaik.WithoutRegistry())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer meet.Close()
-	said := new(transcript)
+	defer bootstrap.Close()
+	log := new(syncBuffer)
 	var out bytes.Buffer
 	c := Config{
-		Network: network, Stream: "lines", Format: JSON, Log: said, In: strings.NewReader("1\n{\n3\nfour\n5\n"), Out: &out, Count: 3, Lag: streams.Block,
-		Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(meet.Addr())},
+		Network: network, Stream: "lines", Format: JSON, Log: log, In: strings.NewReader("1\n{\n3\nfour\n5\n"), Out: &out, Count: 3, Lag: streams.Block,
+		Options: []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithBootstrap(bootstrap.Addr())},
 	}
 	done := make(chan error, 1)
 	go func() { done <- Subscribe(ctx, c) }()
@@ -182,41 +183,41 @@ func TestBadLines(t *testing.T) {
 	if out.String() != "1\n3\n5\n" {
 		t.Errorf("printed %q", out.String())
 	}
-	for _, want := range []string{"line 2 is left out", "line 4 is left out"} {
-		if !strings.Contains(said.String(), want) {
-			t.Errorf("no message has %q:\n%s", want, said)
+	for _, want := range []string{"skipped line 2", "skipped line 4"} {
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("the log does not contain %q:\n%s", want, log)
 		}
 	}
-	c.In = strings.NewReader("1\n\"" + strings.Repeat("x", maxLine) + "\"\n")
+	c.In = strings.NewReader("1\n\"" + strings.Repeat("x", maxLineBytes) + "\"\n")
 	c.Count = 1
 	go func() { done <- Subscribe(ctx, c) }()
 	if err := Publish(ctx, c); err == nil || !strings.Contains(err.Error(), "line 2") {
-		t.Errorf("a line that is too long: %v", err)
+		t.Errorf("oversized line: got %v", err)
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 }
 
-// transcript collects what several write.
-type transcript struct {
+// syncBuffer is a string buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (t *transcript) Write(b []byte) (int, error) {
+func (t *syncBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.Write(b)
 }
 
-func (t *transcript) String() string {
+func (t *syncBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.String()
 }
 
-func TestErrors(t *testing.T) {
+func TestConfigErrors(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Network: "n", Stream: "s", Format: "xml", Log: io.Discard, Options: []mosaik.Option{mosaik.WithoutRegistry()}}
 	if err := Publish(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "xml") {
@@ -229,7 +230,7 @@ func TestErrors(t *testing.T) {
 	if err := Publish(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "no consumer within 50ms") {
 		t.Errorf("publish without consumers: %v", err)
 	}
-	if _, err := parse([]byte("{")); err == nil {
-		t.Error("broken JSON is accepted")
+	if _, err := parseDocument([]byte("{")); err == nil {
+		t.Error("invalid JSON was accepted")
 	}
 }

@@ -14,59 +14,59 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// journal is where everything goes that is not an item. It is safe for concurrent use.
-type journal struct {
+// logger writes status messages, one per line. It is safe for concurrent use.
+type logger struct {
 	mu  sync.Mutex
 	out io.Writer
 }
 
-func (j *journal) say(format string, args ...any) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	fmt.Fprintf(j.out, format+"\n", args...)
+func (log *logger) printf(format string, args ...any) {
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	fmt.Fprintf(log.out, format+"\n", args...)
 }
 
-// lookAfter is how often a watcher looks.
-const lookAfter = 200 * time.Millisecond
+// pollInterval is how often a watcher polls the stream and discovery status.
+const pollInterval = 200 * time.Millisecond
 
-// watcher tells what a person must know to see why nothing flows.
+// watcher logs the events that explain why no items flow. Only the goroutine started by [watch] uses it.
 type watcher struct {
-	journal  *journal
-	describe func(streams.PeerID) string
-	format   Format
-	online   bool // as was said last
-	told     map[refusal]bool
-	strange  map[streams.PeerID]bool // peers with another secret that were told of
-	failed   map[streams.PeerID]bool // contacts that were told of
+	log         *logger
+	describe    func(streams.PeerID) string
+	format      Format
+	online      bool // the producer state that was last logged
+	rejections  map[rejection]bool
+	mismatched  map[streams.PeerID]bool // peers with a different secret that were logged
+	unreachable map[streams.PeerID]bool // unreachable contacts that were logged
 }
 
-type refusal struct {
+type rejection struct {
 	peer   streams.PeerID
 	reason streams.Reason
 }
 
-// watch tells of what changes until the function that it returns is called, which waits for the end. That a producer
-// waits for consumers at first has been told.
-func watch(j *journal, net *mosaik.Network, format Format, status func() streams.Status) (stop func()) {
-	w := &watcher{journal: j, describe: net.Discovery().Describe, format: format, told: make(map[refusal]bool), strange: make(map[streams.PeerID]bool), failed: make(map[streams.PeerID]bool)}
-	look := func() {
-		w.look(status())
+// watch starts a watcher. The returned function makes it poll once more, and waits until it has stopped. The caller
+// logs a producer's initial wait for consumers.
+func watch(log *logger, net *mosaik.Network, format Format, status func() streams.Status) (stop func()) {
+	w := &watcher{log: log, describe: net.Discovery().Describe, format: format, rejections: make(map[rejection]bool), mismatched: make(map[streams.PeerID]bool), unreachable: make(map[streams.PeerID]bool)}
+	poll := func() {
+		w.logStreamStatus(status())
 		s := net.Discovery().Status()
-		w.strangers(s.Strangers)
-		w.contacts(s.Contacts)
+		w.logSecretMismatches(s.Strangers)
+		w.logUnreachable(s.Contacts)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		t := time.NewTicker(lookAfter)
+		t := time.NewTicker(pollInterval)
 		defer t.Stop()
 		for {
 			select {
 			case <-ctx.Done():
-				look()
+				poll()
 				return
 			case <-t.C:
-				look()
+				poll()
 			}
 		}
 	})
@@ -76,84 +76,86 @@ func watch(j *journal, net *mosaik.Network, format Format, status func() streams
 	})
 }
 
-func (w *watcher) look(s streams.Status) {
+func (w *watcher) logStreamStatus(s streams.Status) {
 	for _, r := range s.Refused {
-		w.refused(r, s.Producer)
+		w.logRejection(r, s.Producer)
 	}
 	if !s.Producer || s.Online == w.online {
 		return
 	}
 	w.online = s.Online
 	if s.Online {
-		w.journal.say("a consumer is there")
+		w.log.printf("a consumer is connected")
 	} else {
-		w.journal.say("waiting for a consumer: the last one is gone")
+		w.log.printf("waiting for a consumer: the last consumer disconnected")
 	}
 }
 
-// refused tells of a refusal, once. Those that nodes settle between them are not worth telling.
-func (w *watcher) refused(r streams.Refusal, producer bool) {
+// logRejection logs a rejected subscription once per peer and reason. It ignores the reasons that nodes resolve
+// automatically.
+func (w *watcher) logRejection(r streams.Refusal, producer bool) {
 	hint := ""
 	switch r.Reason {
 	case streams.SchemaMismatch:
 		if r.Tries < 2 {
-			return // the consumer asks for the producer's type
+			return // the consumer will request the producer's type and retry
 		}
-		hint = fmt.Sprintf("; both ends must use the same --format, here it is %s", w.format)
+		hint = fmt.Sprintf("; both sides must use the same --format, and this side uses %s", w.format)
 		if w.format == Any {
-			hint = "; if the other program is of an older version, say with --format what the items are"
+			hint = "; if the other program uses an older release, specify the item type with --format"
 		}
 	case streams.NoKeys:
-		hint = "; for consumers with --key the producer needs --key"
+		hint = "; consumers can use --key only if the producer also does"
 	case streams.NotAllowed, streams.NoCapacity, streams.DifferentNetwork, streams.TooSlow:
 	default:
 		return
 	}
-	key := refusal{r.Peer, r.Reason}
-	if w.told[key] {
+	key := rejection{r.Peer, r.Reason}
+	if w.rejections[key] {
 		return
 	}
-	w.told[key] = true
+	w.rejections[key] = true
 	r.Tries = 0
 	if producer {
-		w.journal.say("a consumer was refused: %v%s", r, hint)
+		w.log.printf("rejected a consumer: %v%s", r, hint)
 	} else {
-		w.journal.say("no items from a producer: %v%s", r, hint)
+		w.log.printf("no items from a producer: %v%s", r, hint)
 	}
 }
 
-// failsQuiet is how often in a row a peer may be out of reach before that is told: it may just have ended.
-const failsQuiet = 2
+// minDialFailures is the number of consecutive failures after which an unreachable peer is logged. A single failure may
+// only mean that the peer has just exited.
+const minDialFailures = 2
 
-// contacts tells of peers that this node knows of and cannot connect to, each of them once.
-func (w *watcher) contacts(all []discovery.ContactStatus) {
+// logUnreachable logs each known peer that this node cannot connect to, once per outage.
+func (w *watcher) logUnreachable(all []discovery.ContactStatus) {
 	for _, c := range all {
 		if c.Err == nil || c.Known {
-			delete(w.failed, c.Addr.ID)
+			delete(w.unreachable, c.Addr.ID)
 			continue
 		}
 		if errors.Is(c.Err, &link.CloseError{Code: link.CodeBadProof}) {
-			continue // strangers tells
+			continue // logSecretMismatches reports it
 		}
 		if c.Origin == "remembered" || c.Origin == "bootstrap" {
-			continue // it was connected before, or the node's log tells
+			continue // the peer was connected before, or the node's log reports it
 		}
-		if w.failed[c.Addr.ID] || w.strange[c.Addr.ID] || c.Fails < failsQuiet {
+		if w.unreachable[c.Addr.ID] || w.mismatched[c.Addr.ID] || c.Fails < minDialFailures {
 			continue
 		}
-		w.failed[c.Addr.ID] = true
-		w.journal.say("no connection to %s: %v", w.describe(c.Addr.ID), c.Err)
+		w.unreachable[c.Addr.ID] = true
+		w.log.printf("no connection to %s: %v", w.describe(c.Addr.ID), c.Err)
 	}
 }
 
-// strangers tells of peers with another network secret, each of them once.
-func (w *watcher) strangers(all []discovery.StrangerStatus) {
-	now := make(map[streams.PeerID]bool, len(all))
+// logSecretMismatches logs each peer that has a different network secret, once.
+func (w *watcher) logSecretMismatches(all []discovery.StrangerStatus) {
+	current := make(map[streams.PeerID]bool, len(all))
 	for _, s := range all {
-		now[s.Peer] = true
-		if !w.strange[s.Peer] {
-			w.journal.say("no connection to %s: another network secret; both ends need the same --secret, or none", w.describe(s.Peer))
+		current[s.Peer] = true
+		if !w.mismatched[s.Peer] {
+			w.log.printf("no connection to %s: another network secret; both sides need the same --secret, or none", w.describe(s.Peer))
 		}
 	}
-	w.strange = now
+	w.mismatched = current
 }

@@ -18,8 +18,9 @@ type price struct {
 	Venue  *string
 }
 
-// program opens a node that is a Go program with types of its own, and returns how the verbs reach it.
-func program(t *testing.T) (context.Context, *mosaik.Network, Config) {
+// startPeer opens a node that plays a Go program with its own item types. It returns a Config that connects to the
+// node.
+func startPeer(t *testing.T) (context.Context, *mosaik.Network, Config) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	net, err := mosaik.New(ctx, t.Name(), mosaik.WithoutRegistry())
@@ -33,10 +34,10 @@ func program(t *testing.T) (context.Context, *mosaik.Network, Config) {
 	}
 }
 
-// A stream of Go structs is printed with nothing but its name.
+// TestSubscribeToStructs checks that a stream of Go structs can be printed given only its name.
 func TestSubscribeToStructs(t *testing.T) {
 	t.Parallel()
-	ctx, net, c := program(t)
+	ctx, net, c := startPeer(t)
 	p, err := streams.Produce[price](net, streams.Named("prices"))
 	if err != nil {
 		t.Fatal(err)
@@ -60,17 +61,18 @@ func TestSubscribeToStructs(t *testing.T) {
 	}
 }
 
-// Lines become items of the consumer's type, and those that cannot are named with what is wrong.
+// TestPublishStructs checks that lines are converted to the consumer's item type, and that each invalid line is
+// reported with its error.
 func TestPublishStructs(t *testing.T) {
 	t.Parallel()
-	ctx, net, c := program(t)
+	ctx, net, c := startPeer(t)
 	in, err := streams.Consume[price](net, streams.Named("prices"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	said := new(transcript)
-	c.Log, c.In = said, strings.NewReader(`{"Symbol":"ETH","Cents":5}
+	log := new(syncBuffer)
+	c.Log, c.In = log, strings.NewReader(`{"Symbol":"ETH","Cents":5}
 {"Symbol":"ETH","Price":5}
 {"Symbol":"ETH","Cents":"5"}
 {"Cents":6}
@@ -79,30 +81,30 @@ func TestPublishStructs(t *testing.T) {
 	go func() { done <- Publish(ctx, c) }()
 	for _, want := range []price{{"ETH", 5, nil}, {"", 6, nil}} {
 		if v, err := in.Recv(ctx); err != nil || v != want {
-			t.Errorf("received %+v, %v, want %+v\n%s", v, err, want, said)
+			t.Errorf("received %+v, %v, want %+v\n%s", v, err, want, log)
 		}
 	}
-	if err := <-done; err == nil || !strings.Contains(err.Error(), "2 of 4 lines left out, since not of the stream's type") {
+	if err := <-done; err == nil || !strings.Contains(err.Error(), "skipped 2 of 4 lines: not of the stream's type") {
 		t.Errorf("publish: %v", err)
 	}
 	for _, want := range []string{
 		"items are {Symbol string, Cents i64, Venue ?string}",
-		`line 2 is left out: codec: value has no encoding: there is no field "Price" in the value; it has Symbol, Cents, Venue`,
-		`line 3 is left out: codec: value has no encoding: field Cents is to be int64, not "5"`,
+		`skipped line 2: codec: value has no encoding: there is no field "Price" in the value; it has Symbol, Cents, Venue`,
+		`skipped line 3: codec: value has no encoding: field Cents is to be int64, not "5"`,
 	} {
-		if !strings.Contains(said.String(), want) {
-			t.Errorf("the publisher does not say %q:\n%s", want, said)
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("the publisher's log does not contain %q:\n%s", want, log)
 		}
 	}
 }
 
-// Two shells without a format exchange text; JSON that one publishes as such is printed as it is.
-func TestTwoShells(t *testing.T) {
+// TestSubscribeWithoutFormat checks that a subscriber without a format prints the published lines unchanged.
+func TestSubscribeWithoutFormat(t *testing.T) {
 	t.Parallel()
 	for _, format := range []Format{Any, Text, JSON} {
 		t.Run("format "+string(format), func(t *testing.T) {
 			t.Parallel()
-			ctx, _, c := program(t)
+			ctx, _, c := startPeer(t)
 			var out bytes.Buffer
 			sub, pub := c, c
 			sub.Out, sub.Count = &out, 2

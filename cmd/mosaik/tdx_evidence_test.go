@@ -17,16 +17,16 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/tdx"
 )
 
-// A quote and the event log of the same boot, whose command line has no acpi=off.
+// bootQuote and bootLog are a quote and the event log from the same boot. Its command line does not have acpi=off.
 const (
 	bootQuote = realLog + "cos-113-tdx-quote.dat"
 	bootLog   = realLog + "ccel_data_unpadded.dat"
 )
 
-var noTDX = failingMachine(fs.ErrNotExist)
+var noTDX = failingHost(fs.ErrNotExist)
 
-func failingMachine(cause error) tdxMachine {
-	return tdxMachine{newAttester: func() (attest.Attester, error) { return nil, fmt.Errorf("%w: %w", attest.ErrUnavailable, cause) }}
+func failingHost(cause error) tdxHost {
+	return tdxHost{newAttester: func() (attest.Attester, error) { return nil, fmt.Errorf("%w: %w", attest.ErrUnavailable, cause) }}
 }
 
 // recordedAttester always returns the same evidence.
@@ -36,11 +36,11 @@ func (a recordedAttester) Attest(context.Context, [64]byte) (attest.Evidence, er
 	return attest.Evidence(a), nil
 }
 
-// runTDX runs a command of "mosaik tdx" on a machine.
-func runTDX(t *testing.T, m tdxMachine, args ...string) (stdout, stderr string, err error) {
+// runTDX runs a subcommand of "mosaik tdx" on the given fake host.
+func runTDX(t *testing.T, host tdxHost, args ...string) (stdout, stderr string, err error) {
 	t.Helper()
 	var out, log strings.Builder
-	cmd := tdxCommandOn(m)
+	cmd := tdxCommandOn(host)
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	cmd.SetArgs(args)
 	cmd.SetOut(&out)
@@ -49,18 +49,19 @@ func runTDX(t *testing.T, m tdxMachine, args ...string) (stdout, stderr string, 
 	return out.String(), log.String(), err
 }
 
-// tdxFails checks that a command prints no result, and that its error has a text.
-func tdxFails(t *testing.T, m tdxMachine, want string, args ...string) {
+// tdxFails checks that a command prints no result and fails with an error that contains want.
+func tdxFails(t *testing.T, host tdxHost, want string, args ...string) {
 	t.Helper()
-	if out, _, err := runTDX(t, m, args...); out != "" || err == nil || !strings.Contains(err.Error(), want) {
+	if out, _, err := runTDX(t, host, args...); out != "" || err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%q: got %v and %d bytes of output, want the error %q", args, err, len(out), want)
 	}
 }
 
-// tdxWarns checks that a command succeeds with a text on standard error, or with none if want is empty. It returns the output.
-func tdxWarns(t *testing.T, m tdxMachine, want string, args ...string) string {
+// tdxWarns checks that a command succeeds and that its standard error contains want, or is empty if want is empty. It
+// returns the standard output.
+func tdxWarns(t *testing.T, host tdxHost, want string, args ...string) string {
 	t.Helper()
-	out, log, err := runTDX(t, m, args...)
+	out, log, err := runTDX(t, host, args...)
 	if err != nil || !strings.Contains(log, want) || want == "" && log != "" {
 		t.Errorf("%q: got %v and %q on standard error, want %q", args, err, log, want)
 	}
@@ -85,12 +86,13 @@ func writeEvidence(t *testing.T, text []byte) string {
 	return path
 }
 
-// "learn --acpi off" fails if the guest visibly uses ACPI, and warns if that is not visible.
+// TestTDXLearnACPIOff checks that "learn --acpi off" fails if the guest is known to use ACPI, and warns if that cannot
+// be determined.
 func TestTDXLearnACPIOff(t *testing.T) {
 	t.Parallel()
-	guest := func(commandLine string, log []byte) tdxMachine {
+	guest := func(commandLine string, log []byte) tdxHost {
 		a := recordedAttester{Kind: tdx.Kind, Quote: readEvidence(t, bootQuote), Log: log}
-		return tdxMachine{func() (attest.Attester, error) { return a, nil }, writeEvidence(t, []byte(commandLine+"\n"))}
+		return tdxHost{func() (attest.Attester, error) { return a, nil }, writeEvidence(t, []byte(commandLine+"\n"))}
 	}
 	tdxFails(t, noTDX, "the guest has an event log", "learn", "x", bootQuote, "--log", bootLog, "--acpi", "off")
 	tdxWarns(t, noTDX, "--acpi off is not checked", "learn", "x", bootQuote, "--acpi", "off")
@@ -98,11 +100,12 @@ func TestTDXLearnACPIOff(t *testing.T) {
 	tdxFails(t, guest("acpi=off", readEvidence(t, bootLog)), "the guest has an event log", "learn", "x", "--acpi", "off")
 	m := guest("console=ttyS0 acpi=off", nil)
 	mustContain(t, tdxWarns(t, m, "", "learn", "x", "--acpi", "off"), `"acpi": "off"`)
-	m.commandLine += ".missing"
+	m.cmdlinePath += ".missing"
 	tdxWarns(t, m, "--acpi off is not checked", "learn", "x", "--acpi", "off")
 }
 
-// A log that explains no register is an error, and one that explains only some is a warning.
+// TestTDXLogOfAnotherQuote checks that an event log that matches no register is an error, and that a partial match is a
+// warning.
 func TestTDXLogOfAnotherQuote(t *testing.T) {
 	t.Parallel()
 	profile := writeEvidence(t, []byte(tdxWarns(t, noTDX, "", "learn", "x", bootQuote, "--log", bootLog, "--acpi", "measured")))
@@ -112,27 +115,29 @@ func TestTDXLogOfAnotherQuote(t *testing.T) {
 		}
 	}
 	log := readEvidence(t, bootLog)
-	log[bytes.Index(log, []byte("grub_cmd"))-10] ^= 1 // a digest of rtmr2
+	log[bytes.Index(log, []byte("grub_cmd"))-10] ^= 1 // corrupt a digest in rtmr2
 	tdxWarns(t, noTDX, "the event log does not match rtmr2:", "inspect", bootQuote, "--log", writeEvidence(t, log))
 }
 
-// Commands warn about a profile that attest.Require refuses, and "check" says what it has not checked.
+// TestTDXWarnings checks that the commands warn about a profile that attest.Require rejects, and that "check" lists the
+// checks that it skipped.
 func TestTDXWarnings(t *testing.T) {
 	t.Parallel()
-	const refused = "attest.Require refuses"
-	text := []byte(tdxWarns(t, noTDX, refused, "learn", "x", bootQuote))
+	const rejected = "attest.Require rejects"
+	text := []byte(tdxWarns(t, noTDX, rejected, "learn", "x", bootQuote))
 	if !json.Valid(text) {
 		t.Fatalf("the output is not JSON: %s", text)
 	}
-	tdxWarns(t, noTDX, refused, "check", writeEvidence(t, text), bootQuote)
+	tdxWarns(t, noTDX, rejected, "check", writeEvidence(t, text), bootQuote)
 	tdxWarns(t, noTDX, "firmware and revoked keys are not checked", "check", writeEvidence(t, text), bootQuote)
 	measure := []string{"measure", "x", "--firmware", realImage + "firmware.fd", "--kernel", realImage + "kernel", "--initrd", realImage + "kernel"}
-	tdxWarns(t, noTDX, refused, measure...)
+	tdxWarns(t, noTDX, rejected, measure...)
 	tdxWarns(t, noTDX, "does not boot in a TDX guest", append(measure, "--append", "acpi=off")...)
 	tdxWarns(t, noTDX, "", append(measure, "--acpi", "confined")...)
 }
 
-// "build" names its steps, and does not claim acpi=off for a command line without it.
+// TestTDXBuildMessages checks that "build" reports its progress, and that the profile does not claim acpi=off if the
+// command line lacks it.
 func TestTDXBuildMessages(t *testing.T) {
 	tier.Need(t, tier.Long, "it compiles a part of the standard library")
 	t.Parallel()
@@ -146,21 +151,21 @@ func TestTDXBuildMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustContain(t, log, "compiling "+program, "compiling the guest's init", "unpacking", "attest.Require refuses")
+	mustContain(t, log, "compiling "+program, "compiling the guest's init", "unpacking", "attest.Require rejects")
 	if p, err := attest.ParseProfile(readEvidence(t, filepath.Join(dir, "image", "profile.json"))); err != nil || p.ACPI != "" {
 		t.Errorf("acpi is %q, want none; %v", p.ACPI, err)
 	}
 }
 
-// Without a TDX quote, the error begins with what is missing.
+// TestTDXWithoutQuote checks that the error starts with the cause when no TDX quote is available.
 func TestTDXWithoutQuote(t *testing.T) {
 	t.Parallel()
-	const noGuest = "this machine is not a TDX guest"
+	const noGuest = "this host is not a TDX guest"
 	if _, _, err := runTDX(t, noTDX, "inspect"); !errors.Is(err, attest.ErrUnavailable) || !strings.HasPrefix(err.Error(), noGuest) {
 		t.Errorf("got %v, want %q first", err, noGuest)
 	}
-	if _, _, err := runTDX(t, failingMachine(fs.ErrPermission), "inspect"); err == nil || strings.Contains(err.Error(), noGuest) {
-		t.Errorf("a guest, but not as root: %v", err)
+	if _, _, err := runTDX(t, failingHost(fs.ErrPermission), "inspect"); err == nil || strings.Contains(err.Error(), noGuest) {
+		t.Errorf("guest without root privileges: got %v", err)
 	}
 	for _, report := range []string{"go-sev-guest/attestation.bin", "tee-attestation-verification/turin_attestation_report.bin"} {
 		tdxFails(t, noTDX, "looks like an AMD SEV-SNP report", "inspect", "../../tickets/snp/testdata/"+report)

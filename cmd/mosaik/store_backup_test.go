@@ -17,28 +17,28 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// abacus is a tally whose state can be written out.
-type abacus struct{ tally }
+// snapshotCounter is a counter that supports snapshots.
+type snapshotCounter struct{ counter }
 
-func (a *abacus) Snapshot() (groups.View, error) {
+func (a *snapshotCounter) Snapshot() (groups.View, error) {
 	return groups.BytesView(binary.BigEndian.AppendUint64(nil, uint64(a.n))), nil
 }
 
-func (a *abacus) Restore(r io.Reader) error {
+func (a *snapshotCounter) Restore(r io.Reader) error {
 	var b [8]byte
 	_, err := io.ReadFull(r, b[:])
 	a.n = int64(binary.BigEndian.Uint64(b[:]))
 	return err
 }
 
-// The state of a stopped node is written to a file, deleted, restored into another store, and there when a node starts
-// on that.
-func TestBackupRestoreDelete(t *testing.T) {
+// TestStoreBackupRestoreDelete backs up a group from a stopped node, restores it into other stores, checks that a node
+// starts with the restored state, and deletes the group.
+func TestStoreBackupRestoreDelete(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	key, file := groups.RandomKey(), filepath.Join(t.TempDir(), "backup")
-	// execute runs a node on a directory for some commands.
+	// execute starts a node with its store in dir, executes one command per amount, and stops the node.
 	execute := func(dir string, amounts ...int64) (last groups.Result[int64], group string) {
 		t.Helper()
 		store, err := pebble.Open(dir)
@@ -46,7 +46,7 @@ func TestBackupRestoreDelete(t *testing.T) {
 			t.Fatal(err)
 		}
 		net := testnet.Loopback(t, 0)
-		g, err := groups.Join(net.Add(mosaik.WithStorage(store), mosaik.WithKeyFile(dir+".key")), key, func() *abacus { return new(abacus) },
+		g, err := groups.Join(net.Add(mosaik.WithStorage(store), mosaik.WithKeyFile(dir+".key")), key, func() *snapshotCounter { return new(snapshotCounter) },
 			groups.WithConsensus(groups.Consensus{BootstrapDelay: 300 * time.Millisecond, Patience: time.Minute}),
 			groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4}))
 		if err != nil {
@@ -65,7 +65,7 @@ func TestBackupRestoreDelete(t *testing.T) {
 	}
 	must := func(want string, args ...string) {
 		t.Helper()
-		out, err := run(t, append([]string{"group"}, args...)...)
+		out, err := run(t, append([]string{"store"}, args...)...)
 		if err != nil {
 			t.Fatalf("%v: %v", args, err)
 		}
@@ -73,17 +73,17 @@ func TestBackupRestoreDelete(t *testing.T) {
 	}
 	fails := func(want string, args ...string) {
 		t.Helper()
-		if out, err := run(t, append([]string{"group"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: %v, want %q\n%s", args, err, want, out)
+		if out, err := run(t, append([]string{"store"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: got %v, want %q\n%s", args, err, want, out)
 		}
 	}
 
 	first := t.TempDir()
 	_, group := execute(first, 1, 2, 3, 4, 5, 6, 7, 8)
-	must("name       abacus", "list", first)
-	must("after 8 commands", "backup", first, "abacus", file)
-	must("name       abacus", "check", file)
-	fails("exists already", "backup", first, group[:10], file)
+	must("name       snapshotCounter", "list", first)
+	must("after 8 commands", "backup", first, "snapshotCounter", file)
+	must("name       snapshotCounter", "check", file)
+	fails("already exists", "backup", first, group[:10], file)
 	fails("has no group", "backup", first, "nothing", file+"2")
 	fails("the store has the group already", "restore", first, file)
 
@@ -95,43 +95,44 @@ func TestBackupRestoreDelete(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(node, "node.key"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	fails("neither a store nor empty: it has node.key", "restore", node, file) // the directory of the node, not of its store
+	// the node's data directory, not its store
+	fails("neither a store nor empty: it contains node.key", "restore", node, file)
 	must("made a new store in "+second+"\ngroup "+group+" begins with the state after 8 commands", "restore", second, file)
-	fails("is not the directory of a store; "+second+" is", "restore", node, file)
-	fails("is not the directory of a store; "+second+" is", "list", node)
-	if _, err := run(t, "node", "net", "--data", second); err == nil || !strings.Contains(err.Error(), "this node has its store in "+filepath.Join(second, "store")) {
-		t.Errorf("a node whose directory is a store: %v", err)
+	fails("is not a store directory; did you mean "+second+"?", "restore", node, file)
+	fails("is not a store directory; did you mean "+second+"?", "list", node)
+	if _, err := run(t, "node", "net", "--data", second); err == nil || !strings.Contains(err.Error(), "this node's store is in "+filepath.Join(second, "store")) {
+		t.Errorf("--data is a store directory: got %v", err)
 	}
 	fails("the store has the group already", "restore", second, file)
-	must("name       abacus\n  begins     with a backup of group "+group[:10]+" after 8 commands", "list", second)
+	must("name       snapshotCounter\n  begins     with a backup of group "+group[:10]+" after 8 commands", "list", second)
 	if last, _ := execute(second, 100); last.Value != 136 || last.Index != 9 {
-		t.Errorf("after the backup: %+v", last)
+		t.Errorf("after the restore: got %+v, want value 136 at index 9", last)
 	}
 	if last, _ := execute(second, 100); last.Value != 236 || last.Index != 10 {
-		t.Errorf("after another start: %+v", last)
+		t.Errorf("after a restart: got %+v, want value 236 at index 10", last)
 	}
 	must("a state that it was given", "list", second)
 
 	must("--yes deletes it", "delete", second, group)
 	must("10 commands", "list", second)
-	must("deleted", "delete", second, "abacus ("+group[:10]+")", "--yes")
+	must("deleted", "delete", second, "snapshotCounter ("+group[:10]+")", "--yes")
 	must("holds no groups", "list", second)
 	fails("has no group", "delete", second, group, "--yes")
 
-	volume := t.TempDir() // as it is when it has just been made
+	volume := t.TempDir() // mimics a newly formatted volume
 	if err := os.Mkdir(filepath.Join(volume, "lost+found"), 0); err != nil {
 		t.Fatal(err)
 	}
 	must("made a new store in "+volume, "restore", volume, file)
 	if last, _ := execute(volume, 100); last.Value != 136 {
-		t.Errorf("on a volume of its own: %+v", last)
+		t.Errorf("after a restore into an empty volume: got %+v, want value 136", last)
 	}
 
-	whole, err := os.ReadFile(file)
+	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(file, whole[:len(whole)-3], 0o600); err != nil {
+	if err := os.WriteFile(file, data[:len(data)-3], 0o600); err != nil {
 		t.Fatal(err)
 	}
 	fails("cut off", "check", file)
@@ -142,6 +143,6 @@ func TestBackupRestoreDelete(t *testing.T) {
 	fails("cut off", "restore", third, file)
 	fails("is a directory", "restore", third, filepath.Dir(file))
 	if _, err := os.Stat(filepath.Dir(third)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a damaged backup left a store behind: %v", err)
+		t.Errorf("restoring a corrupt backup created a directory: %v", err)
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-// No packet leaves the machine unless a flag or variable allows it: neither from a program with the default options, such as
-// the processes of the demo, nor from the command.
-func TestNothingLeavesTheMachine(t *testing.T) {
+// TestNoPacketLeavesHostByDefault checks that no packet leaves the host unless a flag or variable allows it. It covers
+// the command and, through the demo's workers, programs with default options.
+func TestNoPacketLeavesHostByDefault(t *testing.T) {
 	t.Parallel()
 	h := hosts(t, 1)[0]
-	quiet, err := h.net.Capture(0)
+	capture, err := h.net.Capture(0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,19 +25,19 @@ func TestNothingLeavesTheMachine(t *testing.T) {
 			t.Errorf("mosaik %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
 	}
-	quiet.Close()
-	if seen := quiet.Seen(); len(seen) > 0 {
-		t.Errorf("packets left the machine:\n%s", strings.Join(seen, "\n"))
+	capture.Close()
+	if seen := capture.Seen(); len(seen) > 0 {
+		t.Errorf("packets left the host:\n%s", strings.Join(seen, "\n"))
 	}
 
-	loud, err := h.net.Capture(0) // which sees what there is
+	control, err := h.net.Capture(0) // control: the capture must see packets with --reach lan
 	if err != nil {
 		t.Fatal(err)
 	}
 	h.run("peers", "quiet", "--reach", "lan", "--wait", "300ms")
-	loud.Close()
-	if len(loud.Seen()) == 0 {
+	control.Close()
+	if len(control.Seen()) == 0 {
 		t.Error("with reach lan no packet was seen")
 	}
-	t.Log(loud.Seen())
+	t.Log(control.Seen())
 }

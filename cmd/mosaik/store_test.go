@@ -14,13 +14,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-type tally struct{ n int64 }
+type counter struct{ n int64 }
 
-func (*tally) Signature() id.ID                               { return id.Of("tally v1") }
-func (c *tally) Apply(_ groups.ApplyContext, add int64) int64 { c.n += add; return c.n }
-func (c *tally) Query(struct{}) int64                         { return c.n }
+func (*counter) Signature() id.ID                               { return id.Of("counter v1") }
+func (c *counter) Apply(_ groups.ApplyContext, add int64) int64 { c.n += add; return c.n }
+func (c *counter) Query(struct{}) int64                         { return c.n }
 
-// run runs the command and returns what it prints.
+// run runs mosaik with args in this process and returns its standard output and standard error.
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
@@ -36,21 +36,22 @@ func mustContain(t *testing.T, text string, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		if !strings.Contains(text, w) {
-			t.Errorf("%q is not in\n%s", w, text)
+			t.Errorf("output does not contain %q:\n%s", w, text)
 		}
 	}
 }
 
-// Of three durable nodes two are lost; the directory of the third is looked at, recovered by the command, and used.
-func TestRecoverDirectory(t *testing.T) {
+// TestStoreRecoverAfterQuorumLoss loses two of three durable nodes, recovers the store of the third node, and checks
+// that the group accepts commands again.
+func TestStoreRecoverAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	net := testnet.Loopback(t, 0)
 	key := groups.RandomKey()
-	unshaken := groups.WithConsensus(groups.Consensus{Patience: time.Minute}) // however busy this machine is
+	longTimeout := groups.WithConsensus(groups.Consensus{Patience: time.Minute}) // tolerates a loaded host
 	join := func(n *mosaik.Network, opts ...groups.Option) *groups.Group[int64, struct{}, int64] {
-		g, err := groups.Join(n, key, func() *tally { return new(tally) }, append(opts, unshaken)...)
+		g, err := groups.Join(n, key, func() *counter { return new(counter) }, append(opts, longTimeout)...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,8 +86,8 @@ func TestRecoverDirectory(t *testing.T) {
 		}
 	}
 	before := gs[2].Status()
-	if _, err := run(t, "group", "list", dirs[2]); err == nil || !strings.Contains(err.Error(), "in use by a running node") {
-		t.Errorf("a store in use was opened, or it is not said why not: %v", err)
+	if _, err := run(t, "store", "list", dirs[2]); err == nil || !strings.Contains(err.Error(), "in use by a running node") {
+		t.Errorf("listing a store that is in use: got %v", err)
 	}
 	for i := range 3 {
 		net.Kill(i)
@@ -95,12 +96,12 @@ func TestRecoverDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := run(t, "group", "list", t.TempDir()); err == nil {
-		t.Error("an empty directory is a store")
+	if _, err := run(t, "store", "list", t.TempDir()); err == nil {
+		t.Error("an empty directory was accepted as a store")
 	}
 	list := func() string {
 		t.Helper()
-		text, err := run(t, "group", "list", dirs[2])
+		text, err := run(t, "store", "list", dirs[2])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,25 +109,25 @@ func TestRecoverDirectory(t *testing.T) {
 	}
 	first := list()
 	mustContain(t, first, before.Group.String(), "history    "+before.History, "5 commands", "commands   postcard/1 i64", "recovery   possible: recovery of history", net.Node(0).ID().String()+" (voter, durable)")
-	if _, err := run(t, "group", "recover", dirs[2], "nothing"); err == nil {
-		t.Error("a group that is not there was recovered")
+	if _, err := run(t, "store", "recover", dirs[2], "nothing"); err == nil {
+		t.Error("recovering an unknown group succeeded")
 	}
-	text, err := run(t, "group", "recover", dirs[2])
+	text, err := run(t, "store", "recover", dirs[2])
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustContain(t, text, " continues alone", "are lost", net.Node(1).ID().Short()+" is missing", "--yes does it")
 	if again := list(); again != first {
-		t.Errorf("a plan has changed\n%s\ninto\n%s", first, again)
+		t.Errorf("a dry run changed the store from\n%s\nto\n%s", first, again)
 	}
-	text, err = run(t, "group", "recover", dirs[2], before.Group.String()[:12], "--yes")
+	text, err = run(t, "store", "recover", dirs[2], before.Group.String()[:12], "--yes")
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustContain(t, text, "recovered")
 	mustContain(t, list(), "from "+before.History, "by order", "majority by itself")
-	if text, err = run(t, "group", "recover", dirs[2], "--yes"); err != nil || !strings.Contains(text, "nothing to recover") {
-		t.Errorf("a second recovery: %s, %v", text, err)
+	if text, err = run(t, "store", "recover", dirs[2], "--yes"); err != nil || !strings.Contains(text, "nothing to recover") {
+		t.Errorf("second recovery: got %s, %v", text, err)
 	}
 
 	s, err := pebble.Open(dirs[2])
@@ -142,8 +143,8 @@ func TestRecoverDirectory(t *testing.T) {
 	}
 }
 
-// Groups of a store are named as people know them, and it is said if that may be several.
-func TestChooseGroups(t *testing.T) {
+// TestSelectGroups checks that groups can be selected by name, label or id, and that ambiguous arguments are rejected.
+func TestSelectGroups(t *testing.T) {
 	t.Parallel()
 	stored := func(i byte, name string, known id.ID) groups.StoredGroup {
 		return groups.StoredGroup{Group: id.ID{i}, Name: name, Known: known}
@@ -155,16 +156,16 @@ func TestChooseGroups(t *testing.T) {
 	for name, want := range map[string]string{
 		"ledger": "ad", "ledger (1700000000)": "ad", "17": "ad", "ad": "ad", id.ID{0x17}.String(): "ad", "ae": "ae",
 		"map prices": "ab", "queue prices": "ac", "users": "b0",
-		"prices": `"prices" may be map prices (ab00000000) or queue prices (ac00000000)`, "a": `"a" may be map prices`,
+		"prices": `"prices" is ambiguous: it matches map prices (ab00000000) and queue prices (ac00000000)`, "a": `"a" is ambiguous: it matches map prices`,
 		"book": "has no group", "": "has no group", "map ": "has no group",
 	} {
-		got, err := choose(all, []string{name})
+		got, err := selectGroups(all, []string{name})
 		if err != nil {
 			if len(want) == 2 || !strings.Contains(err.Error(), want) {
-				t.Errorf("%q: %v, want %s", name, err, want)
+				t.Errorf("%q: got %v, want %s", name, err, want)
 			}
 		} else if len(got) != 1 || got[0].Group.String()[:2] != want {
-			t.Errorf("%q is %+v, want %s", name, got, want)
+			t.Errorf("%q: got %+v, want %s", name, got, want)
 		}
 	}
 }

@@ -25,13 +25,13 @@ func tdxBuildCommand() *cobra.Command {
 	var files []string
 	cmd := &cobra.Command{
 		Use:   "build PROGRAM",
-		Short: "Build an image that runs one program and can prove it, with its profile",
-		Long: `Builds what QEMU boots to run PROGRAM in a guest with TDX: kernel, initrd and firmware, with the
-profile that other nodes require, and run.sh to start it. PROGRAM is a Go package such as
-./cmd/orders, or a static executable. The kernel and the firmware are packages of Debian 13 or
-later:
+		Short: "Build a guest image that runs one program, and its profile",
+		Long: `Builds an image that runs PROGRAM in a TDX guest under QEMU. The output directory contains the
+kernel, the initrd, the firmware, the profile for other nodes to require, and the start script
+run.sh. PROGRAM is a Go package such as ./cmd/orders, or a static executable. The kernel and the
+firmware come from packages of Debian 13 or later:
 
-  apt-get download ovmf linux-image-6.12.117+deb13-cloud-amd64   # or a newer one
+  apt-get download ovmf linux-image-6.12.117+deb13-cloud-amd64   # or a newer version
   mosaik tdx build ./cmd/orders --name "orders 1.4.2" --out image --acpi confined \
     --kernel linux-image-*.deb --firmware ovmf_*.deb
 
@@ -39,9 +39,9 @@ The host supplies the ACPI tables, and Linux normally runs the code in them. Wit
 the kernel finds its interrupt controllers in the tables, but does not start the interpreter for
 that code. Without the flag the kernel runs with acpi=off, and the image boots only under emulation.
 
-The same input gives the same bytes, on every machine with the same version of Go. In the guest
-the program has an address by DHCP and no disk. The machine ends with the program. EMULATE=1
-image/run.sh tries it.`,
+The build is reproducible on any host with the same Go version. The guest gets its address by DHCP,
+has no disk, and shuts down when the program exits. To test the image under emulation, run
+EMULATE=1 image/run.sh.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for flag, value := range map[string]string{"name": s.Name, "kernel": s.Kernel, "firmware": s.Firmware, "out": out} {
 				if value == "" {
@@ -55,22 +55,22 @@ image/run.sh tries it.`,
 					s.CommandLine = guest.BaseCommandLine
 				}
 			default:
-				return fmt.Errorf("--acpi: %q is not confined", acpi)
+				return fmt.Errorf("--acpi: unknown policy %q: want confined", acpi)
 			}
 			s.Files = make(map[string][]byte)
 			for _, f := range files {
-				inside, from, ok := strings.Cut(f, "=")
+				guestPath, hostPath, ok := strings.Cut(f, "=")
 				if !ok {
 					return fmt.Errorf("--file: %q is not PATH=FILE", f)
 				}
-				text, err := input.ReadFile(from, maxImage)
+				data, err := input.ReadFile(hostPath, maxImageBytes)
 				if err != nil {
 					return err
 				}
-				s.Files[inside] = text
+				s.Files[guestPath] = data
 			}
 			var err error
-			if s.Program, err = executable(cmd.Context(), cmd.ErrOrStderr(), args[0]); err != nil {
+			if s.Program, err = loadOrCompile(cmd.Context(), cmd.ErrOrStderr(), args[0]); err != nil {
 				return err
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), "compiling the guest's init process")
@@ -82,9 +82,9 @@ image/run.sh tries it.`,
 			if err != nil {
 				return err
 			}
-			warnWithoutACPI(cmd, image.Profile, "give --acpi confined")
+			warnWithoutACPI(cmd, image.Profile, "use --acpi confined")
 			warnACPIOff(cmd, image.Profile)
-			profile, err := profileText(image.Profile, key)
+			profile, err := marshalProfile(image.Profile, key)
 			if err != nil {
 				return err
 			}
@@ -95,31 +95,32 @@ image/run.sh tries it.`,
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&s.Name, "name", "", "`name` of the program and its version, for the profile")
-	cmd.Flags().StringVar(&out, "out", "", "`folder` for the image")
-	cmd.Flags().StringVar(&s.Kernel, "kernel", "", "`file`: a Debian package linux-image-*-cloud-amd64, or a kernel that needs no modules")
-	cmd.Flags().StringVar(&s.Firmware, "firmware", "", "`file`: the Debian package ovmf, or its OVMF.fd")
+	cmd.Flags().StringVar(&s.Name, "name", "", "`name` and version of the program, for the profile")
+	cmd.Flags().StringVar(&out, "out", "", "output `directory`")
+	cmd.Flags().StringVar(&s.Kernel, "kernel", "", "kernel `file`: a Debian package linux-image-*-cloud-amd64, or a kernel that needs no modules")
+	cmd.Flags().StringVar(&s.Firmware, "firmware", "", "firmware `file`: the Debian package ovmf, or its OVMF.fd")
 	cmd.Flags().StringArrayVar(&s.Args, "arg", nil, "`argument` of the program; may be repeated")
-	cmd.Flags().StringArrayVar(&s.Env, "env", nil, "variable for the program, as `NAME=VALUE`; may be repeated")
-	cmd.Flags().StringArrayVar(&files, "file", nil, "another file for the guest, as `PATH=FILE`; may be repeated")
-	cmd.Flags().StringVar(&s.CommandLine, "append", guest.CommandLine, "`text`: the kernel's command line")
-	cmd.Flags().StringVar(&acpi, "acpi", "", "\"`confined`\" replaces acpi=off, so that the image boots in a TDX guest")
-	mayBeEmpty(cmd, "append", "arg")
-	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key: sign the profile")
+	cmd.Flags().StringArrayVar(&s.Env, "env", nil, "environment variable for the program, as `NAME=VALUE`; may be repeated")
+	cmd.Flags().StringArrayVar(&files, "file", nil, "additional file for the guest, as `PATH=FILE`; may be repeated")
+	cmd.Flags().StringVar(&s.CommandLine, "append", guest.CommandLine, "kernel command line")
+	cmd.Flags().StringVar(&acpi, "acpi", "", "ACPI `policy`: confined replaces acpi=off, so that the image boots in a TDX guest")
+	allowEmpty(cmd, "append", "arg")
+	cmd.Flags().StringVar(&key, "key", "", "`file` with the publisher's private key, to sign the profile")
 	return cmd
 }
 
-// executable reads a program, or compiles it if it is a Go package.
-func executable(ctx context.Context, progress io.Writer, program string) ([]byte, error) {
+// loadOrCompile returns the executable for program. It reads an executable file, and compiles a Go package or source
+// file.
+func loadOrCompile(ctx context.Context, progress io.Writer, program string) ([]byte, error) {
 	if info, err := os.Stat(program); err == nil && info.Mode().IsRegular() && !strings.HasSuffix(program, ".go") {
-		return input.ReadFile(program, maxImage)
+		return input.ReadFile(program, maxImageBytes)
 	}
 	fmt.Fprintf(progress, "compiling %s for the guest; the first build can take minutes\n", program)
 	return compile(ctx, ".", program)
 }
 
-// compileInit compiles the first process of a guest.
-func compileInit(ctx context.Context) (text []byte, err error) {
+// compileInit compiles the guest's init process from its embedded source.
+func compileInit(ctx context.Context) (binary []byte, err error) {
 	dir, err := os.MkdirTemp("", "mosaik-init-")
 	if err != nil {
 		return nil, err
@@ -138,8 +139,9 @@ func compileInit(ctx context.Context) (text []byte, err error) {
 	return compile(ctx, dir, ".", "GOWORK=off")
 }
 
-// compile compiles a Go package for the guest, so that the result depends on the source and the version of Go only.
-func compile(ctx context.Context, dir, program string, env ...string) (text []byte, err error) {
+// compile compiles a Go package for the guest. The build is reproducible: the result depends only on the source and the
+// Go version.
+func compile(ctx context.Context, dir, program string, env ...string) (binary []byte, err error) {
 	out, err := os.MkdirTemp("", "mosaik-build-")
 	if err != nil {
 		return nil, err
@@ -150,8 +152,8 @@ func compile(ctx context.Context, dir, program string, env ...string) (text []by
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH=amd64", "GOAMD64=v1", "GOFLAGS=", "GOEXPERIMENT=")
 	cmd.Env = append(cmd.Env, env...)
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("compile %s: %w\n%s", program, err, bytes.TrimSpace(said))
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("compile %s: %w\n%s", program, err, bytes.TrimSpace(output))
 	}
-	return input.ReadFile(file, maxImage)
+	return input.ReadFile(file, maxImageBytes)
 }

@@ -13,20 +13,20 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// terminal is an input without any data.
-type terminal struct {
-	once          sync.Once
-	reading, over chan struct{}
+// idleTerminal is an io.Reader that blocks until closed is closed. It closes reading on the first Read.
+type idleTerminal struct {
+	once            sync.Once
+	reading, closed chan struct{}
 }
 
-func (r *terminal) Read([]byte) (int, error) {
+func (r *idleTerminal) Read([]byte) (int, error) {
 	r.once.Do(func() { close(r.reading) })
-	<-r.over
+	<-r.closed
 	return 0, io.EOF
 }
 
-// Ctrl-C ends a command that waits for input.
-func TestInterruptedInput(t *testing.T) {
+// TestInterruptWhileReadingInput checks that Ctrl-C stops a command that is waiting for input.
+func TestInterruptWhileReadingInput(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
 	m, err := collections.NewMap[string, string](net.Node(0), "prices")
@@ -40,7 +40,7 @@ func TestInterruptedInput(t *testing.T) {
 	}
 	defer c.Close()
 	for _, args := range [][]string{{"stream", "pub"}, {"map", "import"}} {
-		in := &terminal{reading: make(chan struct{}), over: make(chan struct{})}
+		in := &idleTerminal{reading: make(chan struct{}), closed: make(chan struct{})}
 		ctx, interrupt := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() {
@@ -63,8 +63,8 @@ func TestInterruptedInput(t *testing.T) {
 				t.Errorf("%s: %v", args, err)
 			}
 		case <-time.After(20 * time.Second):
-			t.Errorf("%s has not ended", args)
+			t.Errorf("%s did not exit after the interrupt", args)
 		}
-		close(in.over)
+		close(in.closed)
 	}
 }

@@ -29,7 +29,7 @@ network, use "mosaik groups".
 DIR is the store's directory. For "mosaik node --data DATA", it is DATA/store. The commands delete
 and recover only print a plan unless --yes is given. See docs/howto/operate.md.`,
 	}
-	cmd.AddCommand(groupListCommand(), groupBackupCommand(), groupCheckCommand(), groupRestoreCommand(), groupDeleteCommand(), groupRecoverCommand())
+	cmd.AddCommand(storeListCommand(), storeBackupCommand(), storeCheckCommand(), storeRestoreCommand(), storeDeleteCommand(), storeRecoverCommand())
 	return cmd
 }
 
@@ -45,16 +45,16 @@ func deprecatedGroupCommand() *cobra.Command {
 	return cmd
 }
 
-// withStore opens the store in a directory, which must be there, and returns what it holds. Nothing is written to the
-// directory unless change is set.
-func withStore(cmd *cobra.Command, dir string, change bool, use func(logstore.Store, []groups.StoredGroup) error) error {
-	if is, err := isStore(dir); err != nil {
+// withStore opens the existing store in dir, calls use with the store and its groups, and closes the store. The store
+// is read-only unless writable is set.
+func withStore(cmd *cobra.Command, dir string, writable bool, use func(logstore.Store, []groups.StoredGroup) error) error {
+	if ok, err := isStore(dir); err != nil {
 		return err
-	} else if !is {
-		return cmp.Or(storeWithin(dir), fmt.Errorf("%s is not the directory of a store", dir))
+	} else if !ok {
+		return cmp.Or(checkNestedStore(dir), fmt.Errorf("%s is not a store directory", dir))
 	}
 	var opts []pebble.Option
-	if !change {
+	if !writable {
 		opts = append(opts, pebble.ReadOnly())
 	}
 	store, err := openStore(dir, opts...)
@@ -68,7 +68,7 @@ func withStore(cmd *cobra.Command, dir string, change bool, use func(logstore.St
 	return errors.Join(err, store.Close())
 }
 
-// isStore reports whether a directory has a store. It fails if that cannot be seen.
+// isStore reports whether dir contains a store. It returns an error if dir cannot be read.
 func isStore(dir string) (bool, error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrPermission) {
@@ -77,13 +77,13 @@ func isStore(dir string) (bool, error) {
 	return slices.ContainsFunc(files, func(f os.DirEntry) bool { return strings.HasPrefix(f.Name(), "MANIFEST-") }), err
 }
 
-// storeWithin returns an error that names the store in a directory of a node, nil if there is none.
-func storeWithin(dir string) error {
-	files, _ := os.ReadDir(dir) // the caller has read it
+// checkNestedStore returns an error if a subdirectory of dir is a store. The error names that subdirectory.
+func checkNestedStore(dir string) error {
+	files, _ := os.ReadDir(dir) // the caller has already read dir
 	for _, f := range files {
 		sub := filepath.Join(dir, f.Name())
-		if is, err := isStore(sub); err == nil && is {
-			return fmt.Errorf("%s is not the directory of a store; %s is", dir, sub)
+		if ok, err := isStore(sub); err == nil && ok {
+			return fmt.Errorf("%s is not a store directory; did you mean %s?", dir, sub)
 		}
 	}
 	return nil
@@ -92,15 +92,15 @@ func storeWithin(dir string) error {
 func openStore(dir string, opts ...pebble.Option) (logstore.Store, error) {
 	store, err := pebble.Open(dir, opts...)
 	if errors.Is(err, logstore.ErrLocked) {
-		return nil, fmt.Errorf("the store in %s is in use by a running node, which must be stopped first", dir)
+		return nil, fmt.Errorf("the store in %s is in use by a running node; stop the node first", dir)
 	}
 	return store, err
 }
 
-func groupListCommand() *cobra.Command {
+func storeListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list DIR",
-		Short: "Print what the store of a stopped node holds of each group",
+		Short: "List the groups in the store of a stopped node",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], false, func(_ logstore.Store, all []groups.StoredGroup) error {
 				out := cmd.OutOrStdout()
@@ -116,6 +116,7 @@ func groupListCommand() *cobra.Command {
 	}
 }
 
+// printStored prints one group of a store. Scripts parse this output.
 func printStored(out io.Writer, g *groups.StoredGroup) {
 	fmt.Fprintf(out, "group %s\n", g.Group)
 	if g.Name != "" {
@@ -170,37 +171,40 @@ func printStored(out io.Writer, g *groups.StoredGroup) {
 	}
 }
 
-func groupRecoverCommand() *cobra.Command {
+func storeRecoverCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "recover DIR [GROUP...]",
-		Short: "Have a stopped node continue without voters that are lost for good",
-		Long: `Prints what a recovery of the groups in a store would do, and with --yes does it. Without GROUP all
-that can be recovered are meant.
-` + naming + `
+		Short: "Recover groups on a stopped node after a permanent quorum loss",
+		Long: `Prints the recovery plan for the groups in a store. With --yes, it also carries out the plan, so
+that the groups continue without the lost voters. Without GROUP, it selects all recoverable groups.
 
-Do it on one node only, the one whose log has the highest term and, among those, reaches farthest:
-"mosaik store list" on each directory that is left shows that.`,
+` + groupArgHelp + `
+
+Recover only one node: the node whose log has the highest term and, within that term, the most
+entries. Run "mosaik store list" on each remaining store to compare them.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], yes, func(store logstore.Store, all []groups.StoredGroup) error {
 				return recoverGroups(cmd, store, all, args[1:], yes)
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it, rather than print what would be done")
+	cmd.Flags().BoolVar(&yes, "yes", false, "recover the groups instead of only printing the plan")
 	return cmd
 }
 
+// recoverGroups prints the recovery plan of each selected group, and carries it out if yes is set. A group that cannot be
+// recovered is an error only if it is unreadable or was selected by name.
 func recoverGroups(cmd *cobra.Command, store logstore.Store, all []groups.StoredGroup, names []string, yes bool) error {
 	out := cmd.OutOrStdout()
-	chosen, err := choose(all, names)
+	selected, err := selectGroups(all, names)
 	if err != nil {
 		return err
 	}
 	var failed []error
-	some := false
-	for i := range chosen {
-		g := &chosen[i]
+	recoverable := false
+	for i := range selected {
+		g := &selected[i]
 		switch {
 		case g.Err != nil:
 			failed = append(failed, fmt.Errorf("group %s: %w", g.Group.Short(), g.Err))
@@ -211,7 +215,7 @@ func recoverGroups(cmd *cobra.Command, store logstore.Store, all []groups.Stored
 		case g.Why != "":
 			continue
 		}
-		some = true
+		recoverable = true
 		fmt.Fprintf(out, "group %s\n%v\n", g.Group, g.Plan)
 		if !yes {
 			continue
@@ -223,35 +227,37 @@ func recoverGroups(cmd *cobra.Command, store logstore.Store, all []groups.Stored
 		fmt.Fprintln(out, "recovered: start the node, and the group continues")
 	}
 	switch {
-	case some && !yes:
+	case recoverable && !yes:
 		fmt.Fprintln(out, "nothing was changed; --yes does it")
-	case !some && len(failed) == 0:
+	case !recoverable && len(failed) == 0:
 		fmt.Fprintln(out, "there is nothing to recover")
 	}
 	return errors.Join(failed...)
 }
 
-// naming is how the arguments GROUP name groups.
-const naming = `GROUP is the name of a group, for a collection "map prices" or just prices, or its id, or the
-beginning of that.`
+// groupArgHelp is the help text for GROUP arguments.
+const groupArgHelp = `GROUP is a group's name, its id or a prefix of its id. For a collection, the name is "map prices"
+or just "prices".`
 
-// choose returns the groups that are named, all of them if none is.
-func choose(all []groups.StoredGroup, called []string) (out []groups.StoredGroup, err error) {
-	if len(called) == 0 {
+// selectGroups returns the group that each of args identifies, or all groups if args is empty. An argument is matched
+// against the full id, the group name, the collection name and the id prefix, in that order. It must match exactly one
+// group.
+func selectGroups(all []groups.StoredGroup, args []string) (out []groups.StoredGroup, err error) {
+	if len(args) == 0 {
 		return all, nil
 	}
-	for _, name := range called {
+	for _, name := range args {
 		var found []groups.StoredGroup
-		for _, is := range []func(*groups.StoredGroup) bool{
+		for _, matches := range []func(*groups.StoredGroup) bool{
 			func(g *groups.StoredGroup) bool { return g.Group.String() == name || g.Known.String() == name },
-			func(g *groups.StoredGroup) bool { return g.Name == name || label(g) == name },
+			func(g *groups.StoredGroup) bool { return g.Name == name || groupLabel(g) == name },
 			func(g *groups.StoredGroup) bool { return collectionName(g.Name) == name },
 			func(g *groups.StoredGroup) bool {
 				return strings.HasPrefix(g.Group.String(), name) || !g.Known.IsZero() && strings.HasPrefix(g.Known.String(), name)
 			},
 		} {
 			for i := range all {
-				if name != "" && is(&all[i]) {
+				if name != "" && matches(&all[i]) {
 					found = append(found, all[i])
 				}
 			}
@@ -261,26 +267,27 @@ func choose(all []groups.StoredGroup, called []string) (out []groups.StoredGroup
 		}
 		switch len(found) {
 		case 0:
-			return nil, fmt.Errorf("the store has no group %q; \"mosaik store list\" shows what it has", name)
+			return nil, fmt.Errorf("the store has no group %q; \"mosaik store list\" shows its groups", name)
 		case 1:
 			out = append(out, found[0])
 		default:
 			labels := make([]string, len(found))
 			for i := range found {
-				labels[i] = label(&found[i])
+				labels[i] = groupLabel(&found[i])
 			}
-			return nil, fmt.Errorf("%q may be %s: give more of the id", name, strings.Join(labels, " or "))
+			return nil, fmt.Errorf("%q is ambiguous: it matches %s; specify a longer id prefix", name, strings.Join(labels, " and "))
 		}
 	}
 	return out, nil
 }
 
-// label returns how other commands show a group.
-func label(g *groups.StoredGroup) string {
+// groupLabel returns the name and short id of g, in the format that other commands print.
+func groupLabel(g *groups.StoredGroup) string {
 	return names.Label(g.Name, cmp.Or(g.Known, g.Group).Short())
 }
 
-// collectionName returns the name without the kind of collection before it, empty if there is none.
+// collectionName returns the collection name in a group name such as "map prices", or "" if the group is not a
+// collection.
 func collectionName(group string) string {
 	kind, name, _ := strings.Cut(group, " ")
 	if !slices.Contains([]string{"map", "set", "vec", "cell", "once", "queue", "lock"}, kind) {

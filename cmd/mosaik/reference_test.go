@@ -1,0 +1,284 @@
+package main
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+var update = flag.Bool("update", false, "regenerate docs/reference.md")
+
+const (
+	moduleRoot    = "../.."
+	referencePage = moduleRoot + "/docs/reference.md"
+)
+
+// TestReferenceIsCurrent checks that docs/reference.md matches the command tree. With -update, it writes the page.
+func TestReferenceIsCurrent(t *testing.T) {
+	t.Parallel()
+	want := generateReference()
+	if *update {
+		if err := os.WriteFile(referencePage, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(referencePage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.ReplaceAll(string(got), "\r\n", "\n") != want {
+		t.Error(`docs/reference.md is stale; run "go generate ./cmd/mosaik"`)
+	}
+}
+
+// TestReferenceListsAllEnvVars checks that envVars lists exactly the MOSAIK_* variables that occur in non-test code,
+// including the Python and JavaScript clients.
+func TestReferenceListsAllEnvVars(t *testing.T) {
+	t.Parallel()
+	pattern := regexp.MustCompile(`\bMOSAIK_[A-Z0-9_]+`)
+	used := make(map[string]string) // from a variable to a file that mentions it
+	err := filepath.WalkDir(moduleRoot, func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && path != moduleRoot && (d.Name() == "testdata" || d.Name() == "vendor" || d.Name()[0] == '.'):
+			return filepath.SkipDir
+		case d.IsDir() || !isProductSource(d.Name()):
+			return nil
+		}
+		source, err := os.ReadFile(path)
+		for _, name := range pattern.FindAll(source, -1) {
+			used[string(name)] = path
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, v := range envVars {
+		if used[v.name] == "" {
+			t.Errorf("envVars lists %s, which no code uses", v.name)
+		}
+		delete(used, v.name)
+	}
+	for name, path := range used {
+		t.Errorf(`%s uses %s; add it to envVars and run "go generate ./cmd/mosaik"`, path, name)
+	}
+}
+
+// isProductSource reports whether the named file is Go, Python or JavaScript source, and not a test.
+func isProductSource(name string) bool {
+	return slices.Contains([]string{".go", ".py", ".js", ".mjs"}, filepath.Ext(name)) && !strings.Contains(name, "_test.")
+}
+
+// TestPackageCommentListsAllCommands checks that the package comment has a line for each top-level command.
+func TestPackageCommentListsAllCommands(t *testing.T) {
+	t.Parallel()
+	source, err := os.ReadFile("main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got, want []string
+	for _, m := range regexp.MustCompile(`(?m)^//\t([a-z]+)  `).FindAllSubmatch(source, -1) {
+		got = append(got, string(m[1]))
+	}
+	for _, cmd := range visibleCommands(rootCommand()) {
+		want = append(want, cmd.Name())
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("the package comment lists %q, want %q", got, want)
+	}
+}
+
+// envVars describes the environment variables for the reference.
+var envVars = []struct{ name, usedBy, meaning string }{
+	{"MOSAIK_REACH", "every node", "The [reach](reach.md): `host` (default), `lan` or `internet`."},
+	{"MOSAIK_PEERS", "every node", "Comma-separated addresses of bootstrap peers."},
+	{"MOSAIK_DHT_ROUTERS", "every node", "Comma-separated addresses of DHT bootstrap routers, which replace the public routers."},
+	{"MOSAIK_MDNS", "every node", "`off` disables Multicast DNS. The default is `on`."},
+	{"MOSAIK_SECRET", "every node", "The network secret. If the variable is set but empty, the network is open and the node logs a warning."},
+	{"MOSAIK_FORMER_SECRET", "every node", "A second network secret that the node accepts during a [rotation](secrets.md)."},
+	{"MOSAIK_SECRET_OPTIONAL", "every node", "`on` also admits peers without a secret, while a secret is being added or removed. The default is `off`."},
+	{"MOSAIK_REGISTRY", "every node", "The absolute path of the directory through which nodes on one host discover each other. " +
+		"By default, nodes use both `$XDG_RUNTIME_DIR/mosaik` and `mosaik-UID` in the temporary directory."},
+	{"MOSAIK_COLLECTION_SECRET", "`mosaik`", "The secret of the collections and locks that the command opens, or `none`. An empty value is an error."},
+	{"MOSAIK_COLLECTION_FORMER_SECRET", "`mosaik`", "A second collection secret, or `none`, that the command accepts during a rotation. It requires `MOSAIK_COLLECTION_FIRST_SECRET`."},
+	{"MOSAIK_COLLECTION_FIRST_SECRET", "`mosaik`", "The secret that the collections were created with, or `none`. The default is the current secret."},
+	{"MOSAIK_LOCK_TOKEN", "`mosaik lock`", "The fencing token. `mosaik lock` sets the variable for the command that it runs."},
+	{"MOSAIK_WEB_TOKEN", "`mosaik web`, clients", "The access token for the [HTTP API](web.md)."},
+	{"MOSAIK_WEB_URL", "clients", "The URL of the HTTP API. The default is `http://127.0.0.1:7070`."},
+	{"MOSAIK_TESTNET_SEED", "package `testnet`", "The seed of a [simulated network](testing.md), to replay a failure. The default is random."},
+	{"MOSAIK_TIER", "mosaik's own tests", "The [test tier](../CONTRIBUTING.md): `default`, `ci` or `long`."},
+	{"MOSAIK_NETLAB_PRIVATE", "mosaik's own tests", "Set by the test harness when it runs in a private network namespace."},
+}
+
+// exitCodes describes the exit codes for the reference.
+var exitCodes = []struct {
+	code             any
+	command, meaning string
+}{
+	{0, "all", "Success."},
+	{1, "all", "An error occurred, or a flag or argument is invalid. `doctor`, `ticket verify` and `tdx check` also use it for a failed check."},
+	{exitInterrupted, "all", "SIGINT, SIGTERM or SIGHUP interrupted the command. Commands that run until they are stopped, such as `node`, exit with 0 instead."},
+	{exitBrokenPipe, "all", "The reader of standard output exited."},
+	{exitLockLost, "`lock`", "The lock was lost while the child process was running."},
+	{exitLockTimeout, "`lock`", "The lock was not acquired within `--wait`, or not immediately with `--try`."},
+	{exitLockFailed, "`lock`", "The lock could not be acquired for another reason."},
+	{exitCannotStart, "`lock`", "The child process could not be started."},
+	{exitNotFound, "`lock`", "The program was not found."},
+	{fmt.Sprintf("%d + n", exitSignalBase), "`lock`", "Signal n terminated the child process, or interrupted the wait for the lock."},
+	{"any", "`lock`", "The exit code of the child process."},
+}
+
+const referenceHeader = `<!-- Generated by "go generate ./cmd/mosaik". DO NOT EDIT. -->
+
+# Reference
+
+This page lists the environment variables of mosaik, and the exit codes, commands and flags of the ~mosaik~ command.
+To regenerate it, run ~go generate ./cmd/mosaik~.
+Its sources are the help texts and the tables in ~cmd/mosaik/reference_test.go~.
+
+## Environment variables
+
+"Every node" means the ~mosaik~ command and every program that calls ~mosaik.New~.
+"Clients" are the Python and JavaScript clients.
+A flag or option takes precedence over the corresponding variable.
+Variables that take ~on~ and ~off~ also accept ~true~, ~false~, ~yes~, ~no~, ~1~ and ~0~.
+
+| variable | used by | meaning |
+|---|---|---|
+`
+
+// sharedFlags is a set of flags that many commands have. The reference lists each set once.
+type sharedFlags struct {
+	title string
+	flags *pflag.FlagSet
+}
+
+func newSharedFlags(title string, add func(*cobra.Command)) sharedFlags {
+	cmd := new(cobra.Command)
+	add(cmd)
+	return sharedFlags{title, cmd.Flags()}
+}
+
+// containedIn reports whether flags contains every flag of the set, with the same help text.
+func (s sharedFlags) containedIn(flags *pflag.FlagSet) bool {
+	all := true
+	s.flags.VisitAll(func(want *pflag.Flag) {
+		got := flags.Lookup(want.Name)
+		all = all && got != nil && got.Usage == want.Usage
+	})
+	return all
+}
+
+// generateReference returns the contents of docs/reference.md.
+func generateReference() string {
+	var b strings.Builder
+	b.WriteString(strings.ReplaceAll(referenceHeader, "~", "`"))
+	for _, v := range envVars {
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", v.name, v.usedBy, v.meaning)
+	}
+
+	b.WriteString("\n## Exit codes\n\n| code | command | meaning |\n|---|---|---|\n")
+	for _, e := range exitCodes {
+		fmt.Fprintf(&b, "| %v | %s | %s |\n", e.code, e.command, e.meaning)
+	}
+
+	b.WriteString("\n## Shared flags\n\nEvery command accepts `--help`. `mosaik --version` is the same as `mosaik version`.\n")
+	shared := []sharedFlags{
+		newSharedFlags("Network flags", new(networkFlags).add),
+		newSharedFlags("Collection access flags", new(accessFlags).add),
+	}
+	for _, s := range shared {
+		fmt.Fprintf(&b, "\n### %s\n", s.title)
+		writeFlags(&b, s.flags)
+	}
+
+	b.WriteString("\n## Commands\n\n| command | purpose |\n|---|---|\n")
+	commands := visibleCommands(rootCommand())
+	for _, cmd := range commands {
+		fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", cmd.Name(), anchor(cmd.CommandPath()), cmd.Short)
+	}
+	for _, cmd := range commands {
+		writeCommand(&b, cmd, "###", shared)
+	}
+	return b.String()
+}
+
+// writeCommand writes the section for cmd, followed by the sections for its subcommands.
+func writeCommand(b *strings.Builder, cmd *cobra.Command, heading string, shared []sharedFlags) {
+	fmt.Fprintf(b, "\n%s %s\n\n", heading, cmd.CommandPath())
+	usage, help := cmd.UseLine(), cmp.Or(cmd.Long, cmd.Short)
+	if cmd.HasSubCommands() {
+		usage = cmd.CommandPath() + " COMMAND"
+	}
+	if strings.HasPrefix(cmd.CommandPath(), "mosaik completion") {
+		help = cmd.Short // cobra's long help consists of installation instructions
+	}
+	fmt.Fprintf(b, "```\nUsage: %s\n\n%s\n```\n", usage, strings.TrimSpace(help))
+
+	var links []string
+	listed := make(map[string]bool)
+	for _, s := range shared {
+		if s.containedIn(cmd.Flags()) {
+			links = append(links, fmt.Sprintf("[%s](#%s)", strings.ToLower(s.title), anchor(s.title)))
+			s.flags.VisitAll(func(f *pflag.Flag) { listed[f.Name] = true })
+		}
+	}
+	own := pflag.NewFlagSet(cmd.Name(), pflag.ContinueOnError)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !listed[f.Name] {
+			own.AddFlag(f)
+		}
+	})
+	writeFlags(b, own)
+	if len(links) > 0 {
+		fmt.Fprintf(b, "\nThe command accepts the %s.\n", strings.Join(links, " and the "))
+	}
+
+	if strings.HasPrefix(cmd.Short, "Deprecated") {
+		return // the replacement documents the subcommands
+	}
+	for _, sub := range visibleCommands(cmd) {
+		writeCommand(b, sub, heading+"#", shared)
+	}
+}
+
+// writeFlags writes a table of flags, or nothing if the set is empty.
+func writeFlags(b *strings.Builder, flags *pflag.FlagSet) {
+	if !flags.HasAvailableFlags() {
+		return
+	}
+	b.WriteString("\n| flag | default | meaning |\n|---|---|---|\n")
+	escaper := strings.NewReplacer("|", `\|`, "*", `\*`, "$", `\$`, "<", `\<`)
+	flags.VisitAll(func(f *pflag.Flag) {
+		valueName, usage := pflag.UnquoteUsage(f)
+		name := strings.TrimSpace("--" + f.Name + " " + valueName)
+		if f.Shorthand != "" {
+			name = "-" + f.Shorthand + ", " + name
+		}
+		defaultValue := ""
+		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+			defaultValue = "`" + f.DefValue + "`"
+		}
+		fmt.Fprintf(b, "| `%s` | %s | %s |\n", name, defaultValue, escaper.Replace(usage))
+	})
+}
+
+// visibleCommands returns the subcommands that the help of cmd lists, sorted by name.
+func visibleCommands(cmd *cobra.Command) []*cobra.Command {
+	return slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
+}
+
+// anchor returns the Markdown anchor of a heading that consists of letters and spaces.
+func anchor(heading string) string { return strings.ReplaceAll(strings.ToLower(heading), " ", "-") }
