@@ -48,7 +48,7 @@
 // environment variables.
 package main
 
-//go:generate go test -run ^TestReferenceIsCurrent$ . -update
+//go:generate go test . -run TestReferenceIsCurrent -update
 
 import (
 	"context"
