@@ -116,7 +116,7 @@ func rank(all []candidate, reach transport.Reach) []string {
 		}
 		return cmp.Or(
 			cmp.Compare(group(a), group(b)),
-			cmp.Compare(flag(a.met), flag(b.met)),
+			cmp.Compare(trueFirst(a.met), trueFirst(b.met)),
 			cmp.Compare(slices.Index(ips[key{a.iface, a.ip.Is6()}], a.ip), slices.Index(ips[key{b.iface, b.ip.Is6()}], b.ip)),
 			cmp.Compare(a.iface, b.iface),
 			a.ip.Compare(b.ip),
@@ -150,8 +150,12 @@ func (h *host) Addr() id.PeerAddr {
 	for _, m := range h.advertised {
 		all = append(all, candidate{addr: m, ip: ipIn(m), given: true})
 	}
-	beyond, relayed := h.outside.addrs()
-	all = append(all, beyond...)
+	external, relayed := h.nat.Addrs()
+	for _, e := range external {
+		if m, err := ma.NewMultiaddr(e.Multiaddr); err == nil {
+			all = append(all, candidate{addr: m, ip: ipIn(m), met: e.Confirmed})
+		}
+	}
 	owners := interfaces()
 	h.mu.Lock()
 	for _, m := range spellOut(h.listening(), owners) {
@@ -227,4 +231,17 @@ func (h *host) workedLocked(c *conn, st *peerState) {
 	if ip := ipIn(c.raw.LocalMultiaddr()); ip.IsValid() && !ip.IsUnspecified() && len(h.met) < metMax {
 		h.met[ip] = true
 	}
+}
+
+// listening returns the addresses of the sockets that the host listens on.
+func (h *host) listening() []ma.Multiaddr {
+	return slices.DeleteFunc(h.stack.swarm.ListenAddresses(), isCircuit)
+}
+
+// trueFirst returns a sort key that orders true before false.
+func trueFirst(b bool) int {
+	if b {
+		return 0
+	}
+	return 1
 }

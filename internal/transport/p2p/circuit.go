@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
@@ -45,13 +46,14 @@ func (h *host) addCircuits() error {
 	if err := h.stack.swarm.AddTransport(t); err != nil {
 		return err
 	}
-	h.handlers[reachProtocol] = h.answerReach
-	h.handlers[punchProtocol] = h.answerPunch
+	h.dialBacks = nat.NewDialBackServer(natHost{h})
+	h.handlers[nat.DialBackProtocol] = h.serveDialBack
+	h.handlers[nat.HolePunchProtocol] = h.serveHolePunch
 	if h.cfg.Reach != transport.ReachInternet {
 		return nil
 	}
-	h.outside = newOutside(h)
-	h.handlers[relay.ServerProtocol] = h.outside.serve
+	h.nat = h.newNATManager()
+	h.handlers[relay.ServerProtocol] = h.nat.ServeRelay
 	h.handlers[relay.CarrierProtocol] = t.carry
 	return h.stack.swarm.AddListenAddr(circuitListen)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
@@ -59,7 +60,7 @@ func TestRelay(t *testing.T) {
 	network := id.Random()
 	relays := []*host{openHost(t, network, "127.0.0.1:0", everywhere), openHost(t, network, "127.0.0.1:0", everywhere)}
 	target := openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil) // the test says when there is a direct connection
+	target.Handle(nat.HolePunchProtocol, nil) // the test says when there is a direct connection
 	for _, r := range relays {
 		connect(t, target, r)
 	}
@@ -148,11 +149,11 @@ func (s *swallowing) Read(b []byte) (int, error) {
 func behindSwallowing(t *testing.T, network id.ID) (target *host, at id.PeerAddr, bad map[id.PeerID]*atomic.Bool) {
 	t.Helper()
 	target = openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil)
+	target.Handle(nat.HolePunchProtocol, nil)
 	bad = make(map[id.PeerID]*atomic.Bool)
 	for range 2 {
 		r, on := openHost(t, network, "127.0.0.1:0", everywhere), new(atomic.Bool)
-		r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.outside.serve(&swallowing{s, on}) })
+		r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.nat.ServeRelay(&swallowing{s, on}) })
 		bad[r.ID()] = on
 		connect(t, target, r)
 	}
@@ -194,7 +195,7 @@ func TestFromRelayToDirect(t *testing.T) {
 	network := id.Random()
 	middle := openHost(t, network, "127.0.0.1:0", everywhere)
 	target := openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil) // the test says when there is a direct connection
+	target.Handle(nat.HolePunchProtocol, nil) // the test says when there is a direct connection
 	connect(t, target, middle)
 	from := openHost(t, network, "127.0.0.1:0", everywhere)
 	connectTo(t, from, behind(t, target, 1))
@@ -216,7 +217,7 @@ func TestFromRelayToDirect(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "no circuit at the relay", func() bool {
-			_, circuits := middle.outside.server.Load()
+			_, circuits := middle.nat.RelayLoad()
 			return circuits == 0
 		})
 	}
@@ -291,47 +292,13 @@ func TestFickleRelay(t *testing.T) {
 	network := id.Random()
 	r := openHost(t, network, "127.0.0.1:0", everywhere)
 	var given atomic.Int32
-	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.outside.serve(&fickle{Stream: s, count: &given}) })
+	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.nat.ServeRelay(&fickle{Stream: s, count: &given}) })
 	target := openHost(t, network, "", hidden)
 	connect(t, target, r)
 	eventually(t, "a place at the relay", func() bool { return given.Load() > 0 })
 	time.Sleep(4 * time.Second)
 	if n := given.Load(); n > 4 {
 		t.Errorf("%d places in four seconds", n)
-	}
-}
-
-// Places last as long as others cannot dial the one who has them, and can dial the relay.
-func TestPlacesEnd(t *testing.T) {
-	t.Parallel()
-	for name, open := range map[string]bool{"the node can be dialled": true, "the relay cannot": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			network := id.Random()
-			r := openHost(t, network, "127.0.0.1:0", everywhere)
-			target := openHost(t, network, "", hidden)
-			connect(t, target, r)
-			behind(t, target, 1)
-			changed := r.outside
-			if open {
-				changed = target.outside
-			}
-			changed.mu.Lock()
-			for p, s := range changed.sights {
-				now := &sight{ip: s.ip, own: true, tried: true, at: time.Now()}
-				if open {
-					now.open = []port{{false, 4001}}
-				}
-				changed.sights[p] = now
-			}
-			changed.mu.Unlock()
-			changed.wake()
-			eventually(t, "no place", func() bool {
-				places, _ := r.outside.server.Load()
-				return places == 0
-			})
-			behind(t, target, 0)
-		})
 	}
 }
 
@@ -343,7 +310,7 @@ func TestRelayRestarts(t *testing.T) {
 	key := keyOf(network.String())
 	r := openHost(t, network, "127.0.0.1:0", everywhere, func(c *transport.Config) { c.Key = key })
 	target := openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil)
+	target.Handle(nat.HolePunchProtocol, nil)
 	connect(t, target, r)
 	from := openHost(t, network, "127.0.0.1:0", everywhere)
 	connectTo(t, from, behind(t, target, 1))

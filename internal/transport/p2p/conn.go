@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
 // conn is one connection to a peer. It becomes usable when its hello is done.
@@ -47,8 +48,7 @@ type conn struct {
 
 	hanging atomic.Bool // hangUp was called
 
-	punching atomic.Bool // an attempt to connect directly is under way, which the peer has proposed
-	punches  punchCount  // owned by the goroutine of punch on the dialler; guarded by punching on the acceptor
+	puncher nat.HolePuncher // used only if the connection is relayed
 
 	mu      sync.Mutex           // guards all following fields; the host's comes first
 	closed  *link.CloseError     // why it ended
@@ -89,7 +89,7 @@ func (h *host) connOf(raw network.Conn) *conn {
 			c.transport = c.circuit.over
 		}
 	}
-	var accepted *passive
+	var accepted *punchedInbound
 	if raw.As(&accepted) {
 		c.dialed = false
 	}
@@ -205,13 +205,13 @@ func (c *conn) up(theirs hello, rtt time.Duration) *link.CloseError {
 	}
 	c.wasUp = true
 	if !c.dialed {
-		h.knocks.letIn(origin(c.raw))
+		h.knocks.letIn(origin(c.raw), time.Now())
 	}
 	h.workedLocked(c, st)
 	if c.circuit == nil {
-		h.outside.wake()
+		h.nat.Wake()
 	} else if c.dialed && h.cfg.Reach != transport.ReachHost {
-		h.startLocked(func() { h.punch(c) })
+		h.startLocked(func() { c.puncher.Run(h.ctx, natConn{c}, h.log) })
 	}
 	st.usable = append(st.usable, c)
 	h.introduceLocked(st)

@@ -15,6 +15,8 @@ import (
 	"github.com/libp2p/go-libp2p/p2p/transport/tcp"
 	ma "github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
+
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // The library dials QUIC a moment after TCP, and then takes what is ready first. On loopback and private addresses that
@@ -24,11 +26,11 @@ import (
 // handshakePatience is how long QUIC waits for a handshake that is under way over TCP.
 const handshakePatience = time.Second
 
-// Times of checking whether a port is open at an address: first when a dial is not over soon, then with growing pauses.
-const (
-	refusalFirst = 10 * time.Millisecond
-	refusalMax   = 500 * time.Millisecond
-)
+// portProbeDelay is how long a QUIC dial may take before portClosed starts to probe the port.
+const portProbeDelay = 10 * time.Millisecond
+
+// portProbeBackoff determines how long each probe waits for an ICMP error.
+var portProbeBackoff = backoff.Policy{Initial: 2 * portProbeDelay, Max: 500 * time.Millisecond, Factor: 2}
 
 // handshakes counts the dials over TCP that have a connection and work on its handshake, by peer.
 type handshakes struct {
@@ -95,7 +97,7 @@ func (t *tcpDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.C
 // DialWithUpdates dials, and tells the caller when a connection is there.
 func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
 	if half, client, _ := network.GetSimultaneousConnect(ctx); half && !client {
-		return nil, errNotHalfway
+		return nil, errTCPServerRole
 	}
 	connected, over := make(chan tpt.DialUpdate, 1), make(chan struct{})
 	var wg sync.WaitGroup
@@ -130,7 +132,7 @@ func (t *quicDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.
 	if half, client, _ := network.GetSimultaneousConnect(ctx); half {
 		c, err := t.Transport.Dial(ctx, to, p)
 		if err == nil && !client {
-			c = &passive{c}
+			c = &punchedInbound{c}
 		}
 		return c, err
 	}
@@ -160,7 +162,7 @@ func (t *quicDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.
 // sends to one address alone is told so, which those of QUIC are not; nodes ignore what it sends. It returns false when
 // ctx ends. On Windows it never returns true, because package net disables these reports for UDP sockets.
 func refused(ctx context.Context, to ma.Multiaddr) bool {
-	timer := time.NewTimer(refusalFirst)
+	timer := time.NewTimer(portProbeDelay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -177,8 +179,8 @@ func refused(ctx context.Context, to ma.Multiaddr) bool {
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	for pause := 2 * refusalFirst; ctx.Err() == nil; pause = min(2*pause, refusalMax) {
-		c.SetReadDeadline(time.Now().Add(pause))
+	for attempt := 1; ctx.Err() == nil; attempt++ {
+		c.SetReadDeadline(time.Now().Add(portProbeBackoff.Delay(attempt, 0)))
 		_, err := c.Write([]byte{0}) // no packet of QUIC begins so
 		if err == nil {
 			_, err = c.Read(make([]byte, 1))

@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
 // host implements [transport.Host].
@@ -38,9 +39,9 @@ type host struct {
 	knocks     knocks
 	advertised []ma.Multiaddr
 	stack      *stack
-	circuits   *circuits // nil: relays are not used
-	outside    *outside  // nil: whether others can reach the host is left to them
-	dialBacks  dialBacks
+	circuits   *circuits    // nil: relays are not used
+	nat        *nat.Manager // x
+	dialBacks  *nat.DialBackServer
 	meter      *meter
 
 	addrsChanged chan struct{}
@@ -131,8 +132,8 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	if cfg.Reach != transport.ReachHost {
 		h.wg.Go(h.watchAddresses)
 	}
-	if h.outside != nil {
-		h.wg.Go(h.outside.run)
+	if h.nat != nil {
+		h.wg.Go(h.nat.Run)
 	}
 	return h, nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/network"
+	"golang.org/x/time/rate"
 )
 
 // How many connections can come from an address whose peers are refused.
@@ -30,14 +31,8 @@ type knocks struct {
 
 // knocker is an address whose peers were refused.
 type knocker struct {
-	left float64 // connections that it can make now
-	at   time.Time
-	told time.Time // when its rejection was last logged
-}
-
-func (k *knocker) fill(now time.Time) {
-	k.left = min(knocksBurst, k.left+float64(now.Sub(k.at))/float64(knocksEvery))
-	k.at = now
+	limiter *rate.Limiter // holds one token per connection
+	told    time.Time     // when its rejection was last logged
 }
 
 func prefixOf(a netip.Addr) netip.Prefix {
@@ -66,8 +61,7 @@ func (k *knocks) admits(a netip.Addr, now time.Time) (ok, news bool) {
 	if x == nil {
 		return true, false
 	}
-	if x.fill(now); x.left >= 1 {
-		x.left--
+	if x.limiter.AllowN(now, 1) {
 		return true, false
 	}
 	if now.Sub(x.told) < tellAgain {
@@ -88,20 +82,21 @@ func (k *knocks) refused(a netip.Addr, now time.Time) {
 	if len(k.from) >= knocksMost && now.Sub(k.swept) > knocksSweep {
 		k.swept = now
 		maps.DeleteFunc(k.from, func(_ netip.Prefix, x *knocker) bool {
-			x.fill(now)
-			return x.left >= knocksBurst
+			return x.limiter.TokensAt(now) >= knocksBurst
 		})
 	}
 	if len(k.from) < knocksMost {
-		k.from[p] = &knocker{left: knocksBurst - 1, at: now}
+		limiter := rate.NewLimiter(rate.Every(knocksEvery), knocksBurst)
+		limiter.AllowN(now, 1) // Charge the rejected connection.
+		k.from[p] = &knocker{limiter: limiter}
 	}
 }
 
 // letIn returns what the connection of a peer that was let in has counted.
-func (k *knocks) letIn(a netip.Addr) {
+func (k *knocks) letIn(a netip.Addr, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if x := k.from[prefixOf(a)]; x != nil {
-		x.left = min(knocksBurst, x.left+1)
+		x.limiter.AllowN(now, -1) // A negative count returns a token. The limiter still caps the tokens at its burst.
 	}
 }

@@ -51,7 +51,7 @@ func TestKnocks(t *testing.T) {
 		if !admits(one) || admits(one) {
 			t.Error("after a while there is not one more connection")
 		}
-		k.letIn(one)
+		k.letIn(one, now)
 	}
 	for i := range 2 * knocksMost {
 		k.refused(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), now)

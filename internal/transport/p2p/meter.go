@@ -5,6 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
 // meter holds a host's metrics. They are kept even if they are not collected.
@@ -15,10 +16,7 @@ type meter struct {
 	ingress, egress prometheus.Counter
 	rtt             prometheus.Histogram
 
-	relays   prometheus.Gauge // that the host holds a place at
-	relayed  prometheus.Gauge // peers that hold a place here
-	circuits prometheus.Gauge // through this host
-	copied   prometheus.Counter
+	nat nat.Metrics
 }
 
 func newMeter(reg prometheus.Registerer, network string) (*meter, error) {
@@ -33,10 +31,12 @@ func newMeter(reg prometheus.Registerer, network string) (*meter, error) {
 		egress:  part.Counter("sent_bytes_total", "Bytes written to streams."),
 		rtt: part.Histogram("rtt_seconds", "Round-trip times of heartbeats.",
 			prometheus.ExponentialBuckets(50e-6, 4, 9)), // 50 us to 3.3 s
-		relays:   part.Gauge("relays", "Peers through which others reach this node, since they cannot dial it."),
-		relayed:  part.Gauge("relayed_peers", "Peers that others can reach through this node."),
-		circuits: part.Gauge("relayed_connections", "Connections between other peers that lead through this node now."),
-		copied:   part.Counter("relayed_bytes_total", "Bytes passed on between other peers."),
+		nat: nat.Metrics{
+			Relays:       part.Gauge("relays", "Relays at which this node holds a reservation because peers cannot dial it."),
+			RelayedPeers: part.Gauge("relayed_peers", "Peers that hold a relay reservation at this node."),
+			Circuits:     part.Gauge("relayed_connections", "Open connections that this node relays between other peers."),
+			RelayedBytes: part.Counter("relayed_bytes_total", "Bytes relayed between other peers."),
+		},
 	}
 	return m, part.Err()
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
 // The metrics show which node relays for which, and how much.
@@ -13,7 +14,7 @@ func TestRelayMetrics(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	r, target := openHost(t, network, "127.0.0.1:0", everywhere), openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil)
+	target.Handle(nat.HolePunchProtocol, nil)
 	connect(t, target, r)
 	at := behind(t, target, 1)
 	from := openHost(t, network, "127.0.0.1:0", everywhere)
@@ -23,12 +24,12 @@ func TestRelayMetrics(t *testing.T) {
 	}
 	count := func(relays, relayed, circuits float64) func() bool {
 		return func() bool {
-			return testutil.ToFloat64(target.meter.relays) == relays && testutil.ToFloat64(r.meter.relayed) == relayed &&
-				testutil.ToFloat64(r.meter.circuits) == circuits
+			return testutil.ToFloat64(target.meter.nat.Relays) == relays && testutil.ToFloat64(r.meter.nat.RelayedPeers) == relayed &&
+				testutil.ToFloat64(r.meter.nat.Circuits) == circuits
 		}
 	}
 	eventually(t, "a place and a circuit", count(1, 1, 1))
-	if n := testutil.ToFloat64(r.meter.copied); n < 20_000 {
+	if n := testutil.ToFloat64(r.meter.nat.RelayedBytes); n < 20_000 {
 		t.Errorf("%v bytes are counted, want 20,000 and more", n)
 	}
 	from.Close()

@@ -73,7 +73,7 @@ func (h *host) moved(before, now map[netip.Addr]bool) {
 		h.start(h.dropSilent)
 	}
 	if lost || other(now, before) {
-		h.outside.forget()
+		h.nat.Reset()
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/transport/nat"
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
@@ -92,7 +93,7 @@ func (s *lagging) Read(b []byte) (int, error) {
 func openLagging(t *testing.T, network id.ID) (r *host, by *lag) {
 	t.Helper()
 	r, by = openHost(t, network, "127.0.0.1:0", everywhere), new(lag)
-	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.outside.serve(&lagging{Stream: s, lag: by}) })
+	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.nat.ServeRelay(&lagging{Stream: s, lag: by}) })
 	return r, by
 }
 
@@ -144,7 +145,7 @@ func TestLateRelay(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	target := openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil)
+	target.Handle(nat.HolePunchProtocol, nil)
 	lags := make(map[id.PeerID]*lag)
 	for range 2 {
 		r, by := openLagging(t, network)
@@ -185,7 +186,7 @@ func TestOnlyRelayIsLate(t *testing.T) {
 	network := id.Random()
 	r, by := openLagging(t, network)
 	target := openHost(t, network, "", hidden)
-	target.Handle(punchProtocol, nil)
+	target.Handle(nat.HolePunchProtocol, nil)
 	connect(t, target, r)
 	at := behind(t, target, 1)
 	from := openHost(t, network, "127.0.0.1:0", everywhere)

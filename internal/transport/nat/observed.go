@@ -1,0 +1,165 @@
+package nat
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+)
+
+const (
+	// maxObservations is the number of peers whose observations are kept.
+	maxObservations = 16
+	// observationRefresh is the age at which a peer is queried again.
+	observationRefresh = 3 * time.Minute
+	// observationTTL is the age at which an observation is discarded.
+	observationTTL = 10 * time.Minute
+)
+
+// observation is one peer's report about this host.
+type observation struct {
+	ip     netip.Addr     // the source address that the peer observes
+	local  bool           // ip belongs to a local interface, so there is no NAT on the path
+	udp    netip.AddrPort // the observed endpoint of the QUIC socket; invalid if the peer is connected over TCP
+	tested bool           // the dial-back has completed
+	open   []Port         // the ports at which the dial-back succeeded
+	at     time.Time      // when the report arrived
+}
+
+// invalidate makes the observation due for a refresh. Until then, a failed dial-back counts as not tested.
+func (o *observation) invalidate() {
+	if stale := time.Now().Add(-observationRefresh - time.Second); o.at.After(stale) {
+		o.at = stale
+	}
+	o.tested = len(o.open) > 0
+}
+
+// observations holds the latest observation of each peer. It is not safe for concurrent use.
+type observations map[id.PeerID]*observation
+
+// add records a peer's observation. If the table is full, it evicts the oldest observation.
+func (all observations) add(p id.PeerID, o *observation) {
+	if _, known := all[p]; !known && len(all) >= maxObservations {
+		var oldest id.PeerID
+		for q, other := range all {
+			if oldest.IsZero() || other.at.Before(all[oldest].at) {
+				oldest = q
+			}
+		}
+		delete(all, oldest)
+	}
+	all[p] = o
+}
+
+// shouldQuery reports whether the peer's observation is due for a refresh, or is missing and fits in the table.
+func (all observations) shouldQuery(p id.PeerID, now time.Time) bool {
+	o := all[p]
+	return o == nil && len(all) < maxObservations || o != nil && now.Sub(o.at) > observationRefresh
+}
+
+func (all observations) expire(now time.Time) {
+	for p, o := range all {
+		if now.Sub(o.at) > observationTTL {
+			delete(all, p)
+		}
+	}
+}
+
+// observedAddr sums up the observations of one IP address.
+type observedAddr struct {
+	ip                netip.Addr
+	local             bool   // ip belongs to a local interface
+	succeeded, failed int    // the number of peers with each dial-back result
+	ports             []Port // the ports at which a dial-back succeeded, UDP first
+}
+
+// addrs groups the observations by IP address. Public addresses come first.
+func (all observations) addrs() []observedAddr {
+	var out []observedAddr
+	for _, o := range all {
+		i := slices.IndexFunc(out, func(a observedAddr) bool { return a.ip == o.ip })
+		if i < 0 {
+			i = len(out)
+			out = append(out, observedAddr{ip: o.ip, local: o.local})
+		}
+		a := &out[i]
+		switch {
+		case len(o.open) > 0:
+			a.succeeded++
+		case o.tested || !o.local: // Behind a NAT, a pending dial-back will most likely fail.
+			a.failed++
+		}
+		for _, p := range o.open {
+			if !slices.Contains(a.ports, p) {
+				a.ports = append(a.ports, p)
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b observedAddr) int {
+		return cmp.Or(cmp.Compare(ScopeOf(a.ip), ScopeOf(b.ip)), a.ip.Compare(b.ip))
+	})
+	for _, a := range out {
+		slices.SortFunc(a.ports, udpFirst)
+	}
+	return out
+}
+
+func udpFirst(a, b Port) int {
+	switch {
+	case a.UDP == b.UDP:
+		return 0
+	case a.UDP:
+		return -1
+	default:
+		return 1
+	}
+}
+
+// tested reports whether there is any dial-back result for the address.
+func (a *observedAddr) tested() bool { return a.succeeded+a.failed > 0 }
+
+// reachable reports whether most dial-backs to the address succeeded.
+func (a *observedAddr) reachable() bool { return a.succeeded > a.failed }
+
+// reachability reports whether the host is reachable at all of its tested addresses. known is false until an address has
+// been tested.
+//
+// If public addresses have been tested, they alone decide, with one vote count for IPv4 and one for IPv6. A peer that
+// observes a private address in that case is behind a NAT that rewrites the source address, as container networks do.
+func reachability(addrs []observedAddr) (known, reachable bool) {
+	var v4, v6 observedAddr
+	for _, a := range addrs {
+		sum := &v6
+		if a.ip.Is4() {
+			sum = &v4
+		}
+		if ScopeOf(a.ip) == ScopePublic {
+			sum.succeeded += a.succeeded
+			sum.failed += a.failed
+		}
+	}
+	if v4.tested() || v6.tested() {
+		addrs = []observedAddr{v4, v6}
+	}
+	reachable = true
+	for _, a := range addrs {
+		if a.tested() {
+			known = true
+			reachable = reachable && a.reachable()
+		}
+	}
+	return known, known && reachable
+}
+
+// onlyIPv6Tested reports whether peers have tested a public IPv6 address of the host, but no public IPv4 address. A peer
+// can test only the address family of its connection, so the host may still be unreachable for IPv4-only peers.
+func onlyIPv6Tested(addrs []observedAddr) bool {
+	tested := func(inFamily func(netip.Addr) bool) bool {
+		return slices.ContainsFunc(addrs, func(a observedAddr) bool {
+			return inFamily(a.ip) && ScopeOf(a.ip) == ScopePublic && a.tested()
+		})
+	}
+	return tested(netip.Addr.Is6) && !tested(netip.Addr.Is4)
+}
