@@ -26,13 +26,13 @@ var ErrBadBackup = backup.ErrFormat
 // [StartFrom] bootstraps a group from a backup. A backup contains only the state, not the members, votes or keys.
 func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	const op = "groups: backup"
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return 0, notApplied(op, err)
 	}
 	if !g.snapshots {
 		return 0, notApplied(op, ErrNotSnapshotter)
 	}
-	view, index, err := g.view(ctx, op)
+	view, index, err := g.currentView(ctx, op)
 	if err != nil {
 		return 0, err
 	}
@@ -44,20 +44,20 @@ func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error)
 
 // Backup lets host.Service back up g without a handle. It behaves like [Group.Backup].
 func (i *instance[C, Q, R]) Backup(ctx context.Context, g *host.Group, w io.Writer) error {
-	_, err := (&Group[C, Q, R]{instance: i, host: g, done: make(chan struct{}), gone: make(chan struct{})}).Backup(ctx, w)
+	_, err := (&Group[C, Q, R]{instance: i, host: g, done: make(chan struct{}), closeDone: make(chan struct{})}).Backup(ctx, w)
 	return err
 }
 
 // writeBackup writes view to w in the backup format and releases the view.
 func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, view View, index Index, name id.ID, w io.Writer) error {
-	defer func() { _ = contain(view.Release) }()
+	defer func() { _ = catchPanic(view.Release) }()
 	s := g.State()
 	out, err := backup.NewWriter(w, &backup.Header{
-		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.machine, History: host.HistoryName(s.HistoryID),
+		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.signature, History: host.HistoryName(s.HistoryID),
 		Index: uint64(index), State: true, Commands: own.String(), Schema: own.encode(), Taken: time.Now().UTC(), Time: g.Now(),
 	})
 	if err == nil {
-		err = transfer.WriteView(ctx, contain, view, out)
+		err = transfer.WriteView(ctx, catchPanic, view, out)
 	}
 	if err == nil {
 		err = out.Close()
@@ -66,23 +66,23 @@ func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, 
 }
 
 // currentView returns a view of the state that includes all commands acknowledged before the call.
-func (g *Group[C, Q, R]) view(ctx context.Context, op string) (view View, index Index, err error) {
+func (g *Group[C, Q, R]) currentView(ctx context.Context, op string) (view View, index Index, err error) {
 	for {
-		resets := g.machine.since()
-		if err := g.confirm(ctx, op, nil); err != nil {
+		resets := g.adapter.resetCount()
+		if err := g.awaitReadIndex(ctx, op, nil); err != nil {
 			return nil, 0, err
 		}
 		current := false
 		var failed error
 		err := g.host.Between(ctx, func() {
-			if current = g.machine.since() == resets; current { // retry if the member was reset
-				index = g.machine.index
-				view, failed = g.machine.View()
+			if current = g.adapter.resetCount() == resets; current { // retry if the member was reset
+				index = g.adapter.index
+				view, failed = g.adapter.View()
 			}
 		})
 		switch {
 		case err != nil:
-			return nil, 0, g.busy(op, err)
+			return nil, 0, g.queryWaitError(op, err)
 		case failed != nil:
 			return nil, 0, fmt.Errorf("%s: the state machine's Snapshot: %w", op, failed)
 		case current && view == nil:

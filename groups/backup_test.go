@@ -45,11 +45,11 @@ func TestBackupUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
-		key, faults := groups.RandomKey(), new(diaryFaults)
+		key, faults := groups.RandomKey(), new(snapFaults)
 		var gs []*counterGroup
 		for i := range 3 {
-			gs = append(gs, joinDiary(t, net.Node(i), key, faults))
-			within(t, bootstrapLimit(), "online", gs[i].When().Online)
+			gs = append(gs, joinSnapCounter(t, net.Node(i), key, faults))
+			within(t, bootstrapTimeout(), "online", gs[i].When().Online)
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -126,19 +126,19 @@ func TestBackupFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)
-		faults := new(diaryFaults)
-		g := joinDiary(t, net.Node(0), groups.RandomKey(), faults)
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		faults := new(snapFaults)
+		g := joinSnapCounter(t, net.Node(0), groups.RandomKey(), faults)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 		execute(t, g, 1)
 		if _, err := g.Backup(t.Context(), &failingWriter{100}); !errors.Is(err, errFull) {
 			t.Errorf("a full disk: %v", err)
 		}
-		cancelled, cancel := context.WithCancel(t.Context())
+		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := g.Backup(cancelled, io.Discard); !errors.Is(err, context.Canceled) {
+		if _, err := g.Backup(canceled, io.Discard); !errors.Is(err, context.Canceled) {
 			t.Errorf("cancelled: %v", err)
 		}
-		faults.noView.Store(true)
+		faults.failSnapshot.Store(true)
 		if _, err := g.Backup(t.Context(), io.Discard); err == nil {
 			t.Error("Backup succeeded although Snapshot failed")
 		}

@@ -92,15 +92,15 @@ func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
 	err = withLog(store, group, func(log logstore.Log) error {
-		about := StoredGroup{Group: cmp.Or(note.ID, group), Name: note.Name}
+		stored := StoredGroup{Group: cmp.Or(note.ID, group), Name: note.Name}
 		o, err := host.OpenOffline(log)
 		if err != nil {
 			return err
 		}
-		if about.fill(o, log); about.Self.IsZero() {
-			return errors.New(about.Why)
+		if stored.fill(o, log); stored.Self.IsZero() {
+			return errors.New(stored.Why)
 		}
-		last, err = writeStored(ctx, log, &about, w)
+		last, err = writeStoredBackup(ctx, log, &stored, w)
 		return err
 	})
 	if err != nil {
@@ -109,23 +109,23 @@ func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 	return Index(last), nil
 }
 
-func writeStored(ctx context.Context, log logstore.Log, about *StoredGroup, w io.Writer) (last uint64, err error) {
+func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGroup, w io.Writer) (last uint64, err error) {
 	var out *backup.Writer
-	begin := func(state io.Reader, index core.Index, at clock.Time) (err error) {
+	started := func(state io.Reader, index core.Index, at clock.Time) (err error) {
 		h := &backup.Header{
-			ID: id.Random(), Group: about.Group, Name: about.Name, History: about.History, Index: index, State: state != nil, Commands: about.Schema,
+			ID: id.Random(), Group: stored.Group, Name: stored.Name, History: stored.History, Index: index, State: state != nil, Commands: stored.Schema,
 			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.Standard(), Timed: true, From: []backup.Ancestor{},
 		}
-		for _, a := range about.Lineage {
+		for _, a := range stored.Lineage {
 			if a.How != MergedInto {
 				h.From = append(h.From, backup.Ancestor{History: a.History, Commands: uint64(a.Commands), How: uint8(a.How), Lossy: a.Lossy})
 			}
 		}
-		if was, err := decodeSchema(h.Schema); err == nil {
-			h.Signature = was.machine
+		if storedSchema, err := decodeSchema(h.Schema); err == nil {
+			h.Signature = storedSchema.signature
 		}
 		if out, err = backup.NewWriter(w, h); err == nil && state != nil {
-			_, err = io.Copy(out, guardedReader{ctx, state})
+			_, err = io.Copy(out, contextReader{ctx, state})
 		}
 		return err
 	}
@@ -142,11 +142,11 @@ func writeStored(ctx context.Context, log logstore.Log, about *StoredGroup, w io
 		}
 		return out.Call(backup.Call{First: it.First, Term: term, Count: it.Count, Time: it.Time.Standard(), Payload: it.Payload})
 	}
-	if _, err := host.ReadOffline(log, begin, call); err != nil {
+	if _, err := host.ReadOffline(log, started, call); err != nil {
 		return 0, err
 	}
 	if out == nil { // the log has neither a snapshot nor commands
-		if err := begin(nil, 0, 0); err != nil {
+		if err := started(nil, 0, 0); err != nil {
 			return 0, err
 		}
 	}
@@ -161,15 +161,15 @@ func writeStored(ctx context.Context, log logstore.Log, about *StoredGroup, w io
 // If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
 func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (info BackupInfo, err error) {
 	const op = "groups: restore backup"
-	copied := &divertedWriter{to: new(bytes.Buffer)}
-	in, err := backup.NewReader(io.TeeReader(guardedReader{ctx, r}, copied))
+	copied := &deferredWriter{dst: new(bytes.Buffer)}
+	in, err := backup.NewReader(io.TeeReader(contextReader{ctx, r}, copied))
 	if err != nil {
 		return info, fmt.Errorf("%s: %w", op, err)
 	}
 	if group.IsZero() {
 		group = in.Header.Group
 	}
-	if err := notKnown(store, group); err != nil {
+	if err := checkNotStored(store, group); err != nil {
 		return info, fmt.Errorf("%s: group %s: %w", op, group.Short(), err)
 	}
 	err = withLog(store, group, func(log logstore.Log) error {
@@ -178,7 +178,7 @@ func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 			return err
 		}
 		defer image.Abort()
-		if err := copied.divert(image); err != nil {
+		if err := copied.setDestination(image); err != nil {
 			return err
 		}
 		if info, err = readInfo(in); err != nil {
@@ -196,7 +196,7 @@ func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 }
 
 // checkNotStored returns [ErrStored] if store contains the group under one of its former ids.
-func notKnown(store logstore.Store, group id.ID) error {
+func checkNotStored(store logstore.Store, group id.ID) error {
 	l, ok := store.(logstore.Lister)
 	if !ok {
 		return nil
@@ -212,13 +212,13 @@ func notKnown(store logstore.Store, group id.ID) error {
 }
 
 // deferredWriter buffers its input until setDestination is called.
-type divertedWriter struct{ to io.Writer }
+type deferredWriter struct{ dst io.Writer }
 
-func (w *divertedWriter) Write(p []byte) (int, error) { return w.to.Write(p) }
+func (w *deferredWriter) Write(p []byte) (int, error) { return w.dst.Write(p) }
 
-func (w *divertedWriter) divert(to io.Writer) error {
-	_, err := w.to.(*bytes.Buffer).WriteTo(to)
-	w.to = to
+func (w *deferredWriter) setDestination(to io.Writer) error {
+	_, err := w.dst.(*bytes.Buffer).WriteTo(to)
+	w.dst = to
 	return err
 }
 

@@ -35,7 +35,7 @@ func (s *sink) Query(struct{}) uint64 { return s.n }
 type sinkGroup = groups.Group[payload, struct{}, uint64]
 
 // startBenchGroup starts a group of three members and returns them, leader first.
-func benchTeam(b *testing.B, opts ...groups.Option) (*testnet.Net, []*sinkGroup) {
+func startBenchGroup(b *testing.B, opts ...groups.Option) (*testnet.Net, []*sinkGroup) {
 	b.Helper()
 	net := testnet.Loopback(b, 3)
 	net.DiscoverAll(b.Context())
@@ -49,7 +49,7 @@ func benchTeam(b *testing.B, opts ...groups.Option) (*testnet.Net, []*sinkGroup)
 		gs = append(gs, g)
 	}
 	for _, g := range gs {
-		within(b, bootstrapLimit(), "online", g.When().Online)
+		within(b, bootstrapTimeout(), "online", g.When().Online)
 	}
 	for _, g := range gs {
 		for g.Status().Voters != 3 {
@@ -69,7 +69,7 @@ var members = []string{"leader", "follower"}
 
 // BenchmarkExecute measures 1, 16 and 256 concurrent callers on one member.
 func BenchmarkExecute(b *testing.B) {
-	_, gs := benchTeam(b)
+	_, gs := startBenchGroup(b)
 	for i, member := range members {
 		for _, proposers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/%d", member, proposers), func(b *testing.B) {
@@ -84,7 +84,7 @@ func BenchmarkExecute(b *testing.B) {
 
 // BenchmarkExecuteMany measures batches of 100 commands.
 func BenchmarkExecuteMany(b *testing.B) {
-	_, gs := benchTeam(b)
+	_, gs := startBenchGroup(b)
 	batch := make([]payload, 100)
 	for i, member := range members {
 		for _, proposers := range []int{1, 16} {
@@ -100,7 +100,7 @@ func BenchmarkExecuteMany(b *testing.B) {
 
 // BenchmarkQuery measures strong and weak reads with 1, 16 and 256 readers.
 func BenchmarkQuery(b *testing.B) {
-	_, gs := benchTeam(b)
+	_, gs := startBenchGroup(b)
 	if _, err := gs[0].Execute(b.Context(), payload{}); err != nil {
 		b.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func BenchmarkQuery(b *testing.B) {
 
 // BenchmarkLeaseRead measures strong reads with lease reads enabled.
 func BenchmarkLeaseRead(b *testing.B) {
-	_, gs := benchTeam(b, groups.WithLeaseReads(100*time.Millisecond))
+	_, gs := startBenchGroup(b, groups.WithLeaseReads(100*time.Millisecond))
 	for i, member := range members {
 		for _, readers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/%d", member, readers), func(b *testing.B) {
@@ -139,20 +139,20 @@ func BenchmarkLeaderKilled(b *testing.B) {
 	lat := benchload.NewLatencies()
 	b.StopTimer()
 	for range b.N {
-		net, gs := benchTeam(b)
+		net, gs := startBenchGroup(b)
 		victim := net.IndexOf(leader(b, gs[1]))
 		if _, err := gs[1].Execute(b.Context(), payload{}); err != nil {
 			b.Fatal(err)
 		}
 		b.StartTimer()
-		begin := time.Now()
+		started := time.Now()
 		go net.Kill(victim)
 		// Wait for the election, so that the old leader cannot commit the command.
 		_, err := gs[1].When().LeaderChanged(b.Context())
 		if err == nil {
 			_, err = gs[1].Execute(b.Context(), payload{})
 		}
-		lat.Record(time.Since(begin))
+		lat.Record(time.Since(started))
 		b.StopTimer()
 		if err != nil {
 			b.Fatal(err)

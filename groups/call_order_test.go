@@ -18,13 +18,13 @@ func TestFirstCallsKeepTheirOrder(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		var want []string
-		for i, enter := range []func(*testing.T, *mosaik.Network, groups.Key, ...groups.Option) version{enterOld, enterNew} {
-			g := enter(t, net.Node(i), key)
+		for i, joinNode := range []func(*testing.T, *mosaik.Network, groups.Key, ...groups.Option) versionedMember{joinOld, joinNew} {
+			g := joinNode(t, net.Node(i), key)
 			var wg sync.WaitGroup
 			for range 50 {
 				amount := len(want)
 				want = append(want, fmt.Sprintf("{a b %d}", amount))
-				wg.Go(func() { paid(t, g, amount, "") })
+				wg.Go(func() { mustPay(t, g, amount, "") })
 				synctest.Wait()
 				time.Sleep(time.Millisecond)
 			}

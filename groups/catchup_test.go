@@ -21,55 +21,55 @@ import (
 
 // snapCounter is a counter that implements Snapshotter. It keeps all amounts, so its state grows. A view shares the
 // slice of amounts, which is append-only.
-type diary struct {
+type snapCounter struct {
 	sum     int64
 	amounts []int64
 
-	faults *diaryFaults
+	faults *snapFaults
 }
 
 // snapFaults injects faults into the snapCounters of one node, and counts their calls.
-type diaryFaults struct {
-	restores atomic.Int32 // number of Restore calls
-	fail     atomic.Int32 // number of initial Restore calls that fail
-	odd      bool         // write snapshots that differ from the other members'
-	noView   atomic.Bool
+type snapFaults struct {
+	restores     atomic.Int32 // number of Restore calls
+	failRestores atomic.Int32 // number of initial Restore calls that fail
+	diverge      bool         // write snapshots that differ from the other members'
+	failSnapshot atomic.Bool
 
 	views, released atomic.Int32
 	stall           chan struct{} // if not nil, Restore blocks until it is closed
 }
 
-var errNoRestore = errors.New("injected restore failure")
+var errRestoreFailed = errors.New("injected restore failure")
 
-func newDiary() *diary { return &diary{faults: new(diaryFaults)} }
+func newSnapCounter() *snapCounter { return &snapCounter{faults: new(snapFaults)} }
 
-func (*diary) Signature() id.ID { return id.Of("groups test diary v1") }
+func (*snapCounter) Signature() id.ID { return id.Of("groups test diary v1") }
 
-func (l *diary) Apply(_ groups.ApplyContext, amount int64) int64 {
-	l.sum += amount
-	l.amounts = append(l.amounts, amount)
-	return l.sum
+func (c *snapCounter) Apply(_ groups.ApplyContext, amount int64) int64 {
+	c.sum += amount
+	c.amounts = append(c.amounts, amount)
+	return c.sum
 }
 
-func (l *diary) Query(struct{}) int64 { return l.sum }
+func (c *snapCounter) Query(struct{}) int64 { return c.sum }
 
-func (l *diary) Snapshot() (groups.View, error) {
-	if l.faults.noView.Load() {
+func (c *snapCounter) Snapshot() (groups.View, error) {
+	if c.faults.failSnapshot.Load() {
 		return nil, errors.New("injected snapshot failure")
 	}
-	l.faults.views.Add(1)
-	return diaryView{l.amounts[:len(l.amounts):len(l.amounts)], l.faults.odd, l.faults}, nil
+	c.faults.views.Add(1)
+	return snapView{c.amounts[:len(c.amounts):len(c.amounts)], c.faults.diverge, c.faults}, nil
 }
 
-type diaryView struct {
+type snapView struct {
 	amounts []int64
-	odd     bool
-	faults  *diaryFaults
+	diverge bool
+	faults  *snapFaults
 }
 
-func (v diaryView) WriteTo(w io.Writer) (int64, error) {
+func (v snapView) WriteTo(w io.Writer) (int64, error) {
 	n := int64(0)
-	if v.odd {
+	if v.diverge {
 		k, err := w.Write(binary.AppendVarint(nil, 0)) // changes the bytes but not the sum
 		if n += int64(k); err != nil {
 			return n, err
@@ -86,17 +86,17 @@ func (v diaryView) WriteTo(w io.Writer) (int64, error) {
 	return n, nil
 }
 
-func (v diaryView) Release() { v.faults.released.Add(1) }
+func (v snapView) Release() { v.faults.released.Add(1) }
 
-func (l *diary) Restore(r io.Reader) error {
-	if l.faults.restores.Add(1) <= l.faults.fail.Load() {
-		return errNoRestore
+func (c *snapCounter) Restore(r io.Reader) error {
+	if c.faults.restores.Add(1) <= c.faults.failRestores.Load() {
+		return errRestoreFailed
 	}
 	in := bufio.NewReader(r)
-	if l.faults.stall != nil {
-		<-l.faults.stall
-		if l.faults.restores.Load() <= l.faults.fail.Load() {
-			return errNoRestore
+	if c.faults.stall != nil {
+		<-c.faults.stall
+		if c.faults.restores.Load() <= c.faults.failRestores.Load() {
+			return errRestoreFailed
 		}
 	}
 	for {
@@ -107,19 +107,19 @@ func (l *diary) Restore(r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		l.sum += a
-		l.amounts = append(l.amounts, a)
+		c.sum += a
+		c.amounts = append(c.amounts, a)
 	}
 }
 
 // smallRetention makes members compact their logs almost immediately.
-func tight(chunk int) groups.Option {
+func smallRetention(chunk int) groups.Option {
 	return groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4, Chunk: chunk})
 }
 
-func joinDiary(t testing.TB, net *mosaik.Network, key groups.Key, faults *diaryFaults, opts ...groups.Option) *counterGroup {
+func joinSnapCounter(t testing.TB, net *mosaik.Network, key groups.Key, faults *snapFaults, opts ...groups.Option) *counterGroup {
 	t.Helper()
-	g, err := groups.Join(net, key, func() *diary { return &diary{faults: faults} }, opts...)
+	g, err := groups.Join(net, key, func() *snapCounter { return &snapCounter{faults: faults} }, opts...)
 	if err != nil {
 		t.Fatalf("join: %v", err)
 	}
@@ -127,9 +127,9 @@ func joinDiary(t testing.TB, net *mosaik.Network, key groups.Key, faults *diaryF
 }
 
 // waitForCompaction waits until a member has compacted its log.
-func cut(t testing.TB, g *counterGroup) {
+func waitForCompaction(t testing.TB, g *counterGroup) {
 	t.Helper()
-	deadline := time.Now().Add(limit(10 * time.Second))
+	deadline := time.Now().Add(scaledTimeout(10 * time.Second))
 	for st := g.Status(); !st.LogCut; st = g.Status() {
 		if time.Now().After(deadline) {
 			t.Fatalf("the log was not compacted and has %d entries", st.LogEntries)
@@ -146,7 +146,7 @@ func TestCatchUpSmall(t *testing.T) {
 	for name, machine := range map[string]func(testing.TB, *mosaik.Network, groups.Key) *counterGroup{
 		"log": func(t testing.TB, n *mosaik.Network, k groups.Key) *counterGroup { return join(t, n, k) },
 		"state": func(t testing.TB, n *mosaik.Network, k groups.Key) *counterGroup {
-			return joinDiary(t, n, k, new(diaryFaults), tight(3))
+			return joinSnapCounter(t, n, k, new(snapFaults), smallRetention(3))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -154,7 +154,7 @@ func TestCatchUpSmall(t *testing.T) {
 			net := testnet.Loopback(t, 1)
 			key := groups.RandomKey()
 			leader := machine(t, net.Node(0), key)
-			must(t, bootstrapLimit(), "a leader", leader.When().LeaderElected)
+			must(t, bootstrapTimeout(), "a leader", leader.When().LeaderElected)
 			for _, amount := range []int64{3, 4, -2, 1} {
 				execute(t, leader, amount)
 			}
@@ -163,21 +163,21 @@ func TestCatchUpSmall(t *testing.T) {
 			if name == "state" {
 				execute(t, leader, 0) // adds enough entries to trigger compaction
 				execute(t, leader, 0)
-				cut(t, leader)
+				waitForCompaction(t, leader)
 			}
 			before := leader.Committed()
 
 			net.Add()
 			net.DiscoverAll(t.Context())
 			late := machine(t, net.Node(1), key)
-			who := must(t, bootstrapLimit(), "the leader", late.When().LeaderElected)
+			who := must(t, bootstrapTimeout(), "the leader", late.When().LeaderElected)
 			equal(t, "leader", who, net.Node(0).ID())
-			within(t, patience, "catching up", func(ctx context.Context) error { return late.When().Committed().Reaches(ctx, before) })
+			within(t, longTimeout, "catching up", func(ctx context.Context) error { return late.When().Committed().Reaches(ctx, before) })
 			equal(t, "value of the follower", query(t, late, groups.Weak).Value, 6)
 			execute(t, leader, 5)
 			last := execute(t, leader, -3).Index
 			equal(t, "index", last, before+2)
-			reaches(t, late, last)
+			waitForIndex(t, late, last)
 			equal(t, "value of the follower", query(t, late, groups.Weak).Value, 8)
 		})
 	}
@@ -196,15 +196,15 @@ func TestCatchUpLarge(t *testing.T) {
 			t.Parallel()
 			net := testnet.Loopback(t, 1)
 			key := groups.RandomKey()
-			g := []*counterGroup{joinDiary(t, net.Node(0), key, new(diaryFaults), tight(chunk))}
-			within(t, bootstrapLimit(), "online", g[0].When().Online)
-			var faults []*diaryFaults
+			g := []*counterGroup{joinSnapCounter(t, net.Node(0), key, new(snapFaults), smallRetention(chunk))}
+			within(t, bootstrapTimeout(), "online", g[0].When().Online)
+			var faults []*snapFaults
 			late := func() {
 				net.Add()
 				net.DiscoverAll(t.Context())
-				f := new(diaryFaults)
+				f := new(snapFaults)
 				faults = append(faults, f)
-				g = append(g, joinDiary(t, net.Node(len(g)), key, f, tight(chunk)))
+				g = append(g, joinSnapCounter(t, net.Node(len(g)), key, f, smallRetention(chunk)))
 			}
 			hundred := func(g *counterGroup, from int64, want groups.Range) {
 				t.Helper()
@@ -213,7 +213,7 @@ func TestCatchUpLarge(t *testing.T) {
 					for k := range amounts {
 						amounts[k] = (from + i*10 + int64(k)) % 200
 					}
-					must(t, patience, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
+					must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
 						return g.ExecuteMany(ctx, amounts...)
 					})
 				}
@@ -221,16 +221,16 @@ func TestCatchUpLarge(t *testing.T) {
 			}
 			reach := func(i int, index groups.Index) {
 				t.Helper()
-				within(t, patience, "catching up", func(ctx context.Context) error { return g[i].When().Committed().Reaches(ctx, index) })
+				within(t, longTimeout, "catching up", func(ctx context.Context) error { return g[i].When().Committed().Reaches(ctx, index) })
 			}
 			hundred(g[0], 0, groups.Range{First: 1, Last: 200})
-			cut(t, g[0])
+			waitForCompaction(t, g[0])
 			late()
 			reach(1, 200)
 			equal(t, "value of the follower", query(t, g[1], groups.Weak).Value, 19900)
 			hundred(g[1], 0, groups.Range{First: 201, Last: 400})
 			reach(0, 400)
-			cut(t, g[0])
+			waitForCompaction(t, g[0])
 			late()
 			reach(2, 400)
 			for i := range g {
@@ -258,7 +258,7 @@ func TestCatchUpByLog(t *testing.T) {
 			net := testnet.Loopback(t, 1)
 			key := groups.RandomKey()
 			g := []*counterGroup{join(t, net.Node(0), key)}
-			within(t, bootstrapLimit(), "online", g[0].When().Online)
+			within(t, bootstrapTimeout(), "online", g[0].When().Online)
 			write := func(g *counterGroup, want groups.Range) {
 				t.Helper()
 				var amounts []int64
@@ -267,7 +267,7 @@ func TestCatchUpByLog(t *testing.T) {
 				}
 				first := want.First
 				for part := range slices.Chunk(amounts, piece) {
-					done := must(t, patience, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
+					done := must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
 						return g.ExecuteMany(ctx, part...)
 					})
 					equal(t, "range", done.Range, groups.Range{First: first, Last: first + groups.Index(len(part)) - 1})
@@ -281,13 +281,13 @@ func TestCatchUpByLog(t *testing.T) {
 				net.DiscoverAll(t.Context())
 				n := join(t, net.Node(len(g)), key)
 				g = append(g, n)
-				within(t, patience, "catching up", ctxArg(n.When().Committed().Reaches, index))
+				within(t, longTimeout, "catching up", ctxArg(n.When().Committed().Reaches, index))
 				equal(t, "value", query(t, n, groups.Weak).Value, value)
 			}
 			write(g[0], groups.Range{First: 1, Last: 200})
 			late(200, 19900)
 			write(g[1], groups.Range{First: 201, Last: 400})
-			within(t, patience, "the leader catches up", ctxArg(g[0].When().Committed().Reaches, 400))
+			within(t, longTimeout, "the leader catches up", ctxArg(g[0].When().Committed().Reaches, 400))
 			late(400, 39800)
 			for _, g := range g {
 				equal(t, "value everywhere", query(t, g, groups.Weak).Value, 39800)

@@ -63,16 +63,16 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	key := groups.RandomKey()
 	var gs []*groups.Group[step, struct{}, uint64]
 	for i := range nodes {
-		g, err := groups.Join(net.Node(i), key, newLedger, quick)
+		g, err := groups.Join(net.Node(i), key, newLedger, fastConsensus)
 		if err != nil {
 			t.Fatal(err)
 		}
 		gs = append(gs, g)
 	}
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
-	voting(t, net, nodes, gs)
+	waitForVoters(t, net, nodes, gs)
 
 	var down [nodes]atomic.Bool
 	var acked, unknown atomic.Uint64
@@ -113,14 +113,14 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		}
 		survivor := alive()[0]
 		before := gs[survivor].Committed()
-		within(t, patience, "commands are committed again", func(ctx context.Context) error {
+		within(t, longTimeout, "commands are committed again", func(ctx context.Context) error {
 			return gs[survivor].When().Committed().Reaches(ctx, before+100)
 		})
 	}
 	stop()
 	wg.Wait()
 	for _, n := range alive() {
-		res := must(t, patience, "strong read", func(ctx context.Context) (groups.Result[uint64], error) {
+		res := must(t, longTimeout, "strong read", func(ctx context.Context) (groups.Result[uint64], error) {
 			return gs[n].Query(ctx, struct{}{}, groups.Strong)
 		})
 		if res.Value == 0 {

@@ -11,14 +11,14 @@ import (
 
 // Three durable voters are closed in quick succession while three spares exist. The group stays online, because each
 // voter transfers its vote before it stops.
-func TestVotersClosedOneAfterTheOther(t *testing.T) {
+func TestVotersClosedInSuccession(t *testing.T) {
 	simulated(t, 6, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		at := make(map[mosaik.PeerID]int)
 		var gs []*counterGroup
 		for i, node := range net.Nodes() {
 			at[node.ID()] = i
-			gs = append(gs, join(t, node, key, groups.WithStorage(newDisk()), groups.ExpectMembers(6), groups.WithConsensus(groups.Consensus{MaxVoters: 3})))
+			gs = append(gs, join(t, node, key, groups.WithStorage(newFakeDisk()), groups.ExpectMembers(6), groups.WithConsensus(groups.Consensus{MaxVoters: 3})))
 		}
 		net.WaitFor("three voters of six", func() bool {
 			for _, g := range gs {
@@ -30,13 +30,13 @@ func TestVotersClosedOneAfterTheOther(t *testing.T) {
 		})
 		execute(t, gs[0], 1)
 		time.Sleep(time.Second) // let all members apply the command
-		members, began := gs[0].Status().Members, time.Now()
+		members, startTime := gs[0].Status().Members, time.Now()
 		for _, m := range members {
 			if m.Voter {
 				net.Close(at[m.Peer])
 			}
 		}
-		if took := time.Since(began); took > 1500*time.Millisecond {
+		if took := time.Since(startTime); took > 1500*time.Millisecond {
 			t.Errorf("closing took %v", took)
 		}
 		for _, m := range members {

@@ -9,9 +9,9 @@ import (
 )
 
 // The public constants have the same values as the internal constants that they are converted from.
-func TestConstants(t *testing.T) {
+func TestConstantsMatchInternalValues(t *testing.T) {
 	t.Parallel()
-	for inside, shown := range map[host.EventKind]EventKind{
+	for internal, public := range map[host.EventKind]EventKind{
 		host.LeaderChanged: LeaderChanged, host.WentOnline: WentOnline, host.WentOffline: WentOffline,
 		host.MemberJoined: MemberJoined, host.MemberLeft: MemberLeft, host.MemberPromoted: MemberPromoted, host.MemberDemoted: MemberDemoted,
 		host.BondUp: BondUp, host.BondDown: BondDown, host.PeerRefused: PeerRefused,
@@ -19,27 +19,27 @@ func TestConstants(t *testing.T) {
 		host.GroupEnded: GroupEnded, host.Lagged: Lagged, host.Merged: Merged, host.Divergence: Diverged, host.Forked: Forked,
 		host.QuorumLost: QuorumLost, host.QuorumRegained: QuorumRegained,
 	} {
-		if EventKind(inside) != shown {
-			t.Errorf("event %q has internal value %d and public value %d", inside, inside, shown)
+		if EventKind(internal) != public {
+			t.Errorf("event %q has internal value %d and public value %d", internal, internal, public)
 		}
 	}
-	for inside, shown := range map[core.Preference]Preference{core.Normal: Normal, core.Reluctant: Reluctant, core.Observer: Observer} {
-		if Preference(inside) != shown {
-			t.Errorf("preference %v has internal value %d and public value %d", inside, inside, shown)
+	for internal, public := range map[core.Preference]Preference{core.Normal: Normal, core.Reluctant: Reluctant, core.Observer: Observer} {
+		if Preference(internal) != public {
+			t.Errorf("preference %v has internal value %d and public value %d", internal, internal, public)
 		}
 	}
-	for inside, shown := range map[core.Role]Role{
+	for internal, public := range map[core.Role]Role{
 		core.RoleUnjoined: Joining, core.RoleLearner: Learner, core.RoleFollower: Follower, core.RoleCandidate: Candidate, core.RoleLeader: Leader,
 	} {
-		if Role(inside) != shown {
-			t.Errorf("role %v has internal value %d and public value %d", inside, inside, shown)
+		if Role(internal) != public {
+			t.Errorf("role %v has internal value %d and public value %d", internal, internal, public)
 		}
 	}
-	for inside, shown := range map[wire.Reason]Descent{
+	for internal, public := range map[wire.Reason]Descent{
 		0: MergedInto, wire.Proven: ForkedByProof, wire.Ordered: ForkedByOrder, wire.Availability: ForkedForAvailability, wire.Restored: BegunFrom,
 	} {
-		if Descent(inside) != shown {
-			t.Errorf("descent %v has internal value %d and public value %d", shown, inside, shown)
+		if Descent(internal) != public {
+			t.Errorf("descent %v has internal value %d and public value %d", public, internal, public)
 		}
 	}
 }

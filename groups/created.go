@@ -27,12 +27,12 @@ var ErrAccessMismatch = errors.New("groups: the group is open on this node with 
 // See docs/secrets.md.
 func CreatedWith(key Key, opts ...Option) Option {
 	return func(o *options) error {
-		first, err := collect(key, opts)
+		first, err := applyOptions(key, opts)
 		if err != nil {
 			return fmt.Errorf("groups: CreatedWith: %w", err)
 		}
 		created := first.origin(key)
-		o.created, o.own = &created, append(o.own, "CreatedWith")
+		o.created, o.local = &created, append(o.local, "CreatedWith")
 		return nil
 	}
 }
@@ -52,9 +52,9 @@ func (o *options) origin(key Key) access {
 }
 
 // groupID returns the id of the group, given the key passed to Join and the signature of the state machine.
-func (o *options) groupID(key Key, machine id.ID) id.ID {
+func (o *options) groupID(key Key, signature id.ID) id.ID {
 	origin := o.origin(key)
-	return identity(origin.key, machine, origin.validators)
+	return deriveGroupID(origin.key, signature, origin.validators)
 }
 
 // sameAccess reports whether two Join calls accept the same peers.

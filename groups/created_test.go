@@ -39,9 +39,9 @@ func TestCreatedWithKeepsTheID(t *testing.T) {
 }
 
 // A member warns if it starts empty while a peer has a group of the same name, unless a node is in both groups.
-func TestNamesakeWarning(t *testing.T) {
+func TestSameNameWarning(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
-		var log record
+		var log logBuffer
 		node := net.Add(mosaik.WithLogger(log.logger()))
 		net.DiscoverAll(t.Context())
 		join := func(n *mosaik.Network, key groups.Key, opts ...groups.Option) *counterGroup {
@@ -74,7 +74,7 @@ func TestNamesakeWarning(t *testing.T) {
 		changing := groups.RandomKey().Changing(groups.RandomKey())
 		held := join(node, changing, orders)
 		time.Sleep(10 * time.Second)
-		holdsBack(t, held.Status(), "the secret is being changed", "CreatedWith")
+		wantBootstrapBlocked(t, held.Status(), "the secret is being changed", "CreatedWith")
 		held.Close()
 		within(t, time.Minute, "online", join(node, changing, orders, groups.FoundAlone()).When().Online)
 	})
@@ -83,7 +83,7 @@ func TestNamesakeWarning(t *testing.T) {
 // A second Join cannot change the secret of a running member, and logs a warning.
 func TestSecondJoinWithAnotherSecret(t *testing.T) {
 	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
-		var log record
+		var log logBuffer
 		node, old := net.Add(mosaik.WithLogger(log.logger())), groups.RandomKey()
 		for _, key := range []groups.Key{old, old, old.Changed(groups.RandomKey())} {
 			if _, err := groups.Join(node, key, newCounter); err != nil {

@@ -39,7 +39,7 @@ func (j *journal) Query(struct{}) string { return strings.Join(j.lines, " ") }
 type journalGroup = groups.Group[string, struct{}, string]
 
 // waitForVoters waits until every member is online and sees the given number of voters.
-func voting[C, Q, R any](t *testing.T, net *testnet.Net, voters int, gs []*groups.Group[C, Q, R]) {
+func waitForVoters[C, Q, R any](t *testing.T, net *testnet.Net, voters int, gs []*groups.Group[C, Q, R]) {
 	t.Helper()
 	net.WaitUntil(fmt.Sprintf("%d members vote", voters), func() error {
 		for i, g := range gs {
@@ -56,7 +56,7 @@ func voting[C, Q, R any](t *testing.T, net *testnet.Net, voters int, gs []*group
 // each acknowledged command exactly once.
 //
 // defects: 1, 2, 4, 5, 10, 12, 14, 15
-func TestTailsOfDeposedLeaders(t *testing.T) {
+func TestDeposedLeadersDiscardUncommittedEntries(t *testing.T) {
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		var gs []*journalGroup
@@ -67,8 +67,8 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 			}
 			gs = append(gs, g)
 		}
-		voting(t, net.Net, 5, gs)
-		var acknowledged, doubtful []string
+		waitForVoters(t, net.Net, 5, gs)
+		var acknowledged, unknown []string
 		for round := range 4 {
 			l := slices.IndexFunc(gs, (*journalGroup).IsLeader)
 			if l < 0 {
@@ -82,7 +82,7 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 			var wg sync.WaitGroup
 			for k := range 3 {
 				line := fmt.Sprintf("%d-old-%d", round, k)
-				doubtful = append(doubtful, line)
+				unknown = append(unknown, line)
 				wg.Go(func() {
 					_, err := gs[l].Execute(t.Context(), line)
 					if !errors.Is(err, groups.ErrOutcomeUnknown) && !errors.Is(err, groups.ErrNotApplied) {
@@ -112,7 +112,7 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 				acknowledged = append(acknowledged, line)
 			}
 			net.Heal()
-			voting(t, net.Net, 5, gs)
+			waitForVoters(t, net.Net, 5, gs)
 		}
 		var first []string
 		for i, g := range gs {
@@ -136,7 +136,7 @@ func TestTailsOfDeposedLeaders(t *testing.T) {
 				t.Errorf("%s was acknowledged and appears %d times in %v", line, seen[line], first)
 			}
 		}
-		for _, line := range doubtful {
+		for _, line := range unknown {
 			if seen[line] > 1 {
 				t.Errorf("%s appears %d times", line, seen[line])
 			}
@@ -239,7 +239,7 @@ func TestLargeCommandsBothWays(t *testing.T) {
 			}
 			gs = append(gs, g)
 		}
-		voting(t, net.Net, 3, gs)
+		waitForVoters(t, net.Net, 3, gs)
 		term := gs[0].Status().Term
 		var reports []func() []groups.Event
 		for _, g := range gs {
@@ -269,7 +269,7 @@ func TestLargeCommandsBothWays(t *testing.T) {
 // Many goroutines on two nodes join and close overlapping groups concurrently without a deadlock.
 //
 // defects: 23, 25, 31
-func TestJoinsAndLeavesAtOnce(t *testing.T) {
+func TestConcurrentJoinAndClose(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
 	net.DiscoverAll(t.Context())
@@ -284,7 +284,7 @@ func TestJoinsAndLeavesAtOnce(t *testing.T) {
 		node := net.Node(worker % 2)
 		wg.Go(func() {
 			for round := range 6 {
-				g, err := groups.Join(node, keys[(worker+round)%len(keys)], newCounter, quick)
+				g, err := groups.Join(node, keys[(worker+round)%len(keys)], newCounter, fastConsensus)
 				if err != nil {
 					t.Errorf("join: %v", err)
 					return
@@ -310,8 +310,8 @@ func TestJoinsAndLeavesAtOnce(t *testing.T) {
 		}
 	}
 	for _, n := range net.Nodes() { // the nodes still work
-		g := join(t, n, keys[0], quick)
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		g := join(t, n, keys[0], fastConsensus)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
 }
 
@@ -350,9 +350,9 @@ func TestStatusIsCurrent(t *testing.T) {
 
 		// An isolated member soon reports that it is offline and has no leader.
 		net.Isolate(0)
-		begin := time.Now()
+		started := time.Now()
 		within(t, 10*time.Second, "offline", gs[0].When().Offline)
-		t.Logf("offline after %v", time.Since(begin))
+		t.Logf("offline after %v", time.Since(started))
 		if leader, ok := gs[0].Leader(); ok {
 			t.Errorf("the isolated member reports %s as the leader", leader.Short())
 		}

@@ -17,7 +17,7 @@ import (
 
 // Two of three members try to leave while the third is unreachable. At most one succeeds, so that the other keeps the
 // state. The acknowledged commands are still there when the third member returns.
-func TestLeaveNeedsConsent(t *testing.T) {
+func TestLeaveNeedsQuorum(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))
 		lead := leaderOf(t, gs)
@@ -57,19 +57,19 @@ func TestLeaveNeedsConsent(t *testing.T) {
 }
 
 // slowRestorer is a snapCounter with a slow Restore.
-type slowDiary struct {
-	*diary
-	takes time.Duration
+type slowRestorer struct {
+	*snapCounter
+	delay time.Duration
 }
 
-func (d slowDiary) Restore(r io.Reader) error {
-	time.Sleep(d.takes)
-	return d.diary.Restore(r)
+func (d slowRestorer) Restore(r io.Reader) error {
+	time.Sleep(d.delay)
+	return d.snapCounter.Restore(r)
 }
 
-func joinSlowDiary(t *testing.T, net *testnet.Sim, i int, key groups.Key, takes time.Duration) *counterGroup {
+func joinSlowRestorer(t *testing.T, net *testnet.Sim, i int, key groups.Key, delay time.Duration) *counterGroup {
 	t.Helper()
-	g, err := groups.Join(net.Node(i), key, func() slowDiary { return slowDiary{newDiary(), takes} }, groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 20}))
+	g, err := groups.Join(net.Node(i), key, func() slowRestorer { return slowRestorer{newSnapCounter(), delay} }, groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 20}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,11 +77,11 @@ func joinSlowDiary(t *testing.T, net *testnet.Sim, i int, key groups.Key, takes 
 }
 
 // startSlowRestorers starts an in-memory group of slowRestorers on all nodes, and waits until their logs are compacted.
-func slowDiaries(t *testing.T, net *testnet.Sim, key groups.Key, takes time.Duration) (gs []*counterGroup) {
+func startSlowRestorers(t *testing.T, net *testnet.Sim, key groups.Key, delay time.Duration) (gs []*counterGroup) {
 	for i := range net.Len() {
-		gs = append(gs, joinSlowDiary(t, net, i, key, takes))
+		gs = append(gs, joinSlowRestorer(t, net, i, key, delay))
 	}
-	settled(t, gs)
+	waitForMembership(t, gs)
 	for range 300 {
 		execute(t, gs[0], 1)
 	}
@@ -101,12 +101,12 @@ func slowDiaries(t *testing.T, net *testnet.Sim, key groups.Key, takes time.Dura
 func TestRollingRestartInMemoryKeepsState(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		gs := slowDiaries(t, net, key, 20*time.Second)
+		gs := startSlowRestorers(t, net, key, 20*time.Second)
 		for i, g := range gs {
 			if err := g.Close(); err != nil {
 				t.Errorf("close member %d: %v", i, err)
 			}
-			gs[i] = joinSlowDiary(t, net, i, key, 20*time.Second)
+			gs[i] = joinSlowRestorer(t, net, i, key, 20*time.Second)
 			time.Sleep(time.Second)
 		}
 		for i, g := range gs {
@@ -124,17 +124,17 @@ func TestRollingRestartInMemoryKeepsState(t *testing.T) {
 func TestJoinersFinishWithoutSource(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		gs := slowDiaries(t, net, key, 20*time.Second)
+		gs := startSlowRestorers(t, net, key, 20*time.Second)
 		for i, g := range gs[:2] {
 			if err := g.Close(); err != nil {
 				t.Errorf("close member %d: %v", i, err)
 			}
-			gs[i] = joinSlowDiary(t, net, i, key, 20*time.Second)
+			gs[i] = joinSlowRestorer(t, net, i, key, 20*time.Second)
 		}
 		time.Sleep(8 * time.Second)
 		net.Kill(2)
 		net.Restart(2)
-		gs[2] = joinSlowDiary(t, net, 2, key, 20*time.Second)
+		gs[2] = joinSlowRestorer(t, net, 2, key, 20*time.Second)
 		for i, g := range gs {
 			within(t, 3*time.Minute, "online", g.When().Online)
 			if res := must(t, 3*time.Minute, "strong read", func(ctx context.Context) (groups.Result[int64], error) {
@@ -150,15 +150,15 @@ func TestJoinersFinishWithoutSource(t *testing.T) {
 func TestLastCopyIsAnError(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		a := joinDiary(t, net.Node(0), key, new(diaryFaults), tight(0))
+		a := joinSnapCounter(t, net.Node(0), key, new(snapFaults), smallRetention(0))
 		within(t, time.Minute, "online", a.When().Online)
 		for range 300 {
 			execute(t, a, 1)
 		}
-		cut(t, a)
-		broken := new(diaryFaults)
-		broken.fail.Store(1000)
-		joinDiary(t, net.Node(1), key, broken, tight(0))
+		waitForCompaction(t, a)
+		broken := new(snapFaults)
+		broken.failRestores.Store(1000)
+		joinSnapCounter(t, net.Node(1), key, broken, smallRetention(0))
 		net.WaitFor("the other member retries Restore", func() bool { return broken.restores.Load() > 1 })
 		if err := a.Close(); !errors.Is(err, groups.ErrLastCopy) {
 			t.Errorf("Close returned %v, want ErrLastCopy", err)
@@ -172,7 +172,7 @@ func TestLeaveAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
 		for range 3 {
-			net.Add(mosaik.WithStorage(newDisk()))
+			net.Add(mosaik.WithStorage(newFakeDisk()))
 		}
 		net.DiscoverAll(t.Context())
 		gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))

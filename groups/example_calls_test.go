@@ -12,15 +12,15 @@ import (
 )
 
 // fastBootstrap shortens the default three seconds that a node spends searching for an existing group.
-var quickly = groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})
+var fastBootstrap = groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})
 
 // openStock starts a node and joins a group with the state machine of the package example.
-func openStock(opts ...groups.Option) (group *groups.Group[Move, string, Moved], leave func()) {
+func openStock(opts ...groups.Option) (group *groups.Group[Move, string, Moved], closeNode func()) {
 	net, err := mosaik.New(context.Background(), "warehouse", mosaik.WithoutRegistry())
 	if err != nil {
 		log.Fatal(err)
 	}
-	group, err = groups.Join(net, groups.KeyFrom("stock keepers"), NewStock, append(opts, quickly)...)
+	group, err = groups.Join(net, groups.KeyFrom("stock keepers"), NewStock, append(opts, fastBootstrap)...)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -42,11 +42,11 @@ func ExampleJoin() {
 	defer tokyo.Close()
 
 	key := groups.KeyFrom("stock keepers")
-	inBerlin, err := groups.Join(berlin, key, NewStock, quickly, groups.ExpectMembers(2))
+	inBerlin, err := groups.Join(berlin, key, NewStock, fastBootstrap, groups.ExpectMembers(2))
 	if err != nil {
 		log.Fatal(err)
 	}
-	inTokyo, err := groups.Join(tokyo, key, NewStock, quickly, groups.ExpectMembers(2))
+	inTokyo, err := groups.Join(tokyo, key, NewStock, fastBootstrap, groups.ExpectMembers(2))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -65,8 +65,8 @@ func ExampleJoin() {
 // The error of a call reports whether the commands had an effect.
 func ExampleGroup_Execute() {
 	// only one of three members is present, so the group stays offline
-	group, leave := openStock(groups.ExpectMembers(3))
-	defer leave()
+	group, closeNode := openStock(groups.ExpectMembers(3))
+	defer closeNode()
 
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
@@ -84,8 +84,8 @@ func ExampleGroup_Execute() {
 
 // The commands of one call are applied atomically: consecutively, or not at all.
 func ExampleGroup_ExecuteMany() {
-	group, leave := openStock()
-	defer leave()
+	group, closeNode := openStock()
+	defer closeNode()
 
 	batch, err := group.ExecuteMany(context.Background(), Move{"apples", 5}, Move{"pears", 7}, Move{"apples", -1})
 	if err != nil {
@@ -98,8 +98,8 @@ func ExampleGroup_ExecuteMany() {
 // Feed does not wait for the result. To observe the effect, wait for the index that it returns.
 func ExampleGroup_Feed() {
 	ctx := context.Background()
-	group, leave := openStock()
-	defer leave()
+	group, closeNode := openStock()
+	defer closeNode()
 
 	var last groups.Index
 	for range 100 {
@@ -120,8 +120,8 @@ func ExampleGroup_Feed() {
 // A weak query reads what this member has applied. A strong query sees every command that was acknowledged before it.
 func ExampleGroup_Query() {
 	ctx := context.Background()
-	group, leave := openStock()
-	defer leave()
+	group, closeNode := openStock()
+	defer closeNode()
 
 	if _, err := group.Execute(ctx, Move{"apples", 5}); err != nil {
 		log.Fatal(err)
@@ -141,8 +141,8 @@ func ExampleGroup_Query() {
 // Leader election selects one process of a service to run a job.
 func ExampleGroup_When() {
 	ctx := context.Background()
-	group, leave := openStock()
-	defer leave()
+	group, closeNode := openStock()
+	defer closeNode()
 
 	if err := group.When().IsLeader(ctx); err != nil {
 		log.Fatal(err)
@@ -161,7 +161,7 @@ func ExampleGroup_Events() {
 		log.Fatal(err)
 	}
 	defer berlin.Close()
-	group, err := groups.Join(berlin, groups.KeyFrom("stock keepers"), NewStock, quickly)
+	group, err := groups.Join(berlin, groups.KeyFrom("stock keepers"), NewStock, fastBootstrap)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func ExampleGroup_Events() {
 		log.Fatal(err)
 	}
 	defer tokyo.Close()
-	if _, err := groups.Join(tokyo, groups.KeyFrom("stock keepers"), NewStock, quickly); err != nil {
+	if _, err := groups.Join(tokyo, groups.KeyFrom("stock keepers"), NewStock, fastBootstrap); err != nil {
 		log.Fatal(err)
 	}
 	for e := range events {
@@ -189,8 +189,8 @@ func ExampleGroup_Events() {
 
 // Any member can change the shared settings while the group is running.
 func ExampleGroup_Configure() {
-	group, leave := openStock()
-	defer leave()
+	group, closeNode := openStock()
+	defer closeNode()
 
 	err := group.Configure(context.Background(), groups.WithConsensus(groups.Consensus{MaxVoters: 3}))
 	fmt.Println("voters at most:", group.Policy().MaxVoters, err)

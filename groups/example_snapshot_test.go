@@ -46,7 +46,7 @@ func ExampleSnapshotter() {
 	}
 	defer net.Close()
 
-	tonight, err := groups.Join(net, groups.KeyFrom("tonight"), NewGuests, quickly)
+	tonight, err := groups.Join(net, groups.KeyFrom("tonight"), NewGuests, fastBootstrap)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func ExampleSnapshotter() {
 	open := func(context.Context) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(backup.Bytes())), nil
 	}
-	tomorrow, err := groups.Join(net, groups.KeyFrom("tomorrow"), NewGuests, quickly, groups.StartFrom(groups.BackupFrom(open)))
+	tomorrow, err := groups.Join(net, groups.KeyFrom("tomorrow"), NewGuests, fastBootstrap, groups.StartFrom(groups.BackupFrom(open)))
 	if err != nil {
 		log.Fatal(err)
 	}

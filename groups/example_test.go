@@ -12,12 +12,12 @@ import (
 )
 
 // Stock is a state machine that tracks the quantity of each item.
-type Stock struct{ pieces map[string]int }
+type Stock struct{ quantities map[string]int }
 
 // Move is the command of Stock. It adds to an item's quantity, or subtracts from it if Quantity is negative.
 type Move struct {
-	What   string
-	Pieces int
+	Item     string
+	Quantity int
 }
 
 // Moved is the result of a Move: whether there was enough stock, and the remaining quantity.
@@ -26,20 +26,20 @@ type Moved struct {
 	Left int
 }
 
-func NewStock() *Stock { return &Stock{pieces: make(map[string]int)} }
+func NewStock() *Stock { return &Stock{quantities: make(map[string]int)} }
 
 func (*Stock) Signature() id.ID { return id.Of("example stock v1") }
 
 func (s *Stock) Apply(_ groups.ApplyContext, m Move) Moved {
-	left := s.pieces[m.What] + m.Pieces
+	left := s.quantities[m.Item] + m.Quantity
 	if left < 0 {
-		return Moved{OK: false, Left: s.pieces[m.What]} // report bad input in the result; never panic
+		return Moved{OK: false, Left: s.quantities[m.Item]} // report bad input in the result; never panic
 	}
-	s.pieces[m.What] = left
+	s.quantities[m.Item] = left
 	return Moved{OK: true, Left: left}
 }
 
-func (s *Stock) Query(what string) Moved { return Moved{OK: true, Left: s.pieces[what]} }
+func (s *Stock) Query(item string) Moved { return Moved{OK: true, Left: s.quantities[item]} }
 
 // A single node bootstraps a group, executes commands and runs a query. The program is the same with more nodes.
 func Example() {
@@ -63,7 +63,7 @@ func Example() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Printf("%d: %+d apples: %v, %d left\n", res.Index, m.Pieces, res.Value.OK, res.Value.Left)
+		fmt.Printf("%d: %+d apples: %v, %d left\n", res.Index, m.Quantity, res.Value.OK, res.Value.Left)
 	}
 	now, err := group.Query(ctx, "apples", groups.Strong)
 	if err != nil {

@@ -44,7 +44,7 @@ func ExampleGroup_Time() {
 		log.Fatal(err)
 	}
 	defer net.Close()
-	desk, err := groups.Join(net, groups.KeyFrom("a long secret"), NewDesk, quickly)
+	desk, err := groups.Join(net, groups.KeyFrom("a long secret"), NewDesk, fastBootstrap)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -18,9 +18,9 @@ import (
 func (g *Group[C, Q, R]) Execute(ctx context.Context, cmd C) (Result[R], error) {
 	const op = "groups: execute"
 	var res Result[R]
-	c := g.pools.call()
-	c.one[0] = cmd
-	err := g.do(ctx, op, c, c.one[:], false, func(c *call[C, R]) {
+	c := g.pools.getCall()
+	c.single[0] = cmd
+	err := g.submitTraced(ctx, op, c, c.single[:], false, func(c *call[C, R]) {
 		res = Result[R]{Value: c.value, Index: Index(c.First)}
 	})
 	return res, err
@@ -30,7 +30,7 @@ func (g *Group[C, Q, R]) Execute(ctx context.Context, cmd C) (Result[R], error) 
 // either all of them are applied or none. Their total encoded size must not exceed [MaxCallBytes].
 func (g *Group[C, Q, R]) ExecuteMany(ctx context.Context, cmds ...C) (Batch[R], error) {
 	var batch Batch[R]
-	err := g.run(ctx, "groups: execute many", cmds, false, func(c *call[C, R]) {
+	err := g.submitMany(ctx, "groups: execute many", cmds, false, func(c *call[C, R]) {
 		if len(cmds) == 1 {
 			c.values = []R{c.value}
 		}
@@ -45,16 +45,16 @@ func (g *Group[C, Q, R]) ExecuteMany(ctx context.Context, cmds ...C) (Batch[R], 
 func (g *Group[C, Q, R]) Feed(ctx context.Context, cmd C) (Index, error) {
 	const op = "groups: feed"
 	var index Index
-	c := g.pools.call()
-	c.one[0] = cmd
-	err := g.do(ctx, op, c, c.one[:], true, func(c *call[C, R]) { index = Index(c.First) })
+	c := g.pools.getCall()
+	c.single[0] = cmd
+	err := g.submitTraced(ctx, op, c, c.single[:], true, func(c *call[C, R]) { index = Index(c.First) })
 	return index, err
 }
 
 // FeedMany is like [Group.Feed] for several commands. The commands are atomic, as with [Group.ExecuteMany].
 func (g *Group[C, Q, R]) FeedMany(ctx context.Context, cmds ...C) (Range, error) {
 	var r Range
-	err := g.run(ctx, "groups: feed many", cmds, true, func(c *call[C, R]) { r = rangeOf(c) })
+	err := g.submitMany(ctx, "groups: feed many", cmds, true, func(c *call[C, R]) { r = rangeOf(c) })
 	return r, err
 }
 
@@ -75,7 +75,7 @@ func rangeOf[C, R any](c *call[C, R]) Range {
 func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency) (Result[R], error) {
 	const op = "groups: query"
 	var none Result[R]
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return none, notApplied(op, err)
 	}
 	switch consistency {
@@ -83,18 +83,18 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 		if err := g.host.End(); err != nil {
 			return none, notApplied(op, err)
 		}
-		res, err := g.machine.query(ctx, g.host.Over(), q)
+		res, err := g.adapter.query(ctx, g.host.Over(), q)
 		if err != nil {
-			return none, g.busy(op, err)
+			return none, g.queryWaitError(op, err)
 		}
 		return res, nil
 	case Strong:
 		if !g.host.Traces(ctx) {
-			return g.strong(ctx, op, q, nil)
+			return g.strongQuery(ctx, op, q, nil)
 		}
 		span := g.host.Begin(ctx, "query", 0)
-		res, err := g.strong(ctx, op, q, span)
-		span.End(kindOfError(err), err)
+		res, err := g.strongQuery(ctx, op, q, span)
+		span.End(spanOutcome(err), err)
 		return res, err
 	default:
 		return none, notApplied(op, fmt.Errorf("unknown %v", consistency))
@@ -102,17 +102,17 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 }
 
 // strongQuery runs a linearizable query.
-func (g *Group[C, Q, R]) strong(ctx context.Context, op string, q Q, span *host.Span) (none Result[R], err error) {
+func (g *Group[C, Q, R]) strongQuery(ctx context.Context, op string, q Q, span *host.Span) (none Result[R], err error) {
 	for {
-		resets := g.machine.since()
-		if err := g.confirm(ctx, op, span); err != nil {
+		resets := g.adapter.resetCount()
+		if err := g.awaitReadIndex(ctx, op, span); err != nil {
 			return none, err
 		}
 		// The read index is valid only for the state machine that was current when it was confirmed. If the member was
 		// reset since then, by a merge or a removal, it needs a new read index.
-		res, ok, err := g.machine.querySince(ctx, g.host.Over(), resets, q)
+		res, ok, err := g.adapter.querySince(ctx, g.host.Over(), resets, q)
 		if err != nil {
-			return none, g.busy(op, err)
+			return none, g.queryWaitError(op, err)
 		}
 		if ok && g.host.State().Fenced {
 			return none, notApplied(op, ErrReplaced)
@@ -124,16 +124,16 @@ func (g *Group[C, Q, R]) strong(ctx context.Context, op string, q Q, span *host.
 }
 
 // queryWaitError returns the error for a query that stopped waiting for the state machine because of cause.
-func (g *Group[C, Q, R]) busy(op string, cause error) error {
+func (g *Group[C, Q, R]) queryWaitError(op string, cause error) error {
 	if end := g.host.End(); end != nil && errors.Is(cause, ErrClosed) {
 		cause = end
 	}
-	return g.explain(notApplied(op, cause))
+	return g.annotateError(notApplied(op, cause))
 }
 
 // awaitReadIndex waits until the state machine has applied every command that was acknowledged before the call.
-func (g *Group[C, Q, R]) confirm(ctx context.Context, op string, span *host.Span) error {
-	r := g.pools.read()
+func (g *Group[C, Q, R]) awaitReadIndex(ctx context.Context, op string, span *host.Span) error {
+	r := g.pools.getRead()
 	r.Span = span
 	reusable, err := g.host.Await(ctx, r)
 	if reusable {
@@ -143,14 +143,14 @@ func (g *Group[C, Q, R]) confirm(ctx context.Context, op string, span *host.Span
 	case err == nil:
 		return nil
 	case errors.Is(err, host.ErrUnconfirmed):
-		return g.explain(&callError{op: op, outcome: ErrOffline})
+		return g.annotateError(&callError{op: op, outcome: ErrOffline})
 	default:
-		return g.explain(notApplied(op, err))
+		return g.annotateError(notApplied(op, err))
 	}
 }
 
 // annotateError adds a note to a call error if the group is offline or the state machine is slow.
-func (g *Group[C, Q, R]) explain(err error) error {
+func (g *Group[C, Q, R]) annotateError(err error) error {
 	e, ok := err.(*callError)
 	if !ok {
 		return err

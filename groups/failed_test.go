@@ -19,9 +19,9 @@ import (
 func TestFailureIsLoggedFirst(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, log := testnet.Simulated(t, 0), new(record)
+		net, log := testnet.Simulated(t, 0), new(logBuffer)
 		net.Add(mosaik.WithLogger(log.logger()))
-		g, err := groups.Join(net.Node(0), groups.RandomKey(), newBomb)
+		g, err := groups.Join(net.Node(0), groups.RandomKey(), newPanicCounter)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,13 +38,13 @@ func TestFailureIsLoggedFirst(t *testing.T) {
 }
 
 // A failed group is reported by events, and by metrics until its last handle is closed.
-func TestFailureIsSeen(t *testing.T) {
+func TestFailureIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
 		reg := prometheus.NewRegistry()
 		net.Add(mosaik.WithMetrics(reg))
-		g, err := groups.Join(net.Node(0), groups.RandomKey(), newBomb)
+		g, err := groups.Join(net.Node(0), groups.RandomKey(), newPanicCounter)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,18 +90,18 @@ func TestFailureIsSeen(t *testing.T) {
 }
 
 // panicBatcher is a panicCounter that implements BatchApplier.
-type batchBomb struct{ bomb }
+type panicBatcher struct{ panicCounter }
 
-func newBatchBomb() *batchBomb { return new(batchBomb) }
+func newPanicBatcher() *panicBatcher { return new(panicBatcher) }
 
-func (b *batchBomb) ApplyBatch(ctx groups.ApplyContext, cmds, results []int64) {
+func (b *panicBatcher) ApplyBatch(ctx groups.ApplyContext, cmds, results []int64) {
 	for i, c := range cmds {
 		results[i] = b.Apply(ctx, c)
 	}
 }
 
 // A PanicError identifies the command and its index. The preceding commands are applied and counted.
-func TestPoisonCommandIsNamed(t *testing.T) {
+func TestPanicErrorIdentifiesCommand(t *testing.T) {
 	t.Parallel()
 	batch := func(ctx context.Context, g *counterGroup) error {
 		_, err := g.ExecuteMany(ctx, 3, 13, 4)
@@ -111,7 +111,9 @@ func TestPoisonCommandIsNamed(t *testing.T) {
 		_, err := g.Execute(ctx, 13)
 		return err
 	}
-	joinBomb := func(net *mosaik.Network) (*counterGroup, error) { return groups.Join(net, groups.RandomKey(), newBomb) }
+	joinPanicking := func(net *mosaik.Network) (*counterGroup, error) {
+		return groups.Join(net, groups.RandomKey(), newPanicCounter)
+	}
 	for name, tc := range map[string]struct {
 		join    func(*mosaik.Network) (*counterGroup, error)
 		call    func(context.Context, *counterGroup) error
@@ -119,17 +121,17 @@ func TestPoisonCommandIsNamed(t *testing.T) {
 		command any
 		text    string
 	}{
-		"one":     {joinBomb, single, 3, int64(13), "at command 3: unlucky"},
-		"of many": {joinBomb, batch, 4, int64(13), "at command 4: unlucky"},
+		"one":     {joinPanicking, single, 3, int64(13), "at command 3: unlucky"},
+		"of many": {joinPanicking, batch, 4, int64(13), "at command 4: unlucky"},
 		"in a batch": {func(net *mosaik.Network) (*counterGroup, error) {
-			return groups.Join(net, groups.RandomKey(), newBatchBomb)
+			return groups.Join(net, groups.RandomKey(), newPanicBatcher)
 		},
 			batch, 3, []int64{3, 13, 4}, "at one of commands 3 to 5: unlucky"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				log := new(record)
+				log := new(logBuffer)
 				net := testnet.Simulated(t, 0)
 				net.Add(mosaik.WithLogger(log.logger()))
 				g, err := tc.join(net.Node(0))
@@ -171,17 +173,17 @@ func TestPoisonCommandIsNamed(t *testing.T) {
 
 // If the group fails on a node that keeps running, the other members report the failure as the reason for the quorum
 // loss.
-func TestOthersHearOfFailure(t *testing.T) {
+func TestFailureIsReportedToOtherMembers(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		bad, err := groups.Join(net.Node(0), key, newBomb)
+		bad, err := groups.Join(net.Node(0), key, newPanicCounter)
 		if err != nil {
 			t.Fatal(err)
 		}
 		good := join(t, net.Node(1), key)
 		within(t, time.Minute, "online", bad.When().Online)
 		within(t, time.Minute, "online", good.When().Online)
-		settled(t, []*counterGroup{bad, good})
+		waitForMembership(t, []*counterGroup{bad, good})
 		events := good.Events(t.Context())
 		_, err = bad.Execute(t.Context(), 13)
 		wantError(t, err, groups.ErrOutcomeUnknown)
@@ -209,7 +211,7 @@ func TestOthersHearOfFailure(t *testing.T) {
 func TestExpendableVoters(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, reg, log := testnet.Simulated(t, 2), prometheus.NewRegistry(), new(record)
+		net, reg, log := testnet.Simulated(t, 2), prometheus.NewRegistry(), new(logBuffer)
 		net.Add(mosaik.WithMetrics(reg), mosaik.WithLogger(log.logger()))
 		net.DiscoverAll(t.Context())
 		gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))

@@ -78,9 +78,9 @@ func TestJoinWithOtherTypes(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		g := join(t, net.Node(0), key)
-		_, err := groups.Join(net.Node(0), key, newWords) // same signature, different command type
+		_, err := groups.Join(net.Node(0), key, newStringCounter) // same signature, different command type
 		wantError(t, err, groups.ErrTypeMismatch)
-		_, err = groups.Join(net.Node(0), key, newBomb) // same command type, different state machine
+		_, err = groups.Join(net.Node(0), key, newPanicCounter) // same command type, different state machine
 		wantError(t, err, groups.ErrTypeMismatch)
 		_, err = groups.Join(net.Node(0), key, newCounter, groups.WithCodec(codec.Must(codec.CBOR[int64]())))
 		wantError(t, err, groups.ErrTypeMismatch)
@@ -91,7 +91,7 @@ func TestJoinWithOtherTypes(t *testing.T) {
 }
 
 // Join rejects nil arguments with a descriptive error.
-func TestJoinRefuses(t *testing.T) {
+func TestJoinRejectsNilArguments(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		n := net.Node(0)
@@ -111,7 +111,7 @@ func TestJoinRefuses(t *testing.T) {
 
 // A bootstrapping member that closes right after its first command admits the waiting member first, so the command
 // survives.
-func TestCloseOfLoneFounder(t *testing.T) {
+func TestSoleMemberAdmitsPeerBeforeClose(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
@@ -138,9 +138,9 @@ func TestLeave(t *testing.T) {
 		gs := joinAll(t, net.Net, key)
 		l := leaderOf(t, gs)
 		second := join(t, net.Node(l), key)
-		begin := time.Now()
+		started := time.Now()
 		within(t, 5*time.Second, "leave", gs[l].Leave)
-		if took := time.Since(begin); took > time.Second {
+		if took := time.Since(started); took > time.Second {
 			t.Errorf("leaving took %v", took)
 		}
 		_, err := second.Execute(t.Context(), 1)
@@ -171,7 +171,7 @@ func TestEvents(t *testing.T) {
 		within(t, time.Minute, "online", g.When().Online)
 		h := join(t, net.Node(1), key)
 		within(t, time.Minute, "online", h.When().Online)
-		settled(t, []*counterGroup{g, h})
+		waitForMembership(t, []*counterGroup{g, h})
 		h.Close()
 		synctest.Wait()
 		cancel()
@@ -194,16 +194,16 @@ func TestEvents(t *testing.T) {
 }
 
 // batchRecorder is a BatchApplier that records each command and its index.
-type tape struct {
+type batchRecorder struct {
 	counter
 	at      []groups.Index
 	amounts []int64
 	batches int
 }
 
-func newTape() *tape { return new(tape) }
+func newBatchRecorder() *batchRecorder { return new(batchRecorder) }
 
-func (m *tape) ApplyBatch(ctx groups.ApplyContext, cmds []int64, results []int64) {
+func (m *batchRecorder) ApplyBatch(ctx groups.ApplyContext, cmds []int64, results []int64) {
 	m.batches++
 	for i, c := range cmds {
 		m.at = append(m.at, ctx.Index+groups.Index(i))
@@ -217,8 +217,8 @@ func (m *tape) ApplyBatch(ctx groups.ApplyContext, cmds []int64, results []int64
 // defects: 44, 48
 func TestBatchApplier(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
-		m := newTape()
-		g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *tape { return m })
+		m := newBatchRecorder()
+		g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *batchRecorder { return m })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,11 +21,11 @@ const identityDomain = "mosaik groups identity v2"
 // meaning of the log, and the validators, which define who may join. It does not depend on settings, because shared
 // settings are stored in the log. It does not depend on the codec either: members detect and report a codec mismatch
 // when they connect.
-func identity(key Key, machine id.ID, validators []tickets.Validator) id.ID {
-	return identityBy(key, validators, []byte(identityDomain), machine[:])
+func deriveGroupID(key Key, signature id.ID, validators []tickets.Validator) id.ID {
+	return deriveID(key, validators, []byte(identityDomain), signature[:])
 }
 
-func identityBy(key Key, validators []tickets.Validator, parts ...[]byte) id.ID {
+func deriveID(key Key, validators []tickets.Validator, parts ...[]byte) id.ID {
 	for _, v := range validators {
 		signature := v.Signature()
 		parts = append(parts, signature[:])
@@ -37,30 +37,30 @@ func identityBy(key Key, validators []tickets.Validator, parts ...[]byte) id.ID 
 // ids of earlier derivations. A store keeps a group under the id with which it was first written, and package host
 // searches for that id. stored lists all groups in the store, or is nil if the store cannot list them. legacy lists the
 // groups that may be in format 1.
-func formerly(key Key, machine id.ID, o *options, held, old []id.ID) (out []host.Former) {
+func formerIDs(key Key, signature id.ID, o *options, stored, legacy []id.ID) (out []host.Former) {
 	origin := o.origin(key)
 	key, validators := origin.key, origin.validators
 	add := func(f host.Former) {
-		twice := slices.ContainsFunc(out, func(x host.Former) bool { return x.ID == f.ID })
-		if !twice && (held == nil || slices.Contains(held, f.ID)) {
+		duplicate := slices.ContainsFunc(out, func(x host.Former) bool { return x.ID == f.ID })
+		if !duplicate && (stored == nil || slices.Contains(stored, f.ID)) {
 			out = append(out, f)
 		}
 	}
 	keys := []Key{key}
 	for _, secret := range key.formerSecrets() {
 		keys = append(keys, Key{secret: secret})
-		add(host.Former{ID: identity(Key{secret: secret}, machine, validators)})
+		add(host.Former{ID: deriveGroupID(Key{secret: secret}, signature, validators)})
 	}
-	given := settings1{o.consensus, o.expect, o.merge, o.available}
+	given := v1Settings{o.consensus, o.expect, o.merge, o.forkAfter}
 	for _, k := range keys {
-		add(given.former(k, machine, validators))
+		add(given.formerID(k, signature, validators))
 	}
-	if len(out) > 0 || len(old) == 0 || slices.Contains(held, identity(key, machine, validators)) {
+	if len(out) > 0 || len(legacy) == 0 || slices.Contains(stored, deriveGroupID(key, signature, validators)) {
 		return out
 	}
-	for s := range given.near(o.asked) {
+	for s := range given.candidates(o.givenConsensus) {
 		for _, k := range keys {
-			add(s.former(k, machine, validators))
+			add(s.formerID(k, signature, validators))
 		}
 	}
 	return out
@@ -68,7 +68,7 @@ func formerly(key Key, machine id.ID, o *options, held, old []id.ID) (out []host
 
 // v1Settings holds the settings that were part of a group's id in v0.1. In that release, members with different
 // settings were in different groups.
-type settings1 struct {
+type v1Settings struct {
 	consensus Consensus
 	expect    int
 	merge     core.MergePolicy
@@ -76,7 +76,7 @@ type settings1 struct {
 }
 
 // formerID returns the id and the policy that the group had with these settings.
-func (s settings1) former(key Key, machine id.ID, validators []tickets.Validator) host.Former {
+func (s v1Settings) formerID(key Key, signature id.ID, validators []tickets.Validator) host.Former {
 	c := &s.consensus
 	b := make([]byte, 0, 72)
 	for _, v := range []int64{
@@ -86,28 +86,28 @@ func (s settings1) former(key Key, machine id.ID, validators []tickets.Validator
 		b = binary.LittleEndian.AppendUint64(b, uint64(v))
 	}
 	return host.Former{
-		ID:     identityBy(key, validators, []byte("mosaik groups identity v1"), b, machine[:]),
+		ID:     deriveID(key, validators, []byte("mosaik groups identity v1"), b, signature[:]),
 		Policy: core.Policy{Expect: s.expect, MaxVoters: c.MaxVoters, Merge: s.merge, Available: s.available},
 	}
 }
 
 // maxGuessedMembers is the largest number of members and of voters that candidates tries.
-const membersNear = 9
+const maxGuessedMembers = 9
 
 // candidates returns the settings that the program may have used with v0.1, in case they were changed along with the
 // upgrade. It varies which durations have their defaults, the numbers of members and voters, and the policies. given is
 // the Consensus value as the caller passed it.
-func (s settings1) near(asked Consensus) iter.Seq[settings1] {
-	return func(yield func(settings1) bool) {
-		for _, c := range asked.orDefaults() {
-			for voters := range membersNear + 1 {
+func (s v1Settings) candidates(given Consensus) iter.Seq[v1Settings] {
+	return func(yield func(v1Settings) bool) {
+		for _, c := range given.defaultVariants() {
+			for voters := range maxGuessedMembers + 1 {
 				if voters > 0 {
 					c.MaxVoters = voters
 				}
-				for expect := range membersNear + 1 {
+				for expect := range maxGuessedMembers + 1 {
 					for merge := core.MergeRepropose; merge <= core.MergeResolve; merge++ {
 						for _, available := range []time.Duration{0, s.available} {
-							if !yield(settings1{c, cmp.Or(expect, s.expect), merge, available}) {
+							if !yield(v1Settings{c, cmp.Or(expect, s.expect), merge, available}) {
 								return
 							}
 						}
@@ -119,7 +119,7 @@ func (s settings1) near(asked Consensus) iter.Seq[settings1] {
 }
 
 // defaultVariants returns c with every subset of its durations reset to the default, and all defaults filled in.
-func (c Consensus) orDefaults() (out []Consensus) {
+func (c Consensus) defaultVariants() (out []Consensus) {
 	for choice := range 1 << 5 {
 		x := c
 		for i, d := range []*time.Duration{&x.Heartbeat, &x.ElectionTimeout, &x.BootstrapDelay, &x.RemoveAfter, &x.RemoveDurableAfter} {

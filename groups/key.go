@@ -23,7 +23,7 @@ type Key struct {
 
 	// root is the group's first secret, from which its id is derived; zero means secret. alternate is a second secret
 	// that is also accepted; zero means none. See Changed and Changing.
-	root, beside id.ID
+	root, alternate id.ID
 
 	// former is the concatenation of the key's former secrets, id.Size bytes each, newest first. It is a string so that
 	// Key is comparable. Join uses it only to find stored data under former group ids; see identity.go. Any change to
@@ -32,11 +32,11 @@ type Key struct {
 
 	// unnormalized is the secret that v0.2 derived from the same strings without normalizing them. It is zero if
 	// normalization makes no difference.
-	typed id.ID
+	unnormalized id.ID
 }
 
 // maxFormerSecrets limits the number of former secrets in a key. The oldest are dropped.
-const formerMost = 8
+const maxFormerSecrets = 8
 
 // RandomKey returns a new random key.
 func RandomKey() Key { return Key{secret: id.Random()} }
@@ -53,7 +53,7 @@ func (k Key) Formerly(old Key) Key {
 		return k
 	}
 	for _, secret := range append([]id.ID{old.origin()}, old.formerSecrets()...) {
-		if !secret.IsZero() && secret != k.origin() && !slices.Contains(k.formerSecrets(), secret) && len(k.former) < formerMost*id.Size {
+		if !secret.IsZero() && secret != k.origin() && !slices.Contains(k.formerSecrets(), secret) && len(k.former) < maxFormerSecrets*id.Size {
 			k.former += string(secret[:])
 		}
 	}
@@ -65,8 +65,8 @@ func (k Key) Formerly(old Key) Key {
 // of old and also the group of k or of another spelling, [Join] keeps the groups separate and uses old for this one.
 // [KeyFrom], [OpenKey] and [Key.Derive] call FormerlySpelled for the strings that they normalize.
 func (k Key) FormerlySpelled(old Key) Key {
-	if typed := cmp.Or(old.typed, old.origin()); !k.IsZero() && !typed.IsZero() && typed != k.origin() {
-		k.typed = typed
+	if unnormalized := cmp.Or(old.unnormalized, old.origin()); !k.IsZero() && !unnormalized.IsZero() && unnormalized != k.origin() {
+		k.unnormalized = unnormalized
 	}
 	return k.Formerly(old)
 }
@@ -84,7 +84,7 @@ func (k Key) FormerlySpelled(old Key) Key {
 func (k Key) Changing(next Key) Key {
 	changed := k.Changed(next)
 	if !changed.IsZero() {
-		changed.beside = k.secret
+		changed.alternate = k.secret
 	}
 	return changed
 }
@@ -96,15 +96,15 @@ func (k Key) Changed(next Key) Key {
 	if k.IsZero() || next.IsZero() {
 		return Key{}
 	}
-	return Key{secret: next.secret, root: k.origin(), former: k.former, typed: k.typed}
+	return Key{secret: next.secret, root: k.origin(), former: k.former, unnormalized: k.unnormalized}
 }
 
 // isChanging reports whether k accepts two secrets, see [Key.Changing].
-func (k Key) isChanging() bool { return !k.beside.IsZero() && k.beside != k.secret }
+func (k Key) isChanging() bool { return !k.alternate.IsZero() && k.alternate != k.secret }
 
 // sameSecrets reports whether both keys accept the same secrets.
 func (k Key) sameSecrets(other Key) bool {
-	return k.secret == other.secret && cmp.Or(k.beside, k.secret) == cmp.Or(other.beside, other.secret)
+	return k.secret == other.secret && cmp.Or(k.alternate, k.secret) == cmp.Or(other.alternate, other.secret)
 }
 
 // origin returns the secret from which the group id is derived.
@@ -134,12 +134,12 @@ const (
 
 // keyCache caches the results of [KeyFrom], which is deliberately slow. It is indexed by a hash, so that the secret
 // string is not retained. It is cleared when it reaches maxCachedKeys entries.
-var keys struct {
+var keyCache struct {
 	sync.Mutex
 	of map[id.ID]Key
 }
 
-const keysMax = 1024
+const maxCachedKeys = 1024
 
 // KeyFrom derives a key from a secret string. The same string yields the same key on every node. Use [Key.Derive] to
 // get keys for many groups from one secret.
@@ -165,19 +165,19 @@ func KeyFrom(secret string) Key {
 func keyFrom(secret string) Key {
 	// Hash with a separate domain, because id.Of would decode a string of 64 hexadecimal digits.
 	hashed := id.ID{}.Derive([]byte("groups.KeyFrom"), []byte(secret))
-	keys.Lock()
-	k, known := keys.of[hashed]
-	keys.Unlock()
+	keyCache.Lock()
+	k, known := keyCache.of[hashed]
+	keyCache.Unlock()
 	if known {
 		return k
 	}
 	k = Key{secret: handshake.StretchKey(hashed[:], []byte(argonSalt), argonPasses, argonMemory)}
-	keys.Lock()
-	defer keys.Unlock()
-	if keys.of == nil || len(keys.of) >= keysMax {
-		keys.of = make(map[id.ID]Key)
+	keyCache.Lock()
+	defer keyCache.Unlock()
+	if keyCache.of == nil || len(keyCache.of) >= maxCachedKeys {
+		keyCache.of = make(map[id.ID]Key)
 	}
-	keys.of[hashed] = k
+	keyCache.of[hashed] = k
 	return k
 }
 
@@ -199,17 +199,17 @@ func (k Key) Derive(label string) Key {
 		derived = derived.Formerly(before.derive(clean))
 		derived = derived.Formerly(before.derive(label)) // earlier releases did not normalize the label
 	}
-	return derived.FormerlySpelled(Key{secret: cmp.Or(k.typed, k.origin())}.derive(label))
+	return derived.FormerlySpelled(Key{secret: cmp.Or(k.unnormalized, k.origin())}.derive(label))
 }
 
 func (k Key) derive(label string) Key {
-	of := func(secret id.ID) id.ID {
+	deriveSecret := func(secret id.ID) id.ID {
 		if secret.IsZero() {
 			return secret
 		}
 		return secret.Derive([]byte("groups.Key.Derive v1"), []byte(label))
 	}
-	return Key{secret: of(k.secret), root: of(k.root), beside: of(k.beside)}
+	return Key{secret: deriveSecret(k.secret), root: deriveSecret(k.root), alternate: deriveSecret(k.alternate)}
 }
 
 // KeyOf returns the key of a group that is open to every peer with a ticket that v accepts. The key is derived from the
@@ -244,10 +244,10 @@ func (k Key) GoString() string { return "groups.Key(" + k.String() + ")" }
 
 // proofSecrets returns the secret that members prove knowledge of, and the alternate secret, which is zero if there is
 // none.
-func (k Key) proofSecrets() (secret, beside id.ID) {
+func (k Key) proofSecrets() (secret, alternate id.ID) {
 	const purpose = "groups proof of key v1"
-	if !k.beside.IsZero() {
-		beside = k.beside.Derive([]byte(purpose))
+	if !k.alternate.IsZero() {
+		alternate = k.alternate.Derive([]byte(purpose))
 	}
-	return k.secret.Derive([]byte(purpose)), beside
+	return k.secret.Derive([]byte(purpose)), alternate
 }

@@ -34,7 +34,7 @@ func TestDeriveKey(t *testing.T) {
 
 // Secrets, labels and names are normalized. The key that v0.2 derived from the unnormalized string is a former key, so
 // that its stores still open. The expected fingerprints come from v0.2.
-func TestKeyAsWritten(t *testing.T) {
+func TestKeyNormalization(t *testing.T) {
 	t.Parallel()
 	secret := groups.KeyFrom("a long secret")
 	for _, c := range []struct {

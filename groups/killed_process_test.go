@@ -21,7 +21,7 @@ import (
 const memberEnv = "MOSAIK_GROUPS_TEST_MEMBER"
 
 // runChildMember joins the group and prints "online" once the group accepts commands.
-func beMember(name string) error {
+func runChildMember(name string) error {
 	net, err := mosaik.New(context.Background(), name, mosaik.WithListen(os.Getenv(memberEnv+"_LISTEN")))
 	if err != nil {
 		return err
@@ -65,25 +65,25 @@ func TestOneOfTwoProcessesIsKilled(t *testing.T) {
 			}
 			defer net.Close()
 			g := join(t, net, groups.KeyFrom(c.name))
-			within(t, patience, "online", g.When().Online)
+			within(t, longTimeout, "online", g.When().Online)
 
 			other := proctest.Start(t, proctest.Self(memberEnv+"="+c.name, memberEnv+"_LISTEN="+c.listen, local.Env+"="+dir))
 			defer other.Kill()
 			other.Expect("^online$")
-			settled(t, []*counterGroup{g, g})
+			waitForMembership(t, []*counterGroup{g, g})
 			for range 10 {
 				execute(t, g, 1)
 			}
 			if c.leads {
 				for _, m := range g.Members() {
 					if m.Peer != net.ID() {
-						within(t, patience, "the other leads", func(ctx context.Context) error { return g.LeadershipTransfer(ctx, m.Peer) })
+						within(t, longTimeout, "the other leads", func(ctx context.Context) error { return g.LeadershipTransfer(ctx, m.Peer) })
 					}
 				}
 			}
 			killed := time.Now()
 			other.Signal(os.Kill)
-			res := must(t, patience, "execute", func(ctx context.Context) (groups.Result[int64], error) { return g.Execute(ctx, 1) })
+			res := must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int64], error) { return g.Execute(ctx, 1) })
 			took := time.Since(killed)
 			t.Logf("the next command took %v", took)
 			if took > 3*time.Second {

@@ -56,7 +56,7 @@ func TestLeaseReads(t *testing.T) {
 }
 
 // The clock error must be positive and at most half of the lease.
-func TestLeaseReadsNeedsABound(t *testing.T) {
+func TestLeaseReadsRejectInvalidClockError(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
 	for _, bad := range []time.Duration{-1, 0, 251 * time.Millisecond} {
@@ -67,13 +67,13 @@ func TestLeaseReadsNeedsABound(t *testing.T) {
 }
 
 // A clock error below the minimum is raised to the minimum, with one warning.
-func TestLeaseReadsRaiseTheBound(t *testing.T) {
+func TestLeaseReadsRaiseSmallClockError(t *testing.T) {
 	t.Parallel()
 	for given, want := range map[time.Duration]int{time.Millisecond: 1, 99 * time.Millisecond: 1, 100 * time.Millisecond: 0, 250 * time.Millisecond: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			var mu sync.Mutex
 			var text []string
-			net := testnet.Simulated(t, 1, testnet.Nodes(mosaik.WithLogger(slog.New(warnings{slog.DiscardHandler, &mu, &text}))))
+			net := testnet.Simulated(t, 1, testnet.Nodes(mosaik.WithLogger(slog.New(warnHandler{slog.DiscardHandler, &mu, &text}))))
 			key := groups.RandomKey()
 			for range 2 {
 				join(t, net.Node(0), key, groups.WithLeaseReads(given))

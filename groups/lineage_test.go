@@ -11,11 +11,11 @@ import (
 )
 
 // When two histories with commands merge, both members log a warning, and the node status names the losing history.
-func TestMergeIsSeen(t *testing.T) {
+func TestMergeIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net, key := testnet.Simulated(t, 0), groups.RandomKey()
-		var logs [2]record
+		var logs [2]logBuffer
 		var gs []*counterGroup
 		for i := range logs {
 			gs = append(gs, join(t, net.Add(mosaik.WithLogger(logs[i].logger())), key))
@@ -26,7 +26,7 @@ func TestMergeIsSeen(t *testing.T) {
 		}
 		lost := gs[1].Status().History
 		net.DiscoverAll(t.Context())
-		settled(t, gs)
+		waitForMembership(t, gs)
 		time.Sleep(time.Second)
 		for i := range logs {
 			if n := logs[i].count(`"WARN"`, "merged into", lost); n != 1 {

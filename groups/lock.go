@@ -13,8 +13,8 @@ import (
 type machineLock struct {
 	rw sync.RWMutex
 
-	mu    sync.Mutex      // guards waiters
-	queue []chan struct{} // blocked readers; unlock grants the lock by sending on each buffered channel
+	mu      sync.Mutex      // guards waiters
+	waiters []chan struct{} // blocked readers; unlock grants the lock by sending on each buffered channel
 }
 
 // lock acquires the write lock. It waits for current readers, and blocks new readers until unlock.
@@ -25,16 +25,16 @@ func (l *machineLock) unlock() {
 	l.rw.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, has := range l.queue {
+	for _, granted := range l.waiters {
 		l.rw.RLock() // cannot block, because this goroutine is the only writer
-		has <- struct{}{}
+		granted <- struct{}{}
 	}
-	clear(l.queue)
-	l.queue = l.queue[:0]
+	clear(l.waiters)
+	l.waiters = l.waiters[:0]
 }
 
 // rlock acquires the read lock. It fails if ctx is done or stopped is closed first.
-func (l *machineLock) rlock(ctx context.Context, over <-chan struct{}) error {
+func (l *machineLock) rlock(ctx context.Context, stopped <-chan struct{}) error {
 	if l.rw.TryRLock() {
 		return nil
 	}
@@ -44,25 +44,25 @@ func (l *machineLock) rlock(ctx context.Context, over <-chan struct{}) error {
 		return nil
 	}
 	// The writer holds the lock or is about to, so it will see this waiter in unlock.
-	has := make(chan struct{}, 1)
-	l.queue = append(l.queue, has)
+	granted := make(chan struct{}, 1)
+	l.waiters = append(l.waiters, granted)
 	l.mu.Unlock()
 	var err error
 	select {
-	case <-has:
+	case <-granted:
 		return nil
 	case <-ctx.Done():
 		err = context.Cause(ctx)
-	case <-over:
+	case <-stopped:
 		err = host.ErrClosed
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.Index(l.queue, has)
+	i := slices.Index(l.waiters, granted)
 	if i < 0 {
 		return nil // unlock granted the lock concurrently
 	}
-	l.queue = slices.Delete(l.queue, i, i+1)
+	l.waiters = slices.Delete(l.waiters, i, i+1)
 	return err
 }
 

@@ -53,7 +53,7 @@ func TestMachineLock(t *testing.T) {
 	readers.Wait()
 	close(stop)
 	wg.Wait()
-	if len(l.queue) > 0 || !l.rw.TryLock() {
+	if len(l.waiters) > 0 || !l.rw.TryLock() {
 		t.Error("the lock is still held or has waiters")
 	}
 }

@@ -19,10 +19,10 @@ import (
 
 // fleet is a set of nodes that are all members of many groups.
 type fleet struct {
-	t     testing.TB
-	net   *testnet.Net
-	regs  []*prometheus.Registry
-	teams [][]*counterGroup // indexed by group, then by node
+	t       testing.TB
+	net     *testnet.Net
+	regs    []*prometheus.Registry
+	handles [][]*counterGroup // indexed by group, then by node
 }
 
 // newFleet starts the nodes, without any groups.
@@ -47,16 +47,16 @@ func (f *fleet) join(n int, opts ...groups.Option) {
 		for _, node := range f.net.Nodes() {
 			team = append(team, join(f.t, node, key, opts...))
 		}
-		f.teams = append(f.teams, team)
+		f.handles = append(f.handles, team)
 	}
-	f.settle()
+	f.waitForVoters()
 }
 
 // waitForVoters waits until all members of all groups are online and vote.
-func (f *fleet) settle() {
+func (f *fleet) waitForVoters() {
 	f.t.Helper()
 	f.net.WaitFor("all groups are complete", func() bool {
-		for _, team := range f.teams {
+		for _, team := range f.handles {
 			for _, g := range team {
 				if st := g.Status(); !st.Online || st.Voters != len(team) {
 					return false
@@ -87,14 +87,14 @@ func (f *fleet) sum(name string) (total float64) {
 }
 
 // usage is a sample of the resources that the process has used.
-type use struct {
+type usage struct {
 	at       time.Time
 	cpu      time.Duration
 	messages float64
 }
 
-func (f *fleet) use() use {
-	u := use{messages: f.sum("mosaik_groups_messages_sent_total") + f.sum("mosaik_groups_pulse_frames_sent_total")}
+func (f *fleet) sample() usage {
+	u := usage{messages: f.sum("mosaik_groups_messages_sent_total") + f.sum("mosaik_groups_pulse_frames_sent_total")}
 	u.at, u.cpu = time.Now(), f.cpu()
 	return u
 }
@@ -109,13 +109,13 @@ func (f *fleet) cpu() time.Duration {
 }
 
 // rates returns the share of a core and the messages per second, per node, since an earlier sample.
-func (f *fleet) rates(since use) (core, messages float64) {
+func (f *fleet) rates(since usage) (core, messages float64) {
 	cpu, took, nodes := f.cpu()-since.cpu, time.Since(since.at).Seconds(), float64(f.net.Len())
-	return cpu.Seconds() / took / nodes, (f.use().messages - since.messages) / took / nodes
+	return cpu.Seconds() / took / nodes, (f.sample().messages - since.messages) / took / nodes
 }
 
 // liveBytes returns the size of the live heap and the stacks.
-func held() uint64 {
+func liveBytes() uint64 {
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
@@ -132,23 +132,23 @@ func TestManyGroups(t *testing.T) {
 		count, span = 1000, 30*time.Second
 	}
 	f := newFleet(t, nodes)
-	f.join(1, unshaken)
-	goroutines, memory := runtime.NumGoroutine(), held()
-	begin := time.Now()
-	f.join(count-1, unshaken)
-	t.Logf("%d groups on %d nodes came up in %v", count, nodes, time.Since(begin).Round(time.Millisecond))
+	f.join(1, longCallTimeout)
+	goroutines, memory := runtime.NumGoroutine(), liveBytes()
+	started := time.Now()
+	f.join(count-1, longCallTimeout)
+	t.Logf("%d groups on %d nodes came up in %v", count, nodes, time.Since(started).Round(time.Millisecond))
 	f.net.WaitFor("all groups are idle", func() bool { return int(f.sum("mosaik_groups_resting")) == nodes*count })
 
-	each := float64(held()-memory) / float64(nodes*(count-1))
-	var before use
+	each := float64(liveBytes()-memory) / float64(nodes*(count-1))
+	var before usage
 	var core, messages float64
 	var more int
-	for begin := time.Now(); ; { // retry, because a busy host can cause a brief burst of messages
-		before = f.use()
+	for started := time.Now(); ; { // retry, because a busy host can cause a brief burst of messages
+		before = f.sample()
 		time.Sleep(span)
 		core, messages = f.rates(before)
 		more = runtime.NumGoroutine() - goroutines
-		if messages <= float64(count) && more <= 100 || time.Since(begin) > patience {
+		if messages <= float64(count) && more <= 100 || time.Since(started) > longTimeout {
 			break
 		}
 	}
@@ -177,7 +177,7 @@ func TestManyGroups(t *testing.T) {
 			case <-ctx.Done():
 				return
 			}
-			team := f.teams[i%(count/10)]
+			team := f.handles[i%(count/10)]
 			if _, err := team[i%nodes].Execute(context.Background(), 1); err != nil {
 				t.Error(err)
 				return
@@ -185,7 +185,7 @@ func TestManyGroups(t *testing.T) {
 			n++
 		}
 	}()
-	before = f.use()
+	before = f.sample()
 	time.Sleep(span)
 	core, messages = f.rates(before)
 	cancel()
@@ -193,9 +193,9 @@ func TestManyGroups(t *testing.T) {
 		float64(<-done)/span.Seconds(), core*100, messages)
 
 	f.net.Kill(0)
-	begin = time.Now()
+	started = time.Now()
 	led := func() bool {
-		for _, team := range f.teams {
+		for _, team := range f.handles {
 			for _, g := range team[1:] {
 				if leader, ok := g.Leader(); !ok || leader == f.net.Node(0).ID() || !g.Status().Online {
 					return false
@@ -205,7 +205,7 @@ func TestManyGroups(t *testing.T) {
 		return true
 	}
 	f.net.WaitFor("all groups have a leader again", led)
-	t.Logf("%v after one node was killed all groups had a leader among the others", time.Since(begin).Round(time.Millisecond))
+	t.Logf("%v after one node was killed all groups had a leader among the others", time.Since(started).Round(time.Millisecond))
 	for _, i := range f.net.Up() {
 		f.net.Kill(i) // avoids the cost of two thousand graceful departures
 	}

@@ -43,7 +43,7 @@ var ErrStateGone = transfer.ErrStateGone
 // policy: its members emit a [Diverged] event and keep a [Divergence] with its final state.
 func MergeRepropose() Option {
 	return func(o *options) error {
-		o.merge, o.resolve, o.common = core.MergeRepropose, nil, o.common|core.PartMerge
+		o.merge, o.resolve, o.shared = core.MergeRepropose, nil, o.shared|core.PartMerge
 		return nil
 	}
 }
@@ -53,7 +53,7 @@ func MergeRepropose() Option {
 // histories are kept. The merge policy is shared by all members; see [Policy].
 func MergeSurface() Option {
 	return func(o *options) error {
-		o.merge, o.resolve, o.common = core.MergeSurface, nil, o.common|core.PartMerge
+		o.merge, o.resolve, o.shared = core.MergeSurface, nil, o.shared|core.PartMerge
 		return nil
 	}
 }
@@ -70,14 +70,14 @@ func MergeFunc[C any](resolve func(Divergence[C]) []C) Option {
 		if resolve == nil {
 			return errors.New("groups: MergeFunc: the function is nil")
 		}
-		o.merge, o.resolve, o.common = core.MergeResolve, resolve, o.common|core.PartMerge
+		o.merge, o.resolve, o.shared = core.MergeResolve, resolve, o.shared|core.PartMerge
 		return nil
 	}
 }
 
 // newResolver adapts the function passed to MergeFunc to the engine, which handles only encoded commands. It returns
 // nil if chosen is nil.
-func resolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Resolved, error) {
+func newResolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Resolved, error) {
 	if chosen == nil {
 		return nil, nil
 	}
@@ -85,7 +85,7 @@ func resolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Res
 	if !ok {
 		return nil, fmt.Errorf("%w: MergeFunc was given a %T, but the command type is %T", ErrTypeMismatch, chosen, *new(C))
 	}
-	head := newPayloadWriter("", schemaOf(c, id.ID{})).head
+	header := newPayloadWriter("", schemaOf(c, id.ID{})).header
 	return func(items []core.Item) (out []core.Resolved) {
 		defer func() {
 			if recover() != nil {
@@ -95,7 +95,7 @@ func resolver[C any](chosen any, c codec.Codec[C]) (func([]core.Item) []core.Res
 		d := Divergence[C]{First: 1}
 		d.fill(c, items)
 		for _, cmd := range resolve(d) {
-			if payload, err := c.Append(slices.Clone(head), &cmd); err == nil && len(payload)-len(head) <= MaxCallBytes {
+			if payload, err := c.Append(slices.Clone(header), &cmd); err == nil && len(payload)-len(header) <= MaxCallBytes {
 				out = append(out, core.Resolved{Count: 1, Payload: payload})
 			}
 		}
@@ -147,11 +147,11 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 // or [ErrOutcomeUnknown] if the merge may have started. It is safe to call Merge again: no command is applied twice.
 func (g *Group[C, Q, R]) Merge(ctx context.Context, history string) error {
 	const op = "groups: merge"
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)
 	}
 	if outcome, err := g.host.Merge(ctx, g.done, history); err != nil {
-		return failure(op, outcome, err)
+		return callFailure(op, outcome, err)
 	}
 	return nil
 }

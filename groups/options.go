@@ -81,21 +81,21 @@ func (c Consensus) withDefaults() Consensus {
 }
 
 const (
-	longest     = wire.AvailableMost // limits every duration, so that sums cannot overflow
-	membersMost = wire.MembersMost   // limits every member count
+	maxDuration = wire.AvailableMost // limits every duration, so that sums cannot overflow
+	maxMembers  = wire.MembersMost   // limits every member count
 )
 
 // durationField describes a duration field of Consensus for validation. rule is the minimum as it appears in errors.
-type timeField struct {
+type durationField struct {
 	name  string
 	value time.Duration
-	least time.Duration
+	min   time.Duration
 	rule  string
 }
 
 // durations returns the duration fields of c with their minimums.
-func (c Consensus) fields() []timeField {
-	return []timeField{
+func (c Consensus) durations() []durationField {
+	return []durationField{
 		{"Heartbeat", c.Heartbeat, 100 * time.Millisecond, "100ms"},
 		{"ElectionTimeout", c.ElectionTimeout, 2 * c.Heartbeat, "twice Heartbeat"},
 		{"BootstrapDelay", c.BootstrapDelay, 100 * time.Millisecond, "100ms"},
@@ -106,8 +106,8 @@ func (c Consensus) fields() []timeField {
 }
 
 // localFields returns the names of the non-zero fields that are local to a member.
-func (c Consensus) own() (names []string) {
-	for _, f := range c.fields() {
+func (c Consensus) localFields() (names []string) {
+	for _, f := range c.durations() {
 		if f.value != 0 {
 			names = append(names, "Consensus."+f.name)
 		}
@@ -117,44 +117,44 @@ func (c Consensus) own() (names []string) {
 
 // validate checks c after withDefaults.
 func (c Consensus) validate() error {
-	for _, f := range c.fields() {
-		if f.value < f.least {
+	for _, f := range c.durations() {
+		if f.value < f.min {
 			return fmt.Errorf("groups: Consensus.%s is %v, must be at least %s", f.name, f.value, f.rule)
 		}
-		if f.value > longest {
-			return fmt.Errorf("groups: Consensus.%s is %v, must be at most %v", f.name, f.value, longest)
+		if f.value > maxDuration {
+			return fmt.Errorf("groups: Consensus.%s is %v, must be at most %v", f.name, f.value, maxDuration)
 		}
 	}
-	if c.MaxVoters < 1 || c.MaxVoters > membersMost {
-		return fmt.Errorf("groups: Consensus.MaxVoters is %d, must be from 1 to %d", c.MaxVoters, membersMost)
+	if c.MaxVoters < 1 || c.MaxVoters > maxMembers {
+		return fmt.Errorf("groups: Consensus.MaxVoters is %d, must be from 1 to %d", c.MaxVoters, maxMembers)
 	}
 	return nil
 }
 
 // options holds the settings that Option values set.
 type options struct {
-	name       string // display name; empty selects the state machine's type name
-	consensus  Consensus
-	retention  Retention
-	preference Preference
-	votes      bool // set by VoteInMemory
-	expect     int
-	foundAlone bool
-	storage    logstore.Store
-	key        Key // as passed to Join
-	validators []tickets.Validator
-	created    *access // set by CreatedWith; nil selects key and validators
-	codec      any     // a codec.Codec[C], or nil
-	merge      core.MergePolicy
-	resolve    any           // a func(Divergence[C]) []C, or nil
-	available  time.Duration // set by AvailabilityFirst; zero means consistency first
-	waits      bool          // set by WaitForUpgrade
-	leaseError time.Duration // set by WithLeaseReads; zero disables lease reads
-	start      *Source       // set by StartFrom; nil starts with an empty state
+	name           string // display name; empty selects the state machine's type name
+	consensus      Consensus
+	retention      Retention
+	preference     Preference
+	voteInMemory   bool // set by VoteInMemory
+	expect         int
+	foundAlone     bool
+	storage        logstore.Store
+	key            Key // as passed to Join
+	validators     []tickets.Validator
+	created        *access // set by CreatedWith; nil selects key and validators
+	codec          any     // a codec.Codec[C], or nil
+	merge          core.MergePolicy
+	resolve        any           // a func(Divergence[C]) []C, or nil
+	forkAfter      time.Duration // set by AvailabilityFirst; zero means consistency first
+	waitForUpgrade bool          // set by WaitForUpgrade
+	leaseError     time.Duration // set by WithLeaseReads; zero disables lease reads
+	start          *Source       // set by StartFrom; nil starts with an empty state
 
-	common core.Parts // shared settings that were set explicitly
-	own    []string   // names of the member-local options that were passed
-	asked  Consensus  // as passed to WithConsensus, without defaults
+	shared         core.Parts // shared settings that were set explicitly
+	local          []string   // names of the member-local options that were passed
+	givenConsensus Consensus  // as passed to WithConsensus, without defaults
 }
 
 // Option configures [Join]. The options for shared settings can also be passed to [Group.Configure].
@@ -168,7 +168,7 @@ func WithName(name string) Option {
 		if name == "" || !names.Valid(name) {
 			return fmt.Errorf("groups: WithName: %q must be 1 to %d bytes of printable characters", name, names.Max)
 		}
-		o.name, o.own = name, append(o.own, "WithName")
+		o.name, o.local = name, append(o.local, "WithName")
 		return nil
 	}
 }
@@ -176,9 +176,9 @@ func WithName(name string) Option {
 // WithConsensus sets the timeouts and limits of the consensus protocol.
 func WithConsensus(c Consensus) Option {
 	return func(o *options) error {
-		o.consensus, o.asked = c, c
-		if o.common &^= core.PartMaxVoters; c.MaxVoters != 0 {
-			o.common |= core.PartMaxVoters
+		o.consensus, o.givenConsensus = c, c
+		if o.shared &^= core.PartMaxVoters; c.MaxVoters != 0 {
+			o.shared |= core.PartMaxVoters
 		}
 		return nil
 	}
@@ -200,10 +200,10 @@ func WithConsensus(c Consensus) Option {
 // separately. The members report a conflict instead; see [Group.Merge].
 func ExpectMembers(n int) Option {
 	return func(o *options) error {
-		if n < 1 || n > membersMost {
-			return fmt.Errorf("groups: ExpectMembers: n is %d, must be from 1 to %d", n, membersMost)
+		if n < 1 || n > maxMembers {
+			return fmt.Errorf("groups: ExpectMembers: n is %d, must be from 1 to %d", n, maxMembers)
 		}
-		o.expect, o.common = n, o.common|core.PartExpect
+		o.expect, o.shared = n, o.shared|core.PartExpect
 		return nil
 	}
 }
@@ -296,7 +296,7 @@ func (r Retention) validate() error {
 // WithRetention configures log compaction on this member.
 func WithRetention(r Retention) Option {
 	return func(o *options) error {
-		o.retention, o.own = r, append(o.own, "WithRetention")
+		o.retention, o.local = r, append(o.local, "WithRetention")
 		return nil
 	}
 }
@@ -312,10 +312,10 @@ func WithRetention(r Retention) Option {
 // stop.
 func AvailabilityFirst(after time.Duration) Option {
 	return func(o *options) error {
-		if after <= 0 || after > longest {
-			return fmt.Errorf("groups: AvailabilityFirst: the timeout is %v, must be positive and at most %v", after, longest)
+		if after <= 0 || after > maxDuration {
+			return fmt.Errorf("groups: AvailabilityFirst: the timeout is %v, must be positive and at most %v", after, maxDuration)
 		}
-		o.available, o.common = after, o.common|core.PartAvailable
+		o.forkAfter, o.shared = after, o.shared|core.PartAvailable
 		return nil
 	}
 }
@@ -324,7 +324,7 @@ func AvailabilityFirst(after time.Duration) Option {
 // [AvailabilityFirst].
 func ConsistencyFirst() Option {
 	return func(o *options) error {
-		o.available, o.common = 0, o.common|core.PartAvailable
+		o.forkAfter, o.shared = 0, o.shared|core.PartAvailable
 		return nil
 	}
 }
@@ -349,7 +349,7 @@ func WithLeaseReads(clockError time.Duration) Option {
 		if !slices.Contains([]string{"linux", "darwin", "windows"}, runtime.GOOS) {
 			return fmt.Errorf("groups: WithLeaseReads: no clock that advances while the host is suspended: %w", errors.ErrUnsupported)
 		}
-		o.leaseError, o.own = clockError, append(o.own, "WithLeaseReads")
+		o.leaseError, o.local = clockError, append(o.local, "WithLeaseReads")
 		return nil
 	}
 }
@@ -366,7 +366,7 @@ func WithStorage(s logstore.Store) Option {
 		if s == nil {
 			return errors.New("groups: WithStorage: the store is nil")
 		}
-		o.storage, o.own = s, append(o.own, "WithStorage")
+		o.storage, o.local = s, append(o.local, "WithStorage")
 		return nil
 	}
 }
@@ -382,7 +382,7 @@ func RequireTicket(v tickets.Validator) Option {
 		if v == nil {
 			return errors.New("groups: RequireTicket: the validator is nil")
 		}
-		o.validators, o.own = append(o.validators, v), append(o.own, "RequireTicket")
+		o.validators, o.local = append(o.validators, v), append(o.local, "RequireTicket")
 		return nil
 	}
 }
@@ -394,7 +394,7 @@ func WithCodec[C any](c codec.Codec[C]) Option {
 		if c == nil {
 			return errors.New("groups: WithCodec: the codec is nil")
 		}
-		o.codec, o.own = c, append(o.own, "WithCodec")
+		o.codec, o.local = c, append(o.local, "WithCodec")
 		return nil
 	}
 }

@@ -35,7 +35,7 @@ func joinAll(t *testing.T, net *testnet.Net, key groups.Key, opts ...groups.Opti
 	for _, g := range gs {
 		within(t, time.Minute, "online", g.When().Online)
 	}
-	settled(t, gs)
+	waitForMembership(t, gs)
 	return gs
 }
 
@@ -64,10 +64,10 @@ func TestOutcomeWithoutLeader(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 
-		begin := time.Now()
+		started := time.Now()
 		_, err = g.Execute(t.Context(), 1)
 		wantError(t, err, groups.ErrNotApplied, groups.ErrOffline)
-		if took := time.Since(begin); took < 9*time.Second || took > 12*time.Second {
+		if took := time.Since(started); took < 9*time.Second || took > 12*time.Second {
 			t.Errorf("the call failed after %v, want about 10s", took)
 		}
 		if !strings.Contains(err.Error(), g.Status().Reason) || g.Status().Reason == "" {
@@ -123,7 +123,7 @@ func TestOutcomeUnknown(t *testing.T) {
 }
 
 // Invalid calls fail immediately and are not applied.
-func TestRefusedCalls(t *testing.T) {
+func TestInvalidCallsAreRejected(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		g := join(t, net.Node(0), groups.RandomKey())
 		_, err := g.ExecuteMany(t.Context())
@@ -198,11 +198,11 @@ func TestCloseFailsWaiters(t *testing.T) {
 }
 
 // panicCounter is a counter whose Apply panics if the amount is 13.
-type bomb struct{ counter }
+type panicCounter struct{ counter }
 
-func newBomb() *bomb { return new(bomb) }
+func newPanicCounter() *panicCounter { return new(panicCounter) }
 
-func (b *bomb) Apply(ctx groups.ApplyContext, amount int64) int64 {
+func (b *panicCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	if amount == 13 {
 		panic("unlucky")
 	}
@@ -214,7 +214,7 @@ func (b *bomb) Apply(ctx groups.ApplyContext, amount int64) int64 {
 // defects: 25, 32
 func TestPanicInApply(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
-		bad, err := groups.Join(net.Node(0), groups.RandomKey(), newBomb)
+		bad, err := groups.Join(net.Node(0), groups.RandomKey(), newPanicCounter)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -255,25 +255,25 @@ func TestPanicInApply(t *testing.T) {
 }
 
 // stringCounter is a state machine with the signature of counter but a different command type.
-type words struct{ n int64 }
+type stringCounter struct{ n int64 }
 
-func newWords() *words { return new(words) }
+func newStringCounter() *stringCounter { return new(stringCounter) }
 
-func (*words) Signature() id.ID { return (*counter)(nil).Signature() }
+func (*stringCounter) Signature() id.ID { return (*counter)(nil).Signature() }
 
-func (w *words) Apply(_ groups.ApplyContext, s string) int64 {
+func (w *stringCounter) Apply(_ groups.ApplyContext, s string) int64 {
 	w.n += int64(len(s))
 	return w.n
 }
 
-func (w *words) Query(struct{}) int64 { return w.n }
+func (w *stringCounter) Query(struct{}) int64 { return w.n }
 
 // Members with incompatible commands do not bond, and both report the reason.
 func TestSchemaMismatch(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		a := join(t, net.Node(0), key)
-		b, err := groups.Join(net.Node(1), key, newWords)
+		b, err := groups.Join(net.Node(1), key, newStringCounter)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -45,13 +45,13 @@ func (e *PanicError) Unwrap() error {
 	return err
 }
 
-func panicked(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }
+func newPanicError(value any, stack []byte) error { return &PanicError{Value: value, Stack: stack} }
 
 // catchPanic calls application code and converts a panic into a *PanicError.
-func contain(call func()) (err error) {
+func catchPanic(call func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			err = panicked(v, debug.Stack())
+			err = newPanicError(v, debug.Stack())
 		}
 	}()
 	call()
@@ -71,7 +71,7 @@ func panicAttrs(cause error) (attrs []any) {
 
 // Blame implements host.Machine.
 func (a *adapter[C, Q, R]) Blame(failure error, items []core.Item) core.Index {
-	index, count, command := a.poison(items)
+	index, count, command := a.panickedCommand(items)
 	if p, ok := errors.AsType[*PanicError](failure); ok {
 		p.Index, p.Count, p.Command = Index(index), count, command
 	}

@@ -20,7 +20,7 @@ import (
 // therefore reach the same decision.
 
 // encodeCommands appends the encoded commands of a payload to dst.
-func encode[C any](c codec.Codec[C], dst []byte, cmds []C) ([]byte, error) {
+func encodeCommands[C any](c codec.Codec[C], dst []byte, cmds []C) ([]byte, error) {
 	if len(cmds) == 1 {
 		return c.Append(dst, &cmds[0])
 	}
@@ -62,8 +62,8 @@ func eachCommand(commands []byte, count int, do func(raw []byte) error) error {
 
 // newLossCheck returns a check for whether a command of type writer is representable in type active. It returns nil if
 // every command is.
-func lossCheck(inForce, writer string) (*codec.Comparison, error) {
-	c, err := codec.Compare(writer, inForce)
+func newLossCheck(active, writer string) (*codec.Comparison, error) {
+	c, err := codec.Compare(writer, active)
 	if err != nil || c.Loss() == nil {
 		return nil, err
 	}
@@ -75,11 +75,11 @@ func lossCheck(inForce, writer string) (*codec.Comparison, error) {
 // If the program's type is wider than the active type, commands are converted to the active type. All members can read
 // that type, whereas other versions of the program may have given the same new field a different type.
 type payloadWriter struct {
-	types wire.Types
-	head  []byte
-	place *codec.Comparison // nil if the active type can represent every command
-	into  *codec.Converter  // converts commands to the active type; nil if lossCheck is nil
-	err   error             // non-nil if the active type can represent no command
+	types     wire.Types
+	header    []byte
+	lossCheck *codec.Comparison // nil if the active type can represent every command
+	converter *codec.Converter  // converts commands to the active type; nil if newLossCheck is nil
+	err       error             // non-nil if the active type can represent no command
 }
 
 func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
@@ -87,10 +87,10 @@ func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
 	if own.description == "" {
 		return w
 	}
-	w.head = types.Head(own.description)
-	if inForce := types.Last(); inForce != "" {
-		if w.place, w.err = lossCheck(inForce, own.description); w.place != nil {
-			w.into, w.err = codec.Convert(own.codec, own.description, inForce)
+	w.header = types.Head(own.description)
+	if active := types.Last(); active != "" {
+		if w.lossCheck, w.err = newLossCheck(active, own.description); w.lossCheck != nil {
+			w.converter, w.err = codec.Convert(own.codec, own.description, active)
 		}
 	}
 	return w
@@ -98,17 +98,17 @@ func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
 
 // convert converts a payload from the program's type to the active type. It returns an error if the active type cannot
 // represent a command.
-func (w *payloadWriter) fit(payload []byte, count int) ([]byte, error) {
-	if w.place == nil || w.err != nil {
+func (w *payloadWriter) convert(payload []byte, count int) ([]byte, error) {
+	if w.lossCheck == nil || w.err != nil {
 		return payload, w.err
 	}
 	out := w.types.Head(w.types.Last())
 	var converted []byte
-	err := eachCommand(payload[len(w.head):], count, func(raw []byte) (err error) {
-		if err = w.place.Check(raw); err != nil {
+	err := eachCommand(payload[len(w.header):], count, func(raw []byte) (err error) {
+		if err = w.lossCheck.Check(raw); err != nil {
 			return err
 		}
-		if converted, err = w.into.Append(converted[:0], raw); err != nil {
+		if converted, err = w.converter.Append(converted[:0], raw); err != nil {
 			return err
 		}
 		if count > 1 {
@@ -128,18 +128,18 @@ func payloadRewriter(codec string) func(payload []byte, count int, from, to wire
 	var w *payloadWriter
 	var writer string // the type that w converts from
 	return func(payload []byte, count int, from, to wire.Types) []byte {
-		head, commands := wire.CutHead(payload)
-		if head == nil {
+		header, commands := wire.CutHead(payload)
+		if header == nil {
 			return nil
 		}
-		written, ok := from.TypeOf(head)
+		written, ok := from.TypeOf(header)
 		if !ok {
 			return nil
 		}
 		if w == nil || w.types != to || writer != written {
 			w, writer = newPayloadWriter(to, schema{codec: codec, description: written}), written
 		}
-		out, err := w.fit(slices.Concat(w.head, commands), count)
+		out, err := w.convert(slices.Concat(w.header, commands), count)
 		if err != nil {
 			return nil
 		}
@@ -150,7 +150,7 @@ func payloadRewriter(codec string) func(payload []byte, count int, from, to wire
 // payloadReader decodes payloads. It is owned by the applier.
 type payloadReader[C any] struct {
 	codec   codec.Codec[C]
-	plain   commandReader[C] // reads payloads without a type header
+	untyped commandReader[C] // reads payloads without a type header
 	types   wire.Types       // types that readers was built for
 	readers map[string]*commandReader[C]
 	last    *commandReader[C]
@@ -158,56 +158,56 @@ type payloadReader[C any] struct {
 
 // commandReader decodes the commands of one type.
 type commandReader[C any] struct {
-	head  string // payload header that names the type
-	from  codec.Decoder[C]
-	place *codec.Comparison // nil if the active type can represent every command
-	err   error             // non-nil if every command is skipped
+	header    string // payload header that names the type
+	decoder   codec.Decoder[C]
+	lossCheck *codec.Comparison // nil if the active type can represent every command
+	err       error             // non-nil if every command is skipped
 }
 
 // maxCachedReaders limits the cache of readers, because payloads can name arbitrary types.
-const readersMost = 64
+const maxCachedReaders = 64
 
 // readerFor returns the reader for an item, and the item's payload without its header.
-func (r *payloadReader[C]) of(it *core.Item) (*commandReader[C], []byte) {
+func (r *payloadReader[C]) readerFor(it *core.Item) (*commandReader[C], []byte) {
 	if it.Types == "" {
-		r.plain.from = r.codec
-		return &r.plain, it.Payload
+		r.untyped.decoder = r.codec
+		return &r.untyped, it.Payload
 	}
 	if r.readers == nil || it.Types != r.types {
 		r.types, r.readers, r.last = it.Types, make(map[string]*commandReader[C]), nil
 	}
-	head, commands := wire.CutHead(it.Payload)
-	if r.last != nil && r.last.head == string(head) {
+	header, commands := wire.CutHead(it.Payload)
+	if r.last != nil && r.last.header == string(header) {
 		return r.last, commands
 	}
-	w := r.readers[string(head)]
+	w := r.readers[string(header)]
 	if w == nil {
-		if len(r.readers) == readersMost {
+		if len(r.readers) == maxCachedReaders {
 			clear(r.readers)
 		}
-		w = r.find(head)
-		r.readers[w.head] = w
+		w = r.newReader(header)
+		r.readers[w.header] = w
 	}
 	r.last = w
 	return w, commands
 }
 
-func (r *payloadReader[C]) find(head []byte) *commandReader[C] {
-	w := &commandReader[C]{head: string(head)}
-	if head == nil {
+func (r *payloadReader[C]) newReader(header []byte) *commandReader[C] {
+	w := &commandReader[C]{header: string(header)}
+	if header == nil {
 		w.err = errPayload
 		return w
 	}
-	written, ok := r.types.TypeOf(head)
+	written, ok := r.types.TypeOf(header)
 	if !ok {
 		w.err = errors.New("the type of the command is no longer in the log")
 		return w
 	}
-	if w.place, w.err = lossCheck(r.types.Last(), written); w.err != nil {
+	if w.lossCheck, w.err = newLossCheck(r.types.Last(), written); w.err != nil {
 		return w
 	}
 	var err error
-	if w.from, err = codec.Resolve(r.codec, written); err != nil {
+	if w.decoder, err = codec.Resolve(r.codec, written); err != nil {
 		// skipping them would make replicas diverge
 		panic(fmt.Errorf("this program cannot read commands that the group applies: %w", err))
 	}
@@ -219,12 +219,12 @@ func (w *commandReader[C]) read(raw []byte, cmd *C) error {
 	if w.err != nil {
 		return w.err
 	}
-	if w.place != nil {
-		if err := w.place.Check(raw); err != nil {
+	if w.lossCheck != nil {
+		if err := w.lossCheck.Check(raw); err != nil {
 			return err
 		}
 	}
-	err := w.from.Decode(raw, cmd)
+	err := w.decoder.Decode(raw, cmd)
 	if errors.Is(err, codec.ErrLoss) {
 		panic(fmt.Errorf("this program cannot read a command that the group applies: %w", err))
 	}

@@ -21,13 +21,13 @@ type Policy struct {
 	AvailabilityFirst time.Duration // see [AvailabilityFirst]; zero means consistency first
 }
 
-var merges = map[core.MergePolicy]string{core.MergeRepropose: "repropose", core.MergeSurface: "surface", core.MergeResolve: "function"}
+var mergePolicyNames = map[core.MergePolicy]string{core.MergeRepropose: "repropose", core.MergeSurface: "surface", core.MergeResolve: "function"}
 
 func policyOf(p *core.Policy) Policy {
 	if !p.Valid() {
 		return Policy{}
 	}
-	return Policy{ExpectMembers: p.Expect, MaxVoters: p.MaxVoters, Merge: merges[p.Merge], AvailabilityFirst: p.Available}
+	return Policy{ExpectMembers: p.Expect, MaxVoters: p.MaxVoters, Merge: mergePolicyNames[p.Merge], AvailabilityFirst: p.Available}
 }
 
 // Policy returns the shared settings, according to this member's log. It returns the zero value until the member has
@@ -46,7 +46,7 @@ func (g *Group[C, Q, R]) Policy() Policy { return policyOf(&g.host.State().Polic
 // The error wraps [ErrNotApplied] or [ErrOutcomeUnknown].
 func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 	const op = "groups: configure"
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)
 	}
 	var o options
@@ -58,40 +58,40 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 			return notApplied(op, err)
 		}
 	}
-	if own := append(o.own, o.asked.own()...); len(own) > 0 {
+	if own := append(o.local, o.givenConsensus.localFields()...); len(own) > 0 {
 		return notApplied(op, fmt.Errorf("not a shared setting: %s", strings.Join(own, ", ")))
 	}
-	if o.common == 0 {
+	if o.shared == 0 {
 		return notApplied(op, errors.New("no settings given"))
 	}
-	resolve, err := resolver(o.resolve, g.codec)
+	resolve, err := newResolver(o.resolve, g.codec)
 	if err != nil {
 		return notApplied(op, err)
 	}
-	w := o.wish()
+	w := o.requestedPolicy()
 	if all := w.ApplyTo(core.Policy{Expect: 1, MaxVoters: 1}); !all.Valid() {
 		return notApplied(op, fmt.Errorf("%s: out of range", host.PolicyText(w.Policy, w.Parts)))
 	}
-	if o.available != 0 && o.available < g.consensus.ElectionTimeout {
-		return notApplied(op, fmt.Errorf("AvailabilityFirst: %v is less than the election timeout, %v", o.available, g.consensus.ElectionTimeout))
+	if o.forkAfter != 0 && o.forkAfter < g.consensus.ElectionTimeout {
+		return notApplied(op, fmt.Errorf("AvailabilityFirst: %v is less than the election timeout, %v", o.forkAfter, g.consensus.ElectionTimeout))
 	}
 	if outcome, err := g.host.Configure(ctx, g.done, w, resolve); err != nil {
-		return failure(op, outcome, err)
+		return callFailure(op, outcome, err)
 	}
 	return nil
 }
 
 // requestedPolicy returns the shared settings in o, and which of them were set explicitly.
-func (o *options) wish() core.PolicyUpdate {
-	return core.PolicyUpdate{Parts: o.common, Policy: core.Policy{
-		Expect: o.expect, MaxVoters: o.consensus.MaxVoters, Merge: o.merge, Available: o.available,
+func (o *options) requestedPolicy() core.PolicyUpdate {
+	return core.PolicyUpdate{Parts: o.shared, Policy: core.Policy{
+		Expect: o.expect, MaxVoters: o.consensus.MaxVoters, Merge: o.merge, Available: o.forkAfter,
 	}}
 }
 
 // ignoredOptions returns the options of a later Join that are ignored because they differ from the first Join.
-func (o *options) ignored(first *options) []string {
+func (o *options) ignoredOptions(first *options) []string {
 	var out []string
-	a, b := o.asked.fields(), first.consensus.fields()
+	a, b := o.givenConsensus.durations(), first.consensus.durations()
 	for i := range a {
 		if a[i].value != 0 && a[i].value != b[i].value {
 			out = append(out, fmt.Sprintf("Consensus.%s %v", a[i].name, a[i].value))
@@ -100,11 +100,11 @@ func (o *options) ignored(first *options) []string {
 	if !o.sameAccess(first) {
 		out = append(out, "the secret of the key")
 	}
-	w, had := o.wish(), first.wish()
+	w, had := o.requestedPolicy(), first.requestedPolicy()
 	if parts := w.Diff(had.Policy); parts != 0 {
 		out = append(out, host.PolicyText(w.Policy, parts))
 	}
-	for _, name := range o.own {
+	for _, name := range o.local {
 		switch name {
 		case "WithName":
 			if o.name == first.name {
@@ -119,7 +119,7 @@ func (o *options) ignored(first *options) []string {
 				continue
 			}
 		case "VoteInMemory":
-			if o.votes == first.votes {
+			if o.voteInMemory == first.voteInMemory {
 				continue
 			}
 		case "WithRetention":

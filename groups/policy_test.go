@@ -21,7 +21,7 @@ func TestSettingsDiffer(t *testing.T) {
 		key := groups.RandomKey()
 		first := join(t, net.Add(), key, groups.WithConsensus(groups.Consensus{MaxVoters: 3}))
 		within(t, time.Minute, "the first member", first.When().Online)
-		var log record
+		var log logBuffer
 		second := join(t, net.Add(mosaik.WithLogger(log.logger())), key, groups.ExpectMembers(3), groups.MergeSurface(),
 			groups.WithConsensus(groups.Consensus{ElectionTimeout: 5 * time.Second, RemoveAfter: time.Hour, MaxVoters: 7}))
 		third := join(t, net.Add(), key, groups.WithConsensus(groups.Consensus{
@@ -29,7 +29,7 @@ func TestSettingsDiffer(t *testing.T) {
 		}))
 		net.DiscoverAll(t.Context())
 		gs := []*counterGroup{first, second, third}
-		settled(t, gs)
+		waitForMembership(t, gs)
 		want := groups.Policy{ExpectMembers: 1, MaxVoters: 3, Merge: "repropose"}
 		for i, g := range gs {
 			equal(t, "id", g.ID(), first.ID())
@@ -46,8 +46,8 @@ func TestSettingsDiffer(t *testing.T) {
 		if n := log.count(asked); n != 1 {
 			t.Errorf("%d log lines about the settings, want 1", n)
 		}
-		const patient = "the ElectionTimeout of this member, 200ms, is too short for the leader's heartbeat interval: it uses 1s instead"
-		if note := third.Status().Note; !strings.Contains(note, patient) {
+		const longTimeouts = "the ElectionTimeout of this member, 200ms, is too short for the leader's heartbeat interval: it uses 1s instead"
+		if note := third.Status().Note; !strings.Contains(note, longTimeouts) {
 			t.Errorf("the member with the short timeout notes %q", note)
 		}
 		term := first.Status().Term
@@ -114,7 +114,7 @@ func TestConfigure(t *testing.T) {
 // A second Join on a node logs the settings that it ignores.
 func TestSecondJoinWithOtherSettings(t *testing.T) {
 	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
-		var log record
+		var log logBuffer
 		node, key := net.Add(mosaik.WithLogger(log.logger())), groups.RandomKey()
 		join(t, node, key, groups.ExpectMembers(2), groups.WithConsensus(groups.Consensus{ElectionTimeout: 3 * time.Second}))
 		const said = "keeps the settings of the first Join"

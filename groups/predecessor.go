@@ -38,29 +38,29 @@ import (
 // group can then be deleted with [DeleteStored]. To roll back, give the earlier state machine a new Signature, and make
 // the current state machine its Predecessor.
 func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...Option) Source {
-	group := func(key Key, o options) (earlier id.ID) {
+	group := func(key Key, o options) (gid id.ID) {
 		for _, opt := range opts {
 			if opt != nil {
 				_ = opt(&o) // Join reports the error
 			}
 		}
 		if m := newMachine(); !isNil(m) {
-			earlier = o.groupID(key, m.Signature())
+			gid = o.groupID(key, m.Signature())
 		}
-		return earlier
+		return gid
 	}
-	return Source{group: group, follow: func(net *mosaik.Network, key Key, of id.ID, o options) (earlier, error) {
+	return Source{predecessorID: group, joinPredecessor: func(net *mosaik.Network, key Key, successorID id.ID, o options) (predecessorGroup, error) {
 		o.codec, o.resolve, o.start, o.name, o.foundAlone = nil, nil, nil, "", false
-		same := func(to *options) error {
+		inherit := func(to *options) error {
 			*to = o
 			return nil
 		}
-		g, err := Join(net, key, newMachine, append([]Option{same}, opts...)...)
+		g, err := Join(net, key, newMachine, append([]Option{inherit}, opts...)...)
 		if err != nil {
 			return nil, fmt.Errorf("groups: Predecessor: %w", err)
 		}
 		switch {
-		case g.host.ID() == of:
+		case g.host.ID() == successorID:
 			err = errors.New("groups: Predecessor: both state machines have the same Signature")
 		case !g.snapshots:
 			err = fmt.Errorf("groups: Predecessor: %w", ErrNotSnapshotter)
@@ -74,27 +74,27 @@ func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...O
 }
 
 // predecessorGroup is a handle to the earlier group, without its type parameters.
-type earlier interface {
-	final(ctx context.Context) (io.ReadCloser, error)
+type predecessorGroup interface {
+	fenceAndBackup(ctx context.Context) (io.ReadCloser, error)
 	Close() error
 }
 
 // predecessor is this node's membership in the earlier group, from whose state the new group starts.
 type predecessor struct {
-	follow func(*mosaik.Network, Key, id.ID, options) (earlier, error)
-	joined chan struct{} // closed once group is final; group may remain nil
-	group  earlier
+	joinGroup func(*mosaik.Network, Key, id.ID, options) (predecessorGroup, error)
+	joined    chan struct{} // closed once group is final; group may remain nil
+	group     predecessorGroup
 }
 
 func newPredecessor(s *Source) *predecessor {
-	return &predecessor{follow: s.follow, joined: make(chan struct{})}
+	return &predecessor{joinGroup: s.joinPredecessor, joined: make(chan struct{})}
 }
 
 // join joins the earlier group if needed is true, which means that this node has no data of the new group yet.
-func (p *predecessor) join(needed bool, net *mosaik.Network, key Key, of id.ID, o *options) (err error) {
+func (p *predecessor) join(needed bool, net *mosaik.Network, key Key, successorID id.ID, o *options) (err error) {
 	defer close(p.joined)
 	if needed {
-		p.group, err = p.follow(net, key, of, *o)
+		p.group, err = p.joinGroup(net, key, successorID, *o)
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (p *predecessor) open(ctx context.Context) (io.ReadCloser, error) {
 	if p.group == nil {
 		return nil, errors.New("groups: the earlier group was not joined")
 	}
-	return p.group.final(ctx)
+	return p.group.fenceAndBackup(ctx)
 }
 
 // close closes the handle to the earlier group. It is called when the new group is closed.
@@ -121,13 +121,13 @@ func (p *predecessor) close() {
 
 // fenceTimeout limits one attempt to fence the earlier group. After it, Status reports why the attempt failed, and the
 // node retries.
-const fencePatience = 10 * time.Second
+const fenceTimeout = 10 * time.Second
 
 // fenceAndBackup makes the group reject further commands and returns a backup of its final state. The backup id depends
 // only on the state, so histories that start from it on different nodes have a common ancestor.
-func (g *Group[C, Q, R]) final(ctx context.Context) (io.ReadCloser, error) {
-	soon, cancel := context.WithTimeout(ctx, fencePatience)
-	err := g.host.Fence(soon)
+func (g *Group[C, Q, R]) fenceAndBackup(ctx context.Context) (io.ReadCloser, error) {
+	fenceCtx, cancel := context.WithTimeout(ctx, fenceTimeout)
+	err := g.host.Fence(fenceCtx)
 	cancel()
 	if s := g.host.State(); err != nil && ctx.Err() == nil && s.Ended == nil {
 		return nil, fmt.Errorf("the earlier group is offline: %s", g.host.Why(s))
@@ -136,13 +136,13 @@ func (g *Group[C, Q, R]) final(ctx context.Context) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("groups: fence the earlier group: %w", err)
 	}
 	const op = "groups: read the earlier group"
-	view, index, err := g.view(ctx, op)
+	view, index, err := g.currentView(ctx, op)
 	if err != nil {
 		return nil, err
 	}
 	history := g.host.State().HistoryID
 	r, w := io.Pipe()
-	out := &finalReader{PipeReader: r, now: g.Time}
+	out := &predecessorReader{PipeReader: r, now: g.Time}
 	out.writing.Go(func() {
 		name := g.host.ID().Derive(history[:], binary.BigEndian.AppendUint64(nil, uint64(index)))
 		w.CloseWithError(writeBackup(ctx, g.host, g.network, g.schema, view, index, name, w))
@@ -151,13 +151,13 @@ func (g *Group[C, Q, R]) final(ctx context.Context) (io.ReadCloser, error) {
 }
 
 // predecessorReader streams the backup of an earlier group, which a goroutine writes as it is read.
-type finalReader struct {
+type predecessorReader struct {
 	*io.PipeReader
 	writing sync.WaitGroup
 	now     func() time.Time // returns the earlier group's time
 }
 
-func (r *finalReader) Close() error {
+func (r *predecessorReader) Close() error {
 	err := r.PipeReader.Close()
 	r.writing.Wait()
 	return err

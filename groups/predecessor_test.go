@@ -16,21 +16,21 @@ import (
 )
 
 // snapCounterV2 is a snapCounter that counts each amount twice.
-type diary2 struct{ diary }
+type snapCounterV2 struct{ snapCounter }
 
-func (*diary2) Signature() id.ID { return id.Of("groups test diary v2") }
+func (*snapCounterV2) Signature() id.ID { return id.Of("groups test diary v2") }
 
-func (l *diary2) Apply(ctx groups.ApplyContext, amount int64) int64 {
-	l.diary.Apply(ctx, amount)
-	l.sum += amount
-	return l.sum
+func (c *snapCounterV2) Apply(ctx groups.ApplyContext, amount int64) int64 {
+	c.snapCounter.Apply(ctx, amount)
+	c.sum += amount
+	return c.sum
 }
 
-func newDiary2() *diary2 { return &diary2{*newDiary()} }
+func newSnapCounterV2() *snapCounterV2 { return &snapCounterV2{*newSnapCounter()} }
 
 // Three nodes do a rolling restart to a new state machine under load. The new group has each command that either group
 // acknowledged exactly once, and the commands of the earlier group come first.
-func TestRollOutAnotherMachine(t *testing.T) {
+func TestRolloutOfNewStateMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
@@ -74,20 +74,20 @@ func TestRollOutAnotherMachine(t *testing.T) {
 		}
 		var old []*counterGroup
 		for i := range 3 {
-			old = append(old, joinDiary(t, net.Node(i), key, new(diaryFaults), groups.ExpectMembers(3)))
+			old = append(old, joinSnapCounter(t, net.Node(i), key, new(snapFaults), groups.ExpectMembers(3)))
 		}
 		for i, g := range old {
 			within(t, time.Minute, "online", g.When().Online)
 			serve(i, 1, g)
 		}
-		settled(t, old)
+		waitForMembership(t, old)
 		time.Sleep(time.Second)
 
 		var gs []*counterGroup
 		for i := range 3 {
 			close(load[i])
 			net.Close(i)
-			g, err := groups.Join(net.Restart(i), key, newDiary2, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newDiary)))
+			g, err := groups.Join(net.Restart(i), key, newSnapCounterV2, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newSnapCounter)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -166,7 +166,7 @@ func TestRollOutAnotherMachine(t *testing.T) {
 
 // A node with FoundAlone that cannot reach the earlier group does not bootstrap an empty group. It waits for the state
 // and reports the reason.
-func TestPredecessorOutOfReach(t *testing.T) {
+func TestUnreachablePredecessorBlocksBootstrap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
@@ -174,13 +174,13 @@ func TestPredecessorOutOfReach(t *testing.T) {
 		key := groups.RandomKey()
 		var old []*counterGroup
 		for i := range 3 {
-			old = append(old, joinDiary(t, net.Node(i), key, new(diaryFaults)))
+			old = append(old, joinSnapCounter(t, net.Node(i), key, new(snapFaults)))
 		}
-		settled(t, old)
+		waitForMembership(t, old)
 		sum := execute(t, old[1], 5).Value
 		net.Close(0)
 		net.Partition([]int{0}, []int{1, 2})
-		g, err := groups.Join(net.Restart(0), key, newDiary2, groups.FoundAlone(), groups.StartFrom(groups.Predecessor(newDiary)))
+		g, err := groups.Join(net.Restart(0), key, newSnapCounterV2, groups.FoundAlone(), groups.StartFrom(groups.Predecessor(newSnapCounter)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,11 +195,11 @@ func TestPredecessorOutOfReach(t *testing.T) {
 }
 
 // snapCounterV3 is the original snapCounter with a new signature.
-type diary3 struct{ diary }
+type snapCounterV3 struct{ snapCounter }
 
-func (*diary3) Signature() id.ID { return id.Of("groups test diary v3") }
+func (*snapCounterV3) Signature() id.ID { return id.Of("groups test diary v3") }
 
-func newDiary3() *diary3 { return &diary3{*newDiary()} }
+func newSnapCounterV3() *snapCounterV3 { return &snapCounterV3{*newSnapCounter()} }
 
 // A rollout can be rolled back before the new group has executed a command. The original state machine keeps all of its
 // state.
@@ -211,16 +211,16 @@ func TestRollBack(t *testing.T) {
 		key := groups.RandomKey()
 		var gs []*counterGroup
 		for i := range 3 {
-			gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), groups.ExpectMembers(3)))
+			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), groups.ExpectMembers(3)))
 		}
-		settled(t, gs)
+		waitForMembership(t, gs)
 		sum := execute(t, gs[0], 7).Value
 		for _, join := range []func(*mosaik.Network) (*counterGroup, error){
 			func(n *mosaik.Network) (*counterGroup, error) {
-				return groups.Join(n, key, newDiary2, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newDiary)))
+				return groups.Join(n, key, newSnapCounterV2, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newSnapCounter)))
 			},
 			func(n *mosaik.Network) (*counterGroup, error) {
-				return groups.Join(n, key, newDiary3, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newDiary2)))
+				return groups.Join(n, key, newSnapCounterV3, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newSnapCounterV2)))
 			},
 		} {
 			for i := range 3 {
@@ -236,7 +236,7 @@ func TestRollBack(t *testing.T) {
 				within(t, time.Minute, "online", g.When().Online)
 			}
 		}
-		settled(t, gs)
+		waitForMembership(t, gs)
 		equal(t, "state", query(t, gs[1], groups.Strong).Value, sum)
 		equal(t, "next command", execute(t, gs[2], 1).Value, sum+1)
 	})

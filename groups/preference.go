@@ -29,7 +29,7 @@ func WithPreference(p Preference) Option {
 		if p > Observer {
 			return fmt.Errorf("groups: WithPreference: unknown preference %d", p)
 		}
-		o.preference, o.own = p, append(o.own, "WithPreference")
+		o.preference, o.local = p, append(o.local, "WithPreference")
 		return nil
 	}
 }
@@ -57,7 +57,7 @@ func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 		return fmt.Errorf("%s: unknown preference %d", op, p)
 	}
 	ctx := context.Background() // the call does not wait for other members
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(p)}); err != nil {
@@ -74,7 +74,7 @@ func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 // on disk. It has no effect if no member is on disk. A leader that runs v0.2 gives all members a vote.
 func VoteInMemory() Option {
 	return func(o *options) error {
-		o.votes, o.own = true, append(o.own, "VoteInMemory")
+		o.voteInMemory, o.local = true, append(o.local, "VoteInMemory")
 		return nil
 	}
 }

@@ -17,38 +17,38 @@ func TestObserver(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
-	meet(t, net)
+	connectAll(t, net)
 	key := groups.RandomKey()
-	watcher := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
-	equal(t, "why the observer waits", contains(watcher.Status().Reason, "not an observer") || contains(watcher.Status().Reason, "member is starting"), true)
-	gs := []*counterGroup{watcher, join(t, net.Node(1), key), join(t, net.Node(2), key)}
+	observer := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
+	equal(t, "why the observer waits", contains(observer.Status().Reason, "not an observer") || contains(observer.Status().Reason, "member is starting"), true)
+	gs := []*counterGroup{observer, join(t, net.Node(1), key), join(t, net.Node(2), key)}
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
-	net.WaitFor("two voters", func() bool { return watcher.Status().Voters == 2 && len(watcher.Members()) == 3 })
-	execute(t, watcher, 5)
-	equal(t, "strong read of the observer", query(t, watcher, groups.Strong).Value, 5)
+	net.WaitFor("two voters", func() bool { return observer.Status().Voters == 2 && len(observer.Members()) == 3 })
+	execute(t, observer, 5)
+	equal(t, "strong read of the observer", query(t, observer, groups.Strong).Value, 5)
 	time.Sleep(2 * time.Second) // a promotion would happen within half a second
-	for _, m := range watcher.Members() {
+	for _, m := range observer.Members() {
 		if m.Peer == net.Node(0).ID() && (m.Voter || m.Leader) {
 			t.Errorf("the observer: %+v", m)
 		}
 	}
-	if err := watcher.LeadershipTransfer(t.Context(), net.Node(0).ID()); err == nil {
+	if err := observer.LeadershipTransfer(t.Context(), net.Node(0).ID()); err == nil {
 		t.Error("an observer was made the leader")
 	}
 }
 
 // An observer reports how many expected members are missing for the bootstrap.
-func TestObserverWaitsForFounders(t *testing.T) {
+func TestObserverWaitsForBootstrap(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
-	meet(t, net)
+	connectAll(t, net)
 	key := groups.RandomKey()
-	watcher := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
+	observer := join(t, net.Node(0), key, groups.WithPreference(groups.Observer))
 	join(t, net.Node(1), key, groups.ExpectMembers(3))
 	const want = "waiting for 2 of 3 expected members to connect, 1 so far"
-	net.WaitFor(want, func() bool { return watcher.Status().Reason == want })
+	net.WaitFor(want, func() bool { return observer.Status().Reason == want })
 }
 
 // SetPreference works at run time. The first observer to become Normal bootstraps the group, later observers are
@@ -57,11 +57,11 @@ func TestSetPreference(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
-	meet(t, net)
+	connectAll(t, net)
 	key := groups.RandomKey()
 	var gs []*counterGroup
 	for _, node := range net.Nodes() {
-		gs = append(gs, join(t, node, key, groups.WithPreference(groups.Observer), quick))
+		gs = append(gs, join(t, node, key, groups.WithPreference(groups.Observer), fastConsensus))
 	}
 	time.Sleep(2 * time.Second) // long enough for a bootstrap
 	equal(t, "online without voters", gs[0].Status().Online, false)
@@ -73,7 +73,7 @@ func TestSetPreference(t *testing.T) {
 	}
 	set(0, groups.Normal)
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
 	equal(t, "voters", gs[0].Status().Voters, 1)
 	set(1, groups.Normal)
@@ -101,16 +101,16 @@ func TestSetPreference(t *testing.T) {
 func TestReluctant(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
-	meet(t, net)
+	connectAll(t, net)
 	key := groups.RandomKey()
-	shy := join(t, net.Node(0), key, groups.WithPreference(groups.Reluctant), quick)
-	within(t, bootstrapLimit(), "leads alone", shy.When().IsLeader)
-	keen := join(t, net.Node(1), key, quick)
-	within(t, bootstrapLimit(), "hands over", keen.When().IsLeader)
+	reluctant := join(t, net.Node(0), key, groups.WithPreference(groups.Reluctant), fastConsensus)
+	within(t, bootstrapTimeout(), "leads alone", reluctant.When().IsLeader)
+	voter := join(t, net.Node(1), key, fastConsensus)
+	within(t, bootstrapTimeout(), "hands over", voter.When().IsLeader)
 	for i := range 10 {
-		equal(t, "index", execute(t, shy, 1).Index, groups.Index(i+1))
+		equal(t, "index", execute(t, reluctant, 1).Index, groups.Index(i+1))
 	}
-	within(t, patience, "leads still", keen.When().IsLeader) // a busy host may cause an extra election
+	within(t, longTimeout, "leads still", voter.When().IsLeader) // a busy host may cause an extra election
 }
 
 // Any member can transfer leadership to any voter, and calls keep working.
@@ -118,12 +118,12 @@ func TestReluctant(t *testing.T) {
 // defects: 22
 func TestLeadershipTransfer(t *testing.T) {
 	t.Parallel()
-	net, gs := team(t, 3)
-	settled(t, gs)
+	net, gs := startGroup(t, 3)
+	waitForMembership(t, gs)
 	for round := range 6 {
 		to := round % 3
 		asked := gs[(round/2)%3]
-		within(t, patience, "transfer", ctxArg(asked.LeadershipTransfer, net.Node(to).ID()))
+		within(t, longTimeout, "transfer", ctxArg(asked.LeadershipTransfer, net.Node(to).ID()))
 		leader, _ := asked.Leader()
 		equal(t, "leader", leader, net.Node(to).ID())
 		execute(t, gs[(to+1)%3], 1)

@@ -15,7 +15,7 @@ import (
 // defects: 10
 func TestStrongReadsDuringMerge(t *testing.T) {
 	t.Parallel()
-	net, gs := rivals(t, []int{6, 2, 2})
+	net, gs := splitBrain(t, []int{6, 2, 2})
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var reads, empty atomic.Int64
@@ -35,10 +35,10 @@ func TestStrongReadsDuringMerge(t *testing.T) {
 			})
 		}
 	}
-	meet(t, net)
-	oneLeader(t, gs, patience)
+	connectAll(t, net)
+	waitForCommonLeader(t, gs, longTimeout)
 	for _, g := range gs {
-		reaches(t, g, 10)
+		waitForIndex(t, g, 10)
 	}
 	cancel()
 	wg.Wait()

@@ -31,20 +31,20 @@ func TestSharedStrongReads(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var acknowledged atomic.Int64
-	var over atomic.Bool
+	var done atomic.Bool
 	var readers sync.WaitGroup
 	for i := range 12 {
 		readers.Go(func() {
-			for n := 0; !over.Load(); n++ {
-				patience, impatient := time.Minute, i < 2
-				if impatient {
-					patience = time.Duration(n%200) * time.Microsecond
+			for n := 0; !done.Load(); n++ {
+				timeout, cancels := time.Minute, i < 2
+				if cancels {
+					timeout = time.Duration(n%200) * time.Microsecond
 				}
-				own, cancel := context.WithTimeout(ctx, patience)
+				own, cancel := context.WithTimeout(ctx, timeout)
 				least := acknowledged.Load()
 				got, err := gs[0].Query(own, struct{}{}, groups.Strong)
 				cancel()
-				if err != nil && !impatient || err == nil && got.Value < least {
+				if err != nil && !cancels || err == nil && got.Value < least {
 					t.Errorf("read %d, %v, want at least %d", got.Value, err, least)
 					return
 				}
@@ -59,6 +59,6 @@ func TestSharedStrongReads(t *testing.T) {
 		}
 		acknowledged.Store(sum.Value)
 	}
-	over.Store(true)
+	done.Store(true)
 	readers.Wait()
 }

@@ -74,7 +74,7 @@ func InspectStore(ctx context.Context, store logstore.Store) ([]StoredGroup, err
 			return nil, fmt.Errorf("%s: %w", op, err)
 		}
 		s.Known, s.Name = note.ID, note.Name
-		if err := offline(store, g, func(o *core.Offline, l logstore.Log) error { s.fill(o, l); return nil }); err != nil {
+		if err := withOfflineLog(store, g, func(o *core.Offline, l logstore.Log) error { s.fill(o, l); return nil }); err != nil {
 			s.Err = err
 		}
 		out = append(out, s)
@@ -105,7 +105,7 @@ func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) e
 	case plan.Why != "" || !plan.Plan.Needed:
 		return fmt.Errorf("%s: there is nothing to recover: %s", op, plan.Why)
 	}
-	err := offline(store, plan.Group, func(o *core.Offline, l logstore.Log) error {
+	err := withOfflineLog(store, plan.Group, func(o *core.Offline, l logstore.Log) error {
 		var now StoredGroup
 		now.fill(o, l)
 		if now.History != plan.History || now.Last != plan.Last || now.Term != plan.Term {
@@ -120,7 +120,7 @@ func RecoverStore(ctx context.Context, store logstore.Store, plan StoredGroup) e
 }
 
 // withOfflineLog is like withLog, and also passes the loaded Raft state to use.
-func offline(store logstore.Store, group id.ID, use func(*core.Offline, logstore.Log) error) error {
+func withOfflineLog(store logstore.Store, group id.ID, use func(*core.Offline, logstore.Log) error) error {
 	return withLog(store, group, func(log logstore.Log) error {
 		o, err := host.OpenOffline(log)
 		if err != nil {
@@ -157,8 +157,8 @@ func withLog(store logstore.Store, group id.ID, use func(logstore.Log) error) er
 func (s *StoredGroup) fill(o *core.Offline, l logstore.Log) {
 	s.Backup, s.Err = storedBackup(l)
 	x := o.Status()
-	if was, err := decodeSchema(l.Schema()); err == nil {
-		s.Schema = was.String()
+	if storedSchema, err := decodeSchema(l.Schema()); err == nil {
+		s.Schema = storedSchema.String()
 	}
 	s.Self, s.History, s.Lineage = x.Self, host.HistoryName(x.HistoryID), lineage(x.Absorbed, &x.Ancestry)
 	s.Term, s.Last, s.Committed, s.Commands, s.Why = x.Term, x.Last, Index(x.Committed), Index(x.Commands), x.Reason

@@ -17,7 +17,7 @@ import (
 // wait for the transfer and are not lost.
 func (g *Group[C, Q, R]) LeadershipTransfer(ctx context.Context, to PeerID) error {
 	const op = "groups: transfer leadership"
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
@@ -96,7 +96,7 @@ func (p Plan) String() string {
 // at most two seconds and changes nothing.
 func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 	const op = "groups: plan recovery"
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
 	p, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestPlan})
@@ -126,7 +126,7 @@ func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 // finish. After an error nothing has changed, except that the recovery may still happen if the error came from ctx.
 func (g *Group[C, Q, R]) Recover(ctx context.Context, p Plan) error {
 	const op = "groups: recover"
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	if p.plan == nil {

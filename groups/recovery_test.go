@@ -23,8 +23,8 @@ func TestOneOfTwoRestarts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			key := groups.RandomKey()
-			net, gs := teamOf(t, 2, key, unshaken)
-			settled(t, gs)
+			net, gs := startGroupWithKey(t, 2, key, longCallTimeout)
+			waitForMembership(t, gs)
 			for i := range 10 {
 				execute(t, gs[i%2], 1)
 			}
@@ -36,18 +36,18 @@ func TestOneOfTwoRestarts(t *testing.T) {
 			before := stays.Status()
 			events := stays.Events(t.Context())
 			net.Kill(victim)
-			begin := time.Now()
+			started := time.Now()
 			net.Restart(victim)
-			meet(t, net)
-			back := join(t, net.Node(victim), key, unshaken)
-			res := must(t, patience, "execute on the survivor", func(ctx context.Context) (groups.Result[int64], error) {
+			connectAll(t, net)
+			back := join(t, net.Node(victim), key, longCallTimeout)
+			res := must(t, longTimeout, "execute on the survivor", func(ctx context.Context) (groups.Result[int64], error) {
 				return stays.Execute(ctx, 1)
 			})
-			t.Logf("recovered after %v", time.Since(begin))
+			t.Logf("recovered after %v", time.Since(started))
 			equal(t, "sum", res.Value, 11)
 			equal(t, "index", res.Index, 11)
-			within(t, patience, "online", back.When().Online)
-			reaches(t, back, 11)
+			within(t, longTimeout, "online", back.When().Online)
+			waitForIndex(t, back, 11)
 			equal(t, "sum on the restarted member", query(t, back, groups.Strong).Value, 11)
 			st := stays.Status()
 			if st.History == before.History || len(st.Lineage) != 1 || st.Lineage[0].History != before.History ||
@@ -168,26 +168,26 @@ func TestAvailabilityFirst(t *testing.T) {
 }
 
 // An observer that is the only survivor preserves the state, and gives up its vote and leadership once a voter returns.
-func TestObserverSavesTheGroup(t *testing.T) {
+func TestSurvivingObserverPreservesState(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2)
-	meet(t, net)
+	connectAll(t, net)
 	key := groups.RandomKey()
-	watcher := join(t, net.Node(0), key, groups.WithPreference(groups.Observer), quick)
-	keen := join(t, net.Node(1), key, quick)
-	within(t, bootstrapLimit(), "online", watcher.When().Online)
-	within(t, bootstrapLimit(), "online", keen.When().Online)
+	observer := join(t, net.Node(0), key, groups.WithPreference(groups.Observer), fastConsensus)
+	voter := join(t, net.Node(1), key, fastConsensus)
+	within(t, bootstrapTimeout(), "online", observer.When().Online)
+	within(t, bootstrapTimeout(), "online", voter.When().Online)
 	for range 5 {
-		execute(t, keen, 1)
+		execute(t, voter, 1)
 	}
-	reaches(t, watcher, 5)
+	waitForIndex(t, observer, 5)
 	net.Kill(1)
 	net.Restart(1)
-	meet(t, net)
-	back := join(t, net.Node(1), key, quick)
+	connectAll(t, net)
+	back := join(t, net.Node(1), key, fastConsensus)
 	net.WaitFor("the restarted member leads the recovered history", func() bool {
 		st := back.Status() // with this short bootstrap delay, it may briefly have its own history
-		return st.Role == groups.Leader && st.History == watcher.Status().History && len(st.Members) == 2
+		return st.Role == groups.Leader && st.History == observer.Status().History && len(st.Members) == 2
 	})
 	equal(t, "sum", execute(t, back, 1).Value, 6)
 	net.WaitFor("the observer does not vote", func() bool { return back.Status().Voters == 1 })

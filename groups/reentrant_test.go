@@ -15,18 +15,18 @@ import (
 
 // reentrantHandler is a log handler that calls back into the node for each record, like a handler that adds the node's
 // status to every line.
-type curious struct {
+type reentrantHandler struct {
 	slog.Handler
-	ask  *atomic.Pointer[func()]
-	seen *atomic.Int64
+	callback *atomic.Pointer[func()]
+	seen     *atomic.Int64
 }
 
-func (c curious) Enabled(context.Context, slog.Level) bool { return true }
-func (c curious) WithAttrs([]slog.Attr) slog.Handler       { return c }
-func (c curious) WithGroup(string) slog.Handler            { return c }
-func (c curious) Handle(context.Context, slog.Record) error {
+func (c reentrantHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (c reentrantHandler) WithAttrs([]slog.Attr) slog.Handler       { return c }
+func (c reentrantHandler) WithGroup(string) slog.Handler            { return c }
+func (c reentrantHandler) Handle(context.Context, slog.Record) error {
 	c.seen.Add(1)
-	if ask := c.ask.Load(); ask != nil {
+	if ask := c.callback.Load(); ask != nil {
 		(*ask)()
 	}
 	return nil
@@ -36,7 +36,7 @@ func (c curious) Handle(context.Context, slog.Record) error {
 func TestLogHandlerMayUseTheNetwork(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := curious{slog.DiscardHandler, new(atomic.Pointer[func()]), new(atomic.Int64)}
+		c := reentrantHandler{slog.DiscardHandler, new(atomic.Pointer[func()]), new(atomic.Int64)}
 		net := testnet.Simulated(t, 3, testnet.Nodes(mosaik.WithLogger(slog.New(c))))
 		key := groups.RandomKey()
 		var asked atomic.Pointer[groups.Group[int64, struct{}, int64]]
@@ -49,7 +49,7 @@ func TestLogHandlerMayUseTheNetwork(t *testing.T) {
 				_, _ = g.Status(), g.Members()
 			}
 		}
-		c.ask.Store(&ask)
+		c.callback.Store(&ask)
 		net.DiscoverAll(t.Context())
 		gs := joinAll(t, net.Net, key)
 		asked.Store(gs[0])
@@ -58,14 +58,14 @@ func TestLogHandlerMayUseTheNetwork(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		net.Heal()
 		time.Sleep(2 * time.Minute)
-		c.ask.Store(nil) // testnet holds its own lock while it restarts a node
+		c.callback.Store(nil) // testnet holds its own lock while it restarts a node
 		net.Kill(1)
 		net.Restart(1)
-		c.ask.Store(&ask)
+		c.callback.Store(&ask)
 		join(t, net.Node(1), key)
 		execute(t, gs[0], 1)
 		time.Sleep(10 * time.Minute)
-		c.ask.Store(nil)
+		c.callback.Store(nil)
 		if c.seen.Load() < 50 {
 			t.Errorf("only %d records", c.seen.Load())
 		}

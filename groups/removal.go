@@ -21,7 +21,7 @@ import (
 // a request within a second, so [Group.Members] shows the outcome soon afterwards. It is safe to retry.
 func (g *Group[C, Q, R]) RemoveMember(ctx context.Context, peer PeerID) error {
 	op := "groups: remove member " + g.host.Names().Describe(peer)
-	if err := g.usable(ctx); err != nil {
+	if err := g.checkUsable(ctx); err != nil {
 		return notApplied(op, err)
 	}
 	if peer == g.self {

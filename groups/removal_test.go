@@ -13,13 +13,13 @@ import (
 )
 
 // noAutoRemoval keeps the leader from removing unreachable members during a test.
-var patientRemoval = groups.WithConsensus(groups.Consensus{RemoveAfter: time.Hour})
+var noAutoRemoval = groups.WithConsensus(groups.Consensus{RemoveAfter: time.Hour})
 
 // Any member can remove an unreachable member immediately, but not a connected member. A removed member that returns
 // joins as a new member.
 func TestRemoveMember(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
-		gs := joinAll(t, net.Net, groups.RandomKey(), patientRemoval)
+		gs := joinAll(t, net.Net, groups.RandomKey(), noAutoRemoval)
 		execute(t, gs[0], 5)
 		refused := func(by int, who groups.PeerID, why string) {
 			t.Helper()
@@ -45,9 +45,9 @@ func TestRemoveMember(t *testing.T) {
 		net.WaitFor("the partition is detected", func() bool {
 			return len(gs[leader].Bonds()) == 2 && len(gs[asked].Bonds()) == 2
 		})
-		began := time.Now()
+		startTime := time.Now()
 		within(t, 10*time.Second, "remove", ctxArg(gs[asked].RemoveMember, net.Node(away).ID()))
-		if took := time.Since(began); took > 5*time.Second { // virtual time
+		if took := time.Since(startTime); took > 5*time.Second { // virtual time
 			t.Errorf("took %v", took)
 		}
 		gone := func(m groups.Member) bool { return m.Peer == net.Node(away).ID() }
@@ -66,9 +66,9 @@ func TestRemoveMember(t *testing.T) {
 }
 
 // Without a quorum, RemoveMember times out and reports the reason.
-func TestRemoveMemberWithoutMajority(t *testing.T) {
+func TestRemoveMemberWithoutQuorum(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
-		gs := joinAll(t, net.Net, groups.RandomKey(), patientRemoval)
+		gs := joinAll(t, net.Net, groups.RandomKey(), noAutoRemoval)
 		leader := leaderOf(t, gs)
 		net.Partition([]int{1 - leader})
 		net.WaitFor("the quorum loss is detected", func() bool { return !gs[leader].Status().Online && len(gs[leader].Bonds()) == 0 })

@@ -15,11 +15,11 @@ import (
 
 // After a rollout of a new state machine, the earlier group is shown as replaced. It produces no metrics or warnings,
 // even when its members stop.
-func TestReplacedGroupIsNoAlarm(t *testing.T) {
+func TestReplacedGroupRaisesNoAlerts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net, key := testnet.Simulated(t, 0), groups.RandomKey()
-		regs, logs := make([]*prometheus.Registry, 3), make([]record, 3)
+		regs, logs := make([]*prometheus.Registry, 3), make([]logBuffer, 3)
 		for i := range regs {
 			regs[i] = prometheus.NewRegistry()
 			net.Add(mosaik.WithMetrics(regs[i]), mosaik.WithLogger(logs[i].logger()))
@@ -27,13 +27,13 @@ func TestReplacedGroupIsNoAlarm(t *testing.T) {
 		net.DiscoverAll(t.Context())
 		var old, gs []*counterGroup
 		for i := range regs {
-			old = append(old, joinDiary(t, net.Node(i), key, new(diaryFaults), groups.ExpectMembers(3)))
+			old = append(old, joinSnapCounter(t, net.Node(i), key, new(snapFaults), groups.ExpectMembers(3)))
 		}
-		settled(t, old)
+		waitForMembership(t, old)
 		execute(t, old[0], 1)
 		for i := range regs {
 			net.Close(i)
-			g, err := groups.Join(net.Restart(i), key, newDiary2, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newDiary)))
+			g, err := groups.Join(net.Restart(i), key, newSnapCounterV2, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newSnapCounter)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -43,7 +43,7 @@ func TestReplacedGroupIsNoAlarm(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		settled(t, gs)
+		waitForMembership(t, gs)
 		for i, reg := range regs[:2] { // the third node joined the existing new group directly
 			if n := metric(t, reg, "mosaik_groups_online"); n != 1 {
 				t.Errorf("node %d: %v groups are online", i, n)

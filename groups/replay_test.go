@@ -13,16 +13,16 @@ import (
 )
 
 // slowCallCounter is a callCounter with a slow Apply.
-type slowTally struct {
-	tally
-	takes time.Duration
+type slowCallCounter struct {
+	callCounter
+	delay time.Duration
 }
 
-func (*slowTally) Signature() id.ID { return (*tally)(nil).Signature() }
+func (*slowCallCounter) Signature() id.ID { return (*callCounter)(nil).Signature() }
 
-func (m *slowTally) Apply(c groups.ApplyContext, b []byte) int {
-	time.Sleep(m.takes)
-	return m.tally.Apply(c, b)
+func (m *slowCallCounter) Apply(c groups.ApplyContext, b []byte) int {
+	time.Sleep(m.delay)
+	return m.callCounter.Apply(c, b)
 }
 
 // Two of three durable members restart and replay their logs slowly. They form a quorum and keep their logs, although
@@ -32,13 +32,13 @@ func TestSlowReplayKeepsLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
 		for range 3 {
-			net.Add(mosaik.WithStorage(newDisk()))
+			net.Add(mosaik.WithStorage(newFakeDisk()))
 		}
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
-		var takes time.Duration
+		var delay time.Duration
 		start := func(i int) *groups.Group[[]byte, struct{}, int] {
-			g, err := groups.Join(net.Node(i), key, func() *slowTally { return &slowTally{takes: takes} })
+			g, err := groups.Join(net.Node(i), key, func() *slowCallCounter { return &slowCallCounter{delay: delay} })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -59,7 +59,7 @@ func TestSlowReplayKeepsLog(t *testing.T) {
 		for i := range 3 {
 			net.Kill(i)
 		}
-		takes = 500 * time.Millisecond
+		delay = 500 * time.Millisecond
 		for i := 1; i < 3; i++ {
 			net.Restart(i)
 		}

@@ -17,7 +17,7 @@ func TestRetentionDeprecatedFields(t *testing.T) {
 		"one of each":     {Retention{Keep: 1, Most: 5, MaxBytes: 6}, 5, 6},
 		"both names used": {Retention{Keep: 1, MaxEntries: 5, MaxBytes: 6, Most: 7, MostBytes: 8}, 5, 6},
 	} {
-		o, err := collect(RandomKey(), []Option{WithRetention(tc.given)})
+		o, err := applyOptions(RandomKey(), []Option{WithRetention(tc.given)})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -29,7 +29,7 @@ func TestRetentionDeprecatedFields(t *testing.T) {
 		}
 	}
 	for _, r := range []Retention{{Keep: 10, Most: 5}, {MostBytes: -1}} {
-		if _, err := collect(RandomKey(), []Option{WithRetention(r)}); err == nil {
+		if _, err := applyOptions(RandomKey(), []Option{WithRetention(r)}); err == nil {
 			t.Errorf("%+v was accepted", r)
 		}
 	}

@@ -20,12 +20,12 @@ type schema struct {
 	codec       string // name of the codec
 	fingerprint id.ID  // fingerprint of the type; may be zero if description is set
 	description string // description of the type; empty if the codec has none
-	machine     id.ID  // signature of the state machine; zero if unknown
+	signature   id.ID  // signature of the state machine; zero if unknown
 	untyped     bool   // whether payloads in the log lack a type header
 }
 
-func schemaOf[C any](c codec.Codec[C], machine id.ID) schema {
-	return schema{codec: c.Name(), fingerprint: c.Fingerprint(), description: describe(c), machine: machine}
+func schemaOf[C any](c codec.Codec[C], signature id.ID) schema {
+	return schema{codec: c.Name(), fingerprint: c.Fingerprint(), description: describe(c), signature: signature}
 }
 
 // describe returns the type description that members exchange, or "" if it is too large. A type without a description
@@ -39,15 +39,15 @@ func describe[C any](c codec.Codec[C]) string {
 
 // coverageCache caches the results of covers, which the engine calls repeatedly with the same types. It is safe for
 // concurrent use.
-type comparer struct {
+type coverageCache struct {
 	mu    sync.Mutex
 	known map[[2]string]error // keyed by reader and writer; guarded by mu
 }
 
 // maxCachedComparisons limits a coverageCache, because peers can send arbitrary types.
-const comparisonsMost = 64
+const maxCachedComparisons = 64
 
-func (c *comparer) covers(reader, writer string) error {
+func (c *coverageCache) covers(reader, writer string) error {
 	if reader == writer {
 		return nil
 	}
@@ -57,7 +57,7 @@ func (c *comparer) covers(reader, writer string) error {
 	err, ok := c.known[pair]
 	if !ok {
 		err = covers(reader, writer)
-		if c.known == nil || len(c.known) == comparisonsMost {
+		if c.known == nil || len(c.known) == maxCachedComparisons {
 			c.known = make(map[[2]string]error)
 		}
 		c.known[pair] = err
@@ -72,21 +72,21 @@ func covers(reader, writer string) error {
 		err = c.Loss()
 	}
 	if err != nil {
-		return &olderProgram{plain(err)}
+		return &outdatedProgramError{trimCodecError(err)}
 	}
 	return nil
 }
 
 // outdatedProgramError indicates that this program cannot represent the commands of its group. missing describes what
 // its type lacks.
-type olderProgram struct{ lacks string }
+type outdatedProgramError struct{ missing string }
 
-func (e *olderProgram) Error() string {
-	return "this program is older than the commands of the group: " + e.lacks
+func (e *outdatedProgramError) Error() string {
+	return "this program is older than the commands of the group: " + e.missing
 }
 
 // Is makes the error match [ErrSchemaMismatch].
-func (e *olderProgram) Is(target error) bool { return target == ErrSchemaMismatch }
+func (e *outdatedProgramError) Is(target error) bool { return target == ErrSchemaMismatch }
 
 // schemaVersion is the format version of a stored schema. Version 1 has no state machine signature. Before version 3,
 // payloads have no type header.
@@ -103,7 +103,7 @@ func (s *schema) Fields(c *wirefmt.Cursor) {
 	}
 	c.Array(s.fingerprint[:])
 	if version > 1 {
-		c.Array(s.machine[:])
+		c.Array(s.signature[:])
 	}
 	c.Text(&s.codec, math.MaxInt)
 	c.Rest(&description)
@@ -133,10 +133,10 @@ func (s schema) String() string {
 
 // canRead reports whether this program can read a log with schema other. If payloads have type headers, the log itself
 // determines whether the program supports all of its commands.
-func (s schema) reads(other schema) bool {
+func (s schema) canRead(other schema) bool {
 	switch {
 	case !other.untyped:
-		return s.fit(other.commands()) == nil
+		return s.checkCompatible(other.commands()) == nil
 	case s.codec != other.codec:
 		return false
 	case s.fingerprint == other.fingerprint:
@@ -151,7 +151,7 @@ func (s schema) commands() bond.Commands {
 }
 
 // checkCompatible returns an error if another member's commands cannot share a log with this program's commands.
-func (s schema) fit(theirs bond.Commands) error {
+func (s schema) checkCompatible(theirs bond.Commands) error {
 	switch {
 	case s.codec != theirs.Codec:
 		return fmt.Errorf("commands are encoded as %q here and as %q there", s.codec, theirs.Codec)
@@ -172,11 +172,11 @@ func difference(writer, reader string) string {
 	if err == nil {
 		err = c.Loss()
 	}
-	return plain(err)
+	return trimCodecError(err)
 }
 
 // trimCodecError returns the message of a codec error without the prefix of its sentinel error.
-func plain(err error) string {
+func trimCodecError(err error) string {
 	text := err.Error()
 	for _, kind := range []error{codec.ErrIncompatible, codec.ErrLoss} {
 		text = strings.TrimPrefix(text, kind.Error()+": ")
@@ -186,18 +186,18 @@ func plain(err error) string {
 
 // checkStored checks s against the schema stored in a log, and returns the schema to store from then on. stored is
 // empty if the log is new, or was written by a release that did not record the schema.
-func (s schema) check(stored []byte) ([]byte, error) {
+func (s schema) checkStored(stored []byte) ([]byte, error) {
 	if len(stored) == 0 {
 		return s.encode(), nil
 	}
-	was, err := decodeSchema(stored)
+	storedSchema, err := decodeSchema(stored)
 	if err != nil {
 		return nil, fmt.Errorf("%w: cannot decode the stored schema: %w", ErrSchemaMismatch, err)
 	}
-	if !s.reads(was) {
-		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; give the state machine another Signature", ErrSchemaMismatch, was, s)
+	if !s.canRead(storedSchema) {
+		return nil, fmt.Errorf("%w: the log has %v, but this program has %v; give the state machine another Signature", ErrSchemaMismatch, storedSchema, s)
 	}
-	if !was.untyped {
+	if !storedSchema.untyped {
 		return stored, nil // valid until the active type changes; see encodeWithType
 	}
 	return s.encode(), nil
@@ -205,7 +205,7 @@ func (s schema) check(stored []byte) ([]byte, error) {
 
 // encodeWithType returns the schema to store while description is the active command type. The store records the active
 // type instead of this program's type, so that any program that supports the active type can open the log.
-func (s schema) inForce(description string) []byte {
+func (s schema) encodeWithType(description string) []byte {
 	if description != s.description {
 		s.description, s.fingerprint = description, id.ID{}
 	}

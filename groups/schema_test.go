@@ -10,7 +10,7 @@ import (
 )
 
 // A stored schema survives a round trip, and a truncated schema or an unknown version is rejected.
-func TestSchemaOfALog(t *testing.T) {
+func TestStoredSchemaRoundTrip(t *testing.T) {
 	t.Parallel()
 	type command struct{ A int }
 	for _, s := range []schema{
@@ -19,23 +19,23 @@ func TestSchemaOfALog(t *testing.T) {
 		{codec: "own/1", fingerprint: id.Of("own")},
 		{},
 	} {
-		stored, err := s.check(nil)
+		stored, err := s.checkStored(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if back, err := decodeSchema(stored); err != nil || back != s {
 			t.Errorf("%v came back as %v, %v", s, back, err)
 		}
-		if again, err := s.check(stored); err != nil || string(again) != string(stored) {
+		if again, err := s.checkStored(stored); err != nil || string(again) != string(stored) {
 			t.Errorf("%v: %q, %v", s, again, err)
 		}
 		for n := 1; n < 1+2*id.Size+1+len(s.codec); n++ {
-			if _, err := s.check(stored[:n]); !errors.Is(err, ErrSchemaMismatch) {
+			if _, err := s.checkStored(stored[:n]); !errors.Is(err, ErrSchemaMismatch) {
 				t.Errorf("%d bytes: %v", n, err)
 			}
 		}
 		stored[0]++
-		if _, err := s.check(stored); !errors.Is(err, ErrSchemaMismatch) {
+		if _, err := s.checkStored(stored); !errors.Is(err, ErrSchemaMismatch) {
 			t.Errorf("unknown version: %v", err)
 		}
 	}
@@ -44,20 +44,20 @@ func TestSchemaOfALog(t *testing.T) {
 		t.Errorf("version 1: %+v, %v", s, err)
 	}
 	machine := strings.Repeat("\x07", id.Size)
-	now := schema{codec: "own/1", description: "int", machine: id.ID([]byte(machine))}
-	for version, s := range map[string]schema{"\x03": now, "\x02": {codec: now.codec, description: now.description, machine: now.machine, untyped: true}} {
+	now := schema{codec: "own/1", description: "int", signature: id.ID([]byte(machine))}
+	for version, s := range map[string]schema{"\x03": now, "\x02": {codec: now.codec, description: now.description, signature: now.signature, untyped: true}} {
 		if got, want := string(s.encode()), version+strings.Repeat("\x00", id.Size)+machine+"\x05own/1int"; got != want {
 			t.Errorf("%v is written as %q, want %q", s, got, want)
 		}
 	}
 	a, b := schema{codec: "own/1", fingerprint: id.Of("a")}, schema{codec: "own/1", fingerprint: id.Of("b")}
-	if a.reads(b) || a.reads(schema{codec: "own/2", fingerprint: a.fingerprint}) || a.String() != "own/1 with schema "+a.fingerprint.Short() {
+	if a.canRead(b) || a.canRead(schema{codec: "own/2", fingerprint: a.fingerprint}) || a.String() != "own/1 with schema "+a.fingerprint.Short() {
 		t.Errorf("%v and %v", a, b)
 	}
 }
 
 // Both sides of an incompatible pair of schemas report the difference.
-func TestSchemasThatDoNotFit(t *testing.T) {
+func TestIncompatibleSchemas(t *testing.T) {
 	t.Parallel()
 	type v1 struct{ From, To uint32 }
 	type v2 struct {
@@ -82,16 +82,16 @@ func TestSchemasThatDoNotFit(t *testing.T) {
 		{one, schemaOf(codec.Must(codec.CBOR[v1]()), id.ID{}), `"cbor/1"`},
 		{schema{codec: "own", fingerprint: id.Of("a")}, schema{codec: "own", fingerprint: id.Of("b")}, "of schema"},
 	} {
-		for _, err := range []error{x.a.fit(x.b.commands()), x.b.fit(x.a.commands())} {
+		for _, err := range []error{x.a.checkCompatible(x.b.commands()), x.b.checkCompatible(x.a.commands())} {
 			if err == nil || !strings.Contains(err.Error(), x.want) {
 				t.Errorf("%v and %v: %v", x.a, x.b, err)
 			}
 		}
-		if err := x.a.fit(x.a.commands()); err != nil {
+		if err := x.a.checkCompatible(x.a.commands()); err != nil {
 			t.Errorf("%v with itself: %v", x.a, err)
 		}
 	}
-	if one.fit(two.commands()) != nil || two.fit(one.commands()) != nil {
+	if one.checkCompatible(two.commands()) != nil || two.checkCompatible(one.commands()) != nil {
 		t.Error("a type with one more field is reported as incompatible")
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // A short-lived program with a different network secret, such as "mosaik status", delays the bootstrap by only a few
 // seconds.
-func TestVisitorWithOtherSecret(t *testing.T) {
+func TestShortLivedPeerWithOtherSecret(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net, key := testnet.Simulated(t, 0), groups.RandomKey()
@@ -33,11 +33,11 @@ func TestVisitorWithOtherSecret(t *testing.T) {
 
 // Nodes with the same network name and different secrets do not bootstrap, because the other node may have the group.
 // Both log the reason once, and show it in the status of groups and streams while the other node runs.
-func TestOtherSecretIsTold(t *testing.T) {
+func TestOtherSecretIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
-		var logs [2]record
+		var logs [2]logBuffer
 		net.Add(mosaik.WithSecret("aaa"), mosaik.WithLogger(logs[0].logger()))
 		net.Add(mosaik.WithSecret("bbb"), mosaik.WithLogger(logs[1].logger()), mosaik.WithBootstrap(net.Node(0).Addr()))
 		var gs [2]*counterGroup
@@ -54,7 +54,7 @@ func TestOtherSecretIsTold(t *testing.T) {
 		const note = "1 peer of this network is rejected: another network secret"
 		time.Sleep(15 * time.Minute)
 		for i, g := range gs {
-			holdsBack(t, g.Status(), "peer "+net.Node(1-i).ID().Short()+" of this network is rejected: another network secret")
+			wantBootstrapBlocked(t, g.Status(), "peer "+net.Node(1-i).ID().Short()+" of this network is rejected: another network secret")
 			if s := feeds[i].Status(); !strings.Contains(s.Note, note) || !strings.Contains(s.String(), note) {
 				t.Errorf("stream on node %d: %v", i, s)
 			}
@@ -75,7 +75,7 @@ func TestOtherSecretIsTold(t *testing.T) {
 
 // A running group rotates its secret in two rolling restarts. It keeps its state and accepts commands throughout.
 // Afterwards the old secret is rejected.
-func TestChangeOfGroupSecret(t *testing.T) {
+func TestGroupSecretRotation(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		old, next := groups.KeyFrom("old secret"), groups.KeyFrom("next secret")
 		var gs [3]*counterGroup

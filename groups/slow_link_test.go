@@ -19,22 +19,22 @@ import (
 )
 
 // callCounter is a state machine that counts commands.
-type tally struct{ n int }
+type callCounter struct{ n int }
 
-func newTally() *tally { return new(tally) }
+func newCallCounter() *callCounter { return new(callCounter) }
 
-func (*tally) Signature() id.ID { return id.Of("groups test tally v1") }
+func (*callCounter) Signature() id.ID { return id.Of("groups test tally v1") }
 
-func (m *tally) Apply(groups.ApplyContext, []byte) int {
+func (m *callCounter) Apply(groups.ApplyContext, []byte) int {
 	m.n++
 	return m.n
 }
 
-func (m *tally) Query(struct{}) int { return m.n }
+func (m *callCounter) Query(struct{}) int { return m.n }
 
 // A member behind a link with low bandwidth or high latency gets the throughput of the link, regardless of the number
 // of pending calls, because each call is sent once. A strong read does not queue behind the calls.
-func TestSlowLinkCarriesCalls(t *testing.T) {
+func TestThroughputOverSlowLink(t *testing.T) {
 	t.Parallel()
 	const size, took = 8000, 15 * time.Second
 	for _, c := range []struct {
@@ -58,10 +58,10 @@ func TestSlowLinkCarriesCalls(t *testing.T) {
 				var gs []*groups.Group[[]byte, struct{}, int]
 				for _, n := range net.Nodes() {
 					gs = append(gs, must(t, time.Minute, "join", func(context.Context) (*groups.Group[[]byte, struct{}, int], error) {
-						return groups.Join(n, key, newTally, groups.ExpectMembers(3))
+						return groups.Join(n, key, newCallCounter, groups.ExpectMembers(3))
 					}))
 				}
-				voting(t, net.Net, 3, gs)
+				waitForVoters(t, net.Net, 3, gs)
 				if gs[2].IsLeader() {
 					within(t, time.Minute, "transfer", ctxArg(gs[0].LeadershipTransfer, net.Node(0).ID()))
 					within(t, time.Minute, "a follower", gs[2].When().IsFollower)
@@ -82,11 +82,11 @@ func TestSlowLinkCarriesCalls(t *testing.T) {
 					})
 				}
 				time.Sleep(took / 2)
-				begin := time.Now()
-				if _, err := gs[2].Query(ctx, struct{}{}, groups.Strong); err != nil || time.Since(begin) > c.read {
-					t.Errorf("strong read after %v: %v", time.Since(begin), err)
+				started := time.Now()
+				if _, err := gs[2].Query(ctx, struct{}{}, groups.Strong); err != nil || time.Since(started) > c.read {
+					t.Errorf("strong read after %v: %v", time.Since(started), err)
 				}
-				time.Sleep(took - took/2 - time.Since(begin))
+				time.Sleep(took - took/2 - time.Since(started))
 				n := float64(done.Load())
 				if n/took.Seconds() < c.least {
 					t.Errorf("%.1f calls a second, want %.1f", n/took.Seconds(), c.least)
@@ -105,12 +105,12 @@ func TestSlowLinkCarriesCalls(t *testing.T) {
 
 // isolateFollowerOneWay starts a group, drops one direction of the link between the leader and a follower, and returns
 // that follower. If receives is true, the follower still receives messages from the leader.
-func cutFollower(t *testing.T, net *testnet.Sim, hears bool) *counterGroup {
+func isolateFollowerOneWay(t *testing.T, net *testnet.Sim, receives bool) *counterGroup {
 	t.Helper()
 	gs := joinAll(t, net.Net, groups.RandomKey(), groups.ExpectMembers(3))
 	leader := leaderOf(t, gs)
 	follower := (leader + 1) % len(gs)
-	if hears {
+	if receives {
 		net.CutOneWay(follower, leader)
 	} else {
 		net.CutOneWay(leader, follower)
@@ -121,7 +121,7 @@ func cutFollower(t *testing.T, net *testnet.Sim, hears bool) *counterGroup {
 // A Feed whose acknowledgment is lost completes with the same result when the command is applied locally.
 func TestFeedWithoutAck(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		g := cutFollower(t, net, false)
+		g := isolateFollowerOneWay(t, net, false)
 		time.AfterFunc(10*time.Second, net.Heal)
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -144,9 +144,9 @@ func TestFeedWithoutAck(t *testing.T) {
 }
 
 // Calls that were sent and then canceled keep their slots in the session. A later call is queued behind them.
-func TestCallBehindThoseGivenUp(t *testing.T) {
+func TestCallQueuedBehindCanceledCalls(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		g := cutFollower(t, net, true)
+		g := isolateFollowerOneWay(t, net, true)
 		var wg sync.WaitGroup
 		for range 1100 { // exceeds the limit on in-flight calls
 			wg.Go(func() {

@@ -18,55 +18,55 @@ import (
 )
 
 // gatedCounter is a counter that blocks until gate is closed, in Apply for a negative amount and in Query for true.
-type slowpoke struct {
+type gatedCounter struct {
 	counter
 	entered, gate chan struct{}
 }
 
-func (*slowpoke) Signature() id.ID { return id.Of("groups test slowpoke v1") }
+func (*gatedCounter) Signature() id.ID { return id.Of("groups test slowpoke v1") }
 
-func (s *slowpoke) wait() {
+func (s *gatedCounter) wait() {
 	s.entered <- struct{}{}
 	<-s.gate
 }
 
-func (s *slowpoke) Apply(ctx groups.ApplyContext, amount int64) int64 {
+func (s *gatedCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	if amount < 0 {
 		s.wait()
 	}
 	return s.counter.Apply(ctx, amount)
 }
 
-func (s *slowpoke) Query(slow bool) int64 {
+func (s *gatedCounter) Query(slow bool) int64 {
 	if slow {
 		s.wait()
 	}
 	return s.sum
 }
 
-type slowGroup = groups.Group[int64, bool, int64]
+type gatedGroup = groups.Group[int64, bool, int64]
 
 // joinGated starts a single-member group with a gatedCounter.
-func joinSlow(t *testing.T, opts ...groups.Option) (*slowGroup, *slowpoke) {
+func joinGated(t *testing.T, opts ...groups.Option) (*gatedGroup, *gatedCounter) {
 	t.Helper()
-	return joinSlowOn(t, testnet.Loopback(t, 1), opts...)
+	return joinGatedOn(t, testnet.Loopback(t, 1), opts...)
 }
 
-func joinSlowOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*slowGroup, *slowpoke) {
+func joinGatedOn(t *testing.T, net *testnet.Net, opts ...groups.Option) (*gatedGroup, *gatedCounter) {
 	t.Helper()
-	s := &slowpoke{entered: make(chan struct{}, 16), gate: make(chan struct{})}
-	g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *slowpoke { return s }, opts...)
+	s := &gatedCounter{entered: make(chan struct{}, 16), gate: make(chan struct{})}
+	g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *gatedCounter { return s }, opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	within(t, bootstrapLimit(), "online", g.When().Online)
+	within(t, bootstrapTimeout(), "online", g.When().Online)
 	return g, s
 }
 
 // A weak or strong query that waits for a slow Apply fails when its context is done. Queries work again afterwards.
-func TestQueryWaitsNoLongerThanContext(t *testing.T) {
+func TestBlockedQueryHonorsContext(t *testing.T) {
 	t.Parallel()
-	g, s := joinSlow(t, quick)
+	g, s := joinGated(t, fastConsensus)
 	if _, err := g.Execute(t.Context(), 5); err != nil {
 		t.Fatal(err)
 	}
@@ -103,10 +103,10 @@ func TestQueryWaitsNoLongerThanContext(t *testing.T) {
 }
 
 // A query that waits for the state machine fails when the group is closed.
-func TestQueryWaitsNoLongerThanGroup(t *testing.T) {
+func TestBlockedQueryFailsOnClose(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	g, s := joinSlow(t, quick)
+	g, s := joinGated(t, fastConsensus)
 	done := make(chan error, 2)
 	go func() {
 		_, err := g.Execute(t.Context(), -1)
@@ -126,22 +126,22 @@ func TestQueryWaitsNoLongerThanGroup(t *testing.T) {
 }
 
 // While Apply hangs or is blocked by a query, the status and the errors of waiting calls report it.
-func TestSlowMachineIsNamed(t *testing.T) {
+func TestSlowStateMachineIsReported(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	for _, tc := range []struct {
 		name, want string
-		hang       func(context.Context, *slowGroup)
+		hang       func(context.Context, *gatedGroup)
 	}{
-		{"apply", "the state machine has been applying command 1 for ", func(ctx context.Context, g *slowGroup) { g.Execute(ctx, -1) }},
-		{"query", "queries of the state machine have blocked command 1 for ", func(ctx context.Context, g *slowGroup) { g.Query(ctx, true, groups.Weak) }},
+		{"apply", "the state machine has been applying command 1 for ", func(ctx context.Context, g *gatedGroup) { g.Execute(ctx, -1) }},
+		{"query", "queries of the state machine have blocked command 1 for ", func(ctx context.Context, g *gatedGroup) { g.Query(ctx, true, groups.Weak) }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			log, reg := new(record), prometheus.NewRegistry()
+			log, reg := new(logBuffer), prometheus.NewRegistry()
 			net := testnet.Loopback(t, 0)
 			net.Add(mosaik.WithLogger(log.logger()), mosaik.WithMetrics(reg))
-			g, s := joinSlowOn(t, net, quick)
+			g, s := joinGatedOn(t, net, fastConsensus)
 			if note := g.Status().Note; note != "" {
 				t.Errorf("at first: %s", note)
 			}
@@ -174,22 +174,22 @@ func TestSlowMachineIsNamed(t *testing.T) {
 }
 
 // The metrics show which member is the leader, and how far a member with a slow state machine lags.
-func TestMemberBehindIsMeasured(t *testing.T) {
+func TestLagMetric(t *testing.T) {
 	t.Parallel()
 	net, key, gate := testnet.Loopback(t, 0), groups.RandomKey(), make(chan struct{})
 	var regs [2]*prometheus.Registry
-	var members [2]*slowGroup
+	var members [2]*gatedGroup
 	entered := make(chan struct{}, 16)
 	for i := range members {
 		regs[i] = prometheus.NewRegistry()
 		net.Add(mosaik.WithMetrics(regs[i]))
 		net.DiscoverAll(t.Context())
-		g, err := groups.Join(net.Node(i), key, func() *slowpoke { return &slowpoke{entered: entered, gate: gate} }, quick)
+		g, err := groups.Join(net.Node(i), key, func() *gatedCounter { return &gatedCounter{entered: entered, gate: gate} }, fastConsensus)
 		if err != nil {
 			t.Fatal(err)
 		}
 		members[i] = g
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
 	series := func(i int, name string) float64 { return metric(t, regs[i], "mosaik_groups_"+name) }
 	eventually(t, "one leader in the metrics", func() bool { return series(0, "leads") == 1 && series(1, "leads") == 0 })

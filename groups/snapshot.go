@@ -72,7 +72,7 @@ func (a *adapter[C, Q, R]) View() (transfer.View, error) {
 
 // Prepare implements transfer.Snapshotter.
 func (a *adapter[C, Q, R]) Prepare(r io.Reader) (any, error) {
-	m := a.fresh()
+	m := a.newMachine()
 	if err := any(m).(Snapshotter).Restore(r); err != nil {
 		return nil, err
 	}
@@ -84,5 +84,5 @@ func (a *adapter[C, Q, R]) Install(prepared any, index core.Index) {
 	a.mu.lock()
 	defer a.mu.unlock()
 	a.install(prepared.(Machine[C, Q, R]))
-	a.advanced(Index(index))
+	a.setApplied(Index(index))
 }

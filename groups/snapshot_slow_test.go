@@ -11,39 +11,39 @@ import (
 )
 
 // gatedSnapCounter is a snapCounter that blocks on an amount of zero until hold is closed.
-type heldDiary struct {
-	diary
+type gatedSnapCounter struct {
+	snapCounter
 	hold chan struct{}
 }
 
-func (l *heldDiary) Apply(ctx groups.ApplyContext, amount int64) int64 {
+func (c *gatedSnapCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	if amount == 0 {
-		<-l.hold
+		<-c.hold
 	}
-	return l.diary.Apply(ctx, amount)
+	return c.snapCounter.Apply(ctx, amount)
 }
 
 // spyStore is a store that exposes the log that it opened last.
-type openStore struct {
+type spyStore struct {
 	logstore.Store
 	log logstore.Log
 }
 
-func (s *openStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
+func (s *spyStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
 	log, err := s.Store.Open(group, notify)
 	s.log = log
 	return log, err
 }
 
 // A member with a slow state machine does not keep snapshots that the group has already discarded.
-func TestSlowMachineKeepsNoOldSnapshots(t *testing.T) {
+func TestSlowMemberKeepsNoOldSnapshots(t *testing.T) {
 	simulated(t, 6, func(t *testing.T, net *testnet.Sim) {
-		key, store := groups.RandomKey(), &openStore{Store: logstore.Memory()}
-		g := joinDiary(t, net.Node(0), key, new(diaryFaults), tight(64))
+		key, store := groups.RandomKey(), &spyStore{Store: logstore.Memory()}
+		g := joinSnapCounter(t, net.Node(0), key, new(snapFaults), smallRetention(64))
 		within(t, time.Minute, "online", g.When().Online)
 		hold := make(chan struct{})
-		slow, err := groups.Join(net.Node(1), key, func() *heldDiary { return &heldDiary{*newDiary(), hold} },
-			tight(64), groups.WithStorage(store), groups.WithPreference(groups.Observer))
+		slow, err := groups.Join(net.Node(1), key, func() *gatedSnapCounter { return &gatedSnapCounter{*newSnapCounter(), hold} },
+			smallRetention(64), groups.WithStorage(store), groups.WithPreference(groups.Observer))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,14 +51,14 @@ func TestSlowMachineKeepsNoOldSnapshots(t *testing.T) {
 		for i := range int64(20) {
 			execute(t, g, i+1)
 		}
-		cut(t, g)
+		waitForCompaction(t, g)
 		execute(t, g, 0)
 		for i := 2; i < 6; i++ { // each new member needs a snapshot that includes it
-			late := joinDiary(t, net.Node(i), key, new(diaryFaults), tight(64))
+			late := joinSnapCounter(t, net.Node(i), key, new(snapFaults), smallRetention(64))
 			within(t, time.Minute, "online", late.When().Online)
 		}
 		close(hold)
-		reaches(t, slow, 21)
+		waitForIndex(t, slow, 21)
 		time.Sleep(time.Minute)
 		if kept, err := store.log.Images().List(); err != nil || len(kept) > 0 {
 			t.Errorf("snapshots remain a minute after their last use: %v, %v", kept, err)

@@ -25,46 +25,46 @@ import (
 )
 
 // slowBootstrap gives a joining member enough time to discover the group, even on a busy host, before it bootstraps.
-var unhurried = groups.WithConsensus(groups.Consensus{
+var slowBootstrap = groups.WithConsensus(groups.Consensus{
 	Heartbeat: 100 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond, BootstrapDelay: 2 * time.Second,
-	Patience: patience,
+	Patience: longTimeout,
 })
 
 // startCompactedGroup starts a group of n snapCounters, executes commands, and waits until all logs are compacted. It
 // also returns the sum of the commands.
-func diaries(t testing.TB, n int, faults ...*diaryFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
+func startCompactedGroup(t testing.TB, n int, faults ...*snapFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
 	t.Helper()
-	return diariesThatKeep(t, n, tight(64), faults...)
+	return startCompactedGroupWith(t, n, smallRetention(64), faults...)
 }
 
-func diariesThatKeep(t testing.TB, n int, retention groups.Option, faults ...*diaryFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
+func startCompactedGroupWith(t testing.TB, n int, retention groups.Option, faults ...*snapFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
 	t.Helper()
-	return diariesOn(t, testnet.Loopback(t, n), retention, faults...)
+	return startCompactedGroupOn(t, testnet.Loopback(t, n), retention, faults...)
 }
 
 // startCompactedGroupOn is like startCompactedGroupWith, on all nodes of an existing network.
-func diariesOn(t testing.TB, net *testnet.Net, retention groups.Option, faults ...*diaryFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
+func startCompactedGroupOn(t testing.TB, net *testnet.Net, retention groups.Option, faults ...*snapFaults) (*testnet.Net, groups.Key, []*counterGroup, int64) {
 	t.Helper()
 	net.DiscoverAll(t.Context())
 	key, n := groups.RandomKey(), len(net.Nodes())
 	gs := make([]*counterGroup, n)
 	for i := range gs {
-		f := new(diaryFaults)
+		f := new(snapFaults)
 		if i < len(faults) && faults[i] != nil {
 			f = faults[i]
 		}
-		gs[i] = joinDiary(t, net.Node(i), key, f, unhurried, retention)
+		gs[i] = joinSnapCounter(t, net.Node(i), key, f, slowBootstrap, retention)
 	}
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
-	settled(t, gs)
+	waitForMembership(t, gs)
 	sum := int64(0)
 	for i := range int64(100) {
 		sum = execute(t, gs[i%int64(n)], i).Value
 	}
 	for _, g := range gs {
-		cut(t, g)
+		waitForCompaction(t, g)
 	}
 	return net, key, gs, sum
 }
@@ -98,7 +98,7 @@ func watch[C, Q, R any](t testing.TB, g *groups.Group[C, Q, R], kinds ...groups.
 // eventually polls ok until it returns true, and fails the test after a timeout.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(limit(20 * time.Second)); !ok(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(scaledTimeout(20 * time.Second)); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for: %s", what)
 		}
@@ -125,13 +125,13 @@ func TestJoinWithState(t *testing.T) {
 
 func testJoinWithState(t *testing.T) {
 	sim := testnet.Simulated(t, 3, testnet.Links(testnet.Link{Delay: 5 * time.Millisecond}))
-	net, key, gs, sum := diariesOn(t, sim.Net, tight(64))
+	net, key, gs, sum := startCompactedGroupOn(t, sim.Net, smallRetention(64))
 	net.Add()
 	net.DiscoverAll(t.Context())
-	f := new(diaryFaults)
-	late := joinDiary(t, net.Node(3), key, f, unhurried, tight(64))
+	f := new(snapFaults)
+	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(64))
 	fetched := watch(t, late, groups.StateFetched)
-	within(t, bootstrapLimit(), "online", late.When().Online)
+	within(t, bootstrapTimeout(), "online", late.When().Online)
 	equal(t, "committed", late.Committed(), 100)
 	equal(t, "weak", query(t, late, groups.Weak), groups.Result[int64]{Value: sum, Index: 100})
 	equal(t, "strong", query(t, late, groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
@@ -144,7 +144,7 @@ func testJoinWithState(t *testing.T) {
 	if why := fetched()[0].Reason; !strings.Contains(why, "from 2 members") && !strings.Contains(why, "from 3 members") {
 		t.Errorf("fetched %s, want from both followers", why)
 	}
-	settled(t, append(gs, late))
+	waitForMembership(t, append(gs, late))
 }
 
 // The group keeps executing commands while a new member fetches a snapshot, and the new member catches up completely.
@@ -155,7 +155,7 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 	t.Parallel()
 	// Retain the entries that arrive during the fetch. Earlier compaction would make the new member start over.
 	retention := groups.WithRetention(groups.Retention{Keep: 10, MaxEntries: 10_000, Chunk: 1000})
-	net, key, gs, _ := diariesThatKeep(t, 3, retention)
+	net, key, gs, _ := startCompactedGroupWith(t, 3, retention)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for _, g := range gs {
@@ -173,18 +173,18 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 	}
 	net.Add()
 	net.DiscoverAll(t.Context())
-	begin := gs[0].Committed()
-	began := time.Now()
-	f := new(diaryFaults)
-	late := joinDiary(t, net.Node(3), key, f, unhurried, retention)
-	within(t, patience, "online", late.When().Online)
+	started := gs[0].Committed()
+	startTime := time.Now()
+	f := new(snapFaults)
+	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, retention)
+	within(t, longTimeout, "online", late.When().Online)
 	time.Sleep(time.Second)
-	rate := float64(gs[0].Committed()-begin) / time.Since(began).Seconds()
+	rate := float64(gs[0].Committed()-started) / time.Since(startTime).Seconds()
 	cancel()
 	wg.Wait()
 	t.Logf("%.0f commands/s while a member joined", rate)
 	last := execute(t, gs[0], 0)
-	reaches(t, late, last.Index)
+	waitForIndex(t, late, last.Index)
 	// Canceled calls may still be applied. Each of their commands adds one to both the value and the index.
 	got := query(t, late, groups.Weak)
 	equal(t, "value beyond the index", got.Value-int64(got.Index), last.Value-int64(last.Index))
@@ -197,26 +197,26 @@ func TestJoinWithStateUnderLoad(t *testing.T) {
 // the members that match, here only the leader.
 //
 // defects: 41
-func TestDivergingImagesAreReported(t *testing.T) {
+func TestDivergingSnapshotsAreReported(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	faults := []*diaryFaults{{}, {odd: true}, {odd: true}}
-	net, key, gs, sum := diaries(t, 3, faults...)
+	faults := []*snapFaults{{}, {diverge: true}, {diverge: true}}
+	net, key, gs, sum := startCompactedGroup(t, 3, faults...)
 	var reports []func() []groups.Event
 	for _, g := range gs {
 		reports = append(reports, watch(t, g, groups.StateDiverged))
 	}
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late := joinDiary(t, net.Node(3), key, &diaryFaults{}, unhurried, tight(64))
-	within(t, patience, "online", late.When().Online)
+	late := joinSnapCounter(t, net.Node(3), key, &snapFaults{}, slowBootstrap, smallRetention(64))
+	within(t, longTimeout, "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, sum)
 	// The members that differ from the leader emit the event, whichever member is the leader.
-	told := func(i int) bool { return len(reports[i]()) > 0 }
-	eventually(t, "reports", func() bool { return told(0) || told(1) && told(2) })
+	reported := func(i int) bool { return len(reports[i]()) > 0 }
+	eventually(t, "reports", func() bool { return reported(0) || reported(1) && reported(2) })
 	for i, g := range gs {
 		eventually(t, "a note on exactly the diverged members", func() bool {
-			return strings.Contains(g.Status().Note, "may have diverged from the group: the state after") == told(i)
+			return strings.Contains(g.Status().Note, "may have diverged from the group: the state after") == reported(i)
 		})
 	}
 }
@@ -224,29 +224,29 @@ func TestDivergingImagesAreReported(t *testing.T) {
 // Failed calls of Snapshot and Restore are retried.
 //
 // defects: 38
-func TestFailedSnapshotsAreRepeated(t *testing.T) {
+func TestFailedSnapshotsAreRetried(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	shared := new(diaryFaults)
-	shared.noView.Store(true)
-	net, key, _, sum := diaries(t, 3, shared, shared, shared)
+	shared := new(snapFaults)
+	shared.failSnapshot.Store(true)
+	net, key, _, sum := startCompactedGroup(t, 3, shared, shared, shared)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	f := new(diaryFaults)
-	f.fail.Store(2)
-	late := joinDiary(t, net.Node(3), key, f, unhurried, tight(64))
+	f := new(snapFaults)
+	f.failRestores.Store(2)
+	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(64))
 	failed := watch(t, late, groups.FetchFailed)
 	eventually(t, "catching up", func() bool { return strings.Contains(late.Status().Reason, "catching up") })
 	time.Sleep(300 * time.Millisecond) // let Snapshot fail a few times
 	if late.Status().Online {
 		t.Fatal("online without the state")
 	}
-	shared.noView.Store(false)
+	shared.failSnapshot.Store(false)
 	eventually(t, "a failed restore", func() bool {
 		st := late.Status()
 		return st.Online || strings.Contains(st.Reason, "injected restore failure")
 	})
-	within(t, patience, "online", late.When().Online)
+	within(t, longTimeout, "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, sum)
 	if n := f.restores.Load(); n < 3 {
 		t.Errorf("%d calls of Restore, want at least 3", n)
@@ -262,45 +262,45 @@ func TestFailedSnapshotsAreRepeated(t *testing.T) {
 func TestLeaderDiesDuringFetch(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := diaries(t, 3)
+	net, key, gs, sum := startCompactedGroup(t, 3)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	f := new(diaryFaults)
-	late := joinDiary(t, net.Node(3), key, f, unhurried, tight(1))
+	f := new(snapFaults)
+	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(1))
 	leader := awaitLeader(t, gs)
 	eventually(t, "a fetch", func() bool {
 		st := late.Status()
 		return st.Online || strings.Contains(st.Reason, "fetching")
 	})
 	net.Kill(leader)
-	within(t, patience, "online", late.When().Online)
+	within(t, longTimeout, "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, sum)
 	other := gs[(leader+1)%3]
 	eventually(t, "a leader", func() bool { _, ok := other.Leader(); return ok })
-	res := must(t, patience, "execute", func(ctx context.Context) (groups.Result[int64], error) { return other.Execute(ctx, 1) })
+	res := must(t, longTimeout, "execute", func(ctx context.Context) (groups.Result[int64], error) { return other.Execute(ctx, 1) })
 	equal(t, "value", res.Value, sum+1)
-	reaches(t, late, res.Index)
+	waitForIndex(t, late, res.Index)
 }
 
 // A member that returns after the entries it needs were compacted replaces its state with a snapshot.
 //
 // defects: 36
-func TestLaggardGetsState(t *testing.T) {
+func TestLaggingMemberFetchesSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
 		// Keep the partitioned member from being removed.
-		patient := groups.WithConsensus(groups.Consensus{RemoveAfter: time.Minute})
+		longTimeouts := groups.WithConsensus(groups.Consensus{RemoveAfter: time.Minute})
 		var gs []*counterGroup
 		for i := range 3 {
-			gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), patient, tight(64)))
+			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), longTimeouts, smallRetention(64)))
 		}
 		for _, g := range gs {
-			within(t, bootstrapLimit(), "online", g.When().Online)
+			within(t, bootstrapTimeout(), "online", g.When().Online)
 		}
-		settled(t, gs)
+		waitForMembership(t, gs)
 		leader := awaitLeader(t, gs)
 		away := (leader + 1) % 3
 		fetched := watch(t, gs[away], groups.StateFetched)
@@ -323,12 +323,12 @@ func TestLaggardGetsState(t *testing.T) {
 // A group can be closed while it fetches or serves a snapshot. Every view is released exactly once.
 func TestCloseDuringFetch(t *testing.T) {
 	t.Parallel()
-	shared := new(diaryFaults)
-	net, key, gs, _ := diaries(t, 3, shared, shared, shared)
+	shared := new(snapFaults)
+	net, key, gs, _ := startCompactedGroup(t, 3, shared, shared, shared)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	f := &diaryFaults{stall: make(chan struct{})}
-	late := joinDiary(t, net.Node(3), key, f, unhurried, tight(1))
+	f := &snapFaults{stall: make(chan struct{})}
+	late := joinSnapCounter(t, net.Node(3), key, f, slowBootstrap, smallRetention(1))
 	eventually(t, "a restore", func() bool { return f.restores.Load() > 0 })
 	closed := make(chan struct{})
 	go func() {
@@ -339,7 +339,7 @@ func TestCloseDuringFetch(t *testing.T) {
 	close(f.stall) // this Restore is not reading, so it would not notice the failure
 	select {
 	case <-closed:
-	case <-time.After(patience):
+	case <-time.After(longTimeout):
 		t.Fatal("Close hangs")
 	}
 	for _, g := range gs {
@@ -352,20 +352,22 @@ func TestCloseDuringFetch(t *testing.T) {
 }
 
 // nonSnapshotter is a snapCounter without the Snapshotter methods.
-type bookless struct{ d *diary }
+type nonSnapshotter struct{ d *snapCounter }
 
-func (b bookless) Signature() id.ID                                  { return b.d.Signature() }
-func (b bookless) Apply(ctx groups.ApplyContext, amount int64) int64 { return b.d.Apply(ctx, amount) }
-func (b bookless) Query(struct{}) int64                              { return b.d.sum }
+func (b nonSnapshotter) Signature() id.ID { return b.d.Signature() }
+func (b nonSnapshotter) Apply(ctx groups.ApplyContext, amount int64) int64 {
+	return b.d.Apply(ctx, amount)
+}
+func (b nonSnapshotter) Query(struct{}) int64 { return b.d.sum }
 
 // A member that is not a Snapshotter reports why it cannot join a group with a compacted log.
-func TestMemberThatCannotReadStates(t *testing.T) {
+func TestNonSnapshotterCannotJoinCompactedGroup(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, _, _ := diaries(t, 3)
+	net, key, _, _ := startCompactedGroup(t, 3)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late, err := groups.Join(net.Node(3), key, func() bookless { return bookless{newDiary()} }, unhurried)
+	late, err := groups.Join(net.Node(3), key, func() nonSnapshotter { return nonSnapshotter{newSnapCounter()} }, slowBootstrap)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -380,8 +382,8 @@ func TestWithoutSnapshotterTheLogIsKept(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
 	key := groups.RandomKey()
-	g := join(t, net.Node(0), key, unhurried, tight(1))
-	within(t, bootstrapLimit(), "online", g.When().Online)
+	g := join(t, net.Node(0), key, slowBootstrap, smallRetention(1))
+	within(t, bootstrapTimeout(), "online", g.When().Online)
 	for range 50 {
 		execute(t, g, 1)
 	}
@@ -391,8 +393,8 @@ func TestWithoutSnapshotterTheLogIsKept(t *testing.T) {
 	}
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late := join(t, net.Node(1), key, unhurried, tight(1))
-	within(t, bootstrapLimit(), "online", late.When().Online)
+	late := join(t, net.Node(1), key, slowBootstrap, smallRetention(1))
+	within(t, bootstrapTimeout(), "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, 50)
 }
 
@@ -400,7 +402,7 @@ func TestRetentionIsChecked(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 1)
 	for _, r := range []groups.Retention{{Keep: -1}, {Keep: 10, MaxEntries: 5}, {MaxBytes: -1}, {Chunk: -1}, {Chunk: 5 << 20}} {
-		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newDiary, groups.WithRetention(r)); err == nil || errors.Is(err, groups.ErrClosed) {
+		if _, err := groups.Join(net.Node(0), groups.RandomKey(), newSnapCounter, groups.WithRetention(r)); err == nil || errors.Is(err, groups.ErrClosed) {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}
@@ -409,10 +411,10 @@ func TestRetentionIsChecked(t *testing.T) {
 // Snapshots are served only to bonded members. A malformed request closes its stream and has no other effect.
 //
 // defects: 43
-func TestStateIsNotForStrangers(t *testing.T) {
+func TestSnapshotsRequireBond(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := diaries(t, 3)
+	net, key, gs, sum := startCompactedGroup(t, 3)
 	net.Add()
 	net.DiscoverAll(t.Context())
 	stranger, victim := node.Of(net.Node(3)).Host, net.Node(0).ID()
@@ -423,7 +425,7 @@ func TestStateIsNotForStrangers(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { s.Abort(link.CodeCancelled) })
-		s.SetReadDeadline(time.Now().Add(patience))
+		s.SetReadDeadline(time.Now().Add(longTimeout))
 		return s
 	}
 	frame := func(body []byte) []byte {
@@ -467,7 +469,7 @@ func TestStateIsNotForStrangers(t *testing.T) {
 	if refused == 0 || refused > 6 {
 		t.Errorf("%d of 12 concurrent streams were rejected", refused)
 	}
-	late := joinDiary(t, net.Node(3), key, new(diaryFaults), unhurried, tight(64))
-	within(t, patience, "online", late.When().Online)
+	late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), slowBootstrap, smallRetention(64))
+	within(t, longTimeout, "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, sum)
 }

@@ -29,7 +29,7 @@ func TestMembersSeeEachOther(t *testing.T) {
 			handles[k][i] = join(t, net.Node(i), key)
 		}
 	}
-	begin := time.Now()
+	started := time.Now()
 	net.WaitFor("all bonds are up", func() bool {
 		for k, nodes := range members {
 			for _, i := range nodes {
@@ -40,7 +40,7 @@ func TestMembersSeeEachOther(t *testing.T) {
 		}
 		return true
 	})
-	t.Logf("bonding took %v", time.Since(begin))
+	t.Logf("bonding took %v", time.Since(started))
 	for k, nodes := range members {
 		for _, i := range nodes {
 			for _, b := range handles[k][i].Bonds() {
@@ -54,11 +54,11 @@ func TestMembersSeeEachOther(t *testing.T) {
 }
 
 // otherCounter is a counter with a different signature.
-type other struct{ counter }
+type otherCounter struct{ counter }
 
-func newOther() *other { return new(other) }
+func newOtherCounter() *otherCounter { return new(otherCounter) }
 
-func (*other) Signature() id.ID { return id.Of("groups test other v1") }
+func (*otherCounter) Signature() id.ID { return id.Of("groups test other v1") }
 
 // The group id depends on the key, the state machine's signature and the validators, and not on any setting.
 //
@@ -82,7 +82,7 @@ func TestGroupID(t *testing.T) {
 	if join(t, net.Node(0), key, groups.RequireTicket(tickettest.New("i"))).ID() == g0.ID() {
 		t.Error("a group with a validator has the same id")
 	}
-	m, err := groups.Join(net.Node(0), key, newOther)
+	m, err := groups.Join(net.Node(0), key, newOtherCounter)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,23 +96,23 @@ func TestGroupID(t *testing.T) {
 // spec: groups/feed/smoke
 func TestFeed(t *testing.T) {
 	t.Parallel()
-	_, g := team(t, 2)
+	_, g := startGroup(t, 2)
 	follower := g[0]
 	if follower.IsLeader() {
 		follower = g[1]
 	}
 	for want := groups.Index(1); want <= 2; want++ {
-		got := must(t, patience, "feed", func(ctx context.Context) (groups.Index, error) {
+		got := must(t, longTimeout, "feed", func(ctx context.Context) (groups.Index, error) {
 			return follower.Feed(ctx, int64(want))
 		})
 		equal(t, "index", got, want)
 	}
-	got := must(t, patience, "feed many", func(ctx context.Context) (groups.Range, error) {
+	got := must(t, longTimeout, "feed many", func(ctx context.Context) (groups.Range, error) {
 		return follower.FeedMany(ctx, 3, 4, 5)
 	})
 	equal(t, "range", got, groups.Range{First: 3, Last: 5})
 	for _, g := range g {
-		reaches(t, g, 5)
+		waitForIndex(t, g, 5)
 		equal(t, "committed", g.Committed(), 5)
 		equal(t, "sum", query(t, g, groups.Weak).Value, 15)
 	}
@@ -134,23 +134,23 @@ func TestLeaderIsElected(t *testing.T) {
 		t.Helper()
 		return must(t, limit, "a leader", g[i].When().LeaderElected)
 	}
-	equal(t, "alone, the leader is", elected(0, bootstrapLimit()), net.Node(0).ID())
+	equal(t, "alone, the leader is", elected(0, bootstrapTimeout()), net.Node(0).ID())
 
 	for i := 1; i <= 2; i++ {
 		net.Add()
 		net.DiscoverAll(t.Context())
 		g = append(g, join(t, net.Node(i), key))
-		equal(t, "the leader, as a later member sees it", elected(i, bootstrapLimit()), net.Node(0).ID())
+		equal(t, "the leader, as a later member sees it", elected(i, bootstrapTimeout()), net.Node(0).ID())
 		equal(t, "the leader, as it sees itself", g[0].IsLeader(), true)
 	}
 	term := g[0].Status().Term
-	settled(t, g)
+	waitForMembership(t, g)
 	equal(t, "term after two members joined", g[0].Status().Term, term)
 
 	old := net.Node(0).ID()
 	net.Kill(0)
-	first := nextLeader(t, g[1], old, bootstrapLimit())
-	equal(t, "the new leader, as both see it", nextLeader(t, g[2], old, bootstrapLimit()), first)
+	first := nextLeader(t, g[1], old, bootstrapTimeout())
+	equal(t, "the new leader, as both see it", nextLeader(t, g[2], old, bootstrapTimeout()), first)
 	if g[1].IsLeader() == g[2].IsLeader() {
 		t.Errorf("node 1 leads: %v, node 2 leads: %v", g[1].IsLeader(), g[2].IsLeader())
 	}
@@ -158,7 +158,7 @@ func TestLeaderIsElected(t *testing.T) {
 	net.Add()
 	net.DiscoverAll(t.Context())
 	g = append(g, join(t, net.Node(3), key))
-	equal(t, "the leader, as the newest member sees it", elected(3, bootstrapLimit()), first)
+	equal(t, "the leader, as the newest member sees it", elected(3, bootstrapTimeout()), first)
 }
 
 // nextLeader waits until a member other than old is the leader.

@@ -23,9 +23,9 @@ import (
 // hangingStore is an in-memory store that accepts writes without confirming them while hangs is set.
 type hangingStore struct {
 	logstore.Store
-	hangs atomic.Bool
-	mu    sync.Mutex
-	late  []func() // confirmations of the writes submitted during the hang
+	hangs   atomic.Bool
+	mu      sync.Mutex
+	pending []func() // confirmations of the writes submitted during the hang
 }
 
 func newHangingStore() *hangingStore { return &hangingStore{Store: logstore.Memory()} }
@@ -40,10 +40,10 @@ func (s *hangingStore) resume() {
 	s.hangs.Store(false)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, confirm := range s.late {
+	for _, confirm := range s.pending {
 		confirm()
 	}
-	s.late = nil
+	s.pending = nil
 }
 
 type hangingLog struct {
@@ -60,17 +60,17 @@ func (l *hangingLog) Submit(b logstore.Batch) (uint64, bool, error) {
 	}
 	l.store.mu.Lock()
 	defer l.store.mu.Unlock()
-	l.store.late = append(l.store.late, func(seq uint64) func() { return func() { l.notify(seq, nil) } }(l.seq))
+	l.store.pending = append(l.store.pending, func(seq uint64) func() { return func() { l.notify(seq, nil) } }(l.seq))
 	return l.seq, false, err
 }
 
 // When the leader's disk hangs, another member becomes the leader within seconds, and a new node takes over the vote.
 // The affected member and the new leader both report the stall.
-func TestHungDiskIsNamed(t *testing.T) {
+func TestHungDiskIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
-		bad, log, others, reg := newHangingStore(), new(record), new(record), prometheus.NewRegistry()
+		bad, log, others, reg := newHangingStore(), new(logBuffer), new(logBuffer), prometheus.NewRegistry()
 		net.Add(mosaik.WithStorage(bad), mosaik.WithLogger(log.logger()), mosaik.WithMetrics(reg))
 		net.Add(mosaik.WithLogger(others.logger()))
 		net.Add(mosaik.WithLogger(others.logger()))
@@ -135,7 +135,7 @@ func TestHungDiskIsNamed(t *testing.T) {
 
 // Calls without a deadline fail within Patience (10 s) on a member whose disk hangs, and on other members if the quorum
 // depends on that disk. Those members go offline and report the cause. They recover when the disk resumes.
-func TestCallsEndWhenDisksHang(t *testing.T) {
+func TestCallsFailWhenDisksHang(t *testing.T) {
 	t.Parallel()
 	const needed = "no command is committed: the disks of 1 of "
 	for name, c := range map[string]struct{ nodes, leader, hung int }{
@@ -162,10 +162,10 @@ func TestCallsEndWhenDisksHang(t *testing.T) {
 				bad.hangs.Store(true)
 				for round := range 3 {
 					for i, g := range gs {
-						began := time.Now()
+						startTime := time.Now()
 						_, err := g.Execute(t.Context(), 1)
 						_, queried := g.Query(t.Context(), struct{}{}, groups.Strong)
-						if took := time.Since(began); took > 21*time.Second {
+						if took := time.Since(startTime); took > 21*time.Second {
 							t.Errorf("round %d: two calls on node %d took %v: %v, %v", round, i, took, err, queried)
 						}
 						st := g.Status()
@@ -221,7 +221,7 @@ func TestRemoveMemberWithHungDisk(t *testing.T) {
 }
 
 // A member that is partitioned or loses power is not reported as having a stalled disk.
-func TestSilenceIsNoStalledDisk(t *testing.T) {
+func TestUnreachableMemberIsNotStalled(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(*testnet.Sim, int){
 		"partition": func(net *testnet.Sim, i int) { net.Isolate(i) },
@@ -230,7 +230,7 @@ func TestSilenceIsNoStalledDisk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				net, log := testnet.Simulated(t, 0), new(record)
+				net, log := testnet.Simulated(t, 0), new(logBuffer)
 				for range 3 {
 					net.Add(mosaik.WithLogger(log.logger()))
 				}

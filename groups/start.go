@@ -22,8 +22,8 @@ type Source struct {
 	open func(context.Context) (io.ReadCloser, error)
 
 	// Predecessor sets the following functions instead of open.
-	group  func(Key, options) id.ID
-	follow func(*mosaik.Network, Key, id.ID, options) (earlier, error)
+	predecessorID   func(Key, options) id.ID
+	joinPredecessor func(*mosaik.Network, Key, id.ID, options) (predecessorGroup, error)
 }
 
 // BackupFile returns a source that reads a file written by [Group.Backup] or by the backup command of the mosaik tool.
@@ -50,10 +50,10 @@ func BackupFrom(open func(context.Context) (io.ReadCloser, error)) Source { retu
 // commands.
 func StartFrom(s Source) Option {
 	return func(o *options) error {
-		if s.open == nil && s.follow == nil {
+		if s.open == nil && s.joinPredecessor == nil {
 			return errors.New("groups: StartFrom: the source is the zero value")
 		}
-		o.start, o.own = &s, append(o.own, "StartFrom")
+		o.start, o.local = &s, append(o.local, "StartFrom")
 		return nil
 	}
 }
@@ -64,23 +64,23 @@ type restorable interface {
 	View() (transfer.View, error)
 
 	// bind sets the ids that the state machine receives in its ApplyContext, and returns the state machine.
-	of(group, network id.ID) any
+	bind(group, network id.ID) any
 }
 
 // initialStateLoader returns the function that package host calls to load the initial state of a history. The function
 // prefers a backup written by RestoreStore, if restored is not nil, over start.
-func beginner(fresh func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.Beginning, error) {
+func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.Beginning, error) {
 	return func(ctx context.Context, restored io.Reader) (*transfer.Beginning, error) {
 		if restored != nil {
-			return readBackup(ctx, restored, fresh(), own)
+			return readBackup(ctx, restored, newRestorable(), own)
 		}
 		in, err := start.open(ctx)
 		if err != nil {
 			return nil, err
 		}
 		defer in.Close()
-		b, err := readBackup(ctx, in, fresh(), own)
-		if from, ok := in.(*finalReader); ok && err == nil {
+		b, err := readBackup(ctx, in, newRestorable(), own)
+		if from, ok := in.(*predecessorReader); ok && err == nil {
 			b.Now = from.now
 		}
 		return b, err
@@ -89,12 +89,12 @@ func beginner(fresh func() restorable, own schema, start *Source) func(context.C
 
 // readBackup restores a backup into a, applies its commands, and returns a view of the resulting state.
 func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (*transfer.Beginning, error) {
-	in, err := backup.NewReader(guardedReader{ctx, from})
+	in, err := backup.NewReader(contextReader{ctx, from})
 	if err != nil {
 		return nil, err
 	}
 	h := &in.Header
-	m := a.of(h.Group, h.Network)
+	m := a.bind(h.Group, h.Network)
 	if h.State {
 		if err := m.(Snapshotter).Restore(in); errors.Is(err, ErrBadBackup) {
 			return nil, err
@@ -117,7 +117,7 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 			break
 		}
 		if err == nil && first {
-			err = own.applies(h)
+			err = own.checkReplay(h)
 		}
 		if err != nil {
 			return nil, err
@@ -145,29 +145,29 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 }
 
 // checkReplay returns an error if this program's state machine must not apply the commands in a backup.
-func (s schema) applies(h *backup.Header) error {
-	was, err := decodeSchema(h.Schema)
+func (s schema) checkReplay(h *backup.Header) error {
+	storedSchema, err := decodeSchema(h.Schema)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: cannot decode the schema of the backup: %w", ErrSchemaMismatch, err)
-	case was.machine != s.machine:
+	case storedSchema.signature != s.signature:
 		return errors.New("the backup was made from a stopped node's store and has commands that only the original state " +
 			"machine can apply; restore it on a node with that state machine and take a new backup there")
-	case !s.reads(was):
-		return fmt.Errorf("%w: the backup has %v, but this program has %v", ErrSchemaMismatch, was, s)
+	case !s.canRead(storedSchema):
+		return fmt.Errorf("%w: the backup has %v, but this program has %v", ErrSchemaMismatch, storedSchema, s)
 	}
 	return nil
 }
 
 // contextReader is a reader that fails once its context is done.
-type guardedReader struct {
-	ctx  context.Context
-	from io.Reader
+type contextReader struct {
+	ctx context.Context
+	src io.Reader
 }
 
-func (r guardedReader) Read(p []byte) (int, error) {
+func (r contextReader) Read(p []byte) (int, error) {
 	if r.ctx.Err() != nil {
 		return 0, context.Cause(r.ctx)
 	}
-	return r.from.Read(p)
+	return r.src.Read(p)
 }

@@ -20,11 +20,11 @@ import (
 )
 
 // makeBackup returns a backup of a snapCounter after the given number of commands, and their sum.
-func diaryBackup(t testing.TB, commands int64) ([]byte, int64) {
+func makeBackup(t testing.TB, commands int64) ([]byte, int64) {
 	t.Helper()
 	net := testnet.Simulated(t, 1)
-	g := joinDiary(t, net.Node(0), groups.RandomKey(), new(diaryFaults))
-	within(t, bootstrapLimit(), "online", g.When().Online)
+	g := joinSnapCounter(t, net.Node(0), groups.RandomKey(), new(snapFaults))
+	within(t, bootstrapTimeout(), "online", g.When().Online)
 	sum := int64(0)
 	for i := range commands {
 		sum = execute(t, g, i+1).Value
@@ -37,7 +37,7 @@ func diaryBackup(t testing.TB, commands int64) ([]byte, int64) {
 }
 
 // startFromBytes returns a StartFrom option for backup b, and counts in opened how often the backup is opened.
-func from(b []byte, opened *atomic.Int32) groups.Option {
+func startFromBytes(b []byte, opened *atomic.Int32) groups.Option {
 	return groups.StartFrom(groups.BackupFrom(func(context.Context) (io.ReadCloser, error) {
 		opened.Add(1)
 		return io.NopCloser(bytes.NewReader(b)), nil
@@ -50,29 +50,29 @@ func TestStartFrom(t *testing.T) {
 	t.Parallel()
 	for _, expect := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
-			data, sum := diaryBackup(t, 50)
+			data, sum := makeBackup(t, 50)
 			net := testnet.Simulated(t, 3)
 			net.DiscoverAll(t.Context())
 			key := groups.RandomKey()
 			var opened atomic.Int32
 			var gs []*counterGroup
 			for i := range 3 {
-				gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), from(data, &opened), groups.ExpectMembers(expect)))
+				gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), startFromBytes(data, &opened), groups.ExpectMembers(expect)))
 			}
 			for _, g := range gs {
-				within(t, 2*bootstrapLimit(), "online", g.When().Online)
+				within(t, 2*bootstrapTimeout(), "online", g.When().Online)
 				equal(t, "state", query(t, g, groups.Strong), groups.Result[int64]{Value: sum, Index: 50})
 			}
 			equal(t, "command", execute(t, gs[1], 5), groups.Result[int64]{Value: sum + 5, Index: 51})
-			settled(t, gs)
+			waitForMembership(t, gs)
 			if l := gs[2].Status().Lineage; len(l) != 1 || l[0].How != groups.BegunFrom || l[0].Commands != 50 || l[0].Lossy {
 				t.Errorf("lineage %v", l)
 			}
 			before := opened.Load()
 			net.Add()
 			net.DiscoverAll(t.Context())
-			late := joinDiary(t, net.Node(3), key, new(diaryFaults), from(data, &opened), groups.ExpectMembers(expect))
-			within(t, 2*bootstrapLimit(), "online", late.When().Online)
+			late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), startFromBytes(data, &opened), groups.ExpectMembers(expect))
+			within(t, 2*bootstrapTimeout(), "online", late.When().Online)
 			equal(t, "state of a late member", query(t, late, groups.Strong), groups.Result[int64]{Value: sum + 5, Index: 51})
 			if opened.Load() != before || before == 0 {
 				t.Errorf("the backup was opened %d times, then %d", before, opened.Load())
@@ -85,14 +85,14 @@ func TestStartFrom(t *testing.T) {
 func TestBackupFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		data, sum := diaryBackup(t, 5)
+		data, sum := makeBackup(t, 5)
 		net := testnet.Simulated(t, 2)
 		net.DiscoverAll(t.Context())
 		key, dir := groups.RandomKey(), t.TempDir()
 		var gs []*counterGroup
 		for i, name := range []string{"late.backup", "missing.backup"} {
 			source := groups.BackupFile(filepath.Join(dir, name))
-			gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), groups.ExpectMembers(2), groups.StartFrom(source)))
+			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), groups.ExpectMembers(2), groups.StartFrom(source)))
 		}
 		net.WaitFor("the status names the file", func() bool { return strings.Contains(gs[0].Status().Reason, "late.backup") })
 		if err := os.WriteFile(filepath.Join(dir, "late.backup"), data, 0o600); err != nil {
@@ -110,17 +110,17 @@ func TestBackupFile(t *testing.T) {
 func TestStartFromBadBackup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		data, sum := diaryBackup(t, 50)
+		data, sum := makeBackup(t, 50)
 		for name, b := range map[string][]byte{
 			"truncated": data[:len(data)-1],
 			"damaged":   bytes.Replace(data, []byte{100}, []byte{101}, 1),
 			"empty":     nil,
 		} {
 			net := testnet.Simulated(t, 1)
-			var mended atomic.Bool
-			g := joinDiary(t, net.Node(0), groups.RandomKey(), new(diaryFaults), groups.StartFrom(groups.BackupFrom(
+			var repaired atomic.Bool
+			g := joinSnapCounter(t, net.Node(0), groups.RandomKey(), new(snapFaults), groups.StartFrom(groups.BackupFrom(
 				func(context.Context) (io.ReadCloser, error) {
-					if mended.Load() {
+					if repaired.Load() {
 						return io.NopCloser(bytes.NewReader(data)), nil
 					}
 					return io.NopCloser(bytes.NewReader(b)), nil
@@ -129,7 +129,7 @@ func TestStartFromBadBackup(t *testing.T) {
 			if s := g.Status(); s.Online || !strings.Contains(s.Reason, "cannot read the initial state of the group: the backup cannot be used") {
 				t.Errorf("%s: %s", name, s)
 			}
-			mended.Store(true)
+			repaired.Store(true)
 			within(t, time.Minute, "online", g.When().Online)
 			equal(t, "state", query(t, g, groups.Strong), groups.Result[int64]{Value: sum, Index: 50})
 			net.Close(0)
@@ -138,10 +138,10 @@ func TestStartFromBadBackup(t *testing.T) {
 }
 
 // If a quorum of the expected members has a backup, a member without it cannot bootstrap an empty group.
-func TestStartFromOutvotes(t *testing.T) {
+func TestStartFromPreventsEmptyBootstrap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		data, sum := diaryBackup(t, 50)
+		data, sum := makeBackup(t, 50)
 		for without := range 3 { // cover the member with the lowest rank
 			net := testnet.Simulated(t, 3)
 			net.DiscoverAll(t.Context())
@@ -151,9 +151,9 @@ func TestStartFromOutvotes(t *testing.T) {
 			for i := range 3 {
 				opts := []groups.Option{groups.ExpectMembers(3)}
 				if i != without {
-					opts = append(opts, from(data, &opened))
+					opts = append(opts, startFromBytes(data, &opened))
 				}
-				gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), opts...))
+				gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), opts...))
 			}
 			for _, g := range gs {
 				within(t, time.Minute, "online", g.When().Online)
@@ -167,37 +167,37 @@ func TestStartFromOutvotes(t *testing.T) {
 }
 
 // successor is the next version of snapCounter. It restores a snapCounter snapshot and then counts each amount twice.
-type successor struct{ diary }
+type successor struct{ snapCounter }
 
 func (*successor) Signature() id.ID { return id.Of("groups test successor v2") }
 
-func (l *successor) Apply(ctx groups.ApplyContext, amount int64) int64 {
-	return l.diary.Apply(ctx, 2*amount)
+func (c *successor) Apply(ctx groups.ApplyContext, amount int64) int64 {
+	return c.snapCounter.Apply(ctx, 2*amount)
 }
 
 // A state machine with a different signature can restore the snapshot in a backup, but must not replay its commands.
 func TestStartFromAnotherSignature(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		data, sum := diaryBackup(t, 50)
-		begin := func(b []byte) (*testnet.Sim, *counterGroup) {
+		data, sum := makeBackup(t, 50)
+		started := func(b []byte) (*testnet.Sim, *counterGroup) {
 			net := testnet.Simulated(t, 1)
-			g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *successor { return &successor{*newDiary()} }, from(b, new(atomic.Int32)))
+			g, err := groups.Join(net.Node(0), groups.RandomKey(), func() *successor { return &successor{*newSnapCounter()} }, startFromBytes(b, new(atomic.Int32)))
 			if err != nil {
 				t.Fatal(err)
 			}
 			return net, g
 		}
-		_, g := begin(data)
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		_, g := started(data)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 		equal(t, "a command", execute(t, g, 5), groups.Result[int64]{Value: sum + 10, Index: 51})
 
-		_, g = begin(withCall(t, data))
+		_, g = started(withCall(t, data))
 		time.Sleep(10 * time.Second)
 		if s := g.Status(); s.Online || !strings.Contains(s.Reason, "only the original state machine can apply") {
 			t.Errorf("commands of another state machine: %s", s)
 		}
-		if _, err := groups.Join(testnet.Simulated(t, 1).Node(0), groups.RandomKey(), newCounter, from(data, new(atomic.Int32))); !errors.Is(err, groups.ErrNotSnapshotter) {
+		if _, err := groups.Join(testnet.Simulated(t, 1).Node(0), groups.RandomKey(), newCounter, startFromBytes(data, new(atomic.Int32))); !errors.Is(err, groups.ErrNotSnapshotter) {
 			t.Errorf("a state machine that is not a Snapshotter: %v", err)
 		}
 	})

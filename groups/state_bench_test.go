@@ -19,15 +19,15 @@ import (
 
 // blockStore is a state machine with a large state. Each non-zero command adds 1 MiB of data that is derived from the
 // command.
-type warehouse struct{ blocks [][]byte }
+type blockStore struct{ blocks [][]byte }
 
 const blockSize = 1 << 20
 
-func newWarehouse() *warehouse { return new(warehouse) }
+func newBlockStore() *blockStore { return new(blockStore) }
 
-func (*warehouse) Signature() id.ID { return id.Of("groups test warehouse v1") }
+func (*blockStore) Signature() id.ID { return id.Of("groups test warehouse v1") }
 
-func (w *warehouse) Apply(_ groups.ApplyContext, seed uint64) int {
+func (w *blockStore) Apply(_ groups.ApplyContext, seed uint64) int {
 	if seed != 0 {
 		b := make([]byte, blockSize)
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -39,11 +39,11 @@ func (w *warehouse) Apply(_ groups.ApplyContext, seed uint64) int {
 	return len(w.blocks)
 }
 
-func (w *warehouse) Query(struct{}) int { return len(w.blocks) }
+func (w *blockStore) Query(struct{}) int { return len(w.blocks) }
 
-func (w *warehouse) Snapshot() (groups.View, error) { return warehouseView(slices.Clip(w.blocks)), nil }
+func (w *blockStore) Snapshot() (groups.View, error) { return blockView(slices.Clip(w.blocks)), nil }
 
-func (w *warehouse) Restore(r io.Reader) error {
+func (w *blockStore) Restore(r io.Reader) error {
 	for {
 		b := make([]byte, blockSize)
 		if _, err := io.ReadFull(r, b); err == io.EOF {
@@ -55,9 +55,9 @@ func (w *warehouse) Restore(r io.Reader) error {
 	}
 }
 
-type warehouseView [][]byte
+type blockView [][]byte
 
-func (v warehouseView) WriteTo(w io.Writer) (n int64, err error) {
+func (v blockView) WriteTo(w io.Writer) (n int64, err error) {
 	for _, b := range v {
 		k, err := w.Write(b)
 		if n += int64(k); err != nil {
@@ -67,13 +67,13 @@ func (v warehouseView) WriteTo(w io.Writer) (n int64, err error) {
 	return n, nil
 }
 
-func (warehouseView) Release() {}
+func (blockView) Release() {}
 
-type warehouseGroup = groups.Group[uint64, struct{}, int]
+type blockGroup = groups.Group[uint64, struct{}, int]
 
-func joinWarehouse(t testing.TB, net *mosaik.Network, key groups.Key) *warehouseGroup {
+func joinBlockStore(t testing.TB, net *mosaik.Network, key groups.Key) *blockGroup {
 	t.Helper()
-	g, err := groups.Join(net, key, newWarehouse, unhurried, groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 8}))
+	g, err := groups.Join(net, key, newBlockStore, slowBootstrap, groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 8}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,17 +81,17 @@ func joinWarehouse(t testing.TB, net *mosaik.Network, key groups.Key) *warehouse
 }
 
 // startBlockStores starts a group with a state of size MiB, and waits until all logs are compacted.
-func fullWarehouses(t testing.TB, members, size int) (*testnet.Net, groups.Key) {
+func startBlockStores(t testing.TB, members, size int) (*testnet.Net, groups.Key) {
 	t.Helper()
 	net := testnet.Loopback(t, members)
 	net.DiscoverAll(t.Context())
 	key := groups.RandomKey()
-	g := make([]*warehouseGroup, members)
+	g := make([]*blockGroup, members)
 	for i := range g {
-		g[i] = joinWarehouse(t, net.Node(i), key)
+		g[i] = joinBlockStore(t, net.Node(i), key)
 	}
 	for _, g := range g {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
 	for i := range size + 20 {
 		seed := uint64(i) + 1
@@ -120,12 +120,12 @@ func BenchmarkJoinWithState(b *testing.B) {
 			if testing.Short() && size > 64 {
 				b.Skip("large")
 			}
-			net, key := fullWarehouses(b, 3, size)
+			net, key := startBlockStores(b, 3, size)
 			net.Add()
 			net.DiscoverAll(b.Context())
 			b.SetBytes(int64(size) * blockSize)
 			for b.Loop() {
-				g := joinWarehouse(b, net.Node(3), key)
+				g := joinBlockStore(b, net.Node(3), key)
 				within(b, time.Minute, "online", g.When().Online)
 				if n := must(b, time.Second, "query", func(ctx context.Context) (groups.Result[int], error) {
 					return g.Query(ctx, struct{}{}, groups.Weak)
@@ -145,11 +145,11 @@ func TestJoinWithLargeState(t *testing.T) {
 	t.Parallel()
 	tier.Need(t, tier.CI, "it transfers tens of MiB")
 	const size = 24
-	net, key := fullWarehouses(t, 3, size)
+	net, key := startBlockStores(t, 3, size)
 	net.Add()
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late := []*warehouseGroup{joinWarehouse(t, net.Node(3), key), joinWarehouse(t, net.Node(4), key)}
+	late := []*blockGroup{joinBlockStore(t, net.Node(3), key), joinBlockStore(t, net.Node(4), key)}
 	for _, g := range late {
 		within(t, time.Minute, "online", g.When().Online)
 		if n := must(t, 5*time.Second, "query", func(ctx context.Context) (groups.Result[int], error) {

@@ -181,7 +181,7 @@ func (g *Group[C, Q, R]) Leader() (PeerID, bool) {
 }
 
 // IsLeader reports whether this member is the leader.
-func (g *Group[C, Q, R]) IsLeader() bool { return leading(g.host.State()) }
+func (g *Group[C, Q, R]) IsLeader() bool { return isLeader(g.host.State()) }
 
 // Committed returns the index of the last command that this member has applied.
 func (g *Group[C, Q, R]) Committed() Index { return Index(g.host.Applied()) }
@@ -193,7 +193,7 @@ func (g *Group[C, Q, R]) Members() []Member {
 }
 
 // Bonds returns the established bonds, sorted by peer id.
-func (g *Group[C, Q, R]) Bonds() []Bond { return bonds(g.host, g.host.State()) }
+func (g *Group[C, Q, R]) Bonds() []Bond { return wantBonds(g.host, g.host.State()) }
 
 // Status returns this member's view of the group. It also works after the group is closed.
 func (g *Group[C, Q, R]) Status() Status {
@@ -217,7 +217,7 @@ func (g *Group[C, Q, R]) Status() Status {
 		Policy:    policyOf(&s.Policy),
 		Voters:    s.Voters,
 		Members:   members(g.host, s, next),
-		Bonds:     bonds(g.host, s),
+		Bonds:     wantBonds(g.host, s),
 		Failed:    s.Ended,
 		History:   host.HistoryName(s.HistoryID),
 		Lineage:   lineage(s.Absorbed, &s.Ancestry),
@@ -257,7 +257,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 	return out
 }
 
-func bonds(g *host.Group, s *host.State) []Bond {
+func wantBonds(g *host.Group, s *host.State) []Bond {
 	out := make([]Bond, 0, len(s.Bonds))
 	for _, b := range s.Bonds {
 		rtt, _ := g.RTT(b.Peer)
@@ -292,7 +292,7 @@ func (m Member) String() string {
 }
 
 // maxMembersShown limits the number of members that Status.String lists.
-const membersTold = 20
+const maxMembersShown = 20
 
 // String returns a multi-line description of the status.
 func (s Status) String() string {
@@ -326,7 +326,7 @@ func (s Status) String() string {
 		fmt.Fprintf(&b, "\n  %v", status.Ancestor{History: a.History, Commands: uint64(a.Commands), How: a.How.String(), Lossy: a.Lossy})
 	}
 	for i, m := range s.Members {
-		if i == membersTold {
+		if i == maxMembersShown {
 			fmt.Fprintf(&b, "\n  and %d more", len(s.Members)-i)
 			break
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 // shortCallTimeout is slowBootstrap with a Patience of one second, which is local to the member.
-var impatient = groups.WithConsensus(groups.Consensus{
+var shortCallTimeout = groups.WithConsensus(groups.Consensus{
 	Heartbeat: 100 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond, BootstrapDelay: 2 * time.Second, Patience: time.Second,
 })
 
@@ -43,20 +43,20 @@ func wantStuck(t *testing.T, g *counterGroup, why string, causes ...error) {
 func TestStuckWithoutRestore(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := diaries(t, 3)
+	net, key, gs, sum := startCompactedGroup(t, 3)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	f := new(diaryFaults)
-	f.fail.Store(math.MaxInt32)
-	late := joinDiary(t, net.Node(3), key, f, impatient, tight(64))
+	f := new(snapFaults)
+	f.failRestores.Store(math.MaxInt32)
+	late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
 	eventually(t, "a reason", func() bool {
 		why := late.Status().Reason
 		return strings.Contains(why, "Restore: injected restore failure") && strings.Contains(why, "no progress for ")
 	})
-	wantStuck(t, late, "Restore: injected restore failure", errNoRestore)
+	wantStuck(t, late, "Restore: injected restore failure", errRestoreFailed)
 	equal(t, "elsewhere", query(t, gs[1], groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
-	f.fail.Store(0)
-	within(t, 2*patience, "online", late.When().Online) // the backoff is up to 30 s
+	f.failRestores.Store(0)
+	within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
 	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
 	equal(t, "strong", query(t, late, groups.Strong), groups.Result[int64]{Value: sum + 7, Index: 101})
 	if why := late.Status().Reason + late.Status().Note; why != "" {
@@ -68,27 +68,27 @@ func TestStuckWithoutRestore(t *testing.T) {
 func TestStuckAfterCallWasSent(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, key, gs, sum := diaries(t, 3)
+	net, key, gs, sum := startCompactedGroup(t, 3)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	f := &diaryFaults{stall: make(chan struct{})}
-	late := joinDiary(t, net.Node(3), key, f, impatient, tight(64))
+	f := &snapFaults{stall: make(chan struct{})}
+	late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
 	eventually(t, "a restore", func() bool { return f.restores.Load() > 0 })
 	failed := make(chan error, 1)
 	go func() {
 		_, err := late.Execute(t.Context(), 7)
 		failed <- err
 	}()
-	reaches(t, gs[0], 101)
-	f.fail.Store(math.MaxInt32)
+	waitForIndex(t, gs[0], 101)
+	f.failRestores.Store(math.MaxInt32)
 	close(f.stall)
 	select {
 	case err := <-failed:
-		wantError(t, err, groups.ErrOutcomeUnknown, groups.ErrStuck, errNoRestore)
+		wantError(t, err, groups.ErrOutcomeUnknown, groups.ErrStuck, errRestoreFailed)
 		if errors.Is(err, groups.ErrNotApplied) {
 			t.Errorf("the error wraps both outcomes: %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(longTimeout):
 		t.Fatal("the call still waits")
 	}
 	equal(t, "elsewhere", query(t, gs[1], groups.Strong).Value, sum+7)
@@ -99,12 +99,12 @@ func TestStuckAfterCallWasSent(t *testing.T) {
 func TestStuckWithoutSnapshot(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	shared := new(diaryFaults)
-	shared.noView.Store(true)
-	net, key, gs, sum := diaries(t, 3, shared, shared, shared)
+	shared := new(snapFaults)
+	shared.failSnapshot.Store(true)
+	net, key, gs, sum := startCompactedGroup(t, 3, shared, shared, shared)
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late := joinDiary(t, net.Node(3), key, new(diaryFaults), impatient, tight(64))
+	late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), shortCallTimeout, smallRetention(64))
 	eventually(t, "a reason", func() bool {
 		why := late.Status().Reason
 		for i := range gs {
@@ -120,8 +120,8 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 		}
 	}
 	wantStuck(t, late, "Snapshot: injected snapshot failure")
-	shared.noView.Store(false)
-	within(t, 2*patience, "online", late.When().Online) // the backoff is up to 30 s
+	shared.failSnapshot.Store(false)
+	within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
 	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
 	eventually(t, "the notes are cleared", func() bool { return gs[0].Status().Note == "" && late.Status().Note == "" })
 }
@@ -130,24 +130,24 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 func TestStuckForUnknownReasons(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		first := joinDiary(t, net.Node(0), key, new(diaryFaults), tight(64))
-		within(t, bootstrapLimit(), "online", first.When().Online)
+		first := joinSnapCounter(t, net.Node(0), key, new(snapFaults), smallRetention(64))
+		within(t, bootstrapTimeout(), "online", first.When().Online)
 		for range 100 {
 			execute(t, first, 1)
 		}
-		cut(t, first)
-		late, err := groups.Join(net.Node(1), key, func() bookless { return bookless{newDiary()} })
+		waitForCompaction(t, first)
+		late, err := groups.Join(net.Node(1), key, func() nonSnapshotter { return nonSnapshotter{newSnapCounter()} })
 		if err != nil {
 			t.Fatal(err)
 		}
 		net.WaitFor("a leader", func() bool { _, led := late.Leader(); return led })
-		began := time.Now()
+		startTime := time.Now()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		if _, err := late.Execute(ctx, 1); !errors.Is(err, groups.ErrStuck) || !errors.Is(err, groups.ErrOutcomeUnknown) {
 			t.Errorf("a call that was sent: %v", err)
 		}
-		if took := time.Since(began); took > time.Minute {
+		if took := time.Since(startTime); took > time.Minute {
 			t.Errorf("took %v", took)
 		}
 		if _, err := late.Query(ctx, struct{}{}, groups.Strong); !errors.Is(err, groups.ErrStuck) || !errors.Is(err, groups.ErrNotApplied) {

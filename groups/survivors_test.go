@@ -12,48 +12,48 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-type tallyGroup = groups.Group[[]byte, struct{}, int]
+type callCounterGroup = groups.Group[[]byte, struct{}, int]
 
 const (
-	tallied   = 20
-	talliedBy = 200 << 10 // size of each command in bytes
+	loadCommands    = 20
+	loadCommandSize = 200 << 10 // size of each command in bytes
 )
 
 // startLoadedGroup starts an in-memory group on n nodes and executes loadCommands commands. The links are limited so
 // that transferring all commands takes transferTime.
-func tallies(t *testing.T, n int, carried time.Duration) (*testnet.Sim, []*tallyGroup) {
-	link := testnet.Link{Delay: time.Millisecond, Bandwidth: int(tallied * talliedBy / carried.Seconds())}
+func startLoadedGroup(t *testing.T, n int, transferTime time.Duration) (*testnet.Sim, []*callCounterGroup) {
+	link := testnet.Link{Delay: time.Millisecond, Bandwidth: int(loadCommands * loadCommandSize / transferTime.Seconds())}
 	net := testnet.Simulated(t, n, testnet.Links(link), testnet.Patience(5*time.Minute))
 	net.DiscoverAll(t.Context())
-	gs, key := make([]*tallyGroup, n), groups.RandomKey()
-	enter := func(i int, node *mosaik.Network) {
-		g, err := groups.Join(node, key, newTally, groups.ExpectMembers(n))
+	gs, key := make([]*callCounterGroup, n), groups.RandomKey()
+	joinNode := func(i int, node *mosaik.Network) {
+		g, err := groups.Join(node, key, newCallCounter, groups.ExpectMembers(n))
 		if err != nil {
 			t.Fatal(err)
 		}
 		gs[i] = g
 	}
 	for i, node := range net.Nodes() {
-		enter(i, node)
+		joinNode(i, node)
 	}
-	net.OnRestart(enter)
-	voting(t, net.Net, n, gs)
-	for range tallied {
-		if _, err := gs[0].Execute(t.Context(), make([]byte, talliedBy)); err != nil {
+	net.OnRestart(joinNode)
+	waitForVoters(t, net.Net, n, gs)
+	for range loadCommands {
+		if _, err := gs[0].Execute(t.Context(), make([]byte, loadCommandSize)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(carried)
+	time.Sleep(transferTime)
 	return net, gs
 }
 
 // wantAllCommands fails the test unless the group recovers with all of its commands.
-func hasAll(t *testing.T, net *testnet.Sim, gs []*tallyGroup) {
+func wantAllCommands(t *testing.T, net *testnet.Sim, gs []*callCounterGroup) {
 	t.Helper()
-	voting(t, net.Net, len(gs), gs)
+	waitForVoters(t, net.Net, len(gs), gs)
 	for i, g := range gs {
-		if res, err := g.Query(t.Context(), struct{}{}, groups.Strong); err != nil || res.Value != tallied {
-			t.Errorf("node %d has %d of %d commands, %v: %v", i, res.Value, tallied, err, g.Status())
+		if res, err := g.Query(t.Context(), struct{}{}, groups.Strong); err != nil || res.Value != loadCommands {
+			t.Errorf("node %d has %d of %d commands, %v: %v", i, res.Value, loadCommands, err, g.Status())
 		}
 	}
 }
@@ -63,7 +63,7 @@ func hasAll(t *testing.T, net *testnet.Sim, gs []*tallyGroup) {
 func TestCrashesInTurn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, gs := tallies(t, 3, 5*time.Second)
+		net, gs := startLoadedGroup(t, 3, 5*time.Second)
 		for i := range gs {
 			net.Kill(i)
 			time.Sleep(500 * time.Millisecond)
@@ -72,20 +72,20 @@ func TestCrashesInTurn(t *testing.T) {
 			// message that Raft repeats while it probes the new member.
 			time.Sleep(4 * time.Second)
 		}
-		hasAll(t, net, gs)
+		wantAllCommands(t, net, gs)
 	})
 }
 
 // Three of five in-memory members crash together and restart. One of the two survivors forks the history and then
 // crashes too, either immediately or while the others fetch the state. No command is lost.
-func TestCrashOfTheOneThatContinues(t *testing.T) {
+func TestCrashOfRecoveringMember(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	for _, after := range []time.Duration{0, 20 * time.Millisecond, time.Second} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				net, gs := tallies(t, 5, 5*time.Second)
+				net, gs := startLoadedGroup(t, 5, 5*time.Second)
 				for i := range 3 {
 					net.Kill(i)
 				}
@@ -106,7 +106,7 @@ func TestCrashOfTheOneThatContinues(t *testing.T) {
 				net.Kill(next)
 				time.Sleep(time.Second)
 				net.Restart(next)
-				hasAll(t, net, gs)
+				wantAllCommands(t, net, gs)
 			})
 		})
 	}

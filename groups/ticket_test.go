@@ -15,7 +15,7 @@ import (
 )
 
 // joinWithTickets joins a group on every node that requires tickets from all issuers.
-func ticketed(t *testing.T, net *testnet.Sim, issuers ...tickettest.Issuer) (gs []*counterGroup) {
+func joinWithTickets(t *testing.T, net *testnet.Sim, issuers ...tickettest.Issuer) (gs []*counterGroup) {
 	t.Helper()
 	var opts []groups.Option
 	for _, i := range issuers {
@@ -28,7 +28,7 @@ func ticketed(t *testing.T, net *testnet.Sim, issuers ...tickettest.Issuer) (gs 
 }
 
 // wantBonds waits until each member has the given number of bonds, and checks the numbers again after 3 s.
-func bonds(t *testing.T, gs []*counterGroup, want ...int) {
+func wantBonds(t *testing.T, gs []*counterGroup, want ...int) {
 	t.Helper()
 	count := func() (n []int) {
 		for _, g := range gs {
@@ -36,8 +36,8 @@ func bonds(t *testing.T, gs []*counterGroup, want ...int) {
 		}
 		return n
 	}
-	for begin := time.Now(); !slices.Equal(count(), want); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > 8*time.Second {
+	for started := time.Now(); !slices.Equal(count(), want); time.Sleep(10 * time.Millisecond) {
+		if time.Since(started) > 8*time.Second {
 			t.Fatalf("the members have %d bonds after 8 s, want %d", count(), want)
 		}
 	}
@@ -62,8 +62,8 @@ func TestRequireTicket(t *testing.T) {
 		if err := net.Node(5).Discovery().AddTicket(stolen); err != nil {
 			t.Fatal(err)
 		}
-		gs := ticketed(t, net, v)
-		bonds(t, gs, 1, 1, 0, 0, 0, 0)
+		gs := joinWithTickets(t, net, v)
+		wantBonds(t, gs, 1, 1, 0, 0, 0, 0)
 		want := map[groups.PeerID]string{
 			net.Node(2).ID(): "the token has expired",
 			net.Node(3).ID(): "carries none",
@@ -91,15 +91,15 @@ func TestTicketIsRemoved(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
 		v.Give(t, time.Hour, net.Nodes()...)
-		gs := ticketed(t, net, v)
-		bonds(t, gs, 1, 1)
+		gs := joinWithTickets(t, net, v)
+		wantBonds(t, gs, 1, 1)
 		if err := net.Node(1).Discovery().RemoveTicketsOf(v.Class()); err != nil {
 			t.Fatal(err)
 		}
 		if err := node.Of(net.Node(0)).Agent.ApplyEntry(node.Of(net.Node(1)).Agent.MarshalEntry()); err != nil {
 			t.Fatal(err)
 		}
-		bonds(t, gs, 0, 0)
+		wantBonds(t, gs, 0, 0)
 	})
 }
 
@@ -115,7 +115,7 @@ func TestKeyOfValidator(t *testing.T) {
 			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v)))
 		}
 		equal(t, "the group of an equal validator", gs[1].ID(), gs[0].ID())
-		bonds(t, gs, 1, 1)
+		wantBonds(t, gs, 1, 1)
 		if groups.KeyOf(tickettest.New("i")) == groups.KeyOf(tickettest.New("another")) {
 			t.Error("different validators give the same key")
 		}
@@ -134,7 +134,7 @@ func TestOnlyOneRequiresTickets(t *testing.T) {
 		if gs[0].ID() == gs[1].ID() {
 			t.Error("a group without the validator has the same id")
 		}
-		bonds(t, gs, 0, 0)
+		wantBonds(t, gs, 0, 0)
 	})
 }
 
@@ -146,19 +146,19 @@ func TestRequireTwoTickets(t *testing.T) {
 		a, b := tickettest.New("a"), tickettest.New("b")
 		a.Give(t, time.Hour, net.Node(0), net.Node(1), net.Node(2))
 		b.Give(t, time.Hour, net.Node(0), net.Node(1), net.Node(3))
-		bonds(t, ticketed(t, net, a, b), 1, 1, 0, 0)
+		wantBonds(t, joinWithTickets(t, net, a, b), 1, 1, 0, 0)
 	})
 }
 
 // A node whose own ticket is rejected does not bootstrap, and reports the reason. It does not block the bootstrap of
 // the other nodes, which admit it once it has a valid ticket.
-func TestOwnTicketHoldsBack(t *testing.T) {
+func TestRejectedTicketBlocksBootstrap(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))
-		gs := ticketed(t, net, v)
+		gs := joinWithTickets(t, net, v)
 		time.Sleep(time.Minute)
-		holdsBackFor(t, gs[2].Status(), "own ticket", "carries none", "this node needs a valid ticket")
+		wantBootstrapBlockedBy(t, gs[2].Status(), "own ticket", "carries none", "this node needs a valid ticket")
 		if why := gs[2].Status().Reason; strings.Contains(why, "FoundAlone") {
 			t.Errorf("the reason advises a group that no other node can join: %s", why)
 		}
@@ -174,7 +174,7 @@ func TestOwnTicketHoldsBack(t *testing.T) {
 
 // With FoundAlone, a node whose own ticket is rejected bootstraps a separate history, and reports the problem before
 // and after. Once it has a valid ticket, the histories merge.
-func TestOwnTicket(t *testing.T) {
+func TestRejectedTicketWithFoundAlone(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))

@@ -20,36 +20,36 @@ import (
 )
 
 // timeRecorder is a state machine that records the time of each command, and returns all recorded times.
-type annals struct{ times []time.Time }
+type timeRecorder struct{ times []time.Time }
 
-func newAnnals() *annals { return new(annals) }
+func newTimeRecorder() *timeRecorder { return new(timeRecorder) }
 
-func (*annals) Signature() id.ID { return id.Of("groups test annals") }
+func (*timeRecorder) Signature() id.ID { return id.Of("groups test annals") }
 
-func (a *annals) Apply(ctx groups.ApplyContext, _ int64) []time.Time {
+func (a *timeRecorder) Apply(ctx groups.ApplyContext, _ int64) []time.Time {
 	a.times = append(a.times, ctx.Time)
 	return a.times
 }
 
-func (a *annals) Query(struct{}) []time.Time { return slices.Clone(a.times) }
+func (a *timeRecorder) Query(struct{}) []time.Time { return slices.Clone(a.times) }
 
-func (a *annals) Snapshot() (groups.View, error) {
+func (a *timeRecorder) Snapshot() (groups.View, error) {
 	data, err := json.Marshal(a.times)
 	return groups.BytesView(data), err
 }
 
-func (a *annals) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&a.times) }
+func (a *timeRecorder) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&a.times) }
 
 // timeRecorderV2 is timeRecorder with a new signature.
-type annals2 struct{ annals }
+type timeRecorderV2 struct{ timeRecorder }
 
-func (*annals2) Signature() id.ID { return id.Of("groups test annals 2") }
+func (*timeRecorderV2) Signature() id.ID { return id.Of("groups test annals 2") }
 
-type annalsGroup = groups.Group[int64, struct{}, []time.Time]
+type timeGroup = groups.Group[int64, struct{}, []time.Time]
 
-func joinAnnals(t testing.TB, net *mosaik.Network, key groups.Key, opts ...groups.Option) *annalsGroup {
+func joinTimeRecorder(t testing.TB, net *mosaik.Network, key groups.Key, opts ...groups.Option) *timeGroup {
 	t.Helper()
-	g, err := groups.Join(net, key, newAnnals, opts...)
+	g, err := groups.Join(net, key, newTimeRecorder, opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func joinAnnals(t testing.TB, net *mosaik.Network, key groups.Key, opts ...group
 }
 
 // executeTimed executes a command and returns its time.
-func note(t testing.TB, g *annalsGroup) time.Time {
+func executeTimed(t testing.TB, g *timeGroup) time.Time {
 	t.Helper()
 	res := must(t, time.Minute, "execute", func(ctx context.Context) (groups.Result[[]time.Time], error) { return g.Execute(ctx, 1) })
 	at := res.Value[len(res.Value)-1]
@@ -68,7 +68,7 @@ func note(t testing.TB, g *annalsGroup) time.Time {
 }
 
 // wantTimeNear fails the test if got differs from want by more than the message latency.
-func near(t testing.TB, what string, got, want time.Time) {
+func wantTimeNear(t testing.TB, what string, got, want time.Time) {
 	t.Helper()
 	if d := got.Sub(want); d > 50*time.Millisecond || d < -50*time.Millisecond {
 		t.Errorf("%s: %v, want %v", what, got, want)
@@ -84,9 +84,9 @@ func TestTime(t *testing.T) {
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
 		short := groups.WithRetention(groups.Retention{Keep: 1, MaxEntries: 2})
-		var gs []*annalsGroup
+		var gs []*timeGroup
 		for i := range 3 {
-			g := joinAnnals(t, net.Node(i), key, short)
+			g := joinTimeRecorder(t, net.Node(i), key, short)
 			if !g.Time().IsZero() {
 				t.Errorf("Time is %v before the bootstrap, want zero", g.Time())
 			}
@@ -97,26 +97,26 @@ func TestTime(t *testing.T) {
 		}
 		for range 10 {
 			for _, g := range gs {
-				near(t, "command", note(t, g), time.Now())
+				wantTimeNear(t, "command", executeTimed(t, g), time.Now())
 				time.Sleep(700 * time.Millisecond)
 			}
 		}
 		time.Sleep(10 * time.Minute)
 		for _, g := range gs {
-			near(t, "after a while", g.Time(), time.Now())
+			wantTimeNear(t, "after a while", g.Time(), time.Now())
 		}
-		leader := slices.IndexFunc(gs, (*annalsGroup).IsLeader)
+		leader := slices.IndexFunc(gs, (*timeGroup).IsLeader)
 		net.Close(leader)
 		gs = slices.Delete(gs, leader, leader+1)
-		near(t, "command under another leader", note(t, gs[0]), time.Now())
+		wantTimeNear(t, "command under another leader", executeTimed(t, gs[0]), time.Now())
 
 		time.Sleep(10 * time.Minute)
 		net.Add()
 		net.DiscoverAll(t.Context())
-		late := joinAnnals(t, net.Node(3), key, short)
+		late := joinTimeRecorder(t, net.Node(3), key, short)
 		within(t, time.Minute, "online", late.When().Online)
-		near(t, "on a member that has just joined", late.Time(), time.Now())
-		near(t, "its command", note(t, late), time.Now())
+		wantTimeNear(t, "on a member that has just joined", late.Time(), time.Now())
+		wantTimeNear(t, "its command", executeTimed(t, late), time.Now())
 		want := must(t, time.Minute, "query", func(ctx context.Context) (groups.Result[[]time.Time], error) {
 			return late.Query(ctx, struct{}{}, groups.Strong)
 		})
@@ -141,19 +141,19 @@ func TestTimeOfBackup(t *testing.T) {
 	var data bytes.Buffer
 	var last time.Time
 	synctest.Test(t, func(t *testing.T) {
-		g := joinAnnals(t, testnet.Simulated(t, 1).Node(0), groups.RandomKey())
+		g := joinTimeRecorder(t, testnet.Simulated(t, 1).Node(0), groups.RandomKey())
 		time.Sleep(10 * time.Minute)
-		last = note(t, g)
+		last = executeTimed(t, g)
 		if _, err := g.Backup(t.Context(), &data); err != nil {
 			t.Fatal(err)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) { // a new bubble resets the clock
 		net, reg := testnet.Simulated(t, 0), prometheus.NewRegistry()
-		g := joinAnnals(t, net.Add(mosaik.WithMetrics(reg)), groups.RandomKey(), groups.StartFrom(groups.BackupFrom(
+		g := joinTimeRecorder(t, net.Add(mosaik.WithMetrics(reg)), groups.RandomKey(), groups.StartFrom(groups.BackupFrom(
 			func(context.Context) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data.Bytes())), nil })))
 		within(t, time.Minute, "online", g.When().Online)
-		if at := note(t, g); at.Before(last) || at.Sub(last) > time.Minute {
+		if at := executeTimed(t, g); at.Before(last) || at.Sub(last) > time.Minute {
 			t.Errorf("the first command is at %v, the last one of the backup at %v", at, last)
 		}
 		if ahead := metric(t, reg, "mosaik_groups_time_ahead_seconds"); math.Abs(ahead-time.Until(g.Time()).Seconds()) > 0.001 || ahead < 500 {
@@ -168,15 +168,15 @@ func TestTimeOfPredecessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)
 		key := groups.RandomKey()
-		old := joinAnnals(t, net.Node(0), key)
-		near(t, "command", note(t, old), time.Now())
+		old := joinTimeRecorder(t, net.Node(0), key)
+		wantTimeNear(t, "command", executeTimed(t, old), time.Now())
 		time.Sleep(10 * time.Minute)
-		next, err := groups.Join(net.Node(0), key, func() *annals2 { return new(annals2) }, groups.StartFrom(groups.Predecessor(newAnnals)))
+		next, err := groups.Join(net.Node(0), key, func() *timeRecorderV2 { return new(timeRecorderV2) }, groups.StartFrom(groups.Predecessor(newTimeRecorder)))
 		if err != nil {
 			t.Fatal(err)
 		}
 		within(t, time.Minute, "online", next.When().Online)
-		near(t, "in the new group", next.Time(), time.Now())
-		near(t, "command to the new group", note(t, next), time.Now())
+		wantTimeNear(t, "in the new group", next.Time(), time.Now())
+		wantTimeNear(t, "command to the new group", executeTimed(t, next), time.Now())
 	})
 }

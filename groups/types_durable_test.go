@@ -13,28 +13,28 @@ import (
 )
 
 // joinFunc joins a group with one version of the program.
-type enterAs func(*testing.T, *mosaik.Network, groups.Key, ...groups.Option) version
+type joinFunc func(*testing.T, *mosaik.Network, groups.Key, ...groups.Option) versionedMember
 
 // durableGroup is a group whose members keep their logs on disk. want lists the commands that it should have.
-type cabinet struct {
+type durableGroup struct {
 	t     *testing.T
 	net   *testnet.Sim
 	key   groups.Key
-	disks []*disk
-	gs    []version
+	disks []*fakeDisk
+	gs    []versionedMember
 	want  []string
 }
 
-func newCabinet(t *testing.T, net *testnet.Sim) *cabinet {
-	c := &cabinet{t: t, net: net, key: groups.RandomKey(), gs: make([]version, net.Len())}
+func newDurableGroup(t *testing.T, net *testnet.Sim) *durableGroup {
+	c := &durableGroup{t: t, net: net, key: groups.RandomKey(), gs: make([]versionedMember, net.Len())}
 	for range net.Len() {
-		c.disks = append(c.disks, newDisk())
+		c.disks = append(c.disks, newFakeDisk())
 	}
 	return c
 }
 
 // join starts a program on node i. The first node is the preferred leader.
-func (c *cabinet) enter(i int, program enterAs) {
+func (c *durableGroup) join(i int, program joinFunc) {
 	opts := []groups.Option{groups.WithStorage(c.disks[i]), groups.ExpectMembers(len(c.gs))}
 	if i > 0 {
 		opts = append(opts, groups.WithPreference(groups.Reluctant))
@@ -43,10 +43,10 @@ func (c *cabinet) enter(i int, program enterAs) {
 }
 
 // start starts one program on each node, and waits until all members vote.
-func (c *cabinet) start(programs ...enterAs) {
+func (c *durableGroup) start(programs ...joinFunc) {
 	c.t.Helper()
 	for i, program := range programs {
-		c.enter(i, program)
+		c.join(i, program)
 	}
 	for _, g := range c.gs {
 		g.online(c.t)
@@ -55,7 +55,7 @@ func (c *cabinet) start(programs ...enterAs) {
 }
 
 // crash kills all nodes and restarts them without joining the group.
-func (c *cabinet) crash() {
+func (c *durableGroup) crash() {
 	for i := range c.gs {
 		c.net.Kill(i)
 	}
@@ -65,16 +65,16 @@ func (c *cabinet) crash() {
 }
 
 // pay executes a payment on each member, and compares the states.
-func (c *cabinet) pay(amount int, note string) {
+func (c *durableGroup) pay(amount int, note string) {
 	c.t.Helper()
 	for i, g := range c.gs {
-		paid(c.t, g, amount+i, note)
+		mustPay(c.t, g, amount+i, note)
 		c.want = append(c.want, strings.TrimSpace(fmt.Sprintf("a b %d %s", amount+i, note)))
 	}
 	c.compare()
 }
 
-func (c *cabinet) compare() {
+func (c *durableGroup) compare() {
 	c.t.Helper()
 	for i, g := range c.gs {
 		equal(c.t, fmt.Sprintf("member %d", i), strings.ReplaceAll(g.lines(c.t), " 0}", "}"), "{"+strings.Join(c.want, "} {")+"}")
@@ -85,27 +85,27 @@ func (c *cabinet) compare() {
 // earlier programs wrote.
 func TestAllRestartDuringAnUpgrade(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		c := newCabinet(t, net)
-		c.start(enterOld, enterOld, enterOld)
+		c := newDurableGroup(t, net)
+		c.start(joinOld, joinOld, joinOld)
 		c.pay(10, "")
 		c.crash()
-		c.start(enterNew, enterOld, enterOld)
+		c.start(joinNew, joinOld, joinOld)
 		c.pay(20, "")
 		c.crash()
-		c.start(enterNew, enterNew, enterOld)
+		c.start(joinNew, joinNew, joinOld)
 		c.compare()
-		notKnownYet(t, c.gs[1], 30, "lunch", "field Note")
+		wantNotKnownYet(t, c.gs[1], 30, "lunch", "field Note")
 		c.pay(40, "")
 		c.crash()
-		c.start(enterOld, enterNew, enterNew) // one member is rolled back
+		c.start(joinOld, joinNew, joinNew) // one member is rolled back
 		c.pay(50, "")
 		c.crash()
-		c.start(enterNew, enterNew, enterNew)
+		c.start(joinNew, joinNew, joinNew)
 		net.WaitFor("the new type", func() bool { return c.gs[0].pay(60, "lunch") == nil })
 		c.want = append(c.want, "a b 60 lunch")
 		c.pay(70, "dinner")
 		c.crash()
-		c.start(enterNew, enterNew, enterNew)
+		c.start(joinNew, joinNew, joinNew)
 		c.pay(80, "")
 	})
 }
@@ -115,24 +115,24 @@ func TestAllRestartDuringAnUpgrade(t *testing.T) {
 // quorum wins.
 func TestMembersWithTwoNewTypes(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		c := newCabinet(t, net)
-		c.start(enterOld, enterOld, enterOld)
+		c := newDurableGroup(t, net)
+		c.start(joinOld, joinOld, joinOld)
 		c.pay(10, "")
 		net.WaitFor("the first to lead", func() bool { return c.gs[0].Status().Role == groups.Leader })
-		restart := func(i int, program enterAs) {
+		restart := func(i int, program joinFunc) {
 			c.gs[i].Close()
-			c.enter(i, program)
+			c.join(i, program)
 		}
-		restart(1, enterNew)
-		restart(2, enterOther)
+		restart(1, joinNew)
+		restart(2, joinConflicting)
 		for _, g := range c.gs {
 			g.online(t)
 		}
 		c.pay(20, "")
-		notKnownYet(t, c.gs[1], 30, "lunch", "field Note")
-		notKnownYet(t, c.gs[2], 30, "lunch", "field Note")
+		wantNotKnownYet(t, c.gs[1], 30, "lunch", "field Note")
+		wantNotKnownYet(t, c.gs[2], 30, "lunch", "field Note")
 
-		restart(0, enterNew)
+		restart(0, joinNew)
 		c.gs[0].online(t)
 		net.WaitFor("the last to be alone", func() bool { return !c.gs[2].Status().Online })
 		err := c.gs[2].pay(30, "")
@@ -140,7 +140,7 @@ func TestMembersWithTwoNewTypes(t *testing.T) {
 		if !strings.Contains(err.Error(), "field Note is written as uint32 and read as string") {
 			t.Errorf("the error does not describe the difference: %v", err)
 		}
-		restart(2, enterNew)
+		restart(2, joinNew)
 		c.gs[2].online(t)
 		net.WaitFor("the new type", func() bool { return c.gs[2].pay(40, "lunch") == nil })
 		c.want = append(c.want, "a b 40 lunch")
@@ -149,15 +149,15 @@ func TestMembersWithTwoNewTypes(t *testing.T) {
 }
 
 // restoreBackup bootstraps a new group from a backup with the given program.
-func begins(t *testing.T, net *mosaik.Network, program enterAs, data []byte) version {
-	return program(t, net, groups.RandomKey(), from(data, new(atomic.Int32)), groups.FoundAlone())
+func restoreBackup(t *testing.T, net *mosaik.Network, program joinFunc, data []byte) versionedMember {
+	return program(t, net, groups.RandomKey(), startFromBytes(data, new(atomic.Int32)), groups.FoundAlone())
 }
 
 // Backups made during or after an upgrade can be restored. This holds for backups of a running group, and for backups
 // of a stopped node's store, whose log has commands of two types.
 func TestBackupsOfTwoTypes(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
-		c := newCabinet(t, net)
+		c := newDurableGroup(t, net)
 		backups := func() (out [][]byte) {
 			t.Helper()
 			for _, g := range c.gs {
@@ -177,30 +177,30 @@ func TestBackupsOfTwoTypes(t *testing.T) {
 			}
 			return out
 		}
-		c.start(oldTeller, oldTeller)
-		paid(t, c.gs[0], 1, "")
+		c.start(joinOldRegister, joinOldRegister)
+		mustPay(t, c.gs[0], 1, "")
 		c.crash()
-		c.start(oldTeller, newTeller)
-		paid(t, c.gs[0], 2, "")
-		paid(t, c.gs[1], 4, "")
+		c.start(joinOldRegister, joinNewRegister)
+		mustPay(t, c.gs[0], 2, "")
+		mustPay(t, c.gs[1], 4, "")
 		during := backups()
-		c.start(newTeller, newTeller)
+		c.start(joinNewRegister, joinNewRegister)
 		net.WaitFor("the new type", func() bool { return c.gs[0].pay(8, "lunch") == nil })
-		paid(t, c.gs[1], 16, "")
+		mustPay(t, c.gs[1], 16, "")
 		after := backups()
 
 		for i := range during {
 			what := fmt.Sprintf("backup %d", i)
-			old := begins(t, net.Node(0), oldTeller, during[i])
+			old := restoreBackup(t, net.Node(0), joinOldRegister, during[i])
 			equal(t, what+", during the upgrade, old program", old.lines(t), "{7}")
-			equal(t, what+", during the upgrade", begins(t, net.Node(0), newTeller, during[i]).lines(t), "{7 []}")
-			g := begins(t, net.Node(0), newTeller, after[i])
+			equal(t, what+", during the upgrade", restoreBackup(t, net.Node(0), joinNewRegister, during[i]).lines(t), "{7 []}")
+			g := restoreBackup(t, net.Node(0), joinNewRegister, after[i])
 			equal(t, what+", after the upgrade", g.lines(t), "{31 [lunch]}")
-			paid(t, g, 1, "dinner")
+			mustPay(t, g, 1, "dinner")
 		}
 
 		// The old program cannot represent the commands in the later log.
-		late := begins(t, net.Node(0), oldTeller, after[2])
+		late := restoreBackup(t, net.Node(0), joinOldRegister, after[2])
 		net.WaitFor("a reason", func() bool {
 			return strings.Contains(late.Status().Reason, "this program is older than the commands of the group")
 		})

@@ -30,7 +30,7 @@ func (*receipts[C]) Signature() id.ID { return id.Of("receipts") }
 
 func (m *receipts[C]) Apply(_ groups.ApplyContext, cmd C) string {
 	m.Count++
-	m.last = shown(cmd)
+	m.last = toJSON(cmd)
 	return ""
 }
 
@@ -43,7 +43,7 @@ func (m *receipts[C]) Snapshot() (groups.View, error) {
 
 func (m *receipts[C]) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(m) }
 
-func shown(cmd any) string {
+func toJSON(cmd any) string {
 	text, _ := json.Marshal(cmd)
 	return string(text)
 }
@@ -69,110 +69,110 @@ func (g receiptsGroup[C]) execute(cmd C) error {
 	return err
 }
 
-func (g receiptsGroup[C]) takes(cmd C) {
+func (g receiptsGroup[C]) mustExecute(cmd C) {
 	g.t.Helper()
 	if err := g.execute(cmd); err != nil {
-		g.t.Fatalf("%s: %v", shown(cmd), err)
+		g.t.Fatalf("%s: %v", toJSON(cmd), err)
 	}
 }
 
-func (g receiptsGroup[C]) refuses(cmd C, outcome error, says string) {
+func (g receiptsGroup[C]) wantRejected(cmd C, outcome error, substr string) {
 	g.t.Helper()
 	err := g.execute(cmd)
 	wantError(g.t, err, outcome, groups.ErrNotApplied)
-	if !strings.Contains(err.Error(), says) {
-		g.t.Errorf("%s: %q does not contain %q", shown(cmd), err, says)
+	if !strings.Contains(err.Error(), substr) {
+		g.t.Errorf("%s: %q does not contain %q", toJSON(cmd), err, substr)
 	}
 }
 
 // wantTooOld checks that the program rejects the log that it was started with.
-func (g receiptsGroup[C]) isTooOld(says string) {
+func (g receiptsGroup[C]) wantTooOld(substr string) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	_, err := g.Query(ctx, struct{}{}, groups.Strong)
 	wantError(g.t, err, groups.ErrSchemaMismatch, groups.ErrNotApplied)
-	if !strings.Contains(err.Error(), "older than the commands of the group") || !strings.Contains(err.Error(), says) {
+	if !strings.Contains(err.Error(), "older than the commands of the group") || !strings.Contains(err.Error(), substr) {
 		g.t.Errorf("the error does not name what the program lacks: %v", err)
 	}
 }
 
 // wantState checks the number of commands and the last command.
-func (g receiptsGroup[C]) shows(count int, last C) {
+func (g receiptsGroup[C]) wantState(count int, last C) {
 	g.t.Helper()
 	got := must(g.t, time.Minute, "query", func(ctx context.Context) (groups.Result[string], error) {
 		return g.Query(ctx, struct{}{}, groups.Strong)
 	})
-	equal(g.t, "state", got.Value, fmt.Sprint(count, " ", shown(last)))
+	equal(g.t, "state", got.Value, fmt.Sprint(count, " ", toJSON(last)))
 }
 
 // typeChange is a row of the table.
-type change[Old, New any] struct {
+type typeChange[Old, New any] struct {
 	old   Old // a command of the old program
 	asNew New // old, as the new program reads it
 
-	now   New // a command of the new program while the old program is a member
-	asOld Old // compatible, as the old program reads it
+	compatible New // a command of the new program while the old program is a member
+	asOld      Old // compatible, as the old program reads it
 
-	more  New    // a command of the new program that the old type cannot represent
-	lacks string // expected in the error for newOnly; empty if the old type can represent all commands
-	none  bool   // the old type cannot represent any new command
+	newOnly    New    // a command of the new program that the old type cannot represent
+	wantErr    string // expected in the error for newOnly; empty if the old type can represent all commands
+	rejectsAll bool   // the old type cannot represent any new command
 
 	oldCodec codec.Codec[Old] // nil selects the default codec
 	newCodec codec.Codec[New]
 }
 
-func (c change[Old, New]) test(t *testing.T, name string) {
+func (c typeChange[Old, New]) test(t *testing.T, name string) {
 	t.Run(name, func(t *testing.T) {
 		simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 			var asOld, asNew []groups.Option
 			if c.oldCodec != nil {
 				asOld, asNew = append(asOld, groups.WithCodec(c.oldCodec)), append(asNew, groups.WithCodec(c.newCodec))
 			}
-			key, disk := groups.RandomKey(), groups.WithStorage(newDisk())
+			key, disk := groups.RandomKey(), groups.WithStorage(newFakeDisk())
 			old := joinReceipts[Old](t, net.Node(0), key, append(asOld, disk, groups.FoundAlone())...)
-			old.takes(c.old)
+			old.mustExecute(c.old)
 			now := joinReceipts[New](t, net.Node(1), key, asNew...)
-			now.shows(1, c.asNew)
+			now.wantState(1, c.asNew)
 			count := 1
-			if c.none {
-				now.refuses(c.now, groups.ErrNotKnownYet, c.lacks)
+			if c.rejectsAll {
+				now.wantRejected(c.compatible, groups.ErrNotKnownYet, c.wantErr)
 			} else {
-				now.takes(c.now)
+				now.mustExecute(c.compatible)
 				count++
-				old.shows(count, c.asOld)
+				old.wantState(count, c.asOld)
 			}
-			if c.lacks != "" {
-				now.refuses(c.more, groups.ErrNotKnownYet, c.lacks)
+			if c.wantErr != "" {
+				now.wantRejected(c.newOnly, groups.ErrNotKnownYet, c.wantErr)
 			}
-			old.takes(c.old)
+			old.mustExecute(c.old)
 			count++
-			now.shows(count, c.asNew)
+			now.wantState(count, c.asNew)
 
 			// Start the new program on the old program's log.
 			now.Close()
 			old.Close()
 			now = joinReceipts[New](t, net.Node(0), key, append(asNew, disk)...)
-			now.shows(count, c.asNew)
-			now.takes(c.more)
-			now.shows(count+1, c.more)
+			now.wantState(count, c.asNew)
+			now.mustExecute(c.newOnly)
+			now.wantState(count+1, c.newOnly)
 			now.Close()
-			if c.lacks != "" {
+			if c.wantErr != "" {
 				old = joinReceipts[Old](t, net.Node(0), key, append(asOld, disk)...)
-				old.isTooOld("")
+				old.wantTooOld("")
 			}
 
 			// Start the new program from the old program's snapshot.
 			key = groups.RandomKey()
-			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, tight(64), groups.FoundAlone())...)
+			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, smallRetention(64), groups.FoundAlone())...)
 			for count = 0; !old.Status().LogCut; count++ {
-				old.takes(c.old)
+				old.mustExecute(c.old)
 				time.Sleep(100 * time.Millisecond)
 			}
 			now = joinReceipts[New](t, net.Node(1), key, asNew...)
 			within(t, time.Minute, "online", now.When().Online)
-			old.takes(c.old)
-			now.shows(count+1, c.asNew)
+			old.mustExecute(c.old)
+			now.wantState(count+1, c.asNew)
 		})
 	})
 }
@@ -180,11 +180,11 @@ func (c change[Old, New]) test(t *testing.T, name string) {
 type (
 	instruction interface{ instruct() }
 	put         struct{ Key, Value string }
-	unput       struct{ Key string }
+	remove      struct{ Key string }
 )
 
-func (put) instruct()   {}
-func (unput) instruct() {}
+func (put) instruct()    {}
+func (remove) instruct() {}
 
 func TestChangedCommands(t *testing.T) {
 	type before struct {
@@ -199,54 +199,54 @@ func TestChangedCommands(t *testing.T) {
 		Cents uint32
 		Rate  float32
 	}
-	change[before, more]{
-		old: old, asNew: more{"a", "", 5, 0.5}, now: more{"b", "", 6, 0.5}, asOld: before{"b", 6, 0.5},
-		more: more{"b", "x", 6, 0.5}, lacks: "field Note",
+	typeChange[before, more]{
+		old: old, asNew: more{"a", "", 5, 0.5}, compatible: more{"b", "", 6, 0.5}, asOld: before{"b", 6, 0.5},
+		newOnly: more{"b", "x", 6, 0.5}, wantErr: "field Note",
 	}.test(t, "an added field")
 	type wider struct {
 		To    string
 		Cents uint64
 		Rate  float32
 	}
-	change[before, wider]{
-		old: old, asNew: wider{"a", 5, 0.5}, now: wider{"b", 6, 0.5}, asOld: before{"b", 6, 0.5},
-		more: wider{"b", 1 << 40, 0.5}, lacks: "1099511627776 is no uint32",
+	typeChange[before, wider]{
+		old: old, asNew: wider{"a", 5, 0.5}, compatible: wider{"b", 6, 0.5}, asOld: before{"b", 6, 0.5},
+		newOnly: wider{"b", 1 << 40, 0.5}, wantErr: "1099511627776 is no uint32",
 	}.test(t, "a wider integer")
 	type double struct {
 		To    string
 		Cents uint32
 		Rate  float64
 	}
-	change[before, double]{
-		old: old, asNew: double{"a", 5, 0.5}, now: double{"b", 6, 0.5}, none: true,
-		more: double{"b", 6, 0.1}, lacks: "field Rate is written as float64 and read as float32",
+	typeChange[before, double]{
+		old: old, asNew: double{"a", 5, 0.5}, compatible: double{"b", 6, 0.5}, rejectsAll: true,
+		newOnly: double{"b", 6, 0.1}, wantErr: "field Rate is written as float64 and read as float32",
 	}.test(t, "float32 to float64")
 	type optional struct {
 		To    string
 		Cents *uint32
 		Rate  float32
 	}
-	change[before, optional]{
-		old: old, asNew: optional{"a", new(uint32(5)), 0.5}, now: optional{"b", new(uint32(6)), 0.5}, asOld: before{"b", 6, 0.5},
-		more: optional{"b", nil, 0.5}, lacks: "nil pointer",
+	typeChange[before, optional]{
+		old: old, asNew: optional{"a", new(uint32(5)), 0.5}, compatible: optional{"b", new(uint32(6)), 0.5}, asOld: before{"b", 6, 0.5},
+		newOnly: optional{"b", nil, 0.5}, wantErr: "nil pointer",
 	}.test(t, "T to *T")
 	type moved struct {
 		Rate  float32
 		Price uint32 `mosaik:"Cents"`
 		To    string
 	}
-	change[before, moved]{
-		old: old, asNew: moved{0.5, 5, "a"}, now: moved{0.5, 6, "b"}, asOld: before{"b", 6, 0.5}, more: moved{0.5, 7, "c"},
+	typeChange[before, moved]{
+		old: old, asNew: moved{0.5, 5, "a"}, compatible: moved{0.5, 6, "b"}, asOld: before{"b", 6, 0.5}, newOnly: moved{0.5, 7, "c"},
 	}.test(t, "reordered fields and a renamed field with a tag")
 	puts := codec.Member[instruction, put](0)
-	change[instruction, instruction]{
-		old: put{"a", "1"}, asNew: put{"a", "1"}, now: put{"b", "2"}, asOld: put{"b", "2"}, more: unput{"a"}, lacks: "member of a union",
-		oldCodec: codec.Must(codec.Union(puts)), newCodec: codec.Must(codec.Union(puts, codec.Member[instruction, unput](1))),
+	typeChange[instruction, instruction]{
+		old: put{"a", "1"}, asNew: put{"a", "1"}, compatible: put{"b", "2"}, asOld: put{"b", "2"}, newOnly: remove{"a"}, wantErr: "member of a union",
+		oldCodec: codec.Must(codec.Union(puts)), newCodec: codec.Must(codec.Union(puts, codec.Member[instruction, remove](1))),
 	}.test(t, "an added union member")
 }
 
 // A program with incompatible commands or a missing field cannot join the group, and does not modify the log on disk.
-func TestChangedCommandsThatAreRefused(t *testing.T) {
+func TestIncompatibleCommandChanges(t *testing.T) {
 	type before struct {
 		To    string
 		Cents uint32
@@ -257,30 +257,30 @@ func TestChangedCommandsThatAreRefused(t *testing.T) {
 		Price uint32
 	}
 	type text struct{ To, Cents string }
-	refused(t, "a removed field", before{"a", 5}, less{"b"}, "older than the commands of the group: field Cents", false)
-	refused(t, "a renamed field without a tag", before{"a", 5}, renamed{"b", 5}, "is written and not read", true)
-	refused(t, "another kind", before{"a", 5}, text{"b", "5"}, "field Cents is written as ", true)
+	testRejectedChange(t, "a removed field", before{"a", 5}, less{"b"}, "older than the commands of the group: field Cents", false)
+	testRejectedChange(t, "a renamed field without a tag", before{"a", 5}, renamed{"b", 5}, "is written and not read", true)
+	testRejectedChange(t, "another kind", before{"a", 5}, text{"b", "5"}, "field Cents is written as ", true)
 }
 
-func refused[Old, New any](t *testing.T, name string, old Old, now New, says string, atOnce bool) {
+func testRejectedChange[Old, New any](t *testing.T, name string, old Old, now New, substr string, joinFails bool) {
 	t.Run(name, func(t *testing.T) {
 		simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
-			key, disk := groups.RandomKey(), groups.WithStorage(newDisk())
+			key, disk := groups.RandomKey(), groups.WithStorage(newFakeDisk())
 			g := joinReceipts[Old](t, net.Node(0), key, disk, groups.FoundAlone())
-			g.takes(old)
-			joinReceipts[New](t, net.Node(1), key).refuses(now, groups.ErrNotApplied, says)
-			g.takes(old)
+			g.mustExecute(old)
+			joinReceipts[New](t, net.Node(1), key).wantRejected(now, groups.ErrNotApplied, substr)
+			g.mustExecute(old)
 			g.Close()
-			if atOnce {
+			if joinFails {
 				_, err := groups.Join(net.Node(0), key, func() *receipts[New] { return new(receipts[New]) }, disk)
 				wantError(t, err, groups.ErrSchemaMismatch)
 			} else {
 				other := joinReceipts[New](t, net.Node(0), key, disk)
-				other.isTooOld(says)
+				other.wantTooOld(substr)
 				other.Close()
 			}
 			g = joinReceipts[Old](t, net.Node(0), key, disk)
-			g.shows(2, old)
+			g.wantState(2, old)
 		})
 	})
 }

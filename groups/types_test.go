@@ -30,19 +30,19 @@ type (
 )
 
 // commandLog is a state machine that records its commands. It has the same signature for all command types.
-type book[C any] struct{ lines []string }
+type commandLog[C any] struct{ lines []string }
 
-func (*book[C]) Signature() id.ID { return id.Of("book") }
+func (*commandLog[C]) Signature() id.ID { return id.Of("book") }
 
-func (m *book[C]) Apply(_ groups.ApplyContext, cmd C) []string {
+func (m *commandLog[C]) Apply(_ groups.ApplyContext, cmd C) []string {
 	m.lines = append(m.lines, strings.TrimRight(fmt.Sprint(cmd), " }")+"}")
 	return nil
 }
 
-func (m *book[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
+func (m *commandLog[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
 
 // versionedMember is a group handle of any program version, without its command type.
-type version interface {
+type versionedMember interface {
 	ID() id.ID
 	Status() groups.Status
 	Backup(context.Context, io.Writer) (groups.Index, error)
@@ -53,50 +53,52 @@ type version interface {
 	takes(amount int64, note string) bool
 }
 
-type member[C any] struct {
+type typedMember[C any] struct {
 	*groups.Group[C, struct{}, []string]
 	command func(amount int64, note string) C
 }
 
-func enter[C any](t *testing.T, net *mosaik.Network, key groups.Key, command func(int64, string) C, opts ...groups.Option) version {
+func joinCommandLog[C any](t *testing.T, net *mosaik.Network, key groups.Key, command func(int64, string) C, opts ...groups.Option) versionedMember {
 	t.Helper()
-	g, err := groups.Join(net, key, func() *book[C] { return new(book[C]) }, opts...)
+	g, err := groups.Join(net, key, func() *commandLog[C] { return new(commandLog[C]) }, opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return member[C]{g, command}
+	return typedMember[C]{g, command}
 }
 
-func enterOld(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) version {
-	return enter(t, net, key, func(n int64, _ string) payment { return payment{"a", "b", uint32(n)} }, opts...)
+func joinOld(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) versionedMember {
+	return joinCommandLog(t, net, key, func(n int64, _ string) payment { return payment{"a", "b", uint32(n)} }, opts...)
 }
 
-func enterNew(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) version {
-	return enter(t, net, key, func(n int64, note string) paymentWithNote { return paymentWithNote{"a", "b", uint64(n), note} }, opts...)
+func joinNew(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) versionedMember {
+	return joinCommandLog(t, net, key, func(n int64, note string) paymentWithNote { return paymentWithNote{"a", "b", uint64(n), note} }, opts...)
 }
 
-func (m member[C]) online(t *testing.T) {
+func (m typedMember[C]) online(t *testing.T) {
 	t.Helper()
 	within(t, time.Minute, "online", m.When().Online)
 }
 
-func (m member[C]) pay(amount int64, note string) error {
+func (m typedMember[C]) pay(amount int64, note string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	_, err := m.Execute(ctx, m.command(amount, note))
 	return err
 }
 
-func (m member[C]) takes(amount int64, note string) bool { return m.Takes(m.command(amount, note)) }
+func (m typedMember[C]) takes(amount int64, note string) bool {
+	return m.Takes(m.command(amount, note))
+}
 
-func (m member[C]) lines(t *testing.T) string {
+func (m typedMember[C]) lines(t *testing.T) string {
 	t.Helper()
 	return strings.Join(must(t, time.Minute, "query", func(ctx context.Context) (groups.Result[[]string], error) {
 		return m.Query(ctx, struct{}{}, groups.Strong)
 	}).Value, " ")
 }
 
-func paid(t *testing.T, g version, amount int, note string) {
+func mustPay(t *testing.T, g versionedMember, amount int, note string) {
 	t.Helper()
 	if err := g.pay(int64(amount), note); err != nil {
 		t.Fatalf("%d %q: %v\n%s", amount, note, err, g.Status())
@@ -104,11 +106,11 @@ func paid(t *testing.T, g version, amount int, note string) {
 }
 
 // wantNotKnownYet checks that a command fails with ErrNotKnownYet, and that the error contains all substrings.
-func notKnownYet(t *testing.T, g version, amount int64, note string, says ...string) {
+func wantNotKnownYet(t *testing.T, g versionedMember, amount int64, note string, substr ...string) {
 	t.Helper()
 	err := g.pay(amount, note)
 	wantError(t, err, groups.ErrNotKnownYet, groups.ErrNotApplied)
-	for _, text := range says {
+	for _, text := range substr {
 		if !strings.Contains(err.Error(), text) {
 			t.Errorf("%q does not contain %q", err, text)
 		}
@@ -120,11 +122,11 @@ func notKnownYet(t *testing.T, g version, amount int64, note string, says ...str
 func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		gs := []version{enterOld(t, net.Node(0), key), enterOld(t, net.Node(1), key), enterOld(t, net.Node(2), key)}
+		gs := []versionedMember{joinOld(t, net.Node(0), key), joinOld(t, net.Node(1), key), joinOld(t, net.Node(2), key)}
 		want := ""
-		pays := func(g version, amount int, note string) {
+		pays := func(g versionedMember, amount int, note string) {
 			t.Helper()
-			paid(t, g, amount, note)
+			mustPay(t, g, amount, note)
 			line := fmt.Sprintf("{a b %d}", amount)
 			if note != "" {
 				line = fmt.Sprintf("{a b %d %s}", amount, note)
@@ -142,18 +144,18 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 			if err := gs[i].Close(); err != nil {
 				t.Fatal(err)
 			}
-			gs[i] = enterNew(t, net.Node(i), key)
+			gs[i] = joinNew(t, net.Node(i), key)
 			gs[i].online(t)
 			pays(gs[i], 10+i, "")
 			if i < 2 {
 				pays(gs[2], 20+i, "")
-				notKnownYet(t, gs[i], 30, "lunch", "field Note", "runs an older program")
-				notKnownYet(t, gs[i], 1<<40, "", "no uint32")
+				wantNotKnownYet(t, gs[i], 30, "lunch", "field Note", "runs an older program")
+				wantNotKnownYet(t, gs[i], 1<<40, "", "no uint32")
 				if gs[i].takes(30, "lunch") || gs[i].takes(1<<40, "") || !gs[i].takes(30, "") {
 					t.Errorf("member %d: Takes returned the wrong result", i)
 				}
 				for n := range gs {
-					showsUpgrade(t, net.Node(n), gs[n], i)
+					wantUpgradeStatus(t, net.Node(n), gs[n], i)
 				}
 			}
 		}
@@ -172,7 +174,7 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 		if err := gs[1].Close(); err != nil {
 			t.Fatal(err)
 		}
-		late := enterOld(t, net.Node(1), key)
+		late := joinOld(t, net.Node(1), key)
 		time.Sleep(10 * time.Second)
 		if st := late.Status(); st.Online || !strings.Contains(st.Reason, "cannot join: this program is older than the commands of the group: field Amount") {
 			t.Errorf("an old program in a group with new commands: %s", st)
@@ -180,14 +182,14 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 		if err := late.Close(); err != nil {
 			t.Fatal(err)
 		}
-		gs[1] = enterNew(t, net.Node(1), key)
+		gs[1] = joinNew(t, net.Node(1), key)
 		pays(gs[1], 50, "dinner")
 	})
 }
 
 // wantUpgradeStatus checks that a member reports the active type, the next type and the outdated members, in the
 // group's status and in the node's status. The members up to index latest run the new program.
-func showsUpgrade(t *testing.T, node *mosaik.Network, g version, latest int) {
+func wantUpgradeStatus(t *testing.T, node *mosaik.Network, g versionedMember, latest int) {
 	t.Helper()
 	const inForce, next = "{From string, To string, Amount u32}", "{From string, To string, Amount u64, Note string}"
 	st, outdated := g.Status(), 0
@@ -199,31 +201,31 @@ func showsUpgrade(t *testing.T, node *mosaik.Network, g version, latest int) {
 	if st.Type != inForce || st.NextType != next || outdated != 2-latest || !strings.Contains(st.Note, "runs an older program") {
 		t.Errorf("types %q and %q, %d outdated\n%s", st.Type, st.NextType, outdated, st)
 	}
-	told, outdated := node.Status().Groups[0], 0
-	for _, m := range told.Members {
+	nodeStatus, outdated := node.Status().Groups[0], 0
+	for _, m := range nodeStatus.Members {
 		if m.Outdated {
 			outdated++
 		}
 	}
-	if told.Type != inForce || told.NextType != next || outdated != 2-latest {
-		t.Errorf("node status: %+v", told)
+	if nodeStatus.Type != inForce || nodeStatus.NextType != next || outdated != 2-latest {
+		t.Errorf("node status: %+v", nodeStatus)
 	}
 }
 
 // A member can be rolled back as long as not all members have run the new program.
-func TestOldProgramComesBackInTime(t *testing.T) {
+func TestRollbackDuringUpgrade(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		gs := []version{enterOld(t, net.Node(0), key), enterOld(t, net.Node(1), key), enterNew(t, net.Node(2), key)}
+		gs := []versionedMember{joinOld(t, net.Node(0), key), joinOld(t, net.Node(1), key), joinNew(t, net.Node(2), key)}
 		for i, g := range gs {
 			g.online(t)
-			paid(t, g, i+1, "")
+			mustPay(t, g, i+1, "")
 		}
 		time.Sleep(3 * time.Second)
-		notKnownYet(t, gs[2], 4, "lunch", "field Note")
+		wantNotKnownYet(t, gs[2], 4, "lunch", "field Note")
 		gs[2].Close()
-		gs[2] = enterOld(t, net.Node(2), key)
-		paid(t, gs[2], 5, "")
+		gs[2] = joinOld(t, net.Node(2), key)
+		mustPay(t, gs[2], 5, "")
 		for _, g := range gs {
 			equal(t, "state", g.lines(t), "{a b 1} {a b 2} {a b 3} {a b 5}")
 		}
@@ -234,14 +236,14 @@ func TestOldProgramComesBackInTime(t *testing.T) {
 func TestCommandBeforeTheGroupIsKnown(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		old := enterOld(t, net.Node(0), key)
-		paid(t, old, 1, "")
-		g := enterNew(t, net.Node(1), key)
+		old := joinOld(t, net.Node(0), key)
+		mustPay(t, old, 1, "")
+		g := joinNew(t, net.Node(1), key)
 		done := make(chan error, 1)
 		go func() { done <- g.pay(2, "lunch") }()
 		wantError(t, <-done, groups.ErrNotKnownYet)
-		paid(t, g, 3, "")
-		for _, g := range []version{old, g} {
+		mustPay(t, g, 3, "")
+		for _, g := range []versionedMember{old, g} {
 			equal(t, "state", g.lines(t), "{a b 1} {a b 3}")
 		}
 	})
@@ -253,11 +255,11 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		net.Isolate(2)
-		gs := []version{enterOld(t, net.Node(0), key), enterOld(t, net.Node(1), key), enterNew(t, net.Node(2), key)}
+		gs := []versionedMember{joinOld(t, net.Node(0), key), joinOld(t, net.Node(1), key), joinNew(t, net.Node(2), key)}
 		for i := range 5 {
-			paid(t, gs[i%2], i, "")
+			mustPay(t, gs[i%2], i, "")
 		}
-		paid(t, gs[2], 7, "lunch")
+		mustPay(t, gs[2], 7, "lunch")
 		net.Heal()
 		time.Sleep(20 * time.Second)
 		equal(t, "the new one", gs[2].lines(t), "{a b 7 lunch}")
@@ -267,7 +269,7 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 		net.Isolate(2) // keeps the first restarted member from joining the other history
 		for i := range 2 {
 			gs[i].Close()
-			gs[i] = enterNew(t, net.Node(i), key)
+			gs[i] = joinNew(t, net.Node(i), key)
 			gs[i].online(t)
 		}
 		net.Heal()
@@ -282,9 +284,9 @@ func TestHistoriesOfDifferentTypesMerge(t *testing.T) {
 func TestCallsWaitForTheUpgrade(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		old := enterOld(t, net.Node(0), key)
-		paid(t, old, 1, "")
-		g := enterNew(t, net.Node(1), key, groups.WaitForUpgrade())
+		old := joinOld(t, net.Node(0), key)
+		mustPay(t, old, 1, "")
+		g := joinNew(t, net.Node(1), key, groups.WaitForUpgrade())
 		g.online(t)
 		done := make(chan error, 1)
 		go func() { done <- g.pay(2, "lunch") }()
@@ -294,37 +296,37 @@ func TestCallsWaitForTheUpgrade(t *testing.T) {
 			t.Fatalf("a call did not wait: %v", err)
 		default:
 		}
-		paid(t, g, 3, "")
+		mustPay(t, g, 3, "")
 		old.Close()
-		old = enterNew(t, net.Node(0), key)
+		old = joinNew(t, net.Node(0), key)
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		for _, g := range []version{old, g} {
+		for _, g := range []versionedMember{old, g} {
 			equal(t, "state", g.lines(t), "{a b 1} {a b 3} {a b 2 lunch}")
 		}
 	})
 }
 
 // A member that is down blocks new command types until it is removed.
-func TestMemberDownHoldsCommandsBack(t *testing.T) {
+func TestDownMemberBlocksNewCommands(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		gs := []version{enterOld(t, net.Node(0), key), enterOld(t, net.Node(1), key), enterOld(t, net.Node(2), key)}
+		gs := []versionedMember{joinOld(t, net.Node(0), key), joinOld(t, net.Node(1), key), joinOld(t, net.Node(2), key)}
 		for i, g := range gs {
 			g.online(t)
-			paid(t, g, i, "")
+			mustPay(t, g, i, "")
 		}
 		for i := range 2 {
 			gs[i].Close()
-			gs[i] = enterNew(t, net.Node(i), key)
+			gs[i] = joinNew(t, net.Node(i), key)
 			gs[i].online(t)
 		}
 		for gs[0].Status().Voters < 3 {
 			time.Sleep(100 * time.Millisecond)
 		}
 		net.Isolate(2)
-		notKnownYet(t, gs[0], 10, "lunch", "field Note")
+		wantNotKnownYet(t, gs[0], 10, "lunch", "field Note")
 		within(t, time.Minute, "all know the note", func(ctx context.Context) error {
 			for {
 				if err := gs[0].pay(10, "lunch"); !errors.Is(err, groups.ErrNotKnownYet) {
@@ -342,18 +344,18 @@ func TestMemberDownHoldsCommandsBack(t *testing.T) {
 }
 
 // A history with old programs does not merge into a history that they cannot read, because its members would fail.
-func TestOldHistoryWaitsForItsProgram(t *testing.T) {
+func TestMergeWaitsForUpgrade(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		net.Isolate(1)
-		gs := []version{enterOld(t, net.Node(0), key), enterNew(t, net.Node(1), key)}
-		paid(t, gs[0], 1, "")
+		gs := []versionedMember{joinOld(t, net.Node(0), key), joinNew(t, net.Node(1), key)}
+		mustPay(t, gs[0], 1, "")
 		for i := range 5 { // the longer history wins
-			paid(t, gs[1], i, "lunch")
+			mustPay(t, gs[1], i, "lunch")
 		}
 		net.Heal()
 		time.Sleep(20 * time.Second)
-		paid(t, gs[0], 2, "")
+		mustPay(t, gs[0], 2, "")
 		equal(t, "the old one", gs[0].lines(t), "{a b 1} {a b 2}")
 		if st := gs[0].Status(); !strings.Contains(st.Note, "once all members of this history know its commands") {
 			t.Errorf("the status does not report why the merge is delayed: %s", st)

@@ -12,12 +12,12 @@ import (
 // isolateBeforePromotion starts a group of two voters and adds a third. It isolates the first member after the
 // promotion is in its log, but before it learns that the promotion is committed. The other two members then commit the
 // command 7.
-func unknownVoter(t *testing.T, net *testnet.Sim, key groups.Key) (first *counterGroup) {
+func isolateBeforePromotion(t *testing.T, net *testnet.Sim, key groups.Key) (first *counterGroup) {
 	t.Helper()
 	a, b := join(t, net.Node(0), key), join(t, net.Node(1), key)
 	within(t, time.Minute, "the first is online", a.When().Online)
 	within(t, time.Minute, "the second is online", b.When().Online)
-	settled(t, []*counterGroup{a, b})
+	waitForMembership(t, []*counterGroup{a, b})
 	if !b.IsLeader() {
 		if err := b.LeadershipTransfer(t.Context(), net.Node(1).ID()); err != nil {
 			t.Fatal(err)
@@ -39,7 +39,7 @@ func unknownVoter(t *testing.T, net *testnet.Sim, key groups.Key) (first *counte
 // A recovery plan is not lossless if there may be voters that no survivor knows of.
 func TestPlanWithUnknownVoter(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
-		a := unknownVoter(t, net, groups.RandomKey())
+		a := isolateBeforePromotion(t, net, groups.RandomKey())
 		net.PowerOff(1)
 		net.PowerOff(2)
 		time.Sleep(10 * time.Second)
@@ -57,7 +57,7 @@ func TestPlanWithUnknownVoter(t *testing.T) {
 func TestForkWithUnknownVoter(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		a := unknownVoter(t, net, key)
+		a := isolateBeforePromotion(t, net, key)
 		net.Kill(1)
 		net.Kill(2)
 		net.Heal()

@@ -16,7 +16,7 @@ import (
 // are down, so remove a permanently lost member with [Group.RemoveMember].
 func WaitForUpgrade() Option {
 	return func(o *options) error {
-		o.waits, o.own = true, append(o.own, "WaitForUpgrade")
+		o.waitForUpgrade, o.local = true, append(o.local, "WaitForUpgrade")
 		return nil
 	}
 }
@@ -27,42 +27,42 @@ func WaitForUpgrade() Option {
 // view of the group, so Execute may still fail.
 func (g *Group[C, Q, R]) Takes(cmd C) bool {
 	w := g.payloadWriter(g.host.State().Policy.Types)
-	if w.place == nil {
+	if w.lossCheck == nil {
 		return w.err == nil
 	}
-	payload, err := encode(g.codec, slices.Clone(w.head), []C{cmd})
+	payload, err := encodeCommands(g.codec, slices.Clone(w.header), []C{cmd})
 	if err != nil {
 		return true // Execute reports the encoding error
 	}
-	_, lacks := w.fit(payload, 1)
-	return lacks == nil
+	_, unsupported := w.convert(payload, 1)
+	return unsupported == nil
 }
 
 // awaitTypeChange waits until the command types of the log differ from types, and returns the new types. unsupported is
 // the reason why types cannot represent the commands of the call. Without WaitForUpgrade, it fails as soon as a member
 // is known to block the change.
-func (g *Group[C, Q, R]) otherTypes(ctx context.Context, op string, types wire.Types, lacks error) (wire.Types, error) {
-	soon, cancel := ctx, context.CancelFunc(func() {})
-	if !g.options.waits {
-		soon, cancel = context.WithTimeout(ctx, g.options.consensus.Patience)
+func (g *Group[C, Q, R]) awaitTypeChange(ctx context.Context, op string, types wire.Types, unsupported error) (wire.Types, error) {
+	waitCtx, cancel := ctx, context.CancelFunc(func() {})
+	if !g.options.waitForUpgrade {
+		waitCtx, cancel = context.WithTimeout(ctx, g.options.consensus.Patience)
 	}
 	defer cancel()
-	others := func(s *host.State) bool { return s.Policy.Types != "" && s.Policy.Types != types }
-	s, err := g.host.WaitState(soon, g.done, func(s *host.State) bool {
-		return others(s) || !g.options.waits && s.Online && g.host.HeldBack(s) != ""
+	changed := func(s *host.State) bool { return s.Policy.Types != "" && s.Policy.Types != types }
+	s, err := g.host.WaitState(waitCtx, g.done, func(s *host.State) bool {
+		return changed(s) || !g.options.waitForUpgrade && s.Online && g.host.HeldBack(s) != ""
 	})
-	if err == nil && others(s) {
+	if err == nil && changed(s) {
 		return s.Policy.Types, nil
 	}
-	e := &callError{op: op, outcome: ErrNotKnownYet, cause: errors.New(plain(lacks)), note: g.host.HeldBack(s)}
+	e := &callError{op: op, outcome: ErrNotKnownYet, cause: errors.New(trimCodecError(unsupported)), note: g.host.HeldBack(s)}
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
-		e.cause, e.note = context.Cause(ctx), plain(lacks)
-	case soon.Err() == nil:
+		e.cause, e.note = context.Cause(ctx), trimCodecError(unsupported)
+	case waitCtx.Err() == nil:
 		e.outcome, e.cause, e.note = ErrNotApplied, err, ""
 	case !s.Online:
-		return types, g.explain(failure(op, core.FailedOffline, nil))
+		return types, g.annotateError(callFailure(op, core.FailedOffline, nil))
 	}
 	return types, e
 }

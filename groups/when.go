@@ -29,13 +29,13 @@ func (g *Group[C, Q, R]) When() *When { return &When{host: g.host, self: g.self,
 func (w *When) wait(ctx context.Context, what string, ok func(*host.State) bool) (*host.State, error) {
 	s, err := w.host.WaitState(ctx, w.done, ok)
 	if err != nil {
-		return nil, w.failed(what, err, s)
+		return nil, w.waitError(what, err, s)
 	}
 	return s, nil
 }
 
 // waitError returns the error of a failed wait, annotated with the relevant details of state s.
-func (w *When) failed(what string, err error, s *host.State) error {
+func (w *When) waitError(what string, err error, s *host.State) error {
 	if s != nil && s.Online && len(s.Slow) > 0 {
 		return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Slow(s))
 	}
@@ -68,12 +68,12 @@ func (w *When) Failed(ctx context.Context) error {
 	if s.Ended != nil && !errors.Is(s.Ended, ErrClosed) {
 		return nil
 	}
-	return w.failed("the group fails", err, s)
+	return w.waitError("the group fails", err, s)
 }
 
 // IsLeader waits until this member is the leader.
 func (w *When) IsLeader(ctx context.Context) error {
-	_, err := w.wait(ctx, "this member leads", leading)
+	_, err := w.wait(ctx, "this member leads", isLeader)
 	return err
 }
 
@@ -93,8 +93,8 @@ func (w *When) LeaderElected(ctx context.Context) (PeerID, error) {
 // LeaderChanged waits until the leader differs from the leader at the time of the call, and returns the new leader. If
 // no leader is known at the time of the call, it waits for any leader.
 func (w *When) LeaderChanged(ctx context.Context) (PeerID, error) {
-	present := w.host.State().Leader
-	return w.leader(ctx, "the leader changes", func(l id.PeerID) bool { return l != present })
+	current := w.host.State().Leader
+	return w.leader(ctx, "the leader changes", func(l id.PeerID) bool { return l != current })
 }
 
 // LeaderIs waits until peer is the leader.
@@ -111,27 +111,27 @@ func (w *When) leader(ctx context.Context, what string, ok func(id.PeerID) bool)
 	return s.Leader, nil
 }
 
-func leading(s *host.State) bool { return s.Role == core.RoleLeader }
+func isLeader(s *host.State) bool { return s.Role == core.RoleLeader }
 
 // Committed returns a [Watch] for the index of the last command that this member has applied.
 func (w *When) Committed() Watch {
-	from, falls := w.host.Position()
-	return Watch{when: w, from: from, falls: falls}
+	from, reverted := w.host.Position()
+	return Watch{when: w, from: from, reverted: reverted}
 }
 
 // Watch waits for changes of the index of the last command that this member has applied. It records the index when it
 // is created, so a change between its creation and a wait is not missed.
 type Watch struct {
-	when  *When
-	from  core.Index
-	falls <-chan struct{} // closed when the visible state is replaced
+	when     *When
+	from     core.Index
+	reverted <-chan struct{} // closed when the visible state is replaced
 }
 
 // Reaches waits until the index is at least i. A weak query then sees the effect of command i.
 func (w Watch) Reaches(ctx context.Context, i Index) error {
 	err := w.when.host.WaitApplied(ctx, w.when.done, core.Index(i))
 	if err != nil {
-		return w.when.failed(fmt.Sprintf("index %d is committed", i), err, w.when.host.State())
+		return w.when.waitError(fmt.Sprintf("index %d is committed", i), err, w.when.host.State())
 	}
 	return nil
 }
@@ -146,20 +146,20 @@ func (w Watch) Advanced(ctx context.Context) (Index, error) {
 
 // Changed waits until the index differs from when the Watch was created, and returns the new index.
 func (w Watch) Changed(ctx context.Context) (Index, error) {
-	return w.moves(ctx, "the index changes", true)
+	return w.waitMoved(ctx, "the index changes", true)
 }
 
 // Reverted waits until this member's state is replaced by a state that does not continue it, and returns the new index,
 // which may be lower. This happens when the member was removed as unreachable and has joined again, or when its history
 // lost a merge. Within one history, the index never decreases.
 func (w Watch) Reverted(ctx context.Context) (Index, error) {
-	return w.moves(ctx, "the state is reverted", false)
+	return w.waitMoved(ctx, "the state is reverted", false)
 }
 
-func (w Watch) moves(ctx context.Context, what string, forward bool) (Index, error) {
-	err := w.when.host.WaitMoved(ctx, w.when.done, w.from, w.falls, forward)
+func (w Watch) waitMoved(ctx context.Context, what string, forward bool) (Index, error) {
+	err := w.when.host.WaitMoved(ctx, w.when.done, w.from, w.reverted, forward)
 	if err != nil {
-		return 0, w.when.failed(what, err, w.when.host.State())
+		return 0, w.when.waitError(what, err, w.when.host.State())
 	}
 	return Index(w.when.host.Applied()), nil
 }

@@ -34,7 +34,7 @@ func rolesOf(t *testing.T, net *testnet.Net, gs []*counterGroup) (out []string) 
 func TestWorkersDoNotVote(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, key, log := testnet.Simulated(t, 0), groups.RandomKey(), new(record)
+		net, key, log := testnet.Simulated(t, 0), groups.RandomKey(), new(logBuffer)
 		var gs []*counterGroup
 		add := func(storage []mosaik.Option, opts ...groups.Option) {
 			net.Add(append(storage, mosaik.WithLogger(log.logger()))...)
@@ -42,7 +42,7 @@ func TestWorkersDoNotVote(t *testing.T) {
 			gs = append(gs, join(t, net.Node(len(gs)), key, append(opts, groups.ExpectMembers(3))...))
 		}
 		for range 3 {
-			add([]mosaik.Option{mosaik.WithStorage(newDisk())})
+			add([]mosaik.Option{mosaik.WithStorage(newFakeDisk())})
 		}
 		for range 3 {
 			add(nil)
@@ -89,9 +89,9 @@ func waitForRoles(t *testing.T, net *testnet.Net, gs []*counterGroup, want ...st
 func TestVoteInMemory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, key, log := testnet.Simulated(t, 0), groups.RandomKey(), new(record)
+		net, key, log := testnet.Simulated(t, 0), groups.RandomKey(), new(logBuffer)
 		var gs []*counterGroup
-		for i, store := range []*disk{newDisk(), newDisk(), nil} {
+		for i, store := range []*fakeDisk{newFakeDisk(), newFakeDisk(), nil} {
 			opts := []mosaik.Option{mosaik.WithLogger(log.logger())}
 			if store != nil {
 				opts = append(opts, mosaik.WithStorage(store))
@@ -107,7 +107,7 @@ func TestVoteInMemory(t *testing.T) {
 }
 
 // In an in-memory group of four, one member is a spare.
-func TestSpareIsNoLearner(t *testing.T) {
+func TestFourthMemberIsSpare(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey())
 		count := func() (spares int) {
@@ -126,10 +126,10 @@ func TestSpareIsNoLearner(t *testing.T) {
 func TestSoleMemberOnDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, key, log := testnet.Simulated(t, 3), groups.RandomKey(), new(record)
+		net, key, log := testnet.Simulated(t, 3), groups.RandomKey(), new(logBuffer)
 		net.DiscoverAll(t.Context())
 		gs := joinAll(t, net.Net, key)
-		net.Add(mosaik.WithStorage(newDisk()), mosaik.WithLogger(log.logger()))
+		net.Add(mosaik.WithStorage(newFakeDisk()), mosaik.WithLogger(log.logger()))
 		net.DiscoverAll(t.Context())
 		gs = append(gs, join(t, net.Node(3), key, groups.ExpectMembers(3)))
 		waitForRoles(t, net.Net, gs, "observer", "observer", "observer", "follower")
@@ -145,9 +145,9 @@ func TestSoleMemberOnDisk(t *testing.T) {
 func TestTwoMembersOnDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		net, key, log := testnet.Simulated(t, 0), groups.RandomKey(), new(record)
+		net, key, log := testnet.Simulated(t, 0), groups.RandomKey(), new(logBuffer)
 		var gs []*counterGroup
-		for i, storage := range [][]mosaik.Option{nil, {mosaik.WithStorage(newDisk())}, {mosaik.WithStorage(newDisk())}} {
+		for i, storage := range [][]mosaik.Option{nil, {mosaik.WithStorage(newFakeDisk())}, {mosaik.WithStorage(newFakeDisk())}} {
 			net.Add(append(storage, mosaik.WithLogger(log.logger()))...)
 			net.DiscoverAll(t.Context())
 			gs = append(gs, join(t, net.Node(i), key))

@@ -13,17 +13,17 @@ import (
 )
 
 // Commands acknowledged by a group that started from a backup survive the loss of the bootstrapping member.
-func TestFirstCommandsOutliveFounder(t *testing.T) {
+func TestCommandsSurviveBootstrapMemberLoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		data, sum := diaryBackup(t, 50)
+		data, sum := makeBackup(t, 50)
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
-		enter := func(i int) *counterGroup {
-			return joinDiary(t, net.Node(i), key, new(diaryFaults), from(data, new(atomic.Int32)), groups.ExpectMembers(3))
+		joinNode := func(i int) *counterGroup {
+			return joinSnapCounter(t, net.Node(i), key, new(snapFaults), startFromBytes(data, new(atomic.Int32)), groups.ExpectMembers(3))
 		}
-		gs := []*counterGroup{enter(0), enter(1), enter(2)}
+		gs := []*counterGroup{joinNode(0), joinNode(1), joinNode(2)}
 		acked := make(chan groups.Status, 3)
 		for _, g := range gs {
 			go func() {
@@ -36,7 +36,7 @@ func TestFirstCommandsOutliveFounder(t *testing.T) {
 		net.Kill(lost)
 		time.Sleep(10 * time.Second)
 		net.Restart(lost)
-		g := enter(lost)
+		g := joinNode(lost)
 		within(t, time.Minute, "online", g.When().Online)
 		if got := query(t, g, groups.Strong).Value; got < sum+1000 {
 			t.Errorf("state is %d, want at least %d", got, sum+1000)
@@ -46,25 +46,25 @@ func TestFirstCommandsOutliveFounder(t *testing.T) {
 
 // If the bootstrapping member is lost before the others have fetched its state, the others bootstrap the group
 // themselves.
-func TestFounderWithStateIsLost(t *testing.T) {
+func TestBootstrapMemberLostBeforeStateTransfer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		data, sum := diaryBackup(t, 50)
+		data, sum := makeBackup(t, 50)
 		for _, durable := range []bool{false, true} {
 			net := testnet.Simulated(t, 3)
 			net.DiscoverAll(t.Context())
 			key := groups.RandomKey()
 			var stores [3]groups.Option
-			enter := func(i int) *counterGroup {
-				return joinDiary(t, net.Node(i), key, new(diaryFaults), from(data, new(atomic.Int32)), groups.ExpectMembers(3), stores[i])
+			joinNode := func(i int) *counterGroup {
+				return joinSnapCounter(t, net.Node(i), key, new(snapFaults), startFromBytes(data, new(atomic.Int32)), groups.ExpectMembers(3), stores[i])
 			}
 			var gs []*counterGroup
 			for i := range 3 {
 				stores[i] = groups.WithStorage(logstore.Memory())
 				if durable {
-					stores[i] = groups.WithStorage(&lastingStore{Store: newDisk()})
+					stores[i] = groups.WithStorage(&lastingStore{Store: newFakeDisk()})
 				}
-				gs = append(gs, enter(i))
+				gs = append(gs, joinNode(i))
 			}
 			lost := -1
 			for deadline := time.Now().Add(time.Minute); lost < 0; time.Sleep(100 * time.Microsecond) {
@@ -86,9 +86,9 @@ func TestFounderWithStateIsLost(t *testing.T) {
 			other := gs[(lost+1)%3]
 			equal(t, "command", execute(t, other, 5), groups.Result[int64]{Value: sum + 5, Index: 51})
 			net.Restart(lost)
-			gs[lost] = enter(lost)
+			gs[lost] = joinNode(lost)
 			within(t, time.Minute, "online", gs[lost].When().Online)
-			settled(t, gs)
+			waitForMembership(t, gs)
 			for _, g := range gs {
 				equal(t, "state", query(t, g, groups.Strong), groups.Result[int64]{Value: sum + 5, Index: 51})
 			}

@@ -16,13 +16,13 @@ import (
 
 // slowSource is a discovery source whose first round takes a fixed time.
 type slowSource struct {
-	takes time.Duration
+	delay time.Duration
 	finds []mosaik.PeerAddr
 }
 
-func withSlowSource(takes time.Duration, finds ...mosaik.PeerAddr) mosaik.Option {
+func withSlowSource(delay time.Duration, finds ...mosaik.PeerAddr) mosaik.Option {
 	return func(c *node.Config) error {
-		c.Sources = []agent.Source{slowSource{takes, finds}}
+		c.Sources = []agent.Source{slowSource{delay, finds}}
 		return nil
 	}
 }
@@ -31,7 +31,7 @@ func (slowSource) Name() string { return "dht" }
 
 func (s slowSource) Run(ctx context.Context, node agent.Node) {
 	select {
-	case <-time.After(s.takes):
+	case <-time.After(s.delay):
 		for _, a := range s.finds {
 			node.Found(a)
 		}
@@ -50,7 +50,7 @@ func TestBootstrapWaitsForDiscovery(t *testing.T) {
 		first := join(t, net.Node(0), key)
 		within(t, 3500*time.Millisecond, "online without any source", first.When().Online)
 
-		var log record
+		var log logBuffer
 		second := join(t, net.Add(withSlowSource(20*time.Second, net.Node(0).Addr()), mosaik.WithLogger(log.logger())), key)
 		time.Sleep(15 * time.Second)
 		if s := second.Status(); s.History != "" || !strings.Contains(s.Reason, "waiting for the first DHT lookup") {
@@ -70,12 +70,12 @@ func TestBootstrapWaitsForDiscovery(t *testing.T) {
 // delays the group by 45 s.
 func TestDiscoveryDelaysBootstrap(t *testing.T) {
 	t.Parallel()
-	for takes, want := range map[time.Duration]time.Duration{
+	for delay, want := range map[time.Duration]time.Duration{
 		2 * time.Second: 3 * time.Second, 20 * time.Second: 20 * time.Second, time.Hour: 45 * time.Second,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			net := testnet.Simulated(t, 1, testnet.Nodes(withSlowSource(takes)))
-			began := time.Now()
+			net := testnet.Simulated(t, 1, testnet.Nodes(withSlowSource(delay)))
+			startTime := time.Now()
 			g := join(t, net.Node(0), groups.RandomKey())
 			read := make(chan error, 1)
 			go func() {
@@ -83,13 +83,13 @@ func TestDiscoveryDelaysBootstrap(t *testing.T) {
 				read <- err
 			}()
 			if _, err := g.Execute(t.Context(), 1); err != nil {
-				t.Errorf("discovery takes %v: Execute: %v", takes, err)
+				t.Errorf("discovery takes %v: Execute: %v", delay, err)
 			}
 			if err := <-read; err != nil {
-				t.Errorf("discovery takes %v: Query: %v", takes, err)
+				t.Errorf("discovery takes %v: Query: %v", delay, err)
 			}
-			if took := time.Since(began); took < want || took > want+500*time.Millisecond {
-				t.Errorf("discovery takes %v: the group is online after %v, want %v", takes, took, want)
+			if took := time.Since(startTime); took < want || took > want+500*time.Millisecond {
+				t.Errorf("discovery takes %v: the group is online after %v, want %v", delay, took, want)
 			}
 		})
 	}

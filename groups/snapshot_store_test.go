@@ -59,7 +59,7 @@ func (s *lastingStore) list(t testing.TB) []uint64 {
 // A fetched snapshot is stored before it is used.
 //
 // defects: 35
-func TestLastingImages(t *testing.T) {
+func TestPersistentSnapshots(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
@@ -67,24 +67,24 @@ func TestLastingImages(t *testing.T) {
 	key := groups.RandomKey()
 	var gs []*counterGroup
 	var stores []*lastingStore
-	enter := func(i int) *counterGroup {
+	joinNode := func(i int) *counterGroup {
 		s := &lastingStore{Store: logstore.Memory()}
 		stores = append(stores, s)
-		gs = append(gs, joinDiary(t, net.Node(i), key, new(diaryFaults), unhurried, tight(16), groups.WithStorage(s)))
+		gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), slowBootstrap, smallRetention(16), groups.WithStorage(s)))
 		return gs[i]
 	}
 	for i := range 3 {
-		enter(i)
+		joinNode(i)
 	}
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
-	settled(t, gs)
+	waitForMembership(t, gs)
 	for i := range int64(60) {
 		execute(t, gs[i%3], i)
 	}
 	for i, g := range gs {
-		cut(t, g)
+		waitForCompaction(t, g)
 		eventually(t, "an image", func() bool { return len(stores[i].list(t)) > 0 })
 	}
 	// Older snapshots are deleted.
@@ -97,8 +97,8 @@ func TestLastingImages(t *testing.T) {
 	}
 	net.Add()
 	net.DiscoverAll(t.Context())
-	late := enter(3)
-	within(t, bootstrapLimit(), "online", late.When().Online)
+	late := joinNode(3)
+	within(t, bootstrapTimeout(), "online", late.When().Online)
 	equal(t, "value", query(t, late, groups.Weak).Value, 2*59*60/2)
 	if len(stores[3].list(t)) == 0 {
 		t.Error("the fetched snapshot was not stored")

@@ -14,27 +14,27 @@ import (
 )
 
 // warnHandler collects the messages of records at level warn and above.
-type warnings struct {
+type warnHandler struct {
 	slog.Handler
-	mu   *sync.Mutex
-	text *[]string
+	mu       *sync.Mutex
+	messages *[]string
 }
 
-func (w warnings) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
-func (w warnings) WithAttrs([]slog.Attr) slog.Handler           { return w }
-func (w warnings) Handle(_ context.Context, r slog.Record) error {
+func (w warnHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
+func (w warnHandler) WithAttrs([]slog.Attr) slog.Handler           { return w }
+func (w warnHandler) Handle(_ context.Context, r slog.Record) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	*w.text = append(*w.text, r.Message)
+	*w.messages = append(*w.messages, r.Message)
 	return nil
 }
 
 // A graceful start, restart and stop of a small group logs no warnings.
-func TestOrderlyLifeLogsNothing(t *testing.T) {
+func TestGracefulLifecycleLogsNoWarnings(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var text []string
-	log := slog.New(warnings{slog.DiscardHandler, &mu, &text})
+	log := slog.New(warnHandler{slog.DiscardHandler, &mu, &text})
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3, testnet.Nodes(mosaik.WithLogger(log)))
 		net.DiscoverAll(t.Context())
@@ -57,11 +57,11 @@ func TestOrderlyLifeLogsNothing(t *testing.T) {
 }
 
 // A lasting quorum loss logs one warning per node.
-func TestLostMajorityIsLoggedOnce(t *testing.T) {
+func TestQuorumLossIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var text []string
-	log := slog.New(warnings{slog.DiscardHandler, &mu, &text})
+	log := slog.New(warnHandler{slog.DiscardHandler, &mu, &text})
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2, testnet.Nodes(mosaik.WithLogger(log)))
 		net.DiscoverAll(t.Context())
@@ -78,18 +78,18 @@ func TestLostMajorityIsLoggedOnce(t *testing.T) {
 }
 
 // A group that has forked after losing its quorum has a quorum again, and does not log a warning.
-func TestForkEndsTheOutage(t *testing.T) {
+func TestForkLogsNoQuorumWarning(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var text []string
-	log := slog.New(warnings{slog.DiscardHandler, &mu, &text})
+	log := slog.New(warnHandler{slog.DiscardHandler, &mu, &text})
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2, testnet.Nodes(mosaik.WithLogger(log)))
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
 		gs := joinAll(t, net.Net, key)
 		execute(t, gs[0], 5)
-		settled(t, gs)
+		waitForMembership(t, gs)
 		net.Kill(1)
 		net.Restart(1)
 		join(t, net.Node(1), key)
@@ -107,7 +107,7 @@ func TestForkEndsTheOutage(t *testing.T) {
 func TestAloneIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		log := new(record)
+		log := new(logBuffer)
 		net := testnet.Simulated(t, 1, testnet.Nodes(mosaik.WithLogger(log.logger())))
 		for range 2 {
 			join(t, net.Node(0), groups.RandomKey(), groups.ExpectMembers(2))
@@ -121,17 +121,17 @@ func TestAloneIsLoggedOnce(t *testing.T) {
 }
 
 // Members do not log when observers join and leave, because every CLI command that reads a collection is an observer.
-func TestObserversAreNoNews(t *testing.T) {
+func TestObserverChurnIsNotLogged(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		log := new(record)
+		log := new(logBuffer)
 		net := testnet.Simulated(t, 1, testnet.Nodes(mosaik.WithLogger(log.logger())))
 		key := groups.RandomKey()
 		within(t, time.Minute, "bootstrap", join(t, net.Node(0), key).When().Online)
 		time.Sleep(time.Second) // let the bootstrap be logged
 		before := log.count("")
-		visitor := net.Add(mosaik.WithBootstrap(net.Node(0).Addr()), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
-		g := join(t, visitor, key, groups.WithPreference(groups.Observer))
+		observerNode := net.Add(mosaik.WithBootstrap(net.Node(0).Addr()), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
+		g := join(t, observerNode, key, groups.WithPreference(groups.Observer))
 		within(t, time.Minute, "online", g.When().Online)
 		g.Close()
 		time.Sleep(time.Second)

@@ -9,7 +9,7 @@ import (
 )
 
 // If the bootstrapping member leaves immediately, a member that was waiting for it bootstraps the group instead.
-func TestFounderLeavesAtOnce(t *testing.T) {
+func TestBootstrapMemberLeavesImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)

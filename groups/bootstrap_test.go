@@ -13,12 +13,12 @@ import (
 
 // wantBootstrapBlocked checks that a member has not bootstrapped a group, and that its status lists all given reasons
 // and suggests FoundAlone.
-func holdsBack(t *testing.T, s groups.Status, reasons ...string) {
+func wantBootstrapBlocked(t *testing.T, s groups.Status, reasons ...string) {
 	t.Helper()
-	holdsBackFor(t, s, append(reasons, "groups.FoundAlone()")...)
+	wantBootstrapBlockedBy(t, s, append(reasons, "groups.FoundAlone()")...)
 }
 
-func holdsBackFor(t *testing.T, s groups.Status, reasons ...string) {
+func wantBootstrapBlockedBy(t *testing.T, s groups.Status, reasons ...string) {
 	t.Helper()
 	if s.Online || s.History != "" {
 		t.Errorf("the member bootstrapped a group: %v", s)
@@ -32,19 +32,19 @@ func holdsBackFor(t *testing.T, s groups.Status, reasons ...string) {
 
 // A node whose bootstrap peer has never responded may be partitioned from an existing group, so it does not bootstrap
 // until the peer responds.
-func TestSilentContactHoldsBack(t *testing.T) {
+func TestSilentBootstrapPeerBlocksBootstrap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)
 		first := net.Node(0)
 		net.Kill(0)
-		var log record
+		var log logBuffer
 		net.Add(mosaik.WithBootstrap(first.Addr()), mosaik.WithLogger(log.logger()))
 		net.Add(mosaik.WithBootstrap(first.Addr()))
 		key := groups.RandomKey()
 		g := join(t, net.Node(1), key)
 		time.Sleep(time.Hour)
-		holdsBack(t, g.Status(), "bootstrap peer "+first.ID().Short()+" has not responded")
+		wantBootstrapBlocked(t, g.Status(), "bootstrap peer "+first.ID().Short()+" has not responded")
 		if n := len(log.lines(t, "bootstrap blocked")); n != 1 {
 			t.Errorf("%d warnings, want one", n)
 		}
@@ -58,7 +58,7 @@ func TestSilentContactHoldsBack(t *testing.T) {
 }
 
 // A quorum of the expected members bootstraps the group even though a bootstrap peer is down. A single member does not.
-func TestVotesReplaceSilentContact(t *testing.T) {
+func TestQuorumBootstrapsDespiteSilentPeer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1)
@@ -79,7 +79,7 @@ func TestVotesReplaceSilentContact(t *testing.T) {
 
 // An unreachable member may return or may be partitioned, so other nodes do not bootstrap until the catalog has purged
 // it.
-func TestLostMemberHoldsBack(t *testing.T) {
+func TestUnreachableMemberBlocksBootstrap(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		within(t, 5*time.Second, "online", join(t, net.Node(0), key).When().Online)
@@ -92,24 +92,24 @@ func TestLostMemberHoldsBack(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		g := join(t, net.Node(1), key)
 		time.Sleep(time.Minute)
-		holdsBack(t, g.Status(), "member node-0 ("+lost.Short()+") cannot be reached", "it is forgotten at ")
+		wantBootstrapBlocked(t, g.Status(), "member node-0 ("+lost.Short()+") cannot be reached", "it is forgotten at ")
 		within(t, 6*time.Minute, "online", g.When().Online)
 	})
 }
 
 // Members with incompatible commands reject each other. The existing group keeps running, and the other member does not
 // bootstrap.
-func TestOtherCommandsHoldBack(t *testing.T) {
+func TestIncompatibleMemberBlocksBootstrap(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		first := join(t, net.Node(0), key)
 		within(t, 5*time.Second, "online", first.When().Online)
-		other, err := groups.Join(net.Node(1), key, newWords)
+		other, err := groups.Join(net.Node(1), key, newStringCounter)
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		holdsBack(t, other.Status(), "no bond to node-0 ("+net.Node(0).ID().Short()+"): ", "all members need the same type of commands")
+		wantBootstrapBlocked(t, other.Status(), "no bond to node-0 ("+net.Node(0).ID().Short()+"): ", "all members need the same type of commands")
 		if !first.Status().Online {
 			t.Errorf("the first: %v", first.Status())
 		}
@@ -125,20 +125,20 @@ func TestDurableWithoutExpectMembers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 0)
-		var log record
+		var log logBuffer
 		net.Add(mosaik.WithLogger(log.logger()))
 		warned := func() int { return log.count(`"level":"WARN"`, "without groups.ExpectMembers") }
 		for _, opts := range [][]groups.Option{
 			{},
-			{groups.WithStorage(newDisk()), groups.ExpectMembers(1)},
-			{groups.WithStorage(newDisk()), groups.FoundAlone()},
+			{groups.WithStorage(newFakeDisk()), groups.ExpectMembers(1)},
+			{groups.WithStorage(newFakeDisk()), groups.FoundAlone()},
 		} {
 			join(t, net.Node(0), groups.RandomKey(), opts...)
 		}
 		if n := warned(); n != 0 {
 			t.Errorf("%d warnings about groups that need none", n)
 		}
-		on := groups.WithStorage(newDisk())
+		on := groups.WithStorage(newFakeDisk())
 		key := groups.RandomKey()
 		join(t, net.Node(0), key, on)
 		join(t, net.Node(0), key, on)
@@ -149,7 +149,7 @@ func TestDurableWithoutExpectMembers(t *testing.T) {
 }
 
 // The status names each peer that is known only by its address once, by that address.
-func TestObstaclesNamedByAddress(t *testing.T) {
+func TestBlockingPeersAreNamedByAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2)
@@ -159,7 +159,7 @@ func TestObstaclesNamedByAddress(t *testing.T) {
 		g := join(t, net.Node(2), groups.RandomKey())
 		time.Sleep(time.Minute)
 		s := g.Status()
-		holdsBack(t, s, "bootstrap peer "+silent+" has not responded",
+		wantBootstrapBlocked(t, s, "bootstrap peer "+silent+" has not responded",
 			"peer "+stranger.Addr().Addrs[0]+" ("+stranger.ID().Short()+") of this network is rejected: another network secret")
 		if n := strings.Count(s.Reason, "is rejected"); n != 1 {
 			t.Errorf("the peer is named %d times: %s", n, s.Reason)

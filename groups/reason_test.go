@@ -12,7 +12,7 @@ import (
 
 // Nodes with different keys are in different groups. The status mentions peers in other groups only as a hint, because
 // the difference may be intended.
-func TestOthersAreElsewhere(t *testing.T) {
+func TestStatusMentionsPeersInOtherGroups(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		a := join(t, net.Node(0), groups.KeyFrom("key"), groups.ExpectMembers(2))
 		net.WaitFor("it waits alone", func() bool {
@@ -39,7 +39,7 @@ func TestNoKey(t *testing.T) {
 }
 
 // A voter that is reachable but rejected is not reported as unreachable.
-func TestMissingAndRefused(t *testing.T) {
+func TestRejectedVoterIsNotUnreachable(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
 		v.Give(t, time.Hour, net.Nodes()...)

@@ -20,7 +20,7 @@ func TestRemovedMemberStaysReadable(t *testing.T) {
 		for range 1000 {
 			execute(t, gs[lead], 1)
 		}
-		reaches(t, gs[away], 1000)
+		waitForIndex(t, gs[away], 1000)
 		resets := watch(t, gs[away], groups.StateReset)
 		net.Cut(lead, away)
 		net.WaitFor("the member learns that it was removed", func() bool { return len(resets()) > 0 })

@@ -16,7 +16,7 @@ import (
 )
 
 // splitBrain starts disconnected nodes. Each node bootstraps the same group and executes the given number of commands.
-func rivals(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
+func splitBrain(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	net := testnet.Loopback(t, len(commands), testnet.Patience(2*time.Minute))
 	key := groups.RandomKey()
@@ -25,7 +25,7 @@ func rivals(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, 
 		gs = append(gs, join(t, net.Node(i), key, opts...))
 	}
 	for i, g := range gs {
-		within(t, bootstrapLimit(), "bootstrap", g.When().IsLeader)
+		within(t, bootstrapTimeout(), "bootstrap", g.When().IsLeader)
 		for k := range commands[i] {
 			execute(t, g, int64(100*i+k+1))
 		}
@@ -34,7 +34,7 @@ func rivals(t *testing.T, commands []int, opts ...groups.Option) (*testnet.Net, 
 }
 
 // connectAll connects all nodes of a network, and waits until they have discovered each other.
-func meet(t testing.TB, net *testnet.Net) {
+func connectAll(t testing.TB, net *testnet.Net) {
 	t.Helper()
 	for i, n := range net.Nodes() {
 		for _, o := range net.Nodes()[i+1:] {
@@ -54,9 +54,9 @@ func meet(t testing.TB, net *testnet.Net) {
 }
 
 // waitForCommonLeader waits until all members are online in one history and report the same leader.
-func oneLeader(t *testing.T, gs []*counterGroup, limit time.Duration) groups.PeerID {
+func waitForCommonLeader(t *testing.T, gs []*counterGroup, limit time.Duration) groups.PeerID {
 	t.Helper()
-	begin := time.Now()
+	started := time.Now()
 	for {
 		leader, ok := gs[0].Leader()
 		same := ok
@@ -65,10 +65,10 @@ func oneLeader(t *testing.T, gs []*counterGroup, limit time.Duration) groups.Pee
 			same = same && l == leader && g.Status().Online && g.Status().History == gs[0].Status().History
 		}
 		if same {
-			t.Logf("one leader after %v", time.Since(begin))
+			t.Logf("one leader after %v", time.Since(started))
 			return leader
 		}
-		if time.Since(begin) > limit {
+		if time.Since(started) > limit {
 			for _, g := range gs {
 				t.Log(g.Status())
 			}
@@ -81,11 +81,11 @@ func oneLeader(t *testing.T, gs []*counterGroup, limit time.Duration) groups.Pee
 // Three empty histories that were bootstrapped separately merge when their nodes connect.
 //
 // spec: groups/leader/rivals_with_same_log_pos
-func TestRivalsWithSameLogPos(t *testing.T) {
+func TestMergeOfEmptyHistories(t *testing.T) {
 	t.Parallel()
-	net, gs := rivals(t, []int{0, 0, 0})
-	meet(t, net)
-	oneLeader(t, gs, patience)
+	net, gs := splitBrain(t, []int{0, 0, 0})
+	connectAll(t, net)
+	waitForCommonLeader(t, gs, longTimeout)
 	for i, g := range gs {
 		res := execute(t, g, 1)
 		equal(t, "index", res.Index, groups.Index(i+1))
@@ -95,21 +95,21 @@ func TestRivalsWithSameLogPos(t *testing.T) {
 // Of three histories that were bootstrapped separately, the longest wins the merge, and no command is lost.
 //
 // spec: groups/leader/rivals_with_different_log_pos
-func TestRivalsWithDifferentLogPos(t *testing.T) {
+func TestLongestHistoryWinsMerge(t *testing.T) {
 	t.Parallel()
-	net, gs := rivals(t, []int{3, 1, 0})
+	net, gs := splitBrain(t, []int{3, 1, 0})
 	events := gs[0].Events(t.Context())
 	reverted := make(chan error, 1)
 	watch := gs[1].When().Committed()
 	go func() { _, err := watch.Reverted(t.Context()); reverted <- err }()
-	meet(t, net)
-	equal(t, "leader", oneLeader(t, gs, patience), net.Node(0).ID())
+	connectAll(t, net)
+	equal(t, "leader", waitForCommonLeader(t, gs, longTimeout), net.Node(0).ID())
 	for _, g := range gs {
-		reaches(t, g, 4)
+		waitForIndex(t, g, 4)
 		equal(t, "sum", query(t, g, groups.Strong).Value, 1+2+3+101)
 		equal(t, "committed", g.Committed(), 4)
 	}
-	within(t, patience, "reverted", func(ctx context.Context) error {
+	within(t, longTimeout, "reverted", func(ctx context.Context) error {
 		select {
 		case err := <-reverted:
 			return err
@@ -144,12 +144,12 @@ func TestMergeUnderLoad(t *testing.T) {
 	key := groups.RandomKey()
 	var gs []*groups.Group[step, struct{}, uint64]
 	for i := range nodes {
-		g, err := groups.Join(net.Node(i), key, newLedger, quick)
+		g, err := groups.Join(net.Node(i), key, newLedger, fastConsensus)
 		if err != nil {
 			t.Fatal(err)
 		}
 		gs = append(gs, g)
-		within(t, bootstrapLimit(), "online", g.When().IsLeader)
+		within(t, bootstrapTimeout(), "online", g.When().IsLeader)
 	}
 	var acked atomic.Uint64
 	ctx, stop := context.WithCancel(t.Context())
@@ -169,8 +169,8 @@ func TestMergeUnderLoad(t *testing.T) {
 			})
 		}
 	}
-	meet(t, net)
-	begin := time.Now()
+	connectAll(t, net)
+	started := time.Now()
 	net.WaitUntil("one history", func() error {
 		for i, g := range gs {
 			if st := g.Status(); !st.Online || st.History != gs[0].Status().History || len(st.Members) != nodes {
@@ -179,13 +179,13 @@ func TestMergeUnderLoad(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("one history after %v", time.Since(begin))
+	t.Logf("one history after %v", time.Since(started))
 	before := acked.Load()
 	net.WaitFor("calls continue", func() bool { return acked.Load() > before+200 })
 	stop()
 	wg.Wait()
 	for n, g := range gs {
-		res := must(t, patience, "strong read", func(ctx context.Context) (groups.Result[uint64], error) {
+		res := must(t, longTimeout, "strong read", func(ctx context.Context) (groups.Result[uint64], error) {
 			return g.Query(ctx, struct{}{}, groups.Strong)
 		})
 		if res.Value != acked.Load() || res.Index != groups.Index(res.Value) {
@@ -198,11 +198,11 @@ func TestMergeUnderLoad(t *testing.T) {
 // With MergeSurface, the commands of the losing history are handed to the application.
 func TestMergeSurface(t *testing.T) {
 	t.Parallel()
-	net, gs := rivals(t, []int{3, 2}, quick, groups.MergeSurface())
+	net, gs := splitBrain(t, []int{3, 2}, fastConsensus, groups.MergeSurface())
 	from := gs[1].Status().History
 	events := gs[1].Events(t.Context())
-	meet(t, net)
-	oneLeader(t, gs, patience)
+	connectAll(t, net)
+	waitForCommonLeader(t, gs, longTimeout)
 	equal(t, "sum", query(t, gs[1], groups.Strong).Value, 1+2+3)
 	for ev := range events {
 		if ev.Kind == groups.Diverged {
@@ -230,9 +230,9 @@ func TestMergeFunc(t *testing.T) {
 		}
 		return out
 	})
-	net, gs := rivals(t, []int{3, 2}, quick, negate)
-	meet(t, net)
-	oneLeader(t, gs, patience)
+	net, gs := splitBrain(t, []int{3, 2}, fastConsensus, negate)
+	connectAll(t, net)
+	waitForCommonLeader(t, gs, longTimeout)
 	equal(t, "sum", query(t, gs[1], groups.Strong).Value, 1+2+3-101-102)
 	equal(t, "commands", query(t, gs[0], groups.Strong).Index, 5)
 	equal(t, "divergences", len(gs[1].Divergences()), 1)
@@ -242,7 +242,7 @@ func TestMergeFunc(t *testing.T) {
 }
 
 // joinWithoutWaiting joins a counter group on every node and returns immediately.
-func apart(t *testing.T, net *testnet.Sim, opts ...groups.Option) []*counterGroup {
+func joinWithoutWaiting(t *testing.T, net *testnet.Sim, opts ...groups.Option) []*counterGroup {
 	t.Helper()
 	key := groups.RandomKey()
 	var gs []*counterGroup
@@ -254,12 +254,12 @@ func apart(t *testing.T, net *testnet.Sim, opts ...groups.Option) []*counterGrou
 
 // With five expected members, a partition of three bootstraps the group and a partition of two does not. The two join
 // after the partition heals.
-func TestFoundingBallot(t *testing.T) {
+func TestBootstrapNeedsQuorum(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
 		net.Partition([]int{0, 1, 2}, []int{3, 4})
-		gs := apart(t, net, groups.ExpectMembers(5))
+		gs := joinWithoutWaiting(t, net, groups.ExpectMembers(5))
 		for _, g := range gs[:3] {
 			within(t, time.Minute, "online", g.When().Online)
 		}
@@ -281,11 +281,11 @@ func TestFoundingBallot(t *testing.T) {
 }
 
 // Five separate histories merge into one history that has all of their commands.
-func TestFiveRivals(t *testing.T) {
+func TestMergeOfFiveHistories(t *testing.T) {
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
 		net.DiscoverAll(t.Context())
 		net.Partition([]int{0}, []int{1}, []int{2}, []int{3}, []int{4})
-		gs := apart(t, net)
+		gs := joinWithoutWaiting(t, net)
 		want := int64(0)
 		for i, g := range gs {
 			within(t, 5*time.Minute, "bootstrap", g.When().IsLeader)
@@ -297,7 +297,7 @@ func TestFiveRivals(t *testing.T) {
 			}
 		}
 		net.Heal()
-		begin := time.Now()
+		started := time.Now()
 		net.WaitUntil("one history", func() error {
 			for i, g := range gs {
 				if st := g.Status(); !st.Online || len(st.Members) != 5 {
@@ -306,7 +306,7 @@ func TestFiveRivals(t *testing.T) {
 			}
 			return nil
 		})
-		t.Logf("one history after %v", time.Since(begin))
+		t.Logf("one history after %v", time.Since(started))
 		for _, g := range gs {
 			res, err := g.Query(t.Context(), struct{}{}, groups.Strong)
 			if err != nil || res.Value != want || res.Index != 10 {

@@ -11,39 +11,39 @@ import (
 
 // snapSplitBrain starts two disconnected nodes, each with a separate history and the given number of commands. It
 // returns the sum of each history. compacted selects the logs that are compacted.
-func diaryRivals(t *testing.T, commands [2]int, isCut [2]bool, faults *diaryFaults, opts ...groups.Option) (*testnet.Net, []*counterGroup, [2]int64) {
+func snapSplitBrain(t *testing.T, commands [2]int, compacted [2]bool, faults *snapFaults, opts ...groups.Option) (*testnet.Net, []*counterGroup, [2]int64) {
 	t.Helper()
 	net := testnet.Loopback(t, 2)
 	key := groups.RandomKey()
 	var gs []*counterGroup
 	var sums [2]int64
 	for i := range commands {
-		own := append([]groups.Option{quick}, opts...)
-		if isCut[i] {
-			own = append(own, tight(64))
+		own := append([]groups.Option{fastConsensus}, opts...)
+		if compacted[i] {
+			own = append(own, smallRetention(64))
 		}
-		g := joinDiary(t, net.Node(i), key, faults, own...)
+		g := joinSnapCounter(t, net.Node(i), key, faults, own...)
 		gs = append(gs, g)
-		within(t, bootstrapLimit(), "bootstrap", g.When().IsLeader)
+		within(t, bootstrapTimeout(), "bootstrap", g.When().IsLeader)
 		for k := range commands[i] {
 			sums[i] = execute(t, g, int64(1000*i+k+1)).Value
 		}
-		if isCut[i] {
-			cut(t, g)
+		if compacted[i] {
+			waitForCompaction(t, g)
 		}
 	}
 	return net, gs, sums
 }
 
 // A history with a compacted log wins the merge even if the other history is longer, and applies all of its commands.
-func TestMergeIntoCutLog(t *testing.T) {
+func TestCompactedHistoryWinsMerge(t *testing.T) {
 	t.Parallel()
-	net, gs, sums := diaryRivals(t, [2]int{20, 30}, [2]bool{true, false}, new(diaryFaults))
+	net, gs, sums := snapSplitBrain(t, [2]int{20, 30}, [2]bool{true, false}, new(snapFaults))
 	stays := gs[0].Status().History
-	meet(t, net)
-	oneLeader(t, gs, patience)
+	connectAll(t, net)
+	waitForCommonLeader(t, gs, longTimeout)
 	for _, g := range gs {
-		reaches(t, g, 50)
+		waitForIndex(t, g, 50)
 		equal(t, "sum", query(t, g, groups.Strong).Value, sums[0]+sums[1])
 		equal(t, "history", g.Status().History, stays)
 		equal(t, "divergences", len(g.Divergences()), 0)
@@ -52,7 +52,7 @@ func TestMergeIntoCutLog(t *testing.T) {
 
 // If both logs are compacted, the shorter history loses. Its members hand their final state to the application, and the
 // lineage of the winner records the loss.
-func TestMergeOfCutLogs(t *testing.T) {
+func TestMergeOfCompactedLogs(t *testing.T) {
 	t.Parallel()
 	for name, policy := range map[string]groups.Option{
 		"repropose": groups.MergeRepropose(),
@@ -64,18 +64,18 @@ func TestMergeOfCutLogs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faults := new(diaryFaults)
-			net, gs, sums := diaryRivals(t, [2]int{30, 20}, [2]bool{true, true}, faults, policy)
+			faults := new(snapFaults)
+			net, gs, sums := snapSplitBrain(t, [2]int{30, 20}, [2]bool{true, true}, faults, policy)
 			from, into := gs[1].Status().History, gs[0].Status().History
-			told := watch(t, gs[1], groups.Diverged)
-			meet(t, net)
-			oneLeader(t, gs, patience)
+			diverged := watch(t, gs[1], groups.Diverged)
+			connectAll(t, net)
+			waitForCommonLeader(t, gs, longTimeout)
 			for _, g := range gs {
 				equal(t, "sum", query(t, g, groups.Strong).Value, sums[0])
 				equal(t, "history", g.Status().History, into)
 			}
-			eventually(t, "an event", func() bool { return len(told()) == 1 })
-			equal(t, "commands in the event", told()[0].Commands, 20)
+			eventually(t, "an event", func() bool { return len(diverged()) == 1 })
+			equal(t, "commands in the event", diverged()[0].Commands, 20)
 			all := gs[1].Divergences()
 			equal(t, "divergences", len(all), 1)
 			d := all[0]
@@ -87,7 +87,7 @@ func TestMergeOfCutLogs(t *testing.T) {
 			if _, err := d.Snapshot.WriteTo(&state); err != nil {
 				t.Fatal(err)
 			}
-			old := newDiary()
+			old := newSnapCounter()
 			if err := old.Restore(&state); err != nil {
 				t.Fatal(err)
 			}
@@ -109,16 +109,16 @@ func TestMergeOfCutLogs(t *testing.T) {
 }
 
 // If Snapshot fails during a merge, the error is returned by the WriteTo method of Divergence.Snapshot.
-func TestMergeOfCutLogsWithoutView(t *testing.T) {
+func TestMergeOfCompactedLogsWhenSnapshotFails(t *testing.T) {
 	t.Parallel()
-	faults := new(diaryFaults)
-	net, gs, _ := diaryRivals(t, [2]int{30, 20}, [2]bool{true, true}, faults)
-	faults.noView.Store(true)
-	meet(t, net)
+	faults := new(snapFaults)
+	net, gs, _ := snapSplitBrain(t, [2]int{30, 20}, [2]bool{true, true}, faults)
+	faults.failSnapshot.Store(true)
+	connectAll(t, net)
 	eventually(t, "divergence", func() bool { return len(gs[1].Divergences()) == 1 })
 	if _, err := gs[1].Divergences()[0].Snapshot.WriteTo(new(bytes.Buffer)); err == nil || errors.Is(err, groups.ErrStateGone) {
 		t.Errorf("no view: %v", err)
 	}
-	faults.noView.Store(false)
-	oneLeader(t, gs, patience)
+	faults.failSnapshot.Store(false)
+	waitForCommonLeader(t, gs, longTimeout)
 }

@@ -15,11 +15,11 @@ import (
 
 // While one history merges into a second, a third history appears that is ahead of both. Regardless of the timing, the
 // member of the first history follows its calls into the winning history, so that no in-flight call fails.
-func TestThirdRivalComesInSight(t *testing.T) {
+func TestThirdHistoryAppearsDuringMerge(t *testing.T) {
 	t.Parallel()
 	for i := 0; i < 80; i += tier.Pick(8, 4, 1) {
 		ok := t.Run(fmt.Sprint(i), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { thirdRival(t, time.Duration(i)*5*time.Millisecond) })
+			synctest.Test(t, func(t *testing.T) { testThirdHistory(t, time.Duration(i)*5*time.Millisecond) })
 		})
 		if !ok {
 			return
@@ -27,12 +27,12 @@ func TestThirdRivalComesInSight(t *testing.T) {
 	}
 }
 
-func thirdRival(t *testing.T, after time.Duration) {
+func testThirdHistory(t *testing.T, after time.Duration) {
 	net := testnet.Simulated(t, 3, testnet.Links(testnet.Link{Delay: 20 * time.Millisecond}))
 	key := groups.RandomKey()
 	var gs []*groups.Group[step, struct{}, uint64]
 	for i, node := range net.Nodes() {
-		g, err := groups.Join(node, key, newLedger, quick)
+		g, err := groups.Join(node, key, newLedger, fastConsensus)
 		if err != nil {
 			t.Fatal(err)
 		}

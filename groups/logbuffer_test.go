@@ -10,21 +10,21 @@ import (
 )
 
 // logBuffer captures JSON log output. It is safe for concurrent use.
-type record struct {
+type logBuffer struct {
 	mu  sync.Mutex
 	out bytes.Buffer
 }
 
-func (r *record) Write(p []byte) (int, error) {
+func (r *logBuffer) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.out.Write(p)
 }
 
-func (r *record) logger() *slog.Logger { return slog.New(slog.NewJSONHandler(r, nil)) }
+func (r *logBuffer) logger() *slog.Logger { return slog.New(slog.NewJSONHandler(r, nil)) }
 
 // lines returns the records with the given message.
-func (r *record) lines(t testing.TB, message string) (out []map[string]any) {
+func (r *logBuffer) lines(t testing.TB, message string) (out []map[string]any) {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,7 +41,7 @@ func (r *record) lines(t testing.TB, message string) (out []map[string]any) {
 }
 
 // count returns the number of lines that contain all parts.
-func (r *record) count(parts ...string) (n int) {
+func (r *logBuffer) count(parts ...string) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 lines:

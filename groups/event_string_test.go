@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-func TestEventText(t *testing.T) {
+func TestEventString(t *testing.T) {
 	t.Parallel()
 	one, two := id.PeerID{1}, id.PeerID{2}
 	for _, c := range []struct {
@@ -38,7 +38,7 @@ func TestEventText(t *testing.T) {
 }
 
 // The description of a member shows whether it votes.
-func TestMemberText(t *testing.T) {
+func TestMemberString(t *testing.T) {
 	t.Parallel()
 	one := id.PeerID{1}
 	for want, m := range map[string]groups.Member{

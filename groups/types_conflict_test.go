@@ -16,8 +16,8 @@ type paymentWithNumber struct {
 	Note     uint32
 }
 
-func enterOther(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) version {
-	return enter(t, net, key, func(n int64, note string) paymentWithNumber {
+func joinConflicting(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) versionedMember {
+	return joinCommandLog(t, net, key, func(n int64, note string) paymentWithNumber {
 		return paymentWithNumber{"a", "b", uint32(n), uint32(len(note))}
 	}, opts...)
 }
@@ -27,11 +27,11 @@ func enterOther(t *testing.T, net *mosaik.Network, key groups.Key, opts ...group
 func TestFirstOfTwoNewTypesWins(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
-		gs := []version{enterOld(t, net.Node(0), key)}
-		paid(t, gs[0], 1, "")
-		gs = append(gs, enterNew(t, net.Node(1), key))
+		gs := []versionedMember{joinOld(t, net.Node(0), key)}
+		mustPay(t, gs[0], 1, "")
+		gs = append(gs, joinNew(t, net.Node(1), key))
 		gs[1].online(t)
-		late := enterOther(t, net.Node(2), key)
+		late := joinConflicting(t, net.Node(2), key)
 		refused := func() {
 			t.Helper()
 			err := late.pay(2, "")
@@ -42,12 +42,12 @@ func TestFirstOfTwoNewTypesWins(t *testing.T) {
 		}
 		refused()
 		gs[0].Close()
-		gs[0] = enterNew(t, net.Node(0), key)
+		gs[0] = joinNew(t, net.Node(0), key)
 		gs[0].online(t)
 		refused()
-		paid(t, gs[0], 3, "lunch")
+		mustPay(t, gs[0], 3, "lunch")
 		late.Close()
-		gs = append(gs, enterNew(t, net.Node(2), key))
+		gs = append(gs, joinNew(t, net.Node(2), key))
 		for _, g := range gs {
 			equal(t, "state", g.lines(t), "{a b 1} {a b 3 lunch}")
 		}

@@ -13,7 +13,7 @@ import (
 
 // Leadership of sixty groups is balanced across three nodes: after the first node has bootstrapped them all, after a
 // node has left, and after it has returned. Once balanced, the leaders do not move.
-func TestLeadersSpread(t *testing.T) {
+func TestLeadershipIsBalanced(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -25,10 +25,10 @@ func TestLeadersSpread(t *testing.T) {
 			keys = append(keys, groups.KeyFrom(fmt.Sprint("group ", i)))
 		}
 		all := make([][]*counterGroup, nodes)
-		enter := func(node int) {
+		joinNode := func(node int) {
 			all[node] = nil
 			for _, key := range keys {
-				all[node] = append(all[node], join(t, net.Node(node), key, quick))
+				all[node] = append(all[node], join(t, net.Node(node), key, fastConsensus))
 			}
 		}
 		leads := func() (n [nodes]int) {
@@ -66,17 +66,17 @@ func TestLeadersSpread(t *testing.T) {
 				t.Errorf("the nodes led %v, and two minutes later %v", before, after)
 			}
 		}
-		enter(0)
+		joinNode(0)
 		net.WaitFor("the first node leads all", func() bool { return leads() == [nodes]int{count, 0, 0} })
-		enter(1)
-		enter(2)
+		joinNode(1)
+		joinNode(2)
 		spread(count/3-10, count/3+4)
 
 		net.Close(0)
 		spread(count/2-15, count/2+4)
 
 		net.Restart(0)
-		enter(0)
+		joinNode(0)
 		spread(count/3-10, count/3+4)
 	})
 }

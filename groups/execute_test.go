@@ -13,14 +13,14 @@ import (
 
 // startLeaderAndFollowers starts a group in which node 0 bootstraps alone and is the leader. Nodes 1 and 2 join before
 // the first command.
-func trio(t *testing.T) (*testnet.Net, []*counterGroup) {
+func startLeaderAndFollowers(t *testing.T) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	net := testnet.Loopback(t, 1)
 	key := groups.RandomKey()
 	g := []*counterGroup{join(t, net.Node(0), key)}
 	leads := func(i int) {
 		t.Helper()
-		within(t, bootstrapLimit(), "online", g[i].When().Online)
+		within(t, bootstrapTimeout(), "online", g[i].When().Online)
 		leader, ok := g[i].Leader()
 		equal(t, "has a leader", ok, true)
 		equal(t, "leader", leader, net.Node(0).ID())
@@ -41,17 +41,17 @@ func trio(t *testing.T) (*testnet.Net, []*counterGroup) {
 // The leader and the followers execute commands and serve weak reads, before and after the leader is closed.
 //
 // spec: groups/execute/no_catchup_weak_query
-func TestSeedWeakQuery(t *testing.T) {
+func TestWeakQuery(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	net, g := trio(t)
+	net, g := startLeaderAndFollowers(t)
 
 	execute(t, g[0], 3)
 	execute(t, g[0], 4)
 	equal(t, "committed on the leader", g[0].Committed(), 2)
 	equal(t, "strong on the leader", query(t, g[0], groups.Strong).Value, 7)
 	for i := 1; i <= 2; i++ {
-		reaches(t, g[i], 2)
+		waitForIndex(t, g[i], 2)
 		equal(t, "committed on a follower", g[i].Committed(), 2)
 		equal(t, "weak on a follower", query(t, g[i], groups.Weak).Value, 7)
 	}
@@ -61,25 +61,25 @@ func TestSeedWeakQuery(t *testing.T) {
 	equal(t, "result of the follower's command", res.Value, 5)
 	// Node 1 having applied the command does not imply that the others have, so wait for each member.
 	for i := range g {
-		reaches(t, g[i], 3)
+		waitForIndex(t, g[i], 3)
 		equal(t, "weak everywhere", query(t, g[i], groups.Weak).Value, 5)
 	}
 
 	old := net.Node(0).ID()
 	net.Close(0)
-	equal(t, "the new leader, as the two see it", nextLeader(t, g[1], old, bootstrapLimit()), nextLeader(t, g[2], old, bootstrapLimit()))
+	equal(t, "the new leader, as the two see it", nextLeader(t, g[1], old, bootstrapTimeout()), nextLeader(t, g[2], old, bootstrapTimeout()))
 
-	first := must(t, patience, "batch on node 1", func(ctx context.Context) (groups.Batch[int64], error) {
+	first := must(t, longTimeout, "batch on node 1", func(ctx context.Context) (groups.Batch[int64], error) {
 		return g[1].ExecuteMany(ctx, 10, -2, 3)
 	})
 	equal(t, "end of the first batch", first.Range.Last, 6)
-	second := must(t, patience, "batch on node 2", func(ctx context.Context) (groups.Batch[int64], error) {
+	second := must(t, longTimeout, "batch on node 2", func(ctx context.Context) (groups.Batch[int64], error) {
 		return g[2].ExecuteMany(ctx, 20, -4, -1)
 	})
 	equal(t, "second batch", second.Range, groups.Range{First: 7, Last: 9})
 	equal(t, "last result of the second batch", second.Values[2], 31)
 	for i := 1; i <= 2; i++ {
-		reaches(t, g[i], second.Range.Last)
+		waitForIndex(t, g[i], second.Range.Last)
 		equal(t, "committed at the end", g[i].Committed(), 9)
 		equal(t, "weak at the end", query(t, g[i], groups.Weak).Value, 31)
 	}
@@ -88,12 +88,12 @@ func TestSeedWeakQuery(t *testing.T) {
 // Strong reads on the leader and on a follower return the committed state and its index.
 //
 // spec: groups/execute/no_catchup_strong_query
-func TestSeedStrongQuery(t *testing.T) {
+func TestStrongQuery(t *testing.T) {
 	t.Parallel()
-	_, g := trio(t)
+	_, g := startLeaderAndFollowers(t)
 	execute(t, g[0], 3)
 	execute(t, g[0], 4)
-	reaches(t, g[1], 2)
+	waitForIndex(t, g[1], 2)
 	equal(t, "committed on the leader", g[0].Committed(), 2)
 
 	strong := groups.Result[int64]{Value: 7, Index: 2}
@@ -105,15 +105,15 @@ func TestSeedStrongQuery(t *testing.T) {
 	// minimum of many measurements, because single measurements are noisy.
 	fastest := func(best time.Duration, g *counterGroup, c groups.Consistency) time.Duration {
 		for range 30 {
-			begin := time.Now()
+			started := time.Now()
 			query(t, g, c)
-			best = min(best, time.Since(begin))
+			best = min(best, time.Since(started))
 		}
 		return best
 	}
 	onLeader, onFollower, weak := time.Hour, time.Hour, time.Hour
-	for begin := time.Now(); onFollower <= onLeader || onFollower <= weak; {
-		if onLeader < time.Hour && time.Since(begin) > patience {
+	for started := time.Now(); onFollower <= onLeader || onFollower <= weak; {
+		if onLeader < time.Hour && time.Since(started) > longTimeout {
 			t.Fatalf("strong on the follower took %v, on the leader %v, weak %v", onFollower, onLeader, weak)
 		}
 		leader, follower := g[0], g[1]
@@ -127,18 +127,18 @@ func TestSeedStrongQuery(t *testing.T) {
 }
 
 // startPair starts a group of two members.
-func pair(t *testing.T) []*counterGroup {
+func startPair(t *testing.T) []*counterGroup {
 	t.Helper()
-	_, g := team(t, 2)
+	_, g := startGroup(t, 2)
 	return g
 }
 
 // Concurrent single commands from both members are all applied.
 //
 // spec: groups/execute/execute_is_send_sync_via_joinset
-func TestSeedConcurrentExecute(t *testing.T) {
+func TestConcurrentExecute(t *testing.T) {
 	t.Parallel()
-	g := pair(t)
+	g := startPair(t)
 	var wg sync.WaitGroup
 	for i := range int64(5) {
 		for member, amount := range []int64{1 + i, 10 + i} {
@@ -151,7 +151,7 @@ func TestSeedConcurrentExecute(t *testing.T) {
 	}
 	wg.Wait()
 	for _, g := range g {
-		reaches(t, g, 10)
+		waitForIndex(t, g, 10)
 		equal(t, "sum", query(t, g, groups.Weak).Value, 75)
 	}
 }
@@ -159,9 +159,9 @@ func TestSeedConcurrentExecute(t *testing.T) {
 // Concurrent batches from both members are all applied, each atomically.
 //
 // spec: groups/execute/execute_many_is_send_sync_via_joinset
-func TestSeedConcurrentExecuteMany(t *testing.T) {
+func TestConcurrentExecuteMany(t *testing.T) {
 	t.Parallel()
-	g := pair(t)
+	g := startPair(t)
 	var wg sync.WaitGroup
 	for _, job := range []struct {
 		member int
@@ -188,7 +188,7 @@ func TestSeedConcurrentExecuteMany(t *testing.T) {
 	}
 	wg.Wait()
 	for _, g := range g {
-		reaches(t, g, 9)
+		waitForIndex(t, g, 9)
 		equal(t, "sum", query(t, g, groups.Weak).Value, 50)
 	}
 }
@@ -196,12 +196,12 @@ func TestSeedConcurrentExecuteMany(t *testing.T) {
 // Concurrent queries of both kinds on both members agree.
 //
 // spec: groups/execute/query_is_send_sync_via_joinset
-func TestSeedConcurrentQueries(t *testing.T) {
+func TestConcurrentQueries(t *testing.T) {
 	t.Parallel()
-	g := pair(t)
+	g := startPair(t)
 	execute(t, g[0], 10)
 	execute(t, g[0], 20)
-	reaches(t, g[1], 2)
+	waitForIndex(t, g[1], 2)
 	var wg sync.WaitGroup
 	for range 3 {
 		for _, c := range []groups.Consistency{groups.Weak, groups.Strong} {

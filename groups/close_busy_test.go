@@ -14,46 +14,46 @@ import (
 )
 
 // blockingMachine is a state machine whose Apply blocks on gate if the command is true.
-type stuck struct {
-	gate  <-chan struct{}
-	begun chan<- struct{}
+type blockingMachine struct {
+	gate    <-chan struct{}
+	started chan<- struct{}
 }
 
-func (*stuck) Signature() id.ID { return id.Of("groups test stuck v1") }
+func (*blockingMachine) Signature() id.ID { return id.Of("groups test stuck v1") }
 
-func (s *stuck) Apply(_ groups.ApplyContext, wait bool) bool {
+func (s *blockingMachine) Apply(_ groups.ApplyContext, wait bool) bool {
 	if wait && s.gate != nil {
-		s.begun <- struct{}{}
+		s.started <- struct{}{}
 		<-s.gate
 	}
 	return wait
 }
 
-func (s *stuck) Query(struct{}) bool { return false }
+func (s *blockingMachine) Query(struct{}) bool { return false }
 
-type stuckGroup = groups.Group[bool, struct{}, bool]
+type blockingGroup = groups.Group[bool, struct{}, bool]
 
 // blockInApply joins a group on the nodes and makes the first member block in Apply. It returns the handles, a channel
 // with the result of the blocked call, and a function that unblocks Apply. The test cleanup also unblocks Apply, before
 // it closes nodes that were started earlier.
-func stick(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*stuckGroup, outcome <-chan error, release func()) {
+func blockInApply(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*blockingGroup, outcome <-chan error, release func()) {
 	t.Helper()
-	gate, begun := make(chan struct{}), make(chan struct{}, 1)
+	gate, started := make(chan struct{}), make(chan struct{}, 1)
 	release = sync.OnceFunc(func() { close(gate) })
 	t.Cleanup(release)
 	for i, n := range nodes {
-		m := new(stuck)
+		m := new(blockingMachine)
 		if i == 0 {
-			m.gate, m.begun = gate, begun
+			m.gate, m.started = gate, started
 		}
-		g, err := groups.Join(n, key, func() *stuck { return m }, quick)
+		g, err := groups.Join(n, key, func() *blockingMachine { return m }, fastConsensus)
 		if err != nil {
 			t.Fatal(err)
 		}
 		gs = append(gs, g)
 	}
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "all vote", func(ctx context.Context) error {
+		within(t, bootstrapTimeout(), "all vote", func(ctx context.Context) error {
 			for g.Status().Voters != len(nodes) || !g.Status().Online {
 				if ctx.Err() != nil {
 					return ctx.Err()
@@ -69,7 +69,7 @@ func stick(t *testing.T, key groups.Key, nodes ...*mosaik.Network) (gs []*stuckG
 		failed <- err
 	}()
 	select {
-	case <-begun:
+	case <-started:
 	case err := <-failed:
 		t.Fatalf("the call returned instead of blocking: %v", err)
 	}
@@ -83,20 +83,20 @@ func TestCloseWhileApplying(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		limit time.Duration
-		end   func(*testnet.Sim, *stuckGroup) error
+		end   func(*testnet.Sim, *blockingGroup) error
 	}{
-		"Close": {5*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *stuckGroup) error { return g.Close() }},
-		"Leave": {2*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *stuckGroup) error {
+		"Close": {5*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *blockingGroup) error { return g.Close() }},
+		"Leave": {2*time.Second + 100*time.Millisecond, func(_ *testnet.Sim, g *blockingGroup) error {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
 			return g.Leave(ctx)
 		}},
-		"Network.Close": {11 * time.Second, func(net *testnet.Sim, _ *stuckGroup) error {
+		"Network.Close": {11 * time.Second, func(net *testnet.Sim, _ *blockingGroup) error {
 			err := net.Node(0).Close()
 			net.Kill(0) // tells testnet that the node is down
 			return err
 		}},
-		"Network.Kill": {2 * time.Second, func(net *testnet.Sim, g *stuckGroup) error {
+		"Network.Kill": {2 * time.Second, func(net *testnet.Sim, g *blockingGroup) error {
 			net.Kill(0)
 			return groups.ErrMachineBusy // Kill returns no error to check
 		}},
@@ -107,10 +107,10 @@ func TestCloseWhileApplying(t *testing.T) {
 				net := testnet.Simulated(t, 3)
 				net.DiscoverAll(t.Context())
 				key := groups.RandomKey()
-				gs, outcome, release := stick(t, key, net.Nodes()...)
-				begin := time.Now()
+				gs, outcome, release := blockInApply(t, key, net.Nodes()...)
+				started := time.Now()
 				err := c.end(net, gs[0])
-				if took := time.Since(begin); took > c.limit {
+				if took := time.Since(started); took > c.limit {
 					t.Errorf("returned after %v, want at most %v", took, c.limit)
 				}
 				wantError(t, err, groups.ErrMachineBusy)
@@ -123,7 +123,7 @@ func TestCloseWhileApplying(t *testing.T) {
 					return err
 				})
 				again := func() error {
-					g, err := groups.Join(net.Node(0), key, func() *stuck { return new(stuck) }, quick)
+					g, err := groups.Join(net.Node(0), key, func() *blockingMachine { return new(blockingMachine) }, fastConsensus)
 					if err == nil {
 						g.Close()
 					}

@@ -17,24 +17,24 @@ import (
 )
 
 // fakeDisk is an in-memory store that acts as a durable store: its content outlives the node that uses it.
-type disk struct {
+type fakeDisk struct {
 	logstore.Store
 	mu    sync.Mutex
 	logs  map[id.ID]logstore.Log
 	peers map[id.ID][]byte
 }
 
-type diskLog struct{ logstore.Log }
+type fakeDiskLog struct{ logstore.Log }
 
-func (diskLog) Close() error { return nil }
+func (fakeDiskLog) Close() error { return nil }
 
-func newDisk() *disk {
-	return &disk{Store: logstore.Memory(), logs: make(map[id.ID]logstore.Log), peers: make(map[id.ID][]byte)}
+func newFakeDisk() *fakeDisk {
+	return &fakeDisk{Store: logstore.Memory(), logs: make(map[id.ID]logstore.Log), peers: make(map[id.ID][]byte)}
 }
 
-func (*disk) Durable() bool { return true }
+func (*fakeDisk) Durable() bool { return true }
 
-func (d *disk) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
+func (d *fakeDisk) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.logs[group] == nil {
@@ -42,18 +42,18 @@ func (d *disk) Open(group id.ID, notify func(uint64, error)) (logstore.Log, erro
 		if err != nil {
 			return nil, err
 		}
-		d.logs[group] = diskLog{l}
+		d.logs[group] = fakeDiskLog{l}
 	}
 	return d.logs[group], nil
 }
 
-func (d *disk) LoadPeers(network id.ID) ([]byte, error) {
+func (d *fakeDisk) LoadPeers(network id.ID) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.peers[network], nil
 }
 
-func (d *disk) SavePeers(network id.ID, data []byte) error {
+func (d *fakeDisk) SavePeers(network id.ID, data []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.peers[network] = slices.Clone(data)
@@ -61,7 +61,7 @@ func (d *disk) SavePeers(network id.ID, data []byte) error {
 }
 
 // staticNode is a node with a fixed list of bootstrap peers.
-type computer struct {
+type staticNode struct {
 	t      *testing.T
 	fabric *simnet.Fabric
 	name   string
@@ -73,7 +73,7 @@ type computer struct {
 }
 
 // start starts the node and joins a group of three.
-func (c *computer) start(key groups.Key) {
+func (c *staticNode) start(key groups.Key) {
 	c.t.Helper()
 	net, err := mosaik.New(c.t.Context(), "seek", mosaik.WithSeed(c.name), mosaik.WithListen(c.listen),
 		mosaik.WithBootstrap(c.known...), mosaik.WithStorage(c.store), mosaik.WithoutRegistry(),
@@ -91,7 +91,7 @@ func (c *computer) start(key groups.Key) {
 // Of three durable voters, the second and third know only the address of the first. The first is killed and the second
 // is restarted. The remaining two are a quorum and must find each other. If the second keeps its address, the third
 // redials it because it is a voter. Otherwise the second dials the third at the address that it stored.
-func TestVotersMeetWithoutBootstrap(t *testing.T) {
+func TestVotersReconnectWithoutBootstrapPeer(t *testing.T) {
 	t.Parallel()
 	for name, moves := range map[string]bool{"same address": false, "new address": true} {
 		t.Run(name, func(t *testing.T) {
@@ -99,10 +99,10 @@ func TestVotersMeetWithoutBootstrap(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				fabric := simnet.New(simnet.Options{Seed: 1})
 				key := groups.RandomKey()
-				var all []*computer
+				var all []*staticNode
 				var members []*counterGroup
 				for i := range 3 {
-					c := &computer{t: t, fabric: fabric, name: strconv.Itoa(i), listen: "/memory/" + strconv.Itoa(101+i), store: newDisk()}
+					c := &staticNode{t: t, fabric: fabric, name: strconv.Itoa(i), listen: "/memory/" + strconv.Itoa(101+i), store: newFakeDisk()}
 					if !moves {
 						c.store = struct{ logstore.Store }{c.store} // hides the methods that store peer addresses
 					}
@@ -115,7 +115,7 @@ func TestVotersMeetWithoutBootstrap(t *testing.T) {
 				for _, g := range members {
 					within(t, time.Minute, "online", g.When().Online)
 				}
-				settled(t, members)
+				waitForMembership(t, members)
 				execute(t, members[0], 7)
 
 				node.Of(all[0].net).Kill()

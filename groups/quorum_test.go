@@ -13,11 +13,11 @@ import (
 
 // After one of two voters is lost, the survivor and a joining node both report the missing voter and the remedy, in
 // their status and in the errors of all calls.
-func TestNoMajority(t *testing.T) {
+func TestQuorumLossIsReported(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		key := groups.RandomKey()
 		gs := []*counterGroup{join(t, net.Node(0), key), join(t, net.Node(1), key)}
-		settled(t, gs)
+		waitForMembership(t, gs)
 		gone := net.Node(1).ID()
 		sent := make(chan error)
 		net.PowerOff(1)

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if name := os.Getenv(memberEnv); name != "" {
-		if err := beMember(name); err != nil {
+		if err := runChildMember(name); err != nil {
 			panic(err)
 		}
 		return
@@ -46,31 +46,31 @@ type counterGroup = groups.Group[int64, struct{}, int64]
 // Tests in real time wait for up to longTimeout, because a busy host can be slow. Tests in virtual time use the strict
 // timeouts.
 const (
-	patience = time.Minute
-	soon     = 2 * time.Second
+	longTimeout  = time.Minute
+	shortTimeout = 2 * time.Second
 
 	// simBootstrapTimeout is twice the sum of the default bootstrap delay, election timeout and heartbeat interval.
-	bootstrapSoon = 2 * (3*time.Second + 2*time.Second + 500*time.Millisecond)
+	simBootstrapTimeout = 2 * (3*time.Second + 2*time.Second + 500*time.Millisecond)
 )
 
 // scaledTimeout returns strict in virtual time, and longTimeout in real time.
-func limit(soon time.Duration) time.Duration {
+func scaledTimeout(strict time.Duration) time.Duration {
 	if time.Now().Year() < 2020 { // virtual time starts in 2000
-		return soon
+		return strict
 	}
-	return patience
+	return longTimeout
 }
 
 // bootstrapTimeout returns the maximum time that a group may take to go online.
-func bootstrapLimit() time.Duration { return limit(bootstrapSoon) }
+func bootstrapTimeout() time.Duration { return scaledTimeout(simBootstrapTimeout) }
 
 // longCallTimeout makes calls wait longer for a leader than the default.
-var unshaken = groups.WithConsensus(groups.Consensus{Patience: patience})
+var longCallTimeout = groups.WithConsensus(groups.Consensus{Patience: longTimeout})
 
 // fastConsensus makes a group bootstrap and elect leaders faster than the defaults.
-var quick = groups.WithConsensus(groups.Consensus{
+var fastConsensus = groups.WithConsensus(groups.Consensus{
 	Heartbeat: 100 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond, BootstrapDelay: 200 * time.Millisecond,
-	Patience: patience,
+	Patience: longTimeout,
 })
 
 // join joins a counter group on a node, and fails the test on error.
@@ -84,30 +84,30 @@ func join(t testing.TB, net *mosaik.Network, key groups.Key, opts ...groups.Opti
 }
 
 // startGroup starts n nodes and waits until all are online members of one group.
-func team(t testing.TB, n int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
+func startGroup(t testing.TB, n int, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
-	return teamOf(t, n, groups.RandomKey(), opts...)
+	return startGroupWithKey(t, n, groups.RandomKey(), opts...)
 }
 
 // startGroupWithKey is like startGroup with the given key.
-func teamOf(t testing.TB, n int, key groups.Key, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
+func startGroupWithKey(t testing.TB, n int, key groups.Key, opts ...groups.Option) (*testnet.Net, []*counterGroup) {
 	t.Helper()
 	net := testnet.Loopback(t, n)
-	meet(t, net)
+	connectAll(t, net)
 	gs := make([]*counterGroup, n)
 	for i := range n {
 		gs[i] = join(t, net.Node(i), key, opts...)
 	}
 	for _, g := range gs {
-		within(t, bootstrapLimit(), "online", g.When().Online)
+		within(t, bootstrapTimeout(), "online", g.When().Online)
 	}
 	return net, gs
 }
 
 // waitForMembership waits until every member sees all members and the expected number of voters.
-func settled(t testing.TB, gs []*counterGroup) {
+func waitForMembership(t testing.TB, gs []*counterGroup) {
 	t.Helper()
-	deadline := time.Now().Add(limit(20 * time.Second))
+	deadline := time.Now().Add(scaledTimeout(20 * time.Second))
 	want := len(gs)
 	if want > 2 && want%2 == 0 {
 		want--
@@ -145,21 +145,21 @@ func must[R any](t testing.TB, d time.Duration, what string, call func(context.C
 
 func execute(t testing.TB, g *counterGroup, amount int64) groups.Result[int64] {
 	t.Helper()
-	return must(t, limit(soon), "execute", func(ctx context.Context) (groups.Result[int64], error) {
+	return must(t, scaledTimeout(shortTimeout), "execute", func(ctx context.Context) (groups.Result[int64], error) {
 		return g.Execute(ctx, amount)
 	})
 }
 
 func query(t testing.TB, g *counterGroup, c groups.Consistency) groups.Result[int64] {
 	t.Helper()
-	return must(t, limit(soon), c.String()+" query", func(ctx context.Context) (groups.Result[int64], error) {
+	return must(t, scaledTimeout(shortTimeout), c.String()+" query", func(ctx context.Context) (groups.Result[int64], error) {
 		return g.Query(ctx, struct{}{}, c)
 	})
 }
 
-func reaches(t testing.TB, g *counterGroup, i groups.Index) {
+func waitForIndex(t testing.TB, g *counterGroup, i groups.Index) {
 	t.Helper()
-	within(t, limit(soon), "commit", func(ctx context.Context) error { return g.When().Committed().Reaches(ctx, i) })
+	within(t, scaledTimeout(shortTimeout), "commit", func(ctx context.Context) error { return g.When().Committed().Reaches(ctx, i) })
 }
 
 func equal[T comparable](t testing.TB, what string, got, want T) {
