@@ -43,7 +43,7 @@ var errRestoreFailed = errors.New("injected restore failure")
 
 func newSnapCounter() *snapCounter { return &snapCounter{faults: new(snapFaults)} }
 
-func (*snapCounter) Signature() id.ID { return id.Of("groups test diary v1") }
+func (*snapCounter) Signature() id.ID { return id.Of("groups test snapCounter v1") }
 
 func (c *snapCounter) Apply(_ groups.ApplyContext, amount int64) int64 {
 	c.sum += amount

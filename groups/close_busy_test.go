@@ -19,7 +19,7 @@ type blockingMachine struct {
 	started chan<- struct{}
 }
 
-func (*blockingMachine) Signature() id.ID { return id.Of("groups test stuck v1") }
+func (*blockingMachine) Signature() id.ID { return id.Of("groups test blockingMachine v1") }
 
 func (s *blockingMachine) Apply(_ groups.ApplyContext, wait bool) bool {
 	if wait && s.gate != nil {

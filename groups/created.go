@@ -20,7 +20,7 @@ var ErrAccessMismatch = errors.New("groups: the group is open on this node with 
 //	groups.Join(net, key, newLedger, groups.RequireTicket(current), groups.CreatedWith(key, groups.RequireTicket(first)))
 //
 // The arguments are the same after any number of changes. They grant no access: a peer that knows only this key is
-// refused, and these validators are never asked to validate a ticket. Options other than RequireTicket are ignored.
+// rejected, and these validators are never asked to validate a ticket. Options other than RequireTicket are ignored.
 //
 // Each member applies its own key and validators. During a rolling restart, members with the old and the new settings
 // must therefore accept each other: use [Key.Changing] for keys, and give all nodes tickets that pass both validators.

@@ -367,7 +367,7 @@ func TestStatusIsCurrent(t *testing.T) {
 		net.Heal()
 		within(t, time.Minute, "online", gs[0].When().Online)
 		last := must(t, time.Second, "execute", func(ctx context.Context) (groups.Result[int64], error) { return gs[0].Execute(ctx, 1) })
-		equal(t, "index of its own command", last.Index, 6)
+		equal(t, "index of the local command", last.Index, 6)
 		equal(t, "commands", gs[0].Status().Committed, 6)
 	})
 }

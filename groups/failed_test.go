@@ -197,7 +197,7 @@ func TestFailureIsReportedToOtherMembers(t *testing.T) {
 		downs := 0
 		for ev := range events {
 			if ev.Kind == groups.PeerRefused {
-				t.Errorf("refused: %v", ev)
+				t.Errorf("unexpected event: %v", ev)
 			}
 			if ev.Kind == groups.BondDown && ev.Reason == why {
 				downs++

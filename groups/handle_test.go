@@ -29,7 +29,7 @@ func TestHandlesShareTheGroup(t *testing.T) {
 		gs[1].Close()
 		execute(t, again, 2)
 		if !memberOf(t, gs[0], net.Node(1)) {
-			t.Error("closing one of two handles ended the membership")
+			t.Error("closing one of two handles removed the member")
 		}
 		if _, err := gs[1].Execute(t.Context(), 1); err == nil {
 			t.Error("a closed handle works")

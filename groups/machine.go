@@ -73,6 +73,7 @@ type ApplyContext struct {
 	// zero time for commands that were logged by a release without group time.
 	Time time.Time
 
+	// Group and Network are the ids of the group and of its network.
 	Group   id.ID
 	Network id.ID
 }

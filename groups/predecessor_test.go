@@ -18,7 +18,7 @@ import (
 // snapCounterV2 is a snapCounter that counts each amount twice.
 type snapCounterV2 struct{ snapCounter }
 
-func (*snapCounterV2) Signature() id.ID { return id.Of("groups test diary v2") }
+func (*snapCounterV2) Signature() id.ID { return id.Of("groups test snapCounter v2") }
 
 func (c *snapCounterV2) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	c.snapCounter.Apply(ctx, amount)
@@ -197,7 +197,7 @@ func TestUnreachablePredecessorBlocksBootstrap(t *testing.T) {
 // snapCounterV3 is the original snapCounter with a new signature.
 type snapCounterV3 struct{ snapCounter }
 
-func (*snapCounterV3) Signature() id.ID { return id.Of("groups test diary v3") }
+func (*snapCounterV3) Signature() id.ID { return id.Of("groups test snapCounter v3") }
 
 func newSnapCounterV3() *snapCounterV3 { return &snapCounterV3{*newSnapCounter()} }
 

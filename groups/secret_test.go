@@ -68,7 +68,7 @@ func TestOtherSecretIsReported(t *testing.T) {
 		net.Kill(1)
 		time.Sleep(5 * time.Minute)
 		if s := gs[0].Status(); s.Note != "" || !s.Online {
-			t.Errorf("after the other is gone: %v", s)
+			t.Errorf("after the other node stopped: %v", s)
 		}
 	})
 }

@@ -23,7 +23,7 @@ type callCounter struct{ n int }
 
 func newCallCounter() *callCounter { return new(callCounter) }
 
-func (*callCounter) Signature() id.ID { return id.Of("groups test tally v1") }
+func (*callCounter) Signature() id.ID { return id.Of("groups test callCounter v1") }
 
 func (m *callCounter) Apply(groups.ApplyContext, []byte) int {
 	m.n++

@@ -23,7 +23,7 @@ type gatedCounter struct {
 	entered, gate chan struct{}
 }
 
-func (*gatedCounter) Signature() id.ID { return id.Of("groups test slowpoke v1") }
+func (*gatedCounter) Signature() id.ID { return id.Of("groups test gatedCounter v1") }
 
 func (s *gatedCounter) wait() {
 	s.entered <- struct{}{}

@@ -25,7 +25,7 @@ const blockSize = 1 << 20
 
 func newBlockStore() *blockStore { return new(blockStore) }
 
-func (*blockStore) Signature() id.ID { return id.Of("groups test warehouse v1") }
+func (*blockStore) Signature() id.ID { return id.Of("groups test blockStore v1") }
 
 func (w *blockStore) Apply(_ groups.ApplyContext, seed uint64) int {
 	if seed != 0 {

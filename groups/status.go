@@ -41,10 +41,14 @@ func (r Role) String() string { return core.Role(r).String() }
 
 // Member describes one member in the committed membership of the group.
 type Member struct {
-	Peer       PeerID
+	// Peer is the id of the member's node.
+	Peer PeerID
+	// Preference is the preference that the member has requested.
 	Preference Preference
-	Voter      bool
-	Leader     bool
+	// Voter is true if the member votes.
+	Voter bool
+	// Leader is true if the member is the current leader.
+	Leader bool
 	// Durable is true if the member keeps its log on disk; see [WithStorage].
 	Durable bool
 	// Reachable is true if the local member can reach this member. It is always true for the local member.
@@ -79,11 +83,15 @@ type Refusal struct {
 // Status is a member's view of itself and its group at one point in time. mosaik.Network.Status returns a form that can
 // be encoded as JSON.
 type Status struct {
+	// Group is the id of the group.
 	Group id.ID
 	// Name is the display name of the group; see [WithName].
 	Name string
+	// Self is the id of this node.
 	Self PeerID
+	// Role is this member's role.
 	Role Role
+	// Term is this member's current Raft term.
 	Term uint64
 	// Leader is the current leader, or zero if it is unknown.
 	Leader PeerID
@@ -97,7 +105,8 @@ type Status struct {
 	Ready bool
 	// Reason explains why the member is offline. It is empty if Online is true.
 	Reason string
-	Since  time.Time
+	// Since is when this member last went online or offline.
+	Since time.Time
 	// Committed is the index of the last command that this member has applied.
 	Committed Index
 	// History is the short name of this member's history. It is empty until the member has joined a history.
@@ -118,10 +127,14 @@ type Status struct {
 	// Missing lists the unavailable voters during quorum loss. It is empty while there is a quorum.
 	Missing []Missing
 	// Policy holds the settings that all members share.
-	Policy  Policy
-	Voters  int
+	Policy Policy
+	// Voters is the number of voters.
+	Voters int
+	// Members lists all members, sorted by peer id.
 	Members []Member
-	Bonds   []Bond
+	// Bonds lists the established bonds, sorted by peer id.
+	Bonds []Bond
+	// Refused lists the peers with which a bond was rejected.
 	Refused []Refusal
 	// Failed is the reason why the group has stopped on this node, or nil while it runs.
 	Failed error

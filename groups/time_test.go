@@ -24,7 +24,7 @@ type timeRecorder struct{ times []time.Time }
 
 func newTimeRecorder() *timeRecorder { return new(timeRecorder) }
 
-func (*timeRecorder) Signature() id.ID { return id.Of("groups test annals") }
+func (*timeRecorder) Signature() id.ID { return id.Of("groups test timeRecorder") }
 
 func (a *timeRecorder) Apply(ctx groups.ApplyContext, _ int64) []time.Time {
 	a.times = append(a.times, ctx.Time)
@@ -43,7 +43,7 @@ func (a *timeRecorder) Restore(r io.Reader) error { return json.NewDecoder(r).De
 // timeRecorderV2 is timeRecorder with a new signature.
 type timeRecorderV2 struct{ timeRecorder }
 
-func (*timeRecorderV2) Signature() id.ID { return id.Of("groups test annals 2") }
+func (*timeRecorderV2) Signature() id.ID { return id.Of("groups test timeRecorder 2") }
 
 type timeGroup = groups.Group[int64, struct{}, []time.Time]
 

@@ -32,7 +32,7 @@ type register[C, S any] struct {
 	add   func(*S, C)
 }
 
-func (*register[C, S]) Signature() id.ID { return id.Of("teller") }
+func (*register[C, S]) Signature() id.ID { return id.Of("register") }
 
 func (m *register[C, S]) Apply(_ groups.ApplyContext, cmd C) []string {
 	m.add(&m.state, cmd)

@@ -32,7 +32,7 @@ type (
 // commandLog is a state machine that records its commands. It has the same signature for all command types.
 type commandLog[C any] struct{ lines []string }
 
-func (*commandLog[C]) Signature() id.ID { return id.Of("book") }
+func (*commandLog[C]) Signature() id.ID { return id.Of("commandLog") }
 
 func (m *commandLog[C]) Apply(_ groups.ApplyContext, cmd C) []string {
 	m.lines = append(m.lines, strings.TrimRight(fmt.Sprint(cmd), " }")+"}")

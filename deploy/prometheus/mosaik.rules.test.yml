@@ -109,7 +109,7 @@ tests:
               summary: "stock: the group takes no commands"
               description: >-
                 `mosaik groups shop` says why, and which voters are missing. Start those again. Recover without them only if they are
-                lost for good. Manual: groups-operation.md, The majority is lost
+                lost for good. Manual: groups-operation.md, Quorum loss
       - {alertname: MosaikGroupAtRisk, eval_time: 20m}
 
   - name: a process ends each minute, and is started again

@@ -15,7 +15,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` says why, and which voters are missing. Start those again. Recover without
             them only if they are lost for good.
-            Manual: groups-operation.md, The majority is lost
+            Manual: groups-operation.md, Quorum loss
 
       - alert: MosaikGroupAtRisk
         expr: |
@@ -43,7 +43,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` says why: it cannot reach the leader, or the others refuse it because of its
             key or its types.
-            Manual: groups-operation.md, A group begins
+            Manual: groups-operation.md, Bootstrap
 
       - alert: MosaikGroupFailed
         expr: mosaik_groups_failed == 1 unless on (job, instance) mosaik_logstore_failed == 1
@@ -63,7 +63,7 @@ groups:
           description: >-
             The state machine is not deterministic, and answers may be wrong; or it writes equal states as different bytes.
             Compare the states of the members before you restart one.
-            Manual: groups-operation.md, A member writes another state
+            Manual: groups-operation.md, A replica diverges
 
       - alert: MosaikHistoryConflict
         expr: mosaik_groups_history_conflicts > 0
@@ -97,7 +97,7 @@ groups:
           description: >-
             It applies commands more slowly than they come: its processor is busy, or its state machine waits for something. What
             is read there is old.
-            Manual: groups-operation.md, A slow machine
+            Manual: groups-operation.md, A slow state machine
 
       - alert: MosaikMachineSlow
         expr: mosaik_groups_machine_slow_seconds > 0
@@ -108,7 +108,7 @@ groups:
           description: >-
             `mosaik groups {{ $labels.network }}` names the call. A state machine must not wait for other systems. Restart the
             process if the call does not end.
-            Manual: groups-operation.md, A slow machine
+            Manual: groups-operation.md, A slow state machine
 
       - alert: MosaikTicketRefused
         expr: mosaik_groups_own_ticket_refused == 1
@@ -153,7 +153,7 @@ groups:
           summary: "{{ $labels.group }}: one command in a hundred takes longer than a second"
           description: >-
             Look at the disks of the voters, the round-trip times between them, and the time that the state machine takes.
-            Manual: groups-operation.md, A slow machine
+            Manual: groups-operation.md, A slow state machine
 
   - name: mosaik-nodes
     rules:
