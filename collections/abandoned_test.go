@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A caller of Acquire that gives up during an outage does not keep its place in the wait queue, where the later callers of
-// its handle would keep it alive forever.
+// An Acquire that gives up during an outage must leave the wait queue. Otherwise later callers on the same handle would
+// keep its turn alive forever.
 func TestAcquireAbandonedDuringOutage(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -22,7 +22,7 @@ func TestAcquireAbandonedDuringOutage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		if _, err := worker.Acquire(ctx); err == nil || server.Version() == before {
-			t.Fatalf("the worker has not waited: %v", err)
+			t.Fatalf("the worker did not enter the wait queue: %v", err)
 		}
 		time.Sleep(8 * time.Second)
 		release(t, lease)
@@ -35,7 +35,7 @@ func TestAcquireAbandonedDuringOutage(t *testing.T) {
 	})
 }
 
-// The same holds for transactions and for Update.
+// A Tx or Update that gives up during an outage must also leave the wait queue.
 func TestWriteAbandonedDuringOutage(t *testing.T) {
 	t.Parallel()
 	type intMap = collections.Map[int, int]
@@ -66,13 +66,13 @@ func TestWriteAbandonedDuringOutage(t *testing.T) {
 				defer cancel()
 				calls := 0
 				err := increment(ctx, worker, func() {
-					if calls++; calls < 3 { // the second conflict gives the caller a place
+					if calls++; calls < 3 { // the second conflict puts the caller into the wait queue
 						done[int](t)(server.Put(t.Context(), 1, 10*calls))
 						return
 					}
 					net.Isolate(1)
 					net.Reset(0, 1)
-					time.Sleep(2 * time.Second) // the node is offline then and does not send the command
+					time.Sleep(2 * time.Second) // afterwards the node is offline and does not send the command
 				})
 				if err == nil || calls != 3 {
 					t.Fatalf("%d calls: %v", calls, err)

@@ -13,11 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Concurrent sums from all nodes are all counted, also while a member runs a program that does not know Add.
+// Concurrent Adds from all nodes are all counted, even while a member does not support Add.
 func TestAdd(t *testing.T) {
 	t.Parallel()
 	for _, old := range []bool{false, true} {
-		t.Run(map[bool]string{false: "new", true: "with an older member"}[old], func(t *testing.T) {
+		t.Run(map[bool]string{false: "current members", true: "with a version 2 member"}[old], func(t *testing.T) {
 			t.Parallel()
 			simulated(t, 4, func(t *testing.T, net *testnet.Net) {
 				if old {
@@ -44,23 +44,23 @@ func TestAdd(t *testing.T) {
 					t.Errorf("%+v, %v", o, err)
 				}
 				if o, err := ms[0].Add(t.Context(), 1, math.MaxInt); !errors.Is(err, collections.ErrOverflow) || !errors.Is(err, collections.ErrNotApplied) {
-					t.Errorf("beyond the type: %+v, %v", o, err)
+					t.Errorf("overflowing Add: %+v, %v", o, err)
 				}
 				if v, _ := ms[0].Get(1); v != 200 {
-					t.Errorf("the sum is %d then", v)
+					t.Errorf("sum after the overflow = %d, want 200", v)
 				}
 			})
 		})
 	}
 }
 
-// What can be added, and what becomes of the expiry.
+// Add accepts only number types, and keeps the expiry of an existing entry.
 func TestAddTypes(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
 		texts := opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "texts"))
 		if _, err := texts.Add(t.Context(), "a", "b"); !errors.Is(err, collections.ErrNotNumbers) || !errors.Is(err, collections.ErrNotApplied) || texts.Len() != 0 {
-			t.Errorf("texts are added: %v", err)
+			t.Errorf("Add on strings: got %v, want ErrNotNumbers", err)
 		}
 		spans := opened[*collections.Map[string, time.Duration]](t)(collections.NewMap[string, time.Duration](net.Node(0), "spans"))
 		done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute)))
@@ -80,11 +80,11 @@ func TestAddTypes(t *testing.T) {
 		done[float64](t)(cell.Add(t.Context(), 0.5))
 		for _, n := range []float64{math.Inf(1), math.NaN()} {
 			if _, err := cell.Add(t.Context(), n); !errors.Is(err, collections.ErrOverflow) {
-				t.Errorf("%v was added: %v", n, err)
+				t.Errorf("Add(%v): got %v, want ErrOverflow", n, err)
 			}
 		}
 		if v, _ := cell.Load(); v != 0.5 {
-			t.Errorf("the cell has %v", v)
+			t.Errorf("cell = %v, want 0.5", v)
 		}
 	})
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A collection can do without a node that is removed, continues by Recover when its majority is lost, and another one
-// begins with its backup.
+// The test removes a dead member, recovers the collection from quorum loss, and bootstraps another collection from its
+// backup.
 func TestOperate(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -29,7 +29,7 @@ func TestOperate(t *testing.T) {
 		for _, m := range ms {
 			online(t, m)
 		}
-		net.WaitFor("all vote", func() bool { return ms[0].Status().Group.Voters == 3 })
+		net.WaitFor("three voters", func() bool { return ms[0].Status().Group.Voters == 3 })
 		ctx := t.Context()
 		o := done[int](t)(ms[0].Put(ctx, "a", 1))
 		reach(t, o.Version, ms[0], ms[1], ms[2])
@@ -40,15 +40,15 @@ func TestOperate(t *testing.T) {
 			t.Errorf("%d members after one was removed", n)
 		}
 		net.Kill(1)
-		net.WaitFor("the majority is lost", func() bool { return !ms[0].Status().Online })
-		net.WaitUntil("it can be recovered", func() error {
+		net.WaitFor("quorum loss", func() bool { return !ms[0].Status().Online })
+		net.WaitUntil("Recover succeeds", func() error {
 			plan, err := ms[0].RecoveryPlan(ctx)
 			if err == nil {
 				err = ms[0].Recover(ctx, plan)
 			}
 			return err
 		})
-		net.WaitFor("it continues", func() bool { return ms[0].Status().Online })
+		net.WaitFor("the collection is online again", func() bool { return ms[0].Status().Online })
 		var backup bytes.Buffer
 		if v, err := ms[0].Backup(ctx, &backup); err != nil || v < o.Version {
 			t.Errorf("version %d: %v", v, err)

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A full queue evicts only waiting entries, and a push reports when its own entry was not kept.
+// A full queue evicts only ready or delayed entries, and a push reports when its own entry was not kept.
 func TestFullQueueKeepsTakenAndFailedJobs(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -96,7 +96,7 @@ func TestConcurrentPushesKeepRunningJob(t *testing.T) {
 	})
 }
 
-// A push that has to protect running jobs completes although workers keep changing the queue.
+// A push that must protect running jobs completes although workers keep changing the queue.
 func TestPushBesideBusyWorkers(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -121,7 +121,7 @@ func TestPushBesideBusyWorkers(t *testing.T) {
 	})
 }
 
-// Export and Import keep jobs from running early, and keep dead letters.
+// Export and Import preserve delays, leases and dead letters.
 func TestImportKeepsJobStates(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -170,7 +170,7 @@ func TestImportKeepsJobStates(t *testing.T) {
 		}
 
 		for members, problem := range map[string]string{
-			`"state":"dead"`:                 `"dead" is not ready`,
+			`"state":"dead"`:                 `invalid state "dead"`,
 			`"state":"delayed"`:              `"until" is required`,
 			`"until":"2100-01-01T00:00:00Z"`: `"until" is required`,
 		} {
@@ -203,12 +203,12 @@ func TestOverfullListKeepsElements(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if got, note := indexMap(v), v.Status().Note; !slices.Equal(got, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}) || !strings.Contains(note, "not enforced") {
+		if got, note := vecElements(v), v.Status().Note; !slices.Equal(got, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}) || !strings.Contains(note, "not enforced") {
 			t.Errorf("the list has %v, and the note %q", got, note)
 		}
 		done[int](t)(v.Truncate(ctx, 3))
 		done[int](t)(v.PushBack(ctx, 9))
-		if got, note := indexMap(v), v.Status().Note; !slices.Equal(got, []int{1, 2, 9}) || note != "" {
+		if got, note := vecElements(v), v.Status().Note; !slices.Equal(got, []int{1, 2, 9}) || note != "" {
 			t.Errorf("after Truncate the list has %v, and the note %q", got, note)
 		}
 	})

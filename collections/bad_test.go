@@ -14,16 +14,16 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// refused checks that a write failed with an error that reports that it had no effect.
-func notApplied(t *testing.T, what string, err error) {
+// checkNotApplied checks that err wraps ErrNotApplied.
+func checkNotApplied(t *testing.T, what string, err error) {
 	t.Helper()
 	if !errors.Is(err, collections.ErrNotApplied) {
-		t.Errorf("%s: %v", what, err)
+		t.Errorf("%s: got %v, want ErrNotApplied", what, err)
 	}
 }
 
-// What cannot be a key, or is too large, is an error, and then nothing is written, of a list neither. Positions out of
-// range are no error but a result: see the scripts of Vec.
+// A write with an invalid key or an oversized value fails and writes nothing, even if it is part of a batch. Positions
+// out of range are not errors; TestVecScripts covers them.
 func TestBadWrites(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -34,12 +34,12 @@ func TestBadWrites(t *testing.T) {
 		q := opened[*collections.PriorityQueue[float64, int, string]](t)(collections.NewPriorityQueue[float64, int, string](net.Node(0), "q"))
 		c := opened[*collections.Cell[string]](t)(collections.NewCell[string](net.Node(0), "c"))
 		huge := strings.Repeat("x", 1<<20)
-		const many = 200_000 // elements, in several portions
+		const many = 200_000 // enough for several batches
 
 		_, err := m.Put(ctx, nan, "")
-		notApplied(t, "a NaN key", err)
+		checkNotApplied(t, "a NaN key", err)
 		_, err = m.Put(ctx, 1, huge)
-		notApplied(t, "a large value", err)
+		checkNotApplied(t, "a large value", err)
 		_, err = m.PutAll(ctx, func(yield func(float64, string) bool) {
 			for k := range many {
 				if !yield(float64(k), "") {
@@ -48,7 +48,7 @@ func TestBadWrites(t *testing.T) {
 			}
 			yield(nan, "")
 		})
-		notApplied(t, "a NaN key behind others", err)
+		checkNotApplied(t, "a NaN key after valid entries", err)
 		_, err = m.PutAll(ctx, func(yield func(float64, string) bool) {
 			for k := range 10 {
 				if !yield(float64(k), huge[:1<<19]) {
@@ -57,45 +57,45 @@ func TestBadWrites(t *testing.T) {
 			}
 			yield(10, huge)
 		})
-		notApplied(t, "a large value behind others", err)
+		checkNotApplied(t, "a large value after valid entries", err)
 		_, err = m.DeleteMany(ctx, 1, nan)
-		notApplied(t, "deleting NaN", err)
+		checkNotApplied(t, "deleting NaN", err)
 		_, err = m.CompareAndSwap(ctx, nan, "", "")
-		notApplied(t, "swapping NaN", err)
+		checkNotApplied(t, "swapping NaN", err)
 		_, err = m.Tx(ctx, func(tx *collections.Tx[float64, string]) error {
 			tx.Put(1, "")
 			tx.Put(nan, "")
 			return nil
 		})
-		notApplied(t, "a NaN key in a transaction", err)
+		checkNotApplied(t, "a NaN key in a transaction", err)
 		_, err = m.Tx(ctx, func(tx *collections.Tx[float64, string]) error {
 			tx.Put(1, huge[:1<<19])
 			tx.Put(2, huge[:1<<19])
 			return nil
 		})
-		notApplied(t, "a large transaction", err)
+		checkNotApplied(t, "a large transaction", err)
 		_, err = m.Update(ctx, 1, func(string, bool) (string, bool) { return huge, true })
-		notApplied(t, "an update to a large value", err)
+		checkNotApplied(t, "an update to a large value", err)
 		_, err = s.AddAll(ctx, 1, nan)
-		notApplied(t, "a NaN element", err)
+		checkNotApplied(t, "a NaN element", err)
 		_, err = v.Extend(ctx, "", huge)
-		notApplied(t, "a large element", err)
+		checkNotApplied(t, "a large element", err)
 		_, err = v.PushBack(ctx, huge)
-		notApplied(t, "a large element", err)
+		checkNotApplied(t, "a large element", err)
 		_, err = q.Push(ctx, nan, 1, "")
-		notApplied(t, "a NaN priority", err)
+		checkNotApplied(t, "a NaN priority", err)
 		_, err = q.PushAll(ctx, collections.Entry[float64, int, string]{Priority: 1}, collections.Entry[float64, int, string]{Priority: nan})
-		notApplied(t, "a NaN priority", err)
+		checkNotApplied(t, "a NaN priority", err)
 		_, err = q.RemoveRange(ctx, nan, nan)
-		notApplied(t, "a range of NaN", err)
+		checkNotApplied(t, "a range of NaN", err)
 		_, err = c.Store(ctx, huge)
-		notApplied(t, "a large value", err)
+		checkNotApplied(t, "a large value", err)
 
 		if m.Len()+s.Len()+v.Len()+q.Len()+c.Len() != 0 {
-			t.Errorf("written nevertheless: %d %d %d %d %d", m.Len(), s.Len(), v.Len(), q.Len(), c.Len())
+			t.Errorf("rejected writes left elements: %d %d %d %d %d", m.Len(), s.Len(), v.Len(), q.Len(), c.Len())
 		}
 		if _, ok := m.Get(nan); ok || m.Has(nan) || s.Has(nan) {
-			t.Error("there is a NaN")
+			t.Error("a lookup of NaN succeeded")
 		}
 		for k := range m.Range(nan, 1) {
 			t.Errorf("a range from NaN has %v", k)
@@ -104,36 +104,36 @@ func TestBadWrites(t *testing.T) {
 			done[string](t)(m.Put(ctx, 1, huge[:size]))
 			done[int](t)(v.Extend(ctx, huge[:size]))
 		}
-		done[string](t)(m.Put(ctx, math.Inf(-1), "")) // these are in order
+		done[string](t)(m.Put(ctx, math.Inf(-1), "")) // these are valid keys
 		done[string](t)(m.Put(ctx, math.Copysign(0, -1), ""))
 		if !m.Has(0) || m.Len() != 3 {
-			t.Error("-0 is not 0")
+			t.Error("-0 and 0 are different keys")
 		}
 	})
 }
 
-// Types that cannot be encoded, and options without sense, are refused when a collection is opened.
+// Opening a collection fails for types that cannot be encoded and for invalid options.
 func TestBadTypesAndOptions(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
 		n := net.Node(0)
 		for what, open := range map[string]func() (any, error){
-			"a channel":           func() (any, error) { return collections.NewMap[int, chan int](n, "m") },
-			"a function":          func() (any, error) { return collections.NewCell[func()](n, "m") },
-			"keys with a pointer": func() (any, error) { return collections.NewSet[*int](n, "m") },
-			"keys that are any":   func() (any, error) { return collections.NewMap[any, int](n, "m") },
-			"no name":             func() (any, error) { return collections.NewVec[int](n, "") },
-			"no secret":           func() (any, error) { return collections.NewVec[int](n, "m", collections.WithSecret("")) },
-			"no place": func() (any, error) {
+			"a channel":      func() (any, error) { return collections.NewMap[int, chan int](n, "m") },
+			"a function":     func() (any, error) { return collections.NewCell[func()](n, "m") },
+			"pointer keys":   func() (any, error) { return collections.NewSet[*int](n, "m") },
+			"interface keys": func() (any, error) { return collections.NewMap[any, int](n, "m") },
+			"no name":        func() (any, error) { return collections.NewVec[int](n, "") },
+			"no secret":      func() (any, error) { return collections.NewVec[int](n, "m", collections.WithSecret("")) },
+			"zero capacity": func() (any, error) {
 				return collections.NewPriorityQueue[int, int, int](n, "m", collections.Bounded(0))
 			},
-			"a short lease":        func() (any, error) { return collections.NewLock(n, "m", collections.LeaseTime(time.Millisecond)) },
-			"no store":             func() (any, error) { return collections.NewVec[int](n, "m", collections.WithStorage(nil)) },
-			"a negative number":    func() (any, error) { return collections.NewVec[int](n, "m", collections.ExpectMembers(-1)) },
-			"no network":           func() (any, error) { return collections.NewVec[int](nil, "m") },
-			"a lock on no network": func() (any, error) { return collections.NewLock(nil, "m") },
-			"no validator":         func() (any, error) { return collections.NewVec[int](n, "m", collections.RequireTicket(nil)) },
-			"an option that is nil": func() (any, error) {
+			"a short lease":          func() (any, error) { return collections.NewLock(n, "m", collections.LeaseTime(time.Millisecond)) },
+			"no store":               func() (any, error) { return collections.NewVec[int](n, "m", collections.WithStorage(nil)) },
+			"negative ExpectMembers": func() (any, error) { return collections.NewVec[int](n, "m", collections.ExpectMembers(-1)) },
+			"no network":             func() (any, error) { return collections.NewVec[int](nil, "m") },
+			"no network for a lock":  func() (any, error) { return collections.NewLock(nil, "m") },
+			"no validator":           func() (any, error) { return collections.NewVec[int](n, "m", collections.RequireTicket(nil)) },
+			"a nil option": func() (any, error) {
 				return collections.NewVec[int](n, "m", nil)
 			},
 		} {
@@ -146,7 +146,7 @@ func TestBadTypesAndOptions(t *testing.T) {
 	})
 }
 
-// A file that is cut off or wrong anywhere is refused as a whole, by each kind.
+// Import rejects a truncated or invalid file as a whole.
 func TestBadImport(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -162,39 +162,39 @@ func TestBadImport(t *testing.T) {
 		}
 		whole := file.String()
 		done[int](t)(m.Clear(ctx))
-		for cut := 1; cut < len(whole); cut++ { // at the end there is a line feed, which may be missing
+		for cut := 1; cut < len(whole); cut++ { // only the final newline is optional
 			o, err := m.Import(ctx, strings.NewReader(whole[:len(whole)-cut]))
 			if first := strings.Index(whole, "\n") + 1; cut == 1 {
 				if err != nil || o.Value != 20 {
-					t.Errorf("without the last line feed: %+v, %v", o, err)
+					t.Errorf("without the final newline: %+v, %v", o, err)
 				}
 				done[int](t)(m.Clear(ctx))
 			} else if len(whole)-cut > first || err != nil {
-				notApplied(t, fmt.Sprintf("%d bytes less", cut), err)
+				checkNotApplied(t, fmt.Sprintf("truncated by %d bytes", cut), err)
 			}
 		}
 		for what, text := range map[string]string{
-			"another kind":         strings.Replace(whole, `"map"`, `"set"`, 1),
-			"another type":         strings.Replace(whole, `"value":7`, `"value":"7"`, 1),
-			"a number too large":   strings.Replace(whole, `"value":7`, `"value":99999999999999999999`, 1),
-			"no value":             strings.Replace(whole, `,"value":7`, ``, 1),
-			"no key":               strings.Replace(whole, `"key":"key 7",`, ``, 1),
-			"a field too much":     strings.Replace(whole, `"value":7`, `"value":7,"x":1`, 1),
-			"a priority":           strings.Replace(whole, `"value":7`, `"value":7,"priority":1`, 1),
-			"a line less":          strings.Replace(whole, "{\"key\":\"key 7\",\"value\":7}\n", "", 1),
-			"two in a line":        strings.Replace(whole, "{\"key\":\"key 7\"", "{\"key\":\"key 6\",\"value\":6}{\"key\":\"key 7\"", 1),
-			"text after a value":   strings.Replace(whole, `"value":7}`, `"value":7} and`, 1),
-			"more behind the end":  whole + `{"key":"x","value":1}`,
-			"two files":            whole + whole,
-			"no JSON":              "key 7\n",
-			"a list":               "[1]\n",
-			"an array of elements": `[{"key":"x","value":1}]`,
-			"binary":               "\x00\xff\x01",
-			"a long line":          `{"key":"` + strings.Repeat("x", 9<<20) + `","value":1}`,
-			"a large element":      `{"key":"` + strings.Repeat("x", 1<<20) + `","value":1}`,
+			"another kind":             strings.Replace(whole, `"map"`, `"set"`, 1),
+			"another type":             strings.Replace(whole, `"value":7`, `"value":"7"`, 1),
+			"a number out of range":    strings.Replace(whole, `"value":7`, `"value":99999999999999999999`, 1),
+			"no value":                 strings.Replace(whole, `,"value":7`, ``, 1),
+			"no key":                   strings.Replace(whole, `"key":"key 7",`, ``, 1),
+			"an unknown field":         strings.Replace(whole, `"value":7`, `"value":7,"x":1`, 1),
+			"a priority":               strings.Replace(whole, `"value":7`, `"value":7,"priority":1`, 1),
+			"a missing line":           strings.Replace(whole, "{\"key\":\"key 7\",\"value\":7}\n", "", 1),
+			"two elements on one line": strings.Replace(whole, "{\"key\":\"key 7\"", "{\"key\":\"key 6\",\"value\":6}{\"key\":\"key 7\"", 1),
+			"data after an element":    strings.Replace(whole, `"value":7}`, `"value":7} and`, 1),
+			"data after the trailer":   whole + `{"key":"x","value":1}`,
+			"two files":                whole + whole,
+			"not JSON":                 "key 7\n",
+			"a list":                   "[1]\n",
+			"an array of elements":     `[{"key":"x","value":1}]`,
+			"binary":                   "\x00\xff\x01",
+			"a long line":              `{"key":"` + strings.Repeat("x", 9<<20) + `","value":1}`,
+			"a large element":          `{"key":"` + strings.Repeat("x", 1<<20) + `","value":1}`,
 		} {
 			_, err := m.Import(ctx, strings.NewReader(text))
-			notApplied(t, what, err)
+			checkNotApplied(t, what, err)
 		}
 		for text, want := range map[string]string{
 			"{\"key\":\"a\",\"value\":1}\n{\"key\":\"M\xfcller\",\"value\":1}": "line 2: the text is not UTF-8: byte 10 is 0xfc; in Windows-1252 or Latin-1 it is ü",
@@ -206,17 +206,17 @@ func TestBadImport(t *testing.T) {
 			}
 		}
 		_, err := m.Import(ctx, failing{})
-		notApplied(t, "a reader that fails", err)
+		checkNotApplied(t, "a reader that fails", err)
 		if m.Len() != 0 {
-			t.Errorf("%d elements were written nevertheless", m.Len())
+			t.Errorf("rejected imports left %d elements", m.Len())
 		}
 		o := done[int](t)(m.Import(ctx, strings.NewReader("\n{\"key\":\"x\",\"value\":1}\n\n{\"key\":\"y\",\"value\":2}")))
 		if o.Value != 2 || m.Len() != 2 {
-			t.Errorf("lines without a frame: %+v", o)
+			t.Errorf("without header and trailer: %+v", o)
 		}
 		o = done[int](t)(m.Import(ctx, strings.NewReader("\n"+strings.ReplaceAll(whole, "\n", "\r\n\r\n"))))
 		if o.Value != 20 || m.Len() != 22 {
-			t.Errorf("with empty lines between: %+v", o)
+			t.Errorf("with blank lines: %+v", o)
 		}
 		done[int](t)(m.Clear(ctx))
 		o = done[int](t)(m.Import(ctx, strings.NewReader("\ufeff"+whole)))
@@ -225,11 +225,11 @@ func TestBadImport(t *testing.T) {
 		}
 		o = done[int](t)(m.Import(ctx, strings.NewReader(`{"key":"late","value":1,"expires":"9000-01-01T00:00:00Z"}`)))
 		if o.Value != 1 || !m.Has("late") {
-			t.Errorf("an element that expires later than any clock of the group: %+v", o)
+			t.Errorf("with an expiry beyond the range of the group's clock: %+v", o)
 		}
 	})
 }
 
 type failing struct{}
 
-func (failing) Read([]byte) (int, error) { return 0, errors.New("the disk is gone") }
+func (failing) Read([]byte) (int, error) { return 0, errors.New("read failed") }

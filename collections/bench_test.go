@@ -19,8 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// BenchmarkMapGet reads random keys of a map, and for comparison of a Go map under a lock. Each key depends on the value
-// before, as a processor would otherwise read several entries at the same time.
+// BenchmarkMapGet reads random keys from a Map and, for comparison, from a Go map behind a lock. Each key depends on
+// the previous value, so that the processor cannot overlap the reads.
 func BenchmarkMapGet(b *testing.B) {
 	for _, n := range []uint64{1_000, 1_000_000} {
 		entries := func(yield func(uint64, uint64) bool) {
@@ -52,7 +52,7 @@ func BenchmarkMapGet(b *testing.B) {
 			if _, err := m.PutAll(b.Context(), entries); err != nil {
 				b.Fatal(err)
 			}
-			for end := time.Now().Add(2 * time.Second); time.Now().Before(end); { // it makes an index once it is read
+			for end := time.Now().Add(2 * time.Second); time.Now().Before(end); { // repeated reads build the index
 				m.Get(1)
 			}
 			read(b, m.Get)
@@ -70,8 +70,8 @@ func BenchmarkMapGet(b *testing.B) {
 	}
 }
 
-// BenchmarkMapPut has writers on one of three members set values of 40 bytes, and for comparison execute plain commands of
-// the same length. It reports the processor time of all members, too.
+// BenchmarkMapPut writes 40-byte values from one of three members and, for comparison, executes plain group commands of
+// the same size. It also reports the CPU time of all members.
 func BenchmarkMapPut(b *testing.B) {
 	for _, writers := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(writers), func(b *testing.B) {
@@ -89,7 +89,7 @@ func BenchmarkMapPut(b *testing.B) {
 			}
 			value := fmt.Sprintf("%040d", 0)
 			var next atomic.Uint64
-			write(b, writers, func() error {
+			runWriters(b, writers, func() error {
 				_, err := m.Put(b.Context(), next.Add(1)%10_000, value)
 				return err
 			})
@@ -107,7 +107,7 @@ func BenchmarkMapPut(b *testing.B) {
 				}
 				g = cmp.Or(g, h)
 			}
-			write(b, writers, func() error {
+			runWriters(b, writers, func() error {
 				_, err := g.Execute(b.Context(), [60]byte{})
 				return err
 			})
@@ -121,8 +121,8 @@ func threeNodes(b *testing.B) []*mosaik.Network {
 	return net.Nodes()
 }
 
-// write has writers call do.
-func write(b *testing.B, writers int, do func() error) {
+// runWriters calls do from concurrent writers.
+func runWriters(b *testing.B, writers int, do func() error) {
 	b.SetParallelism((writers + 1) / 2)
 	b.ReportAllocs()
 	b.ResetTimer()
@@ -138,7 +138,7 @@ func write(b *testing.B, writers int, do func() error) {
 	b.ReportMetric(float64(proctest.CPUTime(b)-began)/float64(b.N), "cpu-ns/op")
 }
 
-// calls is a machine that counts its commands.
+// commandCounter is a state machine that counts its commands.
 type calls int
 
 func (*calls) Signature() id.ID { return id.Of("calls") }
@@ -150,7 +150,7 @@ func (c *calls) Apply(groups.ApplyContext, [60]byte) int {
 
 func (c *calls) Query(struct{}) int { return int(*c) }
 
-// BenchmarkMapUpdate has one writer on one of three members count.
+// BenchmarkMapUpdate increments a counter from a single writer on the leader of three members.
 func BenchmarkMapUpdate(b *testing.B) {
 	for name, count := range map[string]func(*collections.Map[int, int], context.Context) error{
 		"Update": func(m *collections.Map[int, int], ctx context.Context) error {

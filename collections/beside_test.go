@@ -15,8 +15,8 @@ import (
 
 type text = collections.JSON
 
-// Handles with Go types and handles of type JSON use the same collection on one node. In the scripts, handle 0 has Go
-// types, handle 1 is JSON on the same node, and handle 2 has Go types on another one.
+// Typed handles and JSON handles on one node share a collection. In the scripts, handle 0 is typed, handle 1 is a JSON
+// handle on the same node, and handle 2 is a typed handle on another node.
 func TestJSONBesideTypes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -78,7 +78,7 @@ func TestJSONBesideTypes(t *testing.T) {
 	}
 }
 
-// unquoted is a player that shows texts alike, whether they are JSON or not.
+// unquoted removes JSON quotes from a dump, so that JSON handles and typed handles can be compared.
 type unquoted struct{ player }
 
 func (u unquoted) show() (string, error) {
@@ -91,7 +91,7 @@ func jsonMap(t *testing.T, net *testnet.Net, node int, opts ...collections.Optio
 	return opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(node), "m", opts...))
 }
 
-// Changes, transactions and updates of one handle hold for the other.
+// Watch, Tx and Update on one handle see the writes of the other handle.
 func TestJSONBesideTypesTogether(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -122,7 +122,7 @@ func TestJSONBesideTypesTogether(t *testing.T) {
 			t.Errorf("the JSON handle saw %q, want %q", seen, want)
 		}
 
-		// The function of a transaction has to write by its own handle: the other one does not take part in it.
+		// A transaction must write through its own handle. A write through the other handle aborts it.
 		_, err := json.Tx(t.Context(), func(*collections.Tx[text, text]) error { return nil })
 		if err != nil {
 			t.Fatal(err)
@@ -134,12 +134,12 @@ func TestJSONBesideTypesTogether(t *testing.T) {
 			return err
 		})
 		if !errors.Is(err, collections.ErrNotApplied) || set.Len() != 0 {
-			t.Errorf("a write beside the transaction: %v, %d elements", err, set.Len())
+			t.Errorf("a write through another handle: %v, %d elements", err, set.Len())
 		}
 	})
 }
 
-// A job can be taken with Go types and as JSON.
+// Both typed handles and JSON handles can claim jobs.
 func TestJobsAsJSONBesideTypes(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -167,7 +167,7 @@ func TestJobsAsJSONBesideTypes(t *testing.T) {
 	})
 }
 
-// A JSON handle learns the type of the priorities from the queue, also if it only watches.
+// A JSON handle gets the priority type from the schema, even if it only watches.
 func TestWatchQueueAsJSON(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -182,8 +182,8 @@ func TestWatchQueueAsJSON(t *testing.T) {
 	})
 }
 
-// Handles come and go in any order. Those with Go types read what was written while there was none, also when the first
-// handle of the node was JSON.
+// Handles can be opened and closed in any order. A typed handle reads what was written while no typed handle was open,
+// even if the node's first handle was a JSON handle.
 func TestHandlesOfOtherTypesComeAndGo(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -217,7 +217,7 @@ func TestHandlesOfOtherTypesComeAndGo(t *testing.T) {
 	})
 }
 
-// Two versions of a type work together on one node, as they do on two.
+// Two versions of a value type work together on one node as they do on separate nodes.
 func TestTwoVersionsOfATypeOnOneNode(t *testing.T) {
 	t.Parallel()
 	type before struct{ Name string }

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// What the reference declares by a macro is here a definition in a package variable, as these.
+// These definitions correspond to the collection macros of the reference implementation.
 var (
 	defMap   = collections.DefineMap[int, int]("x")
 	defVec   = collections.DefineVec[int]("x")
@@ -21,7 +21,8 @@ var (
 	defQueue = collections.DefinePriorityQueue[int, string, int]("x", collections.Bounded(5))
 )
 
-// A definition opens both sides. All have one name: collections of different kinds do not meet.
+// A definition opens both writers and readers. All definitions have the same name, because collections of different
+// kinds are independent.
 //
 // spec: collections/map/construct_from_def, collections/map/construct_from_macro
 // spec: collections/vec/construct_from_def, collections/vec/construct_from_macro
@@ -79,7 +80,7 @@ func TestDefinitions(t *testing.T) {
 	})
 }
 
-// excluded checks that a handle is not online after 5 s and has nothing.
+// checkExcluded checks that a handle is still offline and empty after 5 s.
 func excluded(t *testing.T, h handle, err error) {
 	t.Helper()
 	if err != nil {
@@ -88,7 +89,7 @@ func excluded(t *testing.T, h handle, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	if err := h.When().Online(ctx); err == nil || h.Len() != 0 {
-		t.Errorf("a node that must not is online: %v, and has %d elements", err, h.Len())
+		t.Errorf("an unauthorized node joined: Online returned %v, %d elements", err, h.Len())
 	}
 }
 
@@ -137,7 +138,7 @@ func TestTicketsMakeOtherGroups(t *testing.T) {
 			}
 			group := m.Status().Group.Group
 			if other, twice := seen[group]; twice {
-				t.Errorf("options %d and %d make the same group", other, i)
+				t.Errorf("options %d and %d yield the same group id", other, i)
 			}
 			seen[group] = i
 		}
@@ -169,7 +170,7 @@ func TestDefinitionWithTickets(t *testing.T) {
 	}
 }
 
-// The name of a collection opens it to the nodes of the network only if it has no secret.
+// A collection with a secret is not accessible by its name alone.
 //
 // defects: 34
 func TestSecret(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// alone opens a node for an example, whose collections begin at once. A program of yours leaves both options out.
+// exampleNode starts a single node and returns an option that makes collections bootstrap quickly. Real programs need
+// neither that option nor WithoutRegistry.
 func alone(name string) (*mosaik.Network, collections.Option) {
 	net, err := mosaik.New(context.Background(), name, mosaik.WithoutRegistry())
 	if err != nil {
@@ -22,7 +23,7 @@ func alone(name string) (*mosaik.Network, collections.Option) {
 	return net, collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}))
 }
 
-// must ends an example that failed.
+// must exits if err is not nil.
 func must[T any](v T, err error) T {
 	if err != nil {
 		log.Fatal(err)
@@ -58,7 +59,7 @@ func ExampleMap_Tx() {
 	defer accounts.Close()
 	must(accounts.Put(ctx, "alice", 25))
 
-	errPoor := errors.New("not enough money")
+	errPoor := errors.New("insufficient funds")
 	pay := func(amount int) error {
 		_, err := accounts.Tx(ctx, func(tx *collections.Tx[string, int]) error {
 			alice, _ := tx.Get("alice")
@@ -88,7 +89,7 @@ func ExampleMap_Update() {
 	defer net.Close()
 	visits := must(collections.NewMap[string, int](net, "visits", quick))
 	defer visits.Close()
-	for range 3 { // on any nodes, at the same time
+	for range 3 { // any node may do this concurrently
 		must(visits.Update(ctx, "home", func(n int, _ bool) (int, bool) { return n + 1, true }))
 	}
 	fmt.Println(visits.Get("home"))
@@ -105,7 +106,7 @@ func ExampleMapReader_Watch() {
 	must(jobs.Put(ctx, "a", "done"))
 	must(jobs.Delete(ctx, "a"))
 
-	var from collections.Version // keep it to continue later, on any node
+	var from collections.Version // save this position to resume later, on any node
 	for c := range jobs.Watch(ctx, 1) {
 		fmt.Printf("%v %s %q\n", c.Kind, c.Key, c.New)
 		if from = c.Resume; c.Kind == collections.Deleted {
@@ -197,7 +198,7 @@ func ExampleNewPriorityQueue() {
 	must(jobs.Push(ctx, 5, "report", []string{"make", "report"}))
 	must(jobs.Push(ctx, 1, "backup", []string{"make", "backup"}))
 	must(jobs.Push(ctx, 5, "mail", []string{"make", "mail"}))
-	for { // on any number of nodes: each job goes to one
+	for { // any node may pop; each entry is returned only once
 		job := must(jobs.PopMax(ctx))
 		if !job.OK {
 			break
@@ -221,9 +222,9 @@ func ExamplePriorityQueue_Work() {
 	_ = mails.Work(ctx, time.Minute, func(ctx context.Context, job *collections.Job[int, string, string]) error {
 		fmt.Println("to", job.Entry().Key+":", job.Entry().Value)
 		if mails.Len() == 1 {
-			stop() // a service works until it is stopped
+			stop() // a real service keeps working until it is stopped
 		}
-		return nil // done: the job is removed
+		return nil // completes the job
 	})
 	// Output:
 	// to bob: your new password
@@ -237,18 +238,18 @@ func ExampleNewLock() {
 	lock := must(collections.NewLock(net, "printer", quick))
 	defer lock.Close()
 
-	lease := must(lock.Acquire(ctx)) // one holder at a time, on all nodes
+	lease := must(lock.Acquire(ctx)) // at most one holder across all nodes
 	first := lease.Token()
 	if err := lease.Release(ctx); err != nil {
 		log.Fatal(err)
 	}
 	lease = must(lock.Acquire(ctx))
 	defer lease.Release(ctx)
-	fmt.Println(lease.Token() > first) // give the token to the printer: it refuses lower ones
+	fmt.Println(lease.Token() > first) // the printer should reject lower fencing tokens
 	// Output: true
 }
 
-// Declared once, a collection has the same name, types and options wherever it is opened.
+// A definition gives a collection the same name, types and options wherever it is opened.
 var Prices = collections.DefineMap[string, int]("prices",
 	collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
 

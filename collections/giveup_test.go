@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Callers give up and close their handle, as a function with a deadline and "defer lock.Close()" does. They do not
-// delay later callers, also if the lock was granted at the same moment.
+// Callers time out and close their handle, like a function with a deadline and "defer lock.Close()". They do not delay
+// later callers, even if the lock was granted just as they timed out.
 func TestGiveUpAndCloseLock(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -24,14 +24,14 @@ func TestGiveUpAndCloseLock(t *testing.T) {
 			defer l.Close()
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			defer cancel()
-			_, _ = l.Acquire(ctx) // Close frees it
+			_, _ = l.Acquire(ctx) // Close releases the lock
 		}
 		soon := func(what string) {
 			t.Helper()
 			began := time.Now()
 			lease := acquired(t, locks[2])
 			if took := time.Since(began); took > 200*time.Millisecond {
-				t.Errorf("%s: the free lock is acquired after %v", what, took)
+				t.Errorf("%s: acquiring the free lock took %v", what, took)
 			}
 			release(t, lease)
 		}
@@ -43,12 +43,13 @@ func TestGiveUpAndCloseLock(t *testing.T) {
 		soon("after callers that waited")
 		for i := range 30 {
 			attempt(time.Duration(i) * 200 * time.Microsecond)
-			soon("after a caller that was granted it")
+			soon("after a caller that was granted the lock")
 		}
 	})
 }
 
-// Transactions with short deadlines take effect although others wait for the same rows: who gives up leaves its place.
+// Transactions with short deadlines make progress under contention, because a caller that times out leaves the wait
+// queue.
 func TestTxWithDeadlines(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -85,7 +86,7 @@ func TestTxWithDeadlines(t *testing.T) {
 		}
 		work.Wait()
 		if applied < 300 {
-			t.Errorf("%d of 1200 transactions took effect", applied)
+			t.Errorf("only %d of 1200 transactions committed", applied)
 		}
 	})
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// sideBySide has a map of an old program and one of a new program, which has changed the type of the values, on two
-// nodes. The old one has written old as "old"; then the new one writes new as "new".
+// withTwoVersions opens a map on two nodes with two versions of the value type. The old program writes old under the
+// key "old", and then the new program writes new under the key "new".
 func sideBySide[Old, New any](t *testing.T, old Old, new New, check func(t *testing.T, before *collections.Map[string, Old], after *collections.Map[string, New])) {
 	t.Helper()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -33,7 +33,7 @@ func sideBySide[Old, New any](t *testing.T, old Old, new New, check func(t *test
 	})
 }
 
-// shows checks what a program sees.
+// checkView checks the entries that a program sees, through both All and Get.
 func shows[V comparable](t *testing.T, who string, m *collections.Map[string, V], want map[string]V) {
 	t.Helper()
 	if got := maps.Collect(m.All()); !maps.Equal(got, want) {
@@ -41,13 +41,13 @@ func shows[V comparable](t *testing.T, who string, m *collections.Map[string, V]
 	}
 	for k, v := range want {
 		if got, ok := m.Get(k); !ok || got != v {
-			t.Errorf("the %s program gets %+v %v of %s, want %+v", who, got, ok, k, v)
+			t.Errorf("the %s program gets %+v, %v for %s, want %+v", who, got, ok, k, v)
 		}
 	}
 }
 
-// The following tests are the rows of the table in docs/types.md. What a program of the old type and one of the
-// new type see, side by side.
+// The following tests cover the rows of the table in docs/types.md: what programs with the old and the new type each
+// see.
 
 func TestFieldMore(t *testing.T) {
 	t.Parallel()
@@ -60,7 +60,7 @@ func TestFieldMore(t *testing.T) {
 		shows(t, "old", old, map[string]before{"old": {1}, "new": {2}})
 		shows(t, "new", new, map[string]after{"old": {1, ""}, "new": {2, "x"}})
 
-		// Each can swap and update what the other has written.
+		// Each program can swap and update the values that the other program wrote.
 		if o := done[after](t)(new.CompareAndSwap(t.Context(), "old", after{Cents: 1}, after{3, "y"})); !o.OK {
 			t.Errorf("the new program swaps an old value: %+v", o)
 		}
@@ -99,18 +99,18 @@ func TestWiderInteger(t *testing.T) {
 		shows(t, "new", new, map[string]after{"old": {1}, "new": {2}})
 		o := done[after](t)(new.Put(t.Context(), "new", after{70_000}))
 		reach(t, o.Version, old)
-		shows(t, "old", old, map[string]before{"old": {1}}) // the other does not fit
+		shows(t, "old", old, map[string]before{"old": {1}}) // the other value does not fit
 		if v, ok := old.Get("new"); ok {
 			t.Errorf("the old program gets %v", v)
 		}
 		if _, err := old.Update(t.Context(), "new", func(before, bool) (before, bool) { return before{}, true }); !errors.Is(err, collections.ErrNotApplied) {
-			t.Errorf("the old program updates what it cannot read: %v", err)
+			t.Errorf("Update of an undecodable value: got %v, want ErrNotApplied", err)
 		}
 		shows(t, "new", new, map[string]after{"old": {1}, "new": {70_000}})
 	})
 }
 
-// An old program does not take elements that it cannot hold. They would be lost.
+// An old program cannot pop elements that its type cannot hold, because they would be lost.
 func TestOldProgramLeavesWhatItCannotHold(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -151,7 +151,7 @@ func TestOldProgramLeavesWhatItCannotHold(t *testing.T) {
 	})
 }
 
-// The changes that an old program watches lead to what its reads show.
+// The changes that an old program watches add up to what its reads return.
 func TestOldProgramWatchesWhatItReads(t *testing.T) {
 	t.Parallel()
 	type before struct{ N uint16 }
@@ -165,7 +165,7 @@ func TestOldProgramWatchesWhatItReads(t *testing.T) {
 				delete(mirror, c.Key)
 			}
 			switch {
-			case c.Key == "old" && len(mirror) == 2: // there is everything
+			case c.Key == "old" && len(mirror) == 2: // all initial elements have arrived
 				done[after](t)(new.Put(t.Context(), "never", after{80_000}))
 				done[after](t)(new.Put(t.Context(), "new", after{70_000}))
 				done[after](t)(new.Put(t.Context(), "end", after{3}))
@@ -221,7 +221,7 @@ func TestRenamedField(t *testing.T) {
 	})
 }
 
-// Anything else is another type: the program that comes later is told both, and writes nothing.
+// Any other change of a type is a mismatch. The later program gets an error that names both types, and writes nothing.
 func TestOtherTypes(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -236,7 +236,7 @@ func TestOtherTypes(t *testing.T) {
 			open  opener
 			name  string
 			write string
-			names []string // in the error
+			names []string // expected in the error
 		}{
 			"values":     {openMap[int, string], "m", "put 1 x", []string{"int", "string"}},
 			"keys":       {openMap[string, int], "m", "put x 1", []string{"i64", "string"}},
@@ -249,7 +249,7 @@ func TestOtherTypes(t *testing.T) {
 			}
 			err = h.When().Online(t.Context())
 			if !errors.Is(err, collections.ErrTypeMismatch) {
-				t.Errorf("other %s are online: %v", what, err)
+				t.Errorf("other %s: Online returned %v, want ErrTypeMismatch", what, err)
 				continue
 			}
 			for _, typ := range c.names {
@@ -258,24 +258,24 @@ func TestOtherTypes(t *testing.T) {
 				}
 			}
 			if s := h.Status(); s.Reason != err.Error() {
-				t.Errorf("other %s: the status says %q, Online %q", what, s.Reason, err)
+				t.Errorf("other %s: Status reports %q, but Online returned %q", what, s.Reason, err)
 			}
 			words := strings.Fields(c.write)
 			if _, _, err := h.play(t.Context(), words[0], words[1:]); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("other %s: a write: %v", what, err)
 			}
-			_, _ = h.show() // does not panic
+			_, _ = h.show() // must not panic
 			_, misfit, _ := strings.Cut(err.Error(), "type: ")
 			for end := time.Now().Add(writeWithin); !strings.Contains(first[c.name].Status().Refused, misfit); time.Sleep(time.Millisecond) {
 				if time.Now().After(end) {
-					t.Fatalf("other %s: the first node says %q, not %q", what, first[c.name].Status().Refused, misfit)
+					t.Fatalf("other %s: the first node reports %q, want %q", what, first[c.name].Status().Refused, misfit)
 				}
 			}
 			h.Close()
 		}
 		same(t, m.All(), map[int]int{1: 1})
 
-		// On one node the two cannot even be opened.
+		// On a single node, opening the second handle already fails.
 		if _, err := collections.NewMap[int, string](net.Node(0), "m"); !errors.Is(err, collections.ErrTypeMismatch) {
 			t.Errorf("another type on the same node: %v", err)
 		}
@@ -285,19 +285,19 @@ func TestOtherTypes(t *testing.T) {
 	})
 }
 
-// mark is encoded by methods of its own, as most types of UUIDs are. Only they know the zero value.
+// opaqueID has its own marshaling methods, like most UUID types. Only those methods can encode its zero value.
 type mark [2]byte
 
 func (m mark) MarshalBinary() ([]byte, error) { return m[:], nil }
 
 func (m *mark) UnmarshalBinary(b []byte) error {
 	if copy(m[:], b) != len(b) {
-		return errors.New("it has two bytes")
+		return errors.New("want at most two bytes")
 	}
 	return nil
 }
 
-// Old values are changed by writes that depend on them, also if the new field has a type with methods of its own.
+// Conditional writes work on old values even if the new field's type has its own marshaling methods.
 func TestFieldMoreWithMethods(t *testing.T) {
 	t.Parallel()
 	type before struct{ N int }
@@ -316,7 +316,7 @@ func TestFieldMoreWithMethods(t *testing.T) {
 		calls := 0
 		add := func(v after) after {
 			if calls++; calls > 9 {
-				t.Fatal("no end")
+				t.Fatal("too many retries")
 			}
 			return after{v.N + 1, mark{1, 2}}
 		}
@@ -343,7 +343,7 @@ func TestFieldMoreWithMethods(t *testing.T) {
 	})
 }
 
-// Each program must be able to read what the others write, also what those write that have changed the type since.
+// A new type must be compatible with every declared version of the type, not only with the first.
 func TestTypesThatGrewApart(t *testing.T) {
 	t.Parallel()
 	type first struct {
@@ -376,18 +376,18 @@ func TestTypesThatGrewApart(t *testing.T) {
 			}
 			defer h.Close()
 			if err := h.When().Online(t.Context()); !errors.Is(err, collections.ErrTypeMismatch) {
-				t.Errorf("type %d is online: %v", i, err)
+				t.Errorf("type %d: Online returned %v, want ErrTypeMismatch", i, err)
 			}
 			if _, _, err := h.play(t.Context(), "clear", nil); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
-				t.Errorf("type %d writes: %v", i, err)
+				t.Errorf("type %d: write returned %v, want ErrTypeMismatch", i, err)
 			}
 		}
 		same(t, b.All(), map[int]second{1: {N: 1}, 2: {N: 2, More: 2}})
 	})
 }
 
-// Programs with other types that each began the collection for themselves: when they meet, that of the winning history
-// stays as it is, and the others are told.
+// Two programs with incompatible types each bootstrap the collection. When the histories merge, the winning history
+// keeps its content, and the other program gets ErrTypeMismatch.
 func TestOtherTypesMerge(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -409,10 +409,10 @@ func TestOtherTypesMerge(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if _, err := other.Put(t.Context(), 2, 2); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
-			t.Errorf("a write of the other program: %v", err)
+			t.Errorf("Put by the other program: %v", err)
 		}
 		if _, err := other.Clear(t.Context()); !errors.Is(err, collections.ErrTypeMismatch) {
-			t.Errorf("clearing by the other program: %v", err)
+			t.Errorf("Clear by the other program: %v", err)
 		}
 		same(t, first.All(), want)
 		if first.Len() != len(want) {
@@ -424,8 +424,8 @@ func TestOtherTypesMerge(t *testing.T) {
 	})
 }
 
-// A program without types shows each value with the fields that it was written with, whether it has opened the
-// collection before the type has grown or later.
+// A JSON handle shows each value with the fields that it was written with, whether it was opened before or after a
+// field was added.
 func TestJSONOfGrownType(t *testing.T) {
 	t.Parallel()
 	type before struct{ Cents int }
@@ -448,13 +448,13 @@ func TestJSONOfGrownType(t *testing.T) {
 		if o := done[text](t)(late.CompareAndSwap(t.Context(), `"old"`, `{"Cents":1}`, `{"Cents":3}`)); !o.OK {
 			t.Errorf("a swap of an old value: %+v", o)
 		}
-		p := done[text](t)(late.Put(t.Context(), `"late"`, `{"Cents":4,"From":"y"}`)) // as new programs would
+		p := done[text](t)(late.Put(t.Context(), `"late"`, `{"Cents":4,"From":"y"}`)) // written with the new type
 		reach(t, p.Version, new)
 		shows(t, "new", new, map[string]after{"old": {3, ""}, "new": {2, "x"}, "late": {4, "y"}})
 	})
 }
 
-// A key is found in any JSON text that stands for it, also when the node has fetched the state from others.
+// A key is found under any equivalent JSON spelling, even after the node has installed a snapshot.
 func TestJSONKeyAfterSnapshot(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -466,10 +466,10 @@ func TestJSONKeyAfterSnapshot(t *testing.T) {
 		j := opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(2), "m", few))
 		reach(t, o.Version, j)
 		net.Isolate(2)
-		for i := range 50 { // more than the logs keep
+		for i := range 50 { // more entries than the logs retain
 			o = done[int](t)(m.Put(t.Context(), "a", i))
 		}
-		time.Sleep(time.Minute) // the others have given up waiting for it
+		time.Sleep(time.Minute) // the other members stop waiting for the isolated node
 		net.Heal()
 		if err := j.When().Reaches(t.Context(), o.Version); err != nil {
 			t.Fatal(err)
@@ -480,7 +480,7 @@ func TestJSONKeyAfterSnapshot(t *testing.T) {
 	})
 }
 
-// An export can be imported again by a program whose type has lost a field since.
+// A program whose type has lost a field can import an export that contains the field.
 func TestImportOfOldValues(t *testing.T) {
 	t.Parallel()
 	type before struct {
@@ -502,7 +502,7 @@ func TestImportOfOldValues(t *testing.T) {
 	})
 }
 
-// The JSON of an element can be many times as long as the element.
+// The JSON form of an element can be many times larger than its encoding.
 func TestImportOfLongLine(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()

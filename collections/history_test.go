@@ -14,14 +14,14 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// follower is a program that keeps a copy of a map by Watch. It keeps its place from one loop to the next.
+// mirror maintains a copy of a map through Watch. It keeps its resume position between loops.
 type follower struct {
 	has    map[int]int
 	place  collections.Version
 	resets int
 }
 
-// follow has the program catch up with what a node shows.
+// catchUp watches r until the mirror equals it.
 func (f *follower) follow(t *testing.T, r *collections.MapReader[int, int]) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -45,11 +45,11 @@ func (f *follower) follow(t *testing.T, r *collections.MapReader[int, int]) {
 		}
 	}
 	if !maps.Equal(f.has, want) {
-		t.Errorf("the program that follows has %v, the map %v", f.has, want)
+		t.Errorf("the mirror has %v, want %v", f.has, want)
 	}
 }
 
-// putAll sets the values of keys, one write for each.
+// putEach sets each key to value with a separate write.
 func putAll(t *testing.T, m *collections.Map[int, int], value int, keys ...int) {
 	t.Helper()
 	for _, k := range keys {
@@ -57,7 +57,7 @@ func putAll(t *testing.T, m *collections.Map[int, int], value int, keys ...int) 
 	}
 }
 
-// open3 opens a collection on three nodes, and again on each that is restarted.
+// openOnThreeNodes opens a collection on three nodes, and reopens it on each node that restarts.
 func open3[H handle](t *testing.T, net *testnet.Sim, open func(*mosaik.Network, string, ...collections.Option) (H, error), opts ...collections.Option) []H {
 	hs := make([]H, 3)
 	join := func(i int, node *mosaik.Network) {
@@ -76,13 +76,13 @@ func open3[H handle](t *testing.T, net *testnet.Sim, open func(*mosaik.Network, 
 	return hs
 }
 
-// Two of three members crash, and the third continues without the writes that only they had. A program that has seen
-// these gets a Reset, on whichever node it continues.
+// Two of three members crash, and the third continues without the writes that only they had. A watcher that has seen
+// those writes gets a Reset, on whichever node it resumes.
 func TestWatchAfterLoss(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
 		ms := open3(t, net, collections.NewMap[int, int])
-		net.WaitFor("all vote", func() bool { return ms[0].Status().Group.Voters == 3 })
+		net.WaitFor("three voters", func() bool { return ms[0].Status().Group.Voters == 3 })
 		lost, last := []int{0, 1}, 2
 		if ms[2].Status().Group.Role == groups.Leader {
 			lost, last = []int{0, 2}, 1
@@ -101,7 +101,7 @@ func TestWatchAfterLoss(t *testing.T) {
 		for _, i := range lost {
 			net.Restart(i)
 		}
-		net.WaitFor("the last one continues", func() bool {
+		net.WaitFor("the survivor is online", func() bool {
 			s := ms[last].Status()
 			return s.Online && len(s.Group.Lineage) == 1 && s.Group.Lineage[0].Lossy
 		})
@@ -110,29 +110,29 @@ func TestWatchAfterLoss(t *testing.T) {
 		reach(t, ms[last].Version(), ms[0])
 		f.follow(t, &ms[0].MapReader)
 		if f.resets == 0 {
-			t.Error("the program got no Reset")
+			t.Error("the mirror got no Reset")
 		}
 	})
 }
 
-// A node is cut off, and continues by itself. Its transaction on a list depends on elements that the others have removed
-// meanwhile. When all are together again it has no effect, though the list has not changed since the version that it read:
-// that was another one.
+// A partitioned node forks the history. It commits a transaction on a list that depends on elements that the other
+// nodes have removed. After the merge the transaction has no effect. The list has not changed since the version that
+// the transaction read, but that version belongs to another history.
 func TestTxOfAnotherHistory(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
 		ctx := t.Context()
 		vs := open3(t, net, collections.NewVec[string], collections.WithGroup(groups.AvailabilityFirst(5*time.Second)))
-		net.WaitFor("all vote", func() bool { return vs[0].Status().Group.Voters == 3 })
+		net.WaitFor("three voters", func() bool { return vs[0].Status().Group.Voters == 3 })
 		reach(t, done[int](t)(vs[0].Extend(ctx, "a", "b", "c")).Version, vs[2])
 		history := vs[2].Status().Group.History
 		net.Isolate(2)
-		net.WaitFor("the third node continues by itself", func() bool {
+		net.WaitFor("the third node forks", func() bool {
 			s := vs[2].Status()
 			return s.Online && s.Group.History != history
 		})
 		done[int](t)(vs[0].Truncate(ctx, 1))
-		for range 5 { // have an effect there alone
+		for range 5 { // these writes apply only in the fork
 			done[string](t)(vs[2].Set(ctx, 2, "C"))
 		}
 		if _, err := vs[2].Tx(ctx, func(ctx context.Context, tx *collections.Vec[string]) error {
@@ -143,7 +143,7 @@ func TestTxOfAnotherHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		net.Heal()
-		net.WaitFor("all are in one history", func() bool {
+		net.WaitFor("the histories merge", func() bool {
 			for _, v := range vs {
 				if s := v.Status(); !s.Online || s.Group.History != vs[0].Status().Group.History || s.Note != "" || len(s.Group.Members) != 3 {
 					return false
@@ -162,7 +162,7 @@ func TestTxOfAnotherHistory(t *testing.T) {
 	})
 }
 
-// While a member runs a program that knows no histories, transactions on a list have effect all the same.
+// Transactions on a list commit while a member does not support Command.History.
 func TestTxWithOlderMember(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -179,8 +179,8 @@ func TestTxWithOlderMember(t *testing.T) {
 	})
 }
 
-// A full list loses its first element when one is added, except where a member has an older program. The function of a
-// transaction sees what the group will do.
+// A full list evicts its first element, except while a version 2 member is present. A transaction must see the same
+// behavior as the group.
 func TestFullListWithOlderMember(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -196,16 +196,16 @@ func TestFullListWithOlderMember(t *testing.T) {
 				return err
 			}
 			_, err := tx.Set(ctx, 0, 9)
-			saw = indexMap(tx)
+			saw = vecElements(tx)
 			return err
 		})
-		if got := indexMap(v); err != nil || !slices.Equal(got, saw) {
-			t.Errorf("the function saw %v, and the list is %v: %v", saw, got, err)
+		if got := vecElements(v); err != nil || !slices.Equal(got, saw) {
+			t.Errorf("the transaction saw %v, but the list is %v: %v", saw, got, err)
 		}
 	})
 }
 
-func indexMap(v *collections.Vec[int]) (all []int) {
+func vecElements(v *collections.Vec[int]) (all []int) {
 	for _, x := range v.All() {
 		all = append(all, x)
 	}

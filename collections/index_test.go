@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A map that is only written has no index. It gets one while it is read and written, which has all that the rows have,
-// and loses it with the last handle that can use it.
+// A map that is only written has no index. Repeated reads build a complete index during concurrent writes. The index is
+// dropped when the last handle that can use it is closed.
 func TestIndexIsMadeDuringWrites(t *testing.T) {
 	t.Parallel()
 	const n = 5_000
@@ -35,7 +35,7 @@ func TestIndexIsMadeDuringWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := m.Get(1); !ok || len(indexes()) > 0 {
-		t.Fatalf("one read: %v, %d indexes", ok, len(indexes()))
+		t.Fatalf("after one read: %v, %d indexes", ok, len(indexes()))
 	}
 	done := make(chan error)
 	go func() {
@@ -56,7 +56,7 @@ func TestIndexIsMadeDuringWrites(t *testing.T) {
 	for end := time.Now().Add(time.Minute); !whole(); {
 		m.Get(1)
 		if time.Now().After(end) {
-			t.Fatal("there is no index")
+			t.Fatal("no index was built")
 		}
 	}
 	if err := <-done; err != nil {

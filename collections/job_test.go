@@ -23,7 +23,7 @@ func openJobs(t *testing.T, node *mosaik.Network, opts ...collections.Option) *j
 	return opened[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](node, "jobs", opts...))
 }
 
-// openAllJobs opens the queue on all nodes, which expect each other.
+// openAllJobs opens the queue on all nodes, with ExpectMembers set to their number.
 func openAllJobs(t *testing.T, net *testnet.Net) (all []*jobQueue) {
 	t.Helper()
 	for _, node := range net.Nodes() {
@@ -40,7 +40,7 @@ func openAllJobs(t *testing.T, net *testnet.Net) (all []*jobQueue) {
 	return all
 }
 
-// take takes a job that is ready or becomes ready within a minute.
+// mustTake claims a job that is ready or becomes ready within a minute.
 func take(t *testing.T, q *jobQueue, lease time.Duration) *collections.Job[int, string, int] {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -52,7 +52,7 @@ func take(t *testing.T, q *jobQueue, lease time.Duration) *collections.Job[int, 
 	return job
 }
 
-// none fails the test if a job can be taken.
+// checkNoJob fails the test if a job can be claimed.
 func none(t *testing.T, q *jobQueue) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -62,7 +62,7 @@ func none(t *testing.T, q *jobQueue) {
 	}
 }
 
-// infos are the entries of a queue with their states.
+// jobStates formats the key, state and attempts of each job.
 func infos(q *jobQueue) string {
 	var out []string
 	for j := range q.Jobs() {
@@ -71,7 +71,7 @@ func infos(q *jobQueue) string {
 	return strings.Join(out, ", ")
 }
 
-// Each job is done once while no worker dies, in the order of the priorities, however many workers wait.
+// While no worker fails, each job runs once and in priority order, however many workers are waiting.
 func TestJobsAreDoneOnce(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -111,16 +111,16 @@ func TestJobsAreDoneOnce(t *testing.T) {
 		cancel()
 		workers.Wait()
 		if len(did) != 36 || slices.Max(slices.Collect(maps.Values(did))) != 1 {
-			t.Errorf("jobs were done %v times", did)
+			t.Errorf("runs per job: %v", did)
 		}
 		if !slices.IsSortedFunc(order, func(a, b int) int { return b - a }) {
-			t.Errorf("priorities were done in the order %v", order)
+			t.Errorf("priorities ran in the order %v", order)
 		}
 	})
 }
 
-// The job of a worker that dies is ready for others when its lease is over. One that closes the queue gives its jobs back
-// at once, and that attempt does not count.
+// The job of a crashed worker becomes ready when its lease expires. A worker that closes the queue releases its jobs
+// immediately, and that attempt does not count.
 func TestJobOfDeadWorker(t *testing.T) {
 	t.Parallel()
 	faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
@@ -143,7 +143,7 @@ func TestJobOfDeadWorker(t *testing.T) {
 	})
 }
 
-// A node that closes in order gives its jobs back at once, also those that it is just being given.
+// A graceful shutdown releases the node's jobs immediately, including jobs whose claim is in flight.
 func TestJobsOfClosedNode(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
@@ -168,7 +168,7 @@ func TestJobsOfClosedNode(t *testing.T) {
 	}
 }
 
-// What a worker says of a job counts while no other has it.
+// A worker can extend, complete or release a job until another worker claims it, even after its lease has expired.
 func TestJobEnds(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -186,7 +186,7 @@ func TestJobEnds(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		none(t, other)
-		time.Sleep(6 * time.Second) // its lease is over, and it can still extend it
+		time.Sleep(6 * time.Second) // the lease has expired, but can still be extended
 		if err := late.Extend(ctx, time.Second); err != nil {
 			t.Error(err)
 		}
@@ -212,7 +212,7 @@ func TestJobEnds(t *testing.T) {
 		if got := infos(q); got != "a failed 3" {
 			t.Errorf("after three attempts: %s", got)
 		}
-		if err := job.Done(ctx); err != nil { // it was slow, and it was the last one
+		if err := job.Done(ctx); err != nil { // the lease has expired, but no other worker has claimed the job
 			t.Errorf("done after the lease: %v", err)
 		}
 		if err := job.Done(ctx); err != nil || q.Len() != 0 {
@@ -227,7 +227,7 @@ func TestJobEnds(t *testing.T) {
 		}
 		none(t, q)
 		if o := done[int](t)(q.Retry(ctx, "b")); !o.OK {
-			t.Error("a job that was set aside cannot be retried")
+			t.Error("Retry did not find the failed job")
 		}
 		job = take(t, other, time.Minute)
 		done[int](t)(q.Push(ctx, 1, "b", 2)) // a new job
@@ -240,7 +240,7 @@ func TestJobEnds(t *testing.T) {
 	})
 }
 
-// A job with a delay is there for readers, and for workers when it is due. The pops pass over it, and over what others have.
+// A delayed job is visible to reads, and workers get it when it is due. PopMin and PopMax skip delayed and taken jobs.
 func TestJobIsDue(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -269,7 +269,7 @@ func TestJobIsDue(t *testing.T) {
 	})
 }
 
-// A transaction ends a job together with its writes, or does neither.
+// A transaction completes a job atomically with its other writes.
 func TestJobInTransaction(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -291,7 +291,7 @@ func TestJobInTransaction(t *testing.T) {
 			t.Errorf("a transaction with a job that another worker has: %v", err)
 		}
 		if got := infos(q); got != "a taken 2" {
-			t.Errorf("after a transaction without effect: %s", got)
+			t.Errorf("after an aborted transaction: %s", got)
 		}
 		if err := job.Return(ctx, 0); err != nil {
 			t.Fatal(err)
@@ -312,7 +312,7 @@ func TestJobInTransaction(t *testing.T) {
 	})
 }
 
-// Work tries a job again that fails, and stops one that is lost.
+// Work retries a failed job with backoff, and cancels the handler of a lost job.
 func TestWorkTriesAgain(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -327,7 +327,7 @@ func TestWorkTriesAgain(t *testing.T) {
 				cancel()
 				return ctx.Err()
 			}
-			return errors.New("not today")
+			return errors.New("handler failed")
 		})
 		if want := []time.Duration{0, 1 * time.Second, 3 * time.Second, 7 * time.Second}; !errors.Is(err, context.Canceled) || !slices.Equal(tries, want) {
 			t.Errorf("tried after %v, want %v: %v", tries, want, err)
@@ -344,7 +344,7 @@ func TestWorkTriesAgain(t *testing.T) {
 			net.Isolate((leader + 1) % 3)
 			<-ctx.Done()
 			if took := time.Since(began); !errors.Is(context.Cause(ctx), collections.ErrLost) || took > 5*time.Second {
-				t.Errorf("cut off, the job ended after %v: %v", took, context.Cause(ctx))
+				t.Errorf("on a partitioned node, the handler was canceled after %v: %v", took, context.Cause(ctx))
 			}
 			cancel()
 			return ctx.Err()

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The functions of Work hear at once that their queue is closed, since other workers have their jobs from then on.
+// Closing the queue cancels the handlers of Work immediately, because other workers can then claim their jobs.
 func TestCloseEndsWork(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -31,20 +31,20 @@ func TestCloseEndsWork(t *testing.T) {
 		<-began
 		qs[0].Close()
 		if job := take(t, qs[1], time.Hour); job.Attempt() != 1 {
-			t.Errorf("attempt %d after a worker that was closed", job.Attempt())
+			t.Errorf("attempt %d after the first worker closed the queue, want 1", job.Attempt())
 		}
 		select {
 		case at := <-told:
 			if since := time.Since(at); since < 0 {
-				t.Errorf("told %v after the job was given away", -since)
+				t.Errorf("the handler was canceled %v after another worker claimed the job", -since)
 			}
 		case <-time.After(time.Second):
-			t.Error("the function still runs")
+			t.Error("the handler is still running")
 		}
 	})
 }
 
-// A handle that is closed with a job in hand takes no other one, though calls of Take wait.
+// A handle that is closing releases its job and does not claim it again for a waiting Take.
 func TestCloseWhileTakeWaits(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -58,7 +58,7 @@ func TestCloseWhileTakeWaits(t *testing.T) {
 	})
 }
 
-// A job can end within a transaction, as part of it. For Work that is an end like any other.
+// A handler can settle its job in a transaction. Work treats that like any other Done or Return.
 func TestJobEndsInTransaction(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
@@ -79,7 +79,7 @@ func TestJobEndsInTransaction(t *testing.T) {
 			})
 			select {
 			case <-within.Done():
-				t.Errorf("the context of the function ends: %v", context.Cause(within))
+				t.Errorf("the handler's context was canceled: %v", context.Cause(within))
 			case <-time.After(5 * time.Second):
 			}
 			return err
@@ -90,21 +90,21 @@ func TestJobEndsInTransaction(t *testing.T) {
 		if got := infos(q); got != "b ready 0" {
 			t.Errorf("the queue has %s", got)
 		}
-		synctest.Wait() // for what writes the log
+		synctest.Wait() // wait for the goroutines that log
 		if strings.Contains(log.String(), "lost") {
 			t.Errorf("logged: %s", log.String())
 		}
 
-		// A transaction without effect leaves the job as it is.
+		// An aborted transaction leaves the job claimed.
 		job := take(t, q, time.Hour)
 		_, err = q.Tx(t.Context(), func(ctx context.Context, _ *jobQueue) error {
 			if err := job.Return(ctx, 0); err != nil {
 				t.Error(err)
 			}
-			return errors.New("no effect")
+			return errors.New("abort")
 		})
 		if got := infos(q); got != "b taken 1" {
-			t.Errorf("after a transaction without effect (%v): %s", err, got)
+			t.Errorf("after an aborted transaction (%v): %s", err, got)
 		}
 		if err := job.Done(t.Context()); err != nil {
 			t.Error(err)
@@ -112,7 +112,7 @@ func TestJobEndsInTransaction(t *testing.T) {
 	})
 }
 
-// A queue that has done many jobs in transactions gives the last one back when it is closed.
+// Close releases the last job even after many jobs were completed in transactions.
 func TestCloseAfterTransactions(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -131,7 +131,7 @@ func TestCloseAfterTransactions(t *testing.T) {
 	})
 }
 
-// The job of a function that panics is ready again after its lease.
+// If a handler panics, its job becomes ready again when the lease expires.
 func TestWorkPanics(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// What has expired is not shown, is removed everywhere at one version, and is watched as expired.
+// An expired entry is hidden from reads, is removed on all nodes at the same version, and is reported as Expired.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -25,7 +25,7 @@ func TestExpiry(t *testing.T) {
 		o := done[int](t)(m.Put(t.Context(), 2, 20))
 		reach(t, o.Version, other, r)
 		if _, ok := r.Get(1); !ok || r.Len() != 2 {
-			t.Error("the entry is gone too early")
+			t.Error("the entry expired too early")
 		}
 		time.Sleep(3*time.Second + 100*time.Millisecond)
 		for i, h := range []*collections.MapReader[int, int]{&m.MapReader, &other.MapReader, r} {
@@ -49,7 +49,7 @@ func TestExpiry(t *testing.T) {
 	})
 }
 
-// A lock has one holder at a time, tokens grow, and the lock of a crashed holder is free after the lease time.
+// A lock has one holder at a time, its tokens increase, and it becomes free after the lease time if the holder crashes.
 func TestLock(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -65,7 +65,7 @@ func TestLock(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		select {
 		case <-first.Done():
-			t.Fatal("a lease that is kept alive has ended")
+			t.Fatal("the lease expired despite renewals")
 		default:
 		}
 		if who, ok := locks[1].Holder(); !ok || who == "" {
@@ -110,7 +110,7 @@ func TestLock(t *testing.T) {
 	})
 }
 
-// Transfers between accounts in concurrent transactions keep the sum.
+// Concurrent transfers between accounts preserve the total.
 func TestTx(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -154,12 +154,12 @@ func TestTx(t *testing.T) {
 			t.Errorf("the sum is %d", sum)
 		}
 		if _, err := ms[0].Tx(t.Context(), func(*collections.Tx[int, int]) error { return errors.New("no") }); !errors.Is(err, collections.ErrNotApplied) {
-			t.Errorf("a refused transaction: %v", err)
+			t.Errorf("an aborted transaction: %v", err)
 		}
 	})
 }
 
-// A program without the types reads and writes JSON, and a program with other types is refused with both.
+// A JSON handle reads and writes a typed collection, and a program with incompatible types can do neither.
 func TestJSONAndMismatch(t *testing.T) {
 	t.Parallel()
 	type price struct {
@@ -191,11 +191,11 @@ func TestJSONAndMismatch(t *testing.T) {
 		defer wrong.Close()
 		err = wrong.When().Online(t.Context())
 		if !errors.Is(err, collections.ErrTypeMismatch) {
-			t.Errorf("another type is online: %v", err)
+			t.Errorf("Online with another type: got %v, want ErrTypeMismatch", err)
 		}
 		t.Log(err)
 		if _, err := wrong.Put(t.Context(), "x", nil); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
-			t.Errorf("another type writes: %v", err)
+			t.Errorf("Put with another type: got %v, want ErrTypeMismatch", err)
 		}
 		var file bytes.Buffer
 		if err := m.Export(t.Context(), &file); err != nil {
@@ -204,7 +204,7 @@ func TestJSONAndMismatch(t *testing.T) {
 		t.Log(file.String())
 		whole := file.String()
 		if _, err := m.Import(t.Context(), strings.NewReader(whole[:len(whole)-15])); !errors.Is(err, collections.ErrNotApplied) {
-			t.Errorf("a cut file: %v", err)
+			t.Errorf("a truncated file: %v", err)
 		}
 		done[int](t)(m.Clear(t.Context()))
 		if o := done[int](t)(m.Import(t.Context(), strings.NewReader(whole))); o.Value != 2 || m.Len() != 2 {
@@ -213,7 +213,7 @@ func TestJSONAndMismatch(t *testing.T) {
 	})
 }
 
-// A program without the types imports a queue, as the command does.
+// A JSON handle can import a queue, as the mosaik command does.
 func TestImportQueueAsJSON(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -228,7 +228,7 @@ func TestImportQueueAsJSON(t *testing.T) {
 	})
 }
 
-// A list with a limit keeps the latest elements, whichever end they are added at. A Watch shows what it loses.
+// A bounded list keeps the latest elements, at whichever end they are added. Watch reports the evictions.
 func TestBoundedVec(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -262,7 +262,7 @@ func TestBoundedVec(t *testing.T) {
 		}
 		done[int](t)(v.Extend(ctx, 1, 2, 3, 4, 5))
 		has("Extend", 3, 4, 5)
-		done[int](t)(other.PushBack(ctx, 6)) // by a program that did not ask for a limit
+		done[int](t)(other.PushBack(ctx, 6)) // this handle was opened without Bounded
 		has("PushBack", 4, 5, 6)
 		done[int](t)(v.PushFront(ctx, 7))
 		has("PushFront", 7, 4, 5)

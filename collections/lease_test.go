@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A holder that hears the others late, and is not heard, learns of its loss before the lock has another holder. The
-// group's time may be told late, so the holder must not go by it.
+// A holder whose incoming messages are delayed and whose outgoing messages are dropped must notice the loss of its
+// lease before another caller acquires the lock. Its view of the group's time lags, so it must not rely on that time.
 func TestLeaseOfLateHolder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -55,14 +55,14 @@ func TestLeaseOfLateHolder(t *testing.T) {
 	})
 }
 
-// roles returns the nodes of three that open locks: the one that leads their group, and the others.
+// roles returns the index of the lock's leader among three nodes, and the indexes of the other two nodes.
 func roles(net *testnet.Sim, l *collections.Lock) (leader, a, b int) {
 	leader = net.IndexOf(l.Status().Group.Leader)
 	return leader, (leader + 1) % 3, (leader + 2) % 3
 }
 
-// A caller that is cut off when it is granted the lock delays the others for a part of the lease time. When it gets the
-// answer after all, it waits for the lock again.
+// A caller that is partitioned just as it is granted the lock delays other callers only for the initial lease. When the
+// response finally arrives, the caller waits for the lock again.
 func TestGrantToACallerThatIsCutOff(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -72,7 +72,7 @@ func TestGrantToACallerThatIsCutOff(t *testing.T) {
 		net.SetLink(deaf, leader, testnet.Link{Delay: 20 * time.Millisecond})
 		got := make(chan *collections.Lease)
 		go func() { got <- acquired(t, locks[deaf]) }()
-		time.Sleep(30 * time.Millisecond) // the request is there, and the answer is not
+		time.Sleep(30 * time.Millisecond) // the request has arrived, but the response has not
 		net.CutOneWay(leader, deaf)
 		if _, held := locks[leader].Holder(); !held {
 			t.Fatal("the lock was not granted")
@@ -85,21 +85,21 @@ func TestGrantToACallerThatIsCutOff(t *testing.T) {
 		net.Heal()
 		select {
 		case <-got:
-			t.Fatal("a caller got the lock while another one held it")
+			t.Fatal("a caller got the lock while another caller held it")
 		case <-time.After(5 * time.Second):
 		}
 		release(t, lease)
 		late := <-got
 		select {
 		case <-late.Done():
-			t.Error("the caller that was cut off got a lease that had ended")
+			t.Error("the partitioned caller got an expired lease")
 		default:
 		}
 		release(t, late)
 	})
 }
 
-// A holder that is cut off soon after it got the lock has it for most of the lease time.
+// A holder that is partitioned soon after the grant keeps the lock for most of the lease time.
 func TestLeaseOfANewHolder(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -110,7 +110,7 @@ func TestLeaseOfANewHolder(t *testing.T) {
 		net.Isolate(holder)
 		select {
 		case <-lease.Done():
-			t.Error("the lease has ended")
+			t.Error("the lease expired too early")
 		case <-time.After(9 * time.Second):
 		}
 		<-lease.Done()

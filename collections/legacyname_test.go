@@ -14,11 +14,11 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A node reports it when one of the first release has the collection under the id that its name gave as it was typed.
+// A node logs a warning if a v0.2 node has the collection under the id of its unnormalized name.
 func TestFormerName(t *testing.T) {
 	t.Parallel()
 	const typed = "cafe\u0301"
-	for name, older := range map[string]bool{"alone": false, "beside the first release": true} {
+	for name, older := range map[string]bool{"alone": false, "with a v0.2 node": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -46,7 +46,7 @@ func TestFormerName(t *testing.T) {
 				synctest.Wait()
 				m.Close()
 				net.Close(1)
-				if got := strings.Count(log.String(), "a node of an earlier version has another collection"); got != 0 != older || got > 1 {
+				if got := strings.Count(log.String(), "a node of an earlier version has a separate collection"); got != 0 != older || got > 1 {
 					t.Errorf("%d warnings in\n%s", got, &log)
 				}
 			})

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Readers have a copy and no vote, however many they are.
+// Readers have a replica and no vote, however many there are.
 //
 // defects: 46
 func TestManyReaders(t *testing.T) {
@@ -23,7 +23,7 @@ func TestManyReaders(t *testing.T) {
 	readers := tier.Pick(15, 15, 50)
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 1+readers)
-		for i := range readers { // all that they know at first is the writer
+		for i := range readers { // each reader initially knows only the writer
 			if err := net.Node(1+i).Discovery().SyncWith(t.Context(), net.Node(0).Addr()); err != nil {
 				t.Fatal(err)
 			}
@@ -53,7 +53,7 @@ func TestManyReaders(t *testing.T) {
 	})
 }
 
-// Readers keep their copies when the last writer is gone, and never take its place.
+// Readers keep their replicas after the last writer has crashed, and never become voters.
 //
 // defects: 46, 47
 func TestReadersAlone(t *testing.T) {
@@ -74,7 +74,7 @@ func TestReadersAlone(t *testing.T) {
 	})
 }
 
-// The function of an update may change the value that it gets in place.
+// The function passed to Update may modify its argument in place.
 func TestUpdateInPlace(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -93,7 +93,7 @@ func TestUpdateInPlace(t *testing.T) {
 	})
 }
 
-// Updates of one key from several nodes at once are all counted.
+// Concurrent updates of one key from several nodes are all applied.
 func TestUpdateContention(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -136,7 +136,7 @@ func TestUpdateContention(t *testing.T) {
 	})
 }
 
-// The handles of one node share a copy; each is closed by itself.
+// The handles on one node share a replica, and are closed independently.
 func TestHandlesOfOneNode(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -150,15 +150,14 @@ func TestHandlesOfOneNode(t *testing.T) {
 			t.Errorf("a write after Close: %v", err)
 		}
 		if _, ok := a.Get(1); ok || a.Len() != 0 {
-			t.Error("a read after Close shows something")
+			t.Error("a read after Close returned data")
 		}
 		done[int](t)(b.Put(t.Context(), 2, 2))
 		same(t, r.All(), map[int]int{1: 1, 2: 2})
 	})
 }
 
-// All that a closed handle is asked fails with ErrClosed or shows nothing, whether it was closed itself or the network
-// was.
+// After the handle or the network is closed, every method fails with ErrClosed or returns nothing.
 func TestClosed(t *testing.T) {
 	t.Parallel()
 	for _, whole := range []bool{false, true} {
@@ -199,18 +198,18 @@ func TestClosed(t *testing.T) {
 	}
 }
 
-// allKinds has a write for each kind, and what that shows.
+// allKinds holds sample writes for each kind, and the expected dumps.
 var allKinds = []struct {
 	name  string
 	open  opener
-	json  opener // for a program without the types
+	json  opener // opens a JSON handle
 	verb  string
 	args  []string
 	shows string
 
-	jsonArgs  []string // another write
-	jsonShows string   // after both, as JSON
-	both      string   // as the program with types has it
+	jsonArgs  []string // arguments of a second write, as JSON
+	jsonShows string   // dump of a JSON handle after both writes
+	both      string   // dump of a typed handle after both writes
 }{
 	{"map", openMap[string, int], openMap[collections.JSON, collections.JSON], "put", []string{"a", "1"}, "a=1", []string{`"b"`, "2"}, `"a"=1 "b"=2`, "a=1 b=2"},
 	{"set", openSet[string], openSet[collections.JSON], "add", []string{"a"}, "a", []string{`"b"`}, `"a" "b"`, "a b"},
@@ -220,7 +219,7 @@ var allKinds = []struct {
 	{"queue", openQueue[int, string, int], openQueue[collections.JSON, collections.JSON, collections.JSON], "push", []string{"5:a=1"}, "5:a=1", []string{`-7:"b"=2`}, `-7:"b"=2 5:"a"=1`, "-7:b=2 5:a=1"},
 }
 
-// A program without the types reads and writes JSON, of every kind. Alone it can begin nothing.
+// A JSON handle reads and writes collections of every kind, but cannot bootstrap them.
 func TestJSONOfEachKind(t *testing.T) {
 	t.Parallel()
 	for _, k := range allKinds {
@@ -241,7 +240,7 @@ func TestJSONOfEachKind(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got, err := h.show(); err != nil || got != k.shows {
-					t.Errorf("shows %s, %v", got, err)
+					t.Errorf("dump = %s, %v", got, err)
 				}
 				online(t, j)
 				reach(t, v, j)
@@ -250,7 +249,7 @@ func TestJSONOfEachKind(t *testing.T) {
 				}
 				reach(t, v, h)
 				if got, err := h.show(); err != nil || got != k.both {
-					t.Errorf("shows %s, %v", got, err)
+					t.Errorf("dump = %s, %v", got, err)
 				}
 				late := opened[player](t)(k.json(net.Node(2), "x", true))
 				for _, h := range []player{j, late} {
@@ -272,7 +271,7 @@ func TestOnceWait(t *testing.T) {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := r.Wait(short); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("nothing is set: %v", err)
+			t.Errorf("Wait without a value: got %v, want a timeout", err)
 		}
 		got := make(chan int)
 		go func() {
@@ -294,8 +293,8 @@ func TestOnceWait(t *testing.T) {
 	})
 }
 
-// Two collections that were begun apart become one when their nodes meet, with what both have, also where their
-// programs have different versions of a type.
+// Two separately bootstrapped histories merge when their nodes meet. The result has the entries of both, even if their
+// programs use different versions of the value type.
 func TestMeeting(t *testing.T) {
 	t.Parallel()
 	type before struct{ N int }
@@ -314,7 +313,7 @@ func TestMeeting(t *testing.T) {
 			done[after](t)(b.Put(t.Context(), 100+i, after{i, "x"}))
 		}
 		net.Heal()
-		net.WaitFor("one collection of both", func() bool { return a.Len() == 40 && b.Len() == 40 && ra.Len() == 40 && rb.Len() == 40 })
+		net.WaitFor("the histories merge", func() bool { return a.Len() == 40 && b.Len() == 40 && ra.Len() == 40 && rb.Len() == 40 })
 		done[before](t)(a.Put(t.Context(), 1000, before{7}))
 		o := done[after](t)(b.Put(t.Context(), 1001, after{8, "y"}))
 		reach(t, o.Version, a, b, ra, rb)

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// million yields keys and values from 0 on.
+// identityPairs yields n pairs (i, i), starting at zero.
 func million(n int) func(yield func(uint64, uint64) bool) {
 	return func(yield func(uint64, uint64) bool) {
 		for i := range uint64(n) {
@@ -21,8 +21,8 @@ func million(n int) func(yield func(uint64, uint64) bool) {
 	}
 }
 
-// TestMillionEntries measures what docs/performance.md says of a map with a million entries: the memory for each, and
-// how long a reader takes that joins.
+// TestMillionEntries measures the figures in docs/performance.md for a map with a million entries: the memory per
+// entry, and the time for a new reader to catch up.
 func TestMillionEntries(t *testing.T) {
 	tier.Need(t, tier.Long, "it takes half a minute")
 	const n = 1_000_000
@@ -56,9 +56,9 @@ func TestMillionEntries(t *testing.T) {
 		t.Fatalf("%+v, %v", o, err)
 	}
 	wrote := time.Since(began)
-	log := m.Status().Group.LogBytes // which is cut from time to time
+	log := m.Status().Group.LogBytes // excluded, because compaction frees it
 	per := (float64(heap()-before) - float64(log)) / n
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); { // it makes an index once it is read
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); { // repeated reads build the index
 		m.Get(1)
 	}
 	perRead := (float64(heap()-before) - float64(m.Status().Group.LogBytes)) / n
@@ -83,6 +83,6 @@ func TestMillionEntries(t *testing.T) {
 		}
 	}
 	snapshot := time.Since(began) / 100
-	t.Logf("a map of a million uint64: written in %v, %.0f bytes an entry besides %d MiB of log, %.0f once it is read by key (a Go map %.0f), a reader has it after %v, a loop begins after %v",
+	t.Logf("a map of a million uint64: written in %v, %.0f bytes per entry plus %d MiB of log, %.0f with an index (Go map: %.0f), a reader catches up in %v, a loop starts in %v",
 		wrote.Round(time.Millisecond), per, log>>20, perRead, perPlain, joined.Round(time.Millisecond), snapshot)
 }

@@ -55,7 +55,7 @@ func release(t *testing.T, lease *collections.Lease) {
 	}
 }
 
-// Callers on all nodes get the lock in the order of their calls. A change of hands takes two commands, however many wait.
+// Callers on all nodes acquire the lock in FIFO order. A handover takes two commands, however many callers are waiting.
 func TestLockInOrder(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -84,7 +84,7 @@ func TestLockInOrder(t *testing.T) {
 	})
 }
 
-// Workers that take the lock again at once leave it to others in between.
+// Workers that immediately acquire the lock again do not starve other workers.
 func TestLockIsShared(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -106,7 +106,7 @@ func TestLockIsShared(t *testing.T) {
 	})
 }
 
-// Callers that crash or give up while they wait delay the next one by about a second, however many they are.
+// Callers that crash or give up while waiting delay the next caller by about a second, however many there are.
 func TestLockPassesTheDeadBy(t *testing.T) {
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
@@ -143,7 +143,7 @@ func TestLockPassesTheDeadBy(t *testing.T) {
 					most = 1500 * time.Millisecond
 				}
 				if took := time.Since(began); took > most {
-					t.Errorf("it took %v", took)
+					t.Errorf("the handover took %v", took)
 				}
 				release(t, lease)
 				if lease, ok, err := locks[2].TryAcquire(t.Context()); !ok || err != nil {
@@ -156,7 +156,7 @@ func TestLockPassesTheDeadBy(t *testing.T) {
 	}
 }
 
-// TryAcquire takes a lock that is free and for which no caller waits, and returns soon in any case.
+// TryAcquire acquires a free lock without waiters, and never waits for the holder.
 func TestTryAcquire(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -181,22 +181,22 @@ func TestTryAcquire(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, ok, err := locks[0].TryAcquire(ctx); ok || !errors.Is(err, collections.ErrNotApplied) || !errors.Is(err, context.Canceled) {
-			t.Errorf("a context that has ended: %v, %v", ok, err)
+			t.Errorf("a canceled context: %v, %v", ok, err)
 		}
 	})
 }
 
-// However a holder stops, the next one need not wait for the lease to end.
+// However a holder shuts down, the next caller does not have to wait for the lease to expire.
 func TestLockIsFreed(t *testing.T) {
 	t.Parallel()
 	for name, stop := range map[string]func(t *testing.T, net *testnet.Sim, l *collections.Lock, lease *collections.Lease){
-		"Release after its context has ended": func(t *testing.T, _ *testnet.Sim, _ *collections.Lock, lease *collections.Lease) {
+		"Release with a canceled context": func(t *testing.T, _ *testnet.Sim, _ *collections.Lock, lease *collections.Lease) {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
 			if err := lease.Release(ctx); !errors.Is(err, collections.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
 				t.Error(err)
 			}
-			if err := lease.Release(t.Context()); err != nil { // waits for the first
+			if err := lease.Release(t.Context()); err != nil { // waits for the first release
 				t.Error(err)
 			}
 			if err := lease.Release(t.Context()); !errors.Is(err, collections.ErrLost) {
@@ -233,7 +233,7 @@ func TestLockIsFreed(t *testing.T) {
 				lease := acquired(t, locks[0])
 				waits := make(chan error, 1)
 				waits <- collections.ErrClosed
-				if !strings.HasPrefix(name, "Release") { // a caller waits when the lock is closed
+				if !strings.HasPrefix(name, "Release") { // a caller is waiting when the lock is closed
 					<-waits
 					go func() {
 						_, err := locks[0].Acquire(t.Context())
@@ -251,14 +251,14 @@ func TestLockIsFreed(t *testing.T) {
 					t.Errorf("token %d after %d", next.Token(), lease.Token())
 				}
 				if err := <-waits; !errors.Is(err, collections.ErrClosed) {
-					t.Errorf("who waited gets %v", err)
+					t.Errorf("the waiting caller got %v, want ErrClosed", err)
 				}
 			})
 		})
 	}
 }
 
-// A caller that gives up at any moment leaves the lock free, also if it was just granted.
+// A caller that times out at any moment leaves the lock free, even if it was just granted.
 func TestAcquireGivenUp(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -276,14 +276,14 @@ func TestAcquireGivenUp(t *testing.T) {
 				began := time.Now()
 				release(t, acquired(t, locks[(i+1)%3]))
 				if took := time.Since(began); took > time.Second {
-					t.Errorf("after %v and %v the next holder waited for %v", patience, err, took)
+					t.Errorf("after a timeout of %v (%v), the next holder waited for %v", patience, err, took)
 				}
 			}
 		}
 	})
 }
 
-// While a member runs a program that does not know the line, the lock has one holder as before.
+// The lock stays exclusive while a member does not support the wait queue.
 func TestLockWithOlderMember(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -317,13 +317,13 @@ func TestLockWithOlderMember(t *testing.T) {
 	})
 }
 
-// Tokens rise when the lock is created again with an earlier time, if a node or the resource knows how high they were.
+// RaiseToken keeps tokens increasing when the resource has seen a token from a clock that was ahead.
 func TestTokenAfterRestart(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
 		lease := acquired(t, locks[0])
-		seen := lease.Token() + uint64(time.Hour) // by a clock that was ahead
+		seen := lease.Token() + uint64(time.Hour) // issued by a clock that was ahead
 		release(t, lease)
 		locks[1].RaiseToken(seen)
 		for _, l := range []*collections.Lock{locks[1], locks[0]} {
@@ -337,7 +337,8 @@ func TestTokenAfterRestart(t *testing.T) {
 	})
 }
 
-// The lock of a node that is closed is free soon after its functions have ended, also if these took all the time there is.
+// A node that shuts down releases its lock soon after its function handlers return, even if they use the whole shutdown
+// timeout.
 func TestNodeClosesWithLockAndFunction(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {

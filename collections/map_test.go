@@ -14,19 +14,19 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests run on a simulated network in virtual time, so the limits of the specification cost nothing.
+// The tests run on a simulated network in virtual time, so these timeouts from the specification cost no real time.
 const (
 	onlineWithin = 10 * time.Second
 	writeWithin  = 2 * time.Second
 )
 
-// simulated runs a test on n nodes that know each other.
+// withNet runs a test on n simulated nodes that have discovered each other.
 func simulated(t *testing.T, n int, do func(t *testing.T, net *testnet.Net)) {
 	t.Helper()
 	faulty(t, n, func(t *testing.T, net *testnet.Sim) { do(t, net.Net) })
 }
 
-// faulty is simulated, with a network that can be broken.
+// withSim is like withNet, but also lets the test inject faults.
 func faulty(t *testing.T, n int, do func(t *testing.T, net *testnet.Sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -36,7 +36,7 @@ func faulty(t *testing.T, n int, do func(t *testing.T, net *testnet.Sim)) {
 	})
 }
 
-// handle is what all collections have in common.
+// handle holds the methods that all collections have.
 type handle interface {
 	When() *collections.When
 	Close() error
@@ -44,7 +44,7 @@ type handle interface {
 	Version() collections.Version
 }
 
-// online fails the test unless the collection is online in time.
+// waitOnline fails the test unless the collection comes online in time.
 func online(t *testing.T, h handle) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), onlineWithin)
@@ -54,7 +54,8 @@ func online(t *testing.T, h handle) {
 	}
 }
 
-// opened returns a handle that is online, and closes it when the test ends.
+// mustOpen returns a function that checks the result of opening a collection, waits until it is online, and closes it
+// when the test finishes.
 func opened[H handle](t *testing.T) func(h H, err error) H {
 	return func(h H, err error) H {
 		t.Helper()
@@ -67,7 +68,7 @@ func opened[H handle](t *testing.T) func(h H, err error) H {
 	}
 }
 
-// done returns the outcome of a write, and fails the test if it took too long.
+// mustWrite returns a function that returns the outcome of a write, and fails the test if the write failed.
 func done[T any](t *testing.T) func(o collections.Outcome[T], err error) collections.Outcome[T] {
 	return func(o collections.Outcome[T], err error) collections.Outcome[T] {
 		t.Helper()
@@ -78,7 +79,7 @@ func done[T any](t *testing.T) func(o collections.Outcome[T], err error) collect
 	}
 }
 
-// reach waits until handles show a version.
+// waitVersion waits until the handles have applied a version.
 func reach(t *testing.T, v collections.Version, on ...handle) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), writeWithin)
@@ -93,7 +94,7 @@ func reach(t *testing.T, v collections.Version, on ...handle) {
 func same[K comparable, V comparable](t *testing.T, got iter.Seq2[K, V], want map[K]V) {
 	t.Helper()
 	if m := maps.Collect(got); !maps.Equal(m, want) {
-		t.Errorf("have %v, want %v", m, want)
+		t.Errorf("got %v, want %v", m, want)
 	}
 }
 
@@ -115,7 +116,7 @@ func TestMapSmoke(t *testing.T) {
 		m := intMap(t, net.Node(0), "m")
 		r := intMapReader(t, net.Node(1), "m")
 		if _, ok := r.Get(1); ok || r.Len() != 0 || r.Has(1) {
-			t.Error("an empty map has something")
+			t.Error("a new map is not empty")
 		}
 		put := done[int](t)
 		if o := put(m.Put(ctx, 1, 10)); o.OK || o.Value != 0 {

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// gathered returns the metrics of collections by name and labels, such as "writes_total map m applied".
+// gatherMetrics returns the metrics of collections by name and labels, such as "writes_total map m applied".
 func gathered(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	all, err := reg.Gather()
@@ -29,7 +29,7 @@ func gathered(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 		name, is := strings.CutPrefix(f.GetName(), "mosaik_collections_")
 		for _, m := range f.GetMetric() {
 			text := name
-			for _, l := range m.GetLabel() { // in the order of their names
+			for _, l := range m.GetLabel() { // sorted by label name
 				if l.GetName() != "network" && l.GetName() != "collection_id" {
 					text += " " + l.GetValue()
 				}
@@ -42,7 +42,7 @@ func gathered(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	return out
 }
 
-// The metrics show what a node does with its collections, whichever handles it uses, and end with the last of them.
+// The metrics cover all handles of a collection on a node, and are removed when the last handle is closed.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	faulty(t, 0, func(t *testing.T, net *testnet.Sim) {
@@ -74,7 +74,7 @@ func TestMetrics(t *testing.T) {
 		}
 		next, stop := iter.Pull(m.Watch(t.Context(), 0))
 		next()
-		lost, stopLost := iter.Pull(m.Watch(t.Context(), 1<<50)) // a position that no collection has
+		lost, stopLost := iter.Pull(m.Watch(t.Context(), 1<<50)) // a position of no history
 		if c, _ := lost(); c.Kind != collections.Reset {
 			t.Errorf("the first change is %+v", c)
 		}
@@ -99,7 +99,7 @@ func TestMetrics(t *testing.T) {
 		if err := job.Return(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Hour) // no command tells that the delay is over
+		time.Sleep(2 * time.Hour) // no command is applied when the delay expires
 		check(map[string]float64{"jobs queue jobs ready": 3, "jobs queue jobs taken": 0, "jobs queue jobs delayed": 0, "jobs queue jobs failed": 1})
 
 		l := opened[*collections.Lock](t)(collections.NewLock(node, "l"))
@@ -129,19 +129,19 @@ func TestMetrics(t *testing.T) {
 			}
 		}
 		if left := gathered(t, reg); len(left) > 0 {
-			t.Errorf("all handles are closed, and there are %v", left)
+			t.Errorf("metrics remain after all handles were closed: %v", left)
 		}
 	})
 }
 
-// impostor is a group that is called as a collection is.
+// impostor is the state machine of a group that is named like a collection.
 type impostor struct{}
 
 func (impostor) Signature() id.ID                       { return id.Of("impostor") }
 func (impostor) Apply(groups.ApplyContext, int) (n int) { return n }
 func (impostor) Query(int) (n int)                      { return n }
 
-// The status of a node says which groups are collections, and what it takes to open them.
+// The status of a node reports which groups are collections, and whether they require a secret or tickets.
 func TestStatusNamesCollections(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -167,7 +167,7 @@ func TestStatusNamesCollections(t *testing.T) {
 			delete(want, g.Name)
 		}
 		if len(want) > 0 {
-			t.Errorf("not told: %v", want)
+			t.Errorf("missing from the status: %v", want)
 		}
 	})
 }

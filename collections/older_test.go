@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// olderCommand is what replica.Command was in version 2.
+// v2Command is replica.Command as of version 2.
 type olderCommand struct {
 	Type  uint64
 	Since uint64
@@ -18,7 +18,7 @@ type olderCommand struct {
 	Do    []replica.Op
 }
 
-// olderMachine is the copy of a program with version 2 of the replica.
+// v2StateMachine is the state machine of a version 2 replica.
 type olderMachine struct {
 	kind string
 	*replica.Replica
@@ -43,7 +43,7 @@ type olderView struct{ *replica.Frozen }
 
 func (olderView) Release() {}
 
-// older has a node take part in a collection as a program with version 2 of the replica.
+// joinAsV2 makes a node join a collection as a version 2 replica.
 func older(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[olderCommand, struct{}, replica.Result] {
 	t.Helper()
 	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() olderMachine { return olderMachine{kind, replica.New(rows)} })

@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// A collection has one key, however its name and its secret were saved. The key that v0.2 made of them is a
-// former one, so that stores of it open.
+// The key of a collection does not depend on Unicode normalization or white space in its name and secret. The key that
+// v0.2 derived is kept as a former key, so that existing stores can be opened.
 func TestKeyAsWritten(t *testing.T) {
 	t.Parallel()
 	clean, err := parseOptions("café", []Option{WithSecret("s")})
@@ -25,21 +25,23 @@ func TestKeyAsWritten(t *testing.T) {
 	}
 	for _, bad := range [][2]string{{" \n", "s"}, {"café", "\r\n"}} {
 		if _, err := parseOptions(bad[0], []Option{WithSecret(bad[1])}); err == nil {
-			t.Errorf("%q was taken", bad)
+			t.Errorf("%q was accepted", bad)
 		}
 	}
 }
 
-// An option that changes the secret beside the one that sets it would open another, empty collection.
+// Combining a rotation option with another secret option is rejected, because it would open a different, empty
+// collection.
 func TestTwoSecretOptions(t *testing.T) {
 	t.Parallel()
 	set, changing, changed := WithSecret("a"), WithChangingSecret("a", "b"), WithChangedSecret("a", "b")
 	for _, both := range [][]Option{{set, changing}, {changing, set}, {set, changed}, {changing, changed}} {
 		if o, err := parseOptions("x", both); err == nil {
-			t.Errorf("%v is made of two options", o.key)
+			t.Errorf("two secret options were accepted, with key %v", o.key)
 		}
 	}
-	if _, err := parseOptions("x", []Option{set, WithSecret("b")}); err != nil { // as ever: a secret of both
+	// allowed: the key is derived from both secrets
+	if _, err := parseOptions("x", []Option{set, WithSecret("b")}); err != nil {
 		t.Error(err)
 	}
 }

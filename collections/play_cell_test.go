@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// cellPlayer is a cell, or a value that is set once.
+// cellDriver runs scripts on a Cell or a Once.
 type cellPlayer[T comparable] struct {
 	common
 	load func() (T, bool)
@@ -69,7 +69,7 @@ func (p cellPlayer[T]) play(ctx context.Context, verb string, args []string) (st
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return outcomeUnknown(verb)
+	return unknownVerb(verb)
 }
 
 func (p cellPlayer[T]) show() (string, error) {

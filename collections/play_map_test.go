@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// mapPlayer has entries as key=value.
+// mapDriver runs scripts on a Map. Entries are written as key=value.
 type mapPlayer[K, V comparable] struct {
 	*collections.MapReader[K, V]
 	w *collections.Map[K, V]
@@ -55,7 +55,7 @@ func (p mapPlayer[K, V]) play(ctx context.Context, verb string, args []string) (
 		return came(p.w.PutAll(ctx, pairs[K, V](args)))
 	case "fill": // the value is ten times the key
 		var all []string
-		for _, n := range instanceMetrics(args) {
+		for _, n := range numberRange(args) {
 			all = append(all, n+"="+n+"0")
 		}
 		return came(p.w.PutAll(ctx, pairs[K, V](all)))
@@ -65,7 +65,7 @@ func (p mapPlayer[K, V]) play(ctx context.Context, verb string, args []string) (
 		return came(p.w.CompareAndDelete(ctx, k, word[V](args[1])))
 	case "sum":
 		return came(p.w.Add(ctx, k, word[V](args[1])))
-	case "none": // an update that leaves nothing
+	case "none": // an update that removes the key
 		return came(p.w.Update(ctx, k, func(v V, _ bool) (V, bool) { return v, false }))
 	case "delete":
 		return came(p.w.Delete(ctx, k))
@@ -74,7 +74,7 @@ func (p mapPlayer[K, V]) play(ctx context.Context, verb string, args []string) (
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return outcomeUnknown(verb)
+	return unknownVerb(verb)
 }
 
 func (p mapPlayer[K, V]) show() (string, error) {
@@ -82,7 +82,7 @@ func (p mapPlayer[K, V]) show() (string, error) {
 	keys, values := slices.Collect(p.Keys()), slices.Collect(p.Values())
 	for k, v := range p.All() {
 		if got, ok := p.Get(k); !ok || got != v || !p.Has(k) || keys[len(out)] != k || values[len(out)] != v {
-			return "", fmt.Errorf("%v has %v, Get says %v %v", k, v, got, ok)
+			return "", fmt.Errorf("All yields %v=%v, but Get returns %v, %v", k, v, got, ok)
 		}
 		out = append(out, fmt.Sprintf("%v=%v", k, v))
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// queuePlayer has entries as priority:key=value, from the lowest priority to the highest.
+// queueDriver runs scripts on a PriorityQueue. Entries are written as priority:key=value, from the lowest priority to
+// the highest.
 type queuePlayer[P cmp.Ordered, K, V comparable] struct {
 	*collections.PriorityQueueReader[P, K, V]
 	w *collections.PriorityQueue[P, K, V]
@@ -48,7 +49,7 @@ func (p queuePlayer[P, K, V]) play(ctx context.Context, verb string, args []stri
 		return came(p.w.PushAll(ctx, entriesOf[P, K, V](args)...))
 	case "fill": // the priority is ten times the key
 		var all []string
-		for _, n := range instanceMetrics(args) {
+		for _, n := range numberRange(args) {
 			all = append(all, n+"0:"+n+"="+n)
 		}
 		return came(p.w.PushAll(ctx, entriesOf[P, K, V](all)...))
@@ -80,7 +81,7 @@ func (p queuePlayer[P, K, V]) play(ctx context.Context, verb string, args []stri
 	case "remove":
 		return came(p.w.Remove(ctx, k))
 	}
-	return outcomeUnknown(verb)
+	return unknownVerb(verb)
 }
 
 func (p queuePlayer[P, K, V]) show() (string, error) {
@@ -101,14 +102,14 @@ func (p queuePlayer[P, K, V]) show() (string, error) {
 	for _, e := range up {
 		v, ok := p.Get(e.Key)
 		if priority, _ := p.Priority(e.Key); !ok || v != e.Value || priority != e.Priority || !p.Has(e.Key) {
-			return "", fmt.Errorf("%v, but Get says %v %v, Priority %v", e, v, ok, priority)
+			return "", fmt.Errorf("%v, but Get returns %v, %v and Priority returns %v", e, v, ok, priority)
 		}
 		out = append(out, fmt.Sprintf("%v:%v=%v", e.Priority, e.Key, e.Value))
 	}
 	return shown(p, out)
 }
 
-// bounded opens queues of a capacity.
+// bounded returns an opener for queues with capacity n.
 func bounded(n int) opener {
 	return func(net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
 		return openQueue[int, string, int](net, name, reader, append(opts, collections.Bounded(n))...)

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// setPlayer has elements as they are.
+// setDriver runs scripts on a Set.
 type setPlayer[T comparable] struct {
 	*collections.SetReader[T]
 	w *collections.Set[T]
@@ -35,7 +35,7 @@ func (p setPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "addall":
 		return came(p.w.AddAll(ctx, wordsOf[T](args)...))
 	case "fill":
-		return came(p.w.AddAll(ctx, wordsOf[T](instanceMetrics(args))...))
+		return came(p.w.AddAll(ctx, wordsOf[T](numberRange(args))...))
 	case "remove":
 		return came(p.w.Remove(ctx, word[T](args[0])))
 	case "removeall":
@@ -43,14 +43,14 @@ func (p setPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return outcomeUnknown(verb)
+	return unknownVerb(verb)
 }
 
 func (p setPlayer[T]) show() (string, error) {
 	var out []string
 	for v := range p.All() {
 		if !p.Has(v) {
-			return "", fmt.Errorf("Has does not know %v", v)
+			return "", fmt.Errorf("All yields %v, but Has returns false", v)
 		}
 		out = append(out, fmt.Sprint(v))
 	}
@@ -186,7 +186,7 @@ func TestSubset(t *testing.T) {
 			rs = append(rs, r)
 		}
 		if !rs[0].SubsetOf(rs[1]) || !rs[1].SubsetOf(rs[0]) || !s.SubsetOf(rs[0]) {
-			t.Error("equal sets are no subsets of each other")
+			t.Error("equal sets are not subsets of each other")
 		}
 		other := opened[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "other"))
 		done[int](t)(other.AddAll(t.Context(), 1, 2))

@@ -14,10 +14,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// lateWithin is how soon a handle is online that is opened when the collection exists.
+// joinTimeout is how soon a handle must be online if the collection already exists.
 const lateWithin = 5 * time.Second
 
-// common is what all kinds have.
+// commonMethods holds the methods that scripts use on all kinds.
 type common interface {
 	handle
 	Status() collections.Status
@@ -25,36 +25,36 @@ type common interface {
 	Export(ctx context.Context, w io.Writer) error
 }
 
-// player is a collection of any kind as scripts use it.
+// driver adapts a collection of any kind to scripts.
 type player interface {
 	common
 
-	// play does a write and returns what came of it. Readers have none.
+	// exec performs a write and returns its formatted outcome. It must not be called on a reader.
 	play(ctx context.Context, verb string, args []string) (result string, v collections.Version, err error)
 
-	// show returns the elements in their order, and fails if the reads of the handle contradict each other.
+	// dump returns the elements in order. It fails if the handle's read methods contradict each other.
 	show() (string, error)
 }
 
-// opener opens a collection of some kind, for reading only if so asked.
+// opener opens a collection of one kind, as a reader or a writer.
 type opener func(net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error)
 
-// script is what happens to one collection. Its first line has a letter for each node that opens it at once: w as a
-// writer, r as a reader. Each further line is a step:
+// script is a test scenario for one collection. Its first line has one letter for each node that opens the collection
+// at the start: w for a writer, r for a reader. Each further line is a step:
 //
-//	put 1 10                   the first writer does it, and all handles show the same afterwards
-//	1 put 1 20                 the second handle does it
-//	put 1 30 = 20 true         ... and the outcome has this value, and this in OK
-//	put 1 40 | 1=40            ... and then all handles show this
-//	fill 0 100 | #100          ... or so many elements
-//	open r                     one more node opens it
+//	put 1 10                   the first handle writes, and afterwards all handles must agree
+//	1 put 1 20                 the second handle writes
+//	put 1 30 = 20 true         ... and the outcome must have this Value and OK
+//	put 1 40 | 1=40            ... and all handles must have these elements
+//	fill 0 100 | #100          ... or this number of elements
+//	open r                     another node opens the collection
 type script struct {
 	name string
 	open opener
 	text string
 }
 
-// play runs scripts. Each kind has a file with its own.
+// runScripts runs each script as a subtest. The scripts of each kind are in a separate file.
 func play(t *testing.T, scripts []script) {
 	t.Helper()
 	for _, s := range scripts {
@@ -80,7 +80,7 @@ func play(t *testing.T, scripts []script) {
 	}
 }
 
-// stage is a script while it is played.
+// scriptRun is the state of a running script.
 type stage struct {
 	t    *testing.T
 	net  *testnet.Net
@@ -133,7 +133,7 @@ func (s *stage) step(line string) {
 			s.t.Errorf("%s: handle %d: %v", line, i, err)
 		}
 		if content == "" {
-			content = shown // of the first one
+			content = shown // the other handles must match the first
 		}
 		if n, counted := strings.CutPrefix(content, "#"); counted && n != strconv.Itoa(h.Len()) || !counted && shown != content {
 			s.t.Errorf("%s: handle %d has %s", line, i, shown)
@@ -141,7 +141,7 @@ func (s *stage) step(line string) {
 	}
 }
 
-// word reads an argument of a step.
+// parseArg parses an argument of a step.
 func word[T any](text string) (v T) {
 	if _, err := fmt.Sscan(text, &v); err != nil {
 		panic(err) // the script is wrong
@@ -156,27 +156,27 @@ func wordsOf[T any](texts []string) (out []T) {
 	return out
 }
 
-// came says what came of a write.
+// formatOutcome formats the outcome of a write for comparison with a script.
 func came[T any](o collections.Outcome[T], err error) (string, collections.Version, error) {
 	return fmt.Sprint(o.Value, " ", o.OK), o.Version, err
 }
 
-// numbers returns those from one to before another.
-func instanceMetrics(args []string) (out []string) {
+// numberRange returns the numbers in the range [args[0], args[1]).
+func numberRange(args []string) (out []string) {
 	for i := word[int](args[0]); i < word[int](args[1]); i++ {
 		out = append(out, strconv.Itoa(i))
 	}
 	return out
 }
 
-func outcomeUnknown(verb string) (string, collections.Version, error) {
-	return "", 0, fmt.Errorf("there is no %q", verb)
+func unknownVerb(verb string) (string, collections.Version, error) {
+	return "", 0, fmt.Errorf("unknown verb %q", verb)
 }
 
-// shown joins elements, and checks that there are as many as the handle says.
+// formatElements joins elements, and checks that their number equals Len.
 func shown(h handle, elements []string) (string, error) {
 	if h.Len() != len(elements) {
-		return "", fmt.Errorf("Len is %d, there are %d: %v", h.Len(), len(elements), elements)
+		return "", fmt.Errorf("Len is %d, but the handle yields %d elements: %v", h.Len(), len(elements), elements)
 	}
 	if len(elements) == 0 {
 		return "nothing", nil

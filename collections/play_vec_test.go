@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// vecPlayer has elements as they are.
+// vecDriver runs scripts on a Vec.
 type vecPlayer[T comparable] struct {
 	*collections.VecReader[T]
 	w *collections.Vec[T]
@@ -37,7 +37,7 @@ func (p vecPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "extend":
 		return came(p.w.Extend(ctx, wordsOf[T](args)...))
 	case "fill":
-		return came(p.w.Extend(ctx, wordsOf[T](instanceMetrics(args))...))
+		return came(p.w.Extend(ctx, wordsOf[T](numberRange(args))...))
 	case "insert":
 		return came(p.w.Insert(ctx, at(0), word[T](args[1])))
 	case "set":
@@ -55,7 +55,7 @@ func (p vecPlayer[T]) play(ctx context.Context, verb string, args []string) (str
 	case "clear":
 		return came(p.w.Clear(ctx))
 	}
-	return outcomeUnknown(verb)
+	return unknownVerb(verb)
 }
 
 func (p vecPlayer[T]) show() (string, error) {
@@ -67,11 +67,11 @@ func (p vecPlayer[T]) show() (string, error) {
 		}
 		got, ok := p.Get(i)
 		if !ok || got != v || i != len(out) {
-			return "", fmt.Errorf("at %d is %v, Get says %v %v", i, v, got, ok)
+			return "", fmt.Errorf("All yields %d=%v, but Get returns %v, %v", i, v, got, ok)
 		}
-		if i < 10 { // it looks at one after the other
+		if i < 10 { // Index is a linear search
 			if at, ok := p.Index(v); !ok || at != first[v] || !p.Contains(v) {
-				return "", fmt.Errorf("the first %v is at %d, Index says %v %v", v, first[v], at, ok)
+				return "", fmt.Errorf("the first %v is at %d, but Index returns %v, %v", v, first[v], at, ok)
 			}
 		}
 		out = append(out, fmt.Sprint(v))
@@ -83,7 +83,7 @@ func (p vecPlayer[T]) show() (string, error) {
 	}
 	for _, i := range []int{-1, len(out), len(out) + 1} {
 		if v, ok := p.Get(i); ok {
-			return "", fmt.Errorf("at %d is %v, which is out of range", i, v)
+			return "", fmt.Errorf("Get(%d) returns %v for a position out of range", i, v)
 		}
 	}
 	return shown(p, out)

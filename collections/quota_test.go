@@ -80,7 +80,8 @@ func TestQuota(t *testing.T) {
 	})
 }
 
-// Workers can drain a full queue, and a full list that is also Bounded still accepts what replaces its oldest element.
+// Workers can drain a queue that is at its quota. A Bounded list at its quota accepts a push that evicts an element of
+// the same size.
 func TestQuotaOfOtherKinds(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -106,7 +107,7 @@ func TestQuotaOfOtherKinds(t *testing.T) {
 	})
 }
 
-// The quota rejects a write because of the collection's size, and not because of other calls or a stale copy.
+// The quota rejects a write only because of the collection's size, not because of concurrent calls or a stale replica.
 func TestQuotaUnderConcurrency(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -128,14 +129,15 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 		}
 		synctest.Wait()
 		if _, err := m.Put(ctx, "b", value); err != nil {
-			t.Errorf("a put beside overwrites: %v", err)
+			t.Errorf("a Put during concurrent overwrites: %v", err)
 		}
 		calls.Wait()
 
 		done[string](t)(server.Delete(ctx, "b"))
-		exceedsQuota[collections.Outcome[string]](t, "PutIfAbsent on a stale copy")(m.PutIfAbsent(ctx, "b", strings.Repeat(value, 10)))
+		exceedsQuota[collections.Outcome[string]](t, "PutIfAbsent on a stale replica")(m.PutIfAbsent(ctx, "b", strings.Repeat(value, 10)))
 
-		done[string](t)(server.Put(ctx, "a", "changed")) // The first attempts fail, so the updates share a command.
+		// makes the first attempts conflict, so that the updates are batched
+		done[string](t)(server.Put(ctx, "a", "changed"))
 		for i := range 6 {
 			calls.Go(func() {
 				_, err := m.Update(ctx, "a", func(string, bool) (string, bool) { return strings.Repeat(value, 10), i == 5 })
@@ -149,7 +151,7 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 	})
 }
 
-// A quota is not stored while a member could not restore a snapshot that has it.
+// A quota is not stored while some member could not restore a snapshot that contains it.
 func TestQuotaWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -168,7 +170,7 @@ func TestQuotaWaitsForUpgrade(t *testing.T) {
 		m := opened[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Quota(1)))
 		time.Sleep(5 * time.Second)
 		if quota := other.Status().Quota; quota != 0 {
-			t.Errorf("the quota %d was stored beside an old member", quota)
+			t.Errorf("the quota %d was stored while an old member was present", quota)
 		}
 		exceedsQuota[collections.Outcome[int]](t, "a put of the handle with the option")(m.Put(t.Context(), 1, 1))
 		old.Close()
@@ -191,8 +193,8 @@ func (w memoryWarnings) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// A collection that grows warns when the heap is near GOMEMLIMIT, and not before.
-func TestMemoryWarning(t *testing.T) { // It changes the limit of the process, so it is not parallel.
+// A growing collection logs a warning when the heap is near GOMEMLIMIT, and not before.
+func TestMemoryWarning(t *testing.T) { // not parallel, because it changes the memory limit of the process
 	simulated(t, 0, func(t *testing.T, net *testnet.Net) {
 		warnings := memoryWarnings{slog.DiscardHandler, make(chan struct{}, 10)}
 		logged := net.Add(mosaik.WithLogger(slog.New(warnings)))

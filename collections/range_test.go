@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// keysOf returns the first values of pairs.
+// keysOf returns the first element of each pair.
 func keysOf[K, V any](pairs iter.Seq2[K, V]) (keys []K) {
 	for k := range pairs {
 		keys = append(keys, k)
@@ -18,7 +18,7 @@ func keysOf[K, V any](pairs iter.Seq2[K, V]) (keys []K) {
 	return keys
 }
 
-// has compares what a range has with what is wanted.
+// checkKeys compares the keys of a range with the expected keys.
 func has[K comparable](t *testing.T, what string, got []K, want ...K) {
 	t.Helper()
 	if !slices.Equal(got, want) {
@@ -32,7 +32,7 @@ type event struct {
 	Host string
 }
 
-// A range has every key between its bounds, whether these are keys or not.
+// A range contains every key between its bounds, even if the bounds are not valid keys.
 func TestRanges(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -47,14 +47,14 @@ func TestRanges(t *testing.T) {
 			has(t, "to "+to, keysOf(users.Range("user/", to)), all[2:6]...)
 			has(t, "a set to "+to, slices.Collect(set.Range("user/", to)), all[2:6]...)
 		}
-		has(t, "from a part of a character", keysOf(users.Range("user/\xc3", "user/\xf4")), "user/Ünal")
+		has(t, "from a partial UTF-8 sequence", keysOf(users.Range("user/\xc3", "user/\xf4")), "user/Ünal")
 		for _, to := range []string{"", "\xff", "\U0010ffff"} {
-			has(t, "without an end", keysOf(users.Range("user/", to)), all[2:]...)
+			has(t, "no upper bound", keysOf(users.Range("user/", to)), all[2:]...)
 		}
 		has(t, "everything", keysOf(users.Range("", "")), all...)
-		has(t, "the wrong way round", keysOf(users.Range("z", "a")))
+		has(t, "reversed bounds", keysOf(users.Range("z", "a")))
 		has(t, "user/", keysOf(users.Prefix("user/")), all[2:6]...)
-		has(t, "a part of a character", keysOf(users.Prefix("user/\xc3")), "user/Ünal")
+		has(t, "a partial UTF-8 sequence", keysOf(users.Prefix("user/\xc3")), "user/Ünal")
 		has(t, "a set", slices.Collect(set.Prefix("user/b")), "user/bob")
 		has(t, "the empty string", keysOf(users.Prefix("")), all...)
 		has(t, "nothing", keysOf(users.Prefix("user/x")))
@@ -62,7 +62,7 @@ func TestRanges(t *testing.T) {
 		plain := opened[*collections.MapReader[collections.JSON, collections.JSON]](t)(collections.NewMapReader[collections.JSON, collections.JSON](net.Node(1), "users"))
 		reach(t, users.Version(), plain)
 		has(t, "JSON", keysOf(plain.Range(`"user/b"`, "\"user/\xff\"")), `"user/bob"`, `"user/Ünal"`, "\"user/\U0010ffff\"")
-		has(t, "JSON without an end", keysOf(plain.Range(`"user/\u0100"`, `""`)), "\"user/\U0010ffff\"", `"zone/1"`)
+		has(t, "JSON without an upper bound", keysOf(plain.Range(`"user/\u0100"`, `""`)), "\"user/\U0010ffff\"", `"zone/1"`)
 		has(t, "a JSON prefix", keysOf(plain.Prefix(`"user/a"`)), `"user/ann"`)
 
 		events := opened[*collections.Map[event, int]](t)(collections.NewMap[event, int](net.Node(0), "events"))
@@ -70,7 +70,7 @@ func TestRanges(t *testing.T) {
 			done[int](t)(events.Put(t.Context(), k, 0))
 		}
 		has(t, "structs", keysOf(events.Range(event{1, "a\xff"}, event{2, "\xff"})), event{1, "b"}, event{2, "a"})
-		has(t, "structs that begin alike", keysOf(events.Prefix(event{1, "a"})), event{1, "a"}, event{1, "ab"})
+		has(t, "a struct prefix", keysOf(events.Prefix(event{1, "a"})), event{1, "a"}, event{1, "ab"})
 		has(t, "structs before the first", keysOf(events.Range(event{}, event{})))
 
 		numbers := opened[*collections.Map[float64, int]](t)(collections.NewMap[float64, int](net.Node(0), "numbers"))
@@ -84,7 +84,7 @@ func TestRanges(t *testing.T) {
 	})
 }
 
-// Ranges of priorities have the same bounds. An empty string is a priority like others there.
+// Priority ranges accept the same bounds as key ranges, except that an empty string is an ordinary bound.
 func TestRemoveRanges(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Two versions of a type, in the middle of a rollout.
+// Two versions of a value type during a rolling upgrade.
 type (
 	priceOld struct{ Cents int }
 	priceNew struct {
@@ -20,8 +20,8 @@ type (
 	}
 )
 
-// Three nodes change the same values, in all ways that there are. One of them has a program from before a field was added.
-// No value loses the field.
+// Three nodes modify the same values with every kind of write. One node runs a program that predates a field. No value
+// loses that field.
 func TestRolloutKeepsNewField(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -127,7 +127,7 @@ func TestRolloutKeepsNewField(t *testing.T) {
 	})
 }
 
-// An entry that is changed keeps its expiry. One that is replaced does not.
+// A modified entry keeps its expiry, and a replaced entry does not.
 func TestExpiryOfChangedEntries(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -145,7 +145,7 @@ func TestExpiryOfChangedEntries(t *testing.T) {
 		done[int](t)(m.Put(ctx, 4, 2))
 		done[int](t)(m.Put(ctx, 5, 2, collections.TTL(0)))
 		done[int](t)(m.Put(ctx, 6, 2, collections.TTL(-time.Second)))
-		done[int](t)(m.Update(ctx, 8, more)) // new
+		done[int](t)(m.Update(ctx, 8, more)) // creates the entry
 		time.Sleep(31 * time.Second)
 		same(t, m.All(), map[int]int{2: 2, 3: 2, 4: 2, 5: 2, 8: 1})
 		time.Sleep(time.Hour)

@@ -15,13 +15,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// rotation is a map in memory on three nodes that are restarted with other options.
+// rotation is an in-memory map on three nodes that are restarted with different options.
 type rotation struct {
 	t       *testing.T
 	net     *testnet.Sim
-	issuers []tickettest.Issuer // give each restarted node a ticket
+	issuers []tickettest.Issuer // each issues a ticket to every restarted node
 	maps    [3]*collections.Map[int, int]
-	written int // the keys below it are acknowledged
+	written int // number of acknowledged writes, and the next key
 }
 
 func startRotation(t *testing.T, net *testnet.Sim, issuers []tickettest.Issuer, opts ...collections.Option) *rotation {
@@ -65,7 +65,8 @@ func (r *rotation) write(i int) {
 	r.written++
 }
 
-// roll restarts one node after the other while another one writes, and checks that each has all acknowledged writes.
+// roll performs a rolling restart while another node writes, and checks that each restarted node has all acknowledged
+// writes.
 func (r *rotation) roll(opts ...collections.Option) {
 	r.t.Helper()
 	for i := range r.maps {
@@ -97,7 +98,7 @@ func (r *rotation) roll(opts ...collections.Option) {
 	}
 }
 
-// refuses checks that the last node gets no data with the options, and creates no empty map either.
+// checkRejected checks that the last node gets no data with the options, and does not bootstrap an empty map either.
 func (r *rotation) refuses(opts ...collections.Option) {
 	r.t.Helper()
 	r.restart(2, opts...)
@@ -159,7 +160,8 @@ func TestChangeValidators(t *testing.T) {
 	})
 }
 
-// The first node that requires tickets refuses the members that have none yet. It must not create an empty map beside them.
+// The first node that requires tickets rejects the members that have no ticket yet. It must not bootstrap a separate,
+// empty map.
 func TestRequireTicketTooEarly(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -177,7 +179,7 @@ func TestRequireTicketTooEarly(t *testing.T) {
 	})
 }
 
-// A node with the wrong options for a change either waits or warns, and says what is wrong.
+// A node with the wrong options for a rotation either waits or warns, and reports the reason.
 func TestWrongRotation(t *testing.T) {
 	tier.Need(t, tier.CI, "it derives three keys and starts seven networks")
 	t.Parallel()
@@ -221,7 +223,8 @@ func TestWrongRotation(t *testing.T) {
 	}
 }
 
-// A handle without the secret or the validators does not get the copy that another handle of the node has opened with them.
+// A handle without the secret or the validators cannot access the replica that another handle on the node opened with
+// them.
 func TestHandlesNeedTheSameAccess(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {

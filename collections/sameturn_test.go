@@ -8,7 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Two handles of a lock that go by the same number in the line: closing the one that waits leaves the lease of the other.
+// Two handles of a lock have the same handle number. Closing the waiting handle must not release the other handle's
+// lease.
 func TestHandlesWithOneNumber(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -27,7 +28,7 @@ func TestHandlesWithOneNumber(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // the numbers of the callers have their times, too
+		time.Sleep(time.Second) // turns also contain the time, so the two turns differ
 		go other.Acquire(t.Context())
 		time.Sleep(time.Second)
 		other.Close()

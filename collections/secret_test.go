@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// While a collection changes its secret, nodes with both share it with those that have the old one, and then with those
-// that have the new one. After that the old one opens nothing.
+// During a secret rotation, a node with both secrets shares the collection first with nodes that have the old secret,
+// and then with nodes that have the new secret. Afterwards the old secret grants no access.
 func TestChangeOfSecret(t *testing.T) {
 	t.Parallel()
 	simulated(t, 4, func(t *testing.T, net *testnet.Net) {
@@ -36,7 +36,7 @@ func TestChangeOfSecret(t *testing.T) {
 			t.Error("the old secret still opens the collection")
 		}
 		if _, err := open(3, collections.WithChangedSecret("old", " ")); err == nil {
-			t.Error("an empty secret was taken")
+			t.Error("an empty secret was accepted")
 		}
 	})
 }

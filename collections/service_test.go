@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A handle that is opened while the last one is being closed keeps the collection in status and metrics.
+// A handle that is opened while the last handle is closing keeps the collection in the status and the metrics.
 func TestOpenedWhileTheLastIsClosed(t *testing.T) {
 	t.Parallel()
 	s, err := serviceOf(testnet.Loopback(t, 1).Node(0))
@@ -38,7 +38,7 @@ func TestOpenedWhileTheLastIsClosed(t *testing.T) {
 		t.Error("another handle is open")
 	}
 	second := open()
-	s.unregister(i) // for the first
+	s.unregister(i) // on behalf of the first handle
 	if got := told(); got.Name != "m" {
 		t.Errorf("with a handle the status has %+v", got)
 	}

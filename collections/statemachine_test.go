@@ -10,18 +10,18 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// What a loop has read is not kept when the loop is over and the collection has changed.
+// The frozen copy of a finished loop is garbage collected once the collection changes.
 func TestFrozenIsNotKept(t *testing.T) {
 	m := newStateMachine(kindMap, new(instance))
 	read := weak.Make(m.freeze())
 	m.Apply(groups.ApplyContext{Index: 1}, replica.Command{})
 	if runtime.GC(); read.Value() != nil {
-		t.Error("it is kept")
+		t.Error("the frozen copy is still reachable")
 	}
 	runtime.KeepAlive(m)
 }
 
-// A node remembers the highest token when its copy is reset.
+// A node remembers the highest fencing token when its state machine is replaced.
 func TestTokenOfAnotherHistory(t *testing.T) {
 	own := new(instance)
 	grant := replica.Command{Do: []replica.Op{{Act: replica.Grant, Value: "x"}}}

@@ -15,13 +15,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The specification has families of tests in which a node gets a collection that exists, for these kinds. Here they are
-// played with numbers: element n is n in all its parts.
+// syncKinds lists the kinds for which the specification tests that a joining node catches up. In these tests, element n
+// has n as its key, priority and value.
 var syncKinds = map[string]opener{
 	"map": openMap[int, int], "set": openSet[int], "vec": openVec[int], "queue": openQueue[int, int, int],
 }
 
-// add adds the numbers from one to before another, in one call.
+// addRange adds the numbers in [from, to) with one call.
 func add(ctx context.Context, p player, from, to int) (collections.Version, error) {
 	numbers := make([]int, 0, to-from)
 	for n := from; n < to; n++ {
@@ -50,12 +50,12 @@ func add(ctx context.Context, p player, from, to int) (collections.Version, erro
 		o, err = p.w.PushAll(ctx, entries...)
 	}
 	if err == nil && o.Value != len(numbers) {
-		err = fmt.Errorf("%d of %d are new", o.Value, len(numbers))
+		err = fmt.Errorf("only %d of %d elements are new", o.Value, len(numbers))
 	}
 	return o.Version, err
 }
 
-// elements returns the numbers in a collection; -1 stands for one that is not the same in all parts.
+// elements returns the numbers in a collection. It yields -1 for an element whose key, priority and value differ.
 func elements(p player) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		switch p := p.(type) {
@@ -89,12 +89,12 @@ func elements(p player) iter.Seq[int] {
 	}
 }
 
-// holds checks that a collection has the numbers from zero to before n.
+// checkRange checks that a collection contains exactly the numbers in [0, n).
 func holds(p player, n int) error {
 	i := 0
 	for x := range elements(p) {
 		if x != i {
-			return fmt.Errorf("%d is where %d should be, of %d", x, i, n)
+			return fmt.Errorf("got %d at position %d of %d", x, i, n)
 		}
 		i++
 	}
@@ -104,8 +104,8 @@ func holds(p player, n int) error {
 	return nil
 }
 
-// inBatches has small portions: the members give up what they have in their logs almost at once, so that who joins gets
-// the state, in chunks of about so many elements.
+// shortRetention makes members compact their logs almost immediately, so that a joining node receives a snapshot, in
+// chunks of about batch elements.
 func inBatches(batch int) collections.Option {
 	return collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4, Chunk: min(batch*8, 4<<20)}))
 }
@@ -120,7 +120,7 @@ type syncTest struct {
 	last collections.Version
 }
 
-// synced runs a test for each kind.
+// runSyncTest runs a test for each kind.
 func synced(t *testing.T, nodes int, opt collections.Option, do func(t *syncTest)) {
 	for kind, open := range syncKinds {
 		t.Run(kind, func(t *testing.T) {
@@ -134,14 +134,14 @@ func synced(t *testing.T, nodes int, opt collections.Option, do func(t *syncTest
 	}
 }
 
-// on opens the collection on a node, and waits until it is online.
+// openOnline opens the collection on a node and waits until it is online.
 func (t *syncTest) on(i int, reader bool, within time.Duration) player {
 	t.Helper()
 	return t.join(i, reader, within)()
 }
 
-// join opens the collection on a node. The function that it returns waits until it is online; the time for that begins
-// now.
+// join opens the collection on a node and returns a function that waits until it is online. The timeout starts when
+// join is called.
 func (t *syncTest) join(i int, reader bool, within time.Duration) func() player {
 	t.Helper()
 	h, err := t.open(t.net.Node(i), "x", reader, t.opts...)
@@ -163,7 +163,7 @@ func (t *syncTest) join(i int, reader bool, within time.Duration) func() player 
 	}
 }
 
-// add writes numbers in portions of a size.
+// add writes the numbers in [from, to), size numbers per call.
 func (t *syncTest) add(from, to, size int) {
 	t.Helper()
 	for ; from < to; from += size {
@@ -175,7 +175,7 @@ func (t *syncTest) add(from, to, size int) {
 	}
 }
 
-// agree checks that handles have exactly so many numbers, in time.
+// checkConverged checks that the handles and the writer soon contain exactly the numbers in [0, n).
 func (t *syncTest) agree(n int, all ...player) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second+time.Duration(n)*10*time.Millisecond)
@@ -197,7 +197,7 @@ func TestSyncFrozen(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		items, batch int
-		single       bool // written by one call
+		single       bool // whether all items are written with one call
 	}{
 		{1, 100, false}, {100, 30, false}, {1000, 100, false}, {10_000, 100, false}, {10_000, 1000, false}, {100_000, 100, false}, {100_000, 100, true},
 	} {
@@ -215,7 +215,7 @@ func TestSyncFrozen(t *testing.T) {
 	}
 }
 
-// portion is how many numbers one call writes.
+// itemsPerCall returns how many numbers each call writes.
 func portion(items, batch int, single bool) int {
 	if single {
 		return items
@@ -267,13 +267,13 @@ func TestSyncSingle(t *testing.T) {
 		if q, ok := t.w.(queuePlayer[int, int, int]); ok {
 			least, _ := q.Min()
 			if most, ok := q.Max(); !ok || least != most {
-				t.Errorf("of one entry Min is %v, Max is %v", least, most)
+				t.Errorf("with one entry, Min is %v, Max is %v", least, most)
 			}
 		}
 	})
 }
 
-// A reader that comes before any writer waits for one, and its status says that.
+// A reader that is opened before any writer waits for a writer, and reports that in its status.
 //
 // spec: collections/sync/reader_before_writer (M S V P)
 func TestSyncReaderFirst(t *testing.T) {
@@ -346,7 +346,7 @@ func TestSyncIncremental(t *testing.T) {
 	})
 }
 
-// What a reader shows while it gets the state is whole at each moment.
+// Reads are consistent at every moment while a reader catches up.
 //
 // spec: collections/sync/concurrent_reads_during_sync (M S V P)
 func TestSyncConcurrentReads(t *testing.T) {
@@ -450,7 +450,7 @@ func TestSyncLarge(t *testing.T) {
 				for _, h := range []player{r, s.on(2, true, 30*time.Second)} {
 					reach(t, s.last, h)
 					if got, err := h.show(); err != nil || got != want {
-						t.Errorf("a reader has %d elements, or others: %v", h.Len(), err)
+						t.Errorf("a reader with %d elements differs from the writer: %v", h.Len(), err)
 					}
 				}
 			})

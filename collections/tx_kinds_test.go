@@ -13,9 +13,9 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-const txRounds = 12 // for each of three nodes
+const txRounds = 12 // transactions per node
 
-// fromAll runs a transaction on all handles at once, again and again.
+// runOnAll runs txRounds transactions on each handle, concurrently across handles.
 func fromAll[H interface{ Strong(context.Context) error }](t *testing.T, handles []H, tx func(H) (collections.Version, error)) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -34,8 +34,8 @@ func fromAll[H interface{ Strong(context.Context) error }](t *testing.T, handles
 	wg.Wait()
 }
 
-// Each transaction moves the first element to the end. None is lost and none moves twice, so the order is that of as
-// many moves.
+// Each transaction moves the first element to the end. No move is lost or applied twice, so the list is rotated by the
+// number of transactions.
 func TestTxOnVec(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -75,7 +75,7 @@ func TestTxOnVec(t *testing.T) {
 	})
 }
 
-// Each transaction takes the first job, and puts it back with a lower rank.
+// Each transaction pops the lowest entry and pushes it back with a higher priority value.
 func TestTxOnQueue(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -112,7 +112,7 @@ func TestTxOnQueue(t *testing.T) {
 	})
 }
 
-// Each transaction moves a mark to the other side, which is on one side at any time.
+// Each transaction moves a mark to the other side. The mark is always on exactly one side.
 func TestTxOnSet(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -143,8 +143,7 @@ func TestTxOnSet(t *testing.T) {
 	})
 }
 
-// What goes wrong in a transaction leaves nothing behind, also if its function does not look at errors; and it sees no
-// entry that has expired.
+// A failed transaction writes nothing, even if its function ignores errors. A transaction does not see expired entries.
 func TestTxWithoutEffect(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -156,11 +155,11 @@ func TestTxWithoutEffect(t *testing.T) {
 				tx.Add(ctx, math.NaN())
 				return nil
 			},
-			"the handle outside": func(ctx context.Context, _ *collections.Set[float64]) error {
+			"a write through the outer handle": func(ctx context.Context, _ *collections.Set[float64]) error {
 				s.Add(ctx, 5)
 				return nil
 			},
-			"a transaction within": func(ctx context.Context, tx *collections.Set[float64]) error {
+			"a nested transaction": func(ctx context.Context, tx *collections.Set[float64]) error {
 				tx.Tx(ctx, func(context.Context, *collections.Set[float64]) error { return nil })
 				return nil
 			},
@@ -175,7 +174,7 @@ func TestTxWithoutEffect(t *testing.T) {
 			}
 		}
 		if _, err := kept.Add(t.Context(), 2); !errors.Is(err, collections.ErrNotApplied) || s.Len() != 0 {
-			t.Errorf("after the end: %v, %d elements", err, s.Len())
+			t.Errorf("after the transaction: %v, %d elements", err, s.Len())
 		}
 		done[float64](t)(s.Add(t.Context(), 3, collections.TTL(time.Second)))
 		done[float64](t)(s.Add(t.Context(), 4))
@@ -186,7 +185,7 @@ func TestTxWithoutEffect(t *testing.T) {
 			}
 			again, err := tx.Add(ctx, 3)
 			if !again.OK {
-				t.Error("an element that has expired is there still")
+				t.Error("an expired element is still present")
 			}
 			return err
 		}); err != nil || s.Len() != 2 {

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// transfer is what a transaction notes beside the accounts that it changes.
+// transfer is the record that a transaction writes in addition to the two accounts.
 type transfer struct{ From, To, Sum int }
 
 const (
@@ -23,9 +23,9 @@ const (
 	opening  = 100
 )
 
-// Transactions from all nodes keep their promises while the network fails in random ways: each takes effect as a whole,
-// once, on what it has read; or it does not, and reports that if it can. So the accounts are what the transfers beside
-// them make of them, always and on all nodes.
+// Transactions from all nodes stay serializable under random network faults. Each transaction commits atomically and at
+// most once, and ErrNotApplied means that it did not commit. The balances therefore always match the recorded
+// transfers, on every node.
 func TestTxUnderFaults(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -50,7 +50,7 @@ func transferUnderFaults(t *testing.T) {
 		defer m.Close()
 		maps = append(maps, m)
 	}
-	for k := range accounts { // an account is what has its Sum
+	for k := range accounts { // the balance of an account is its Sum
 		if _, err := maps[0].Put(t.Context(), k, transfer{Sum: opening}); err != nil {
 			t.Fatal(err)
 		}
@@ -89,9 +89,9 @@ func transferUnderFaults(t *testing.T) {
 		for number, err := range told {
 			switch has := m.Has(number); {
 			case err == nil && !has:
-				t.Errorf("node %d: transfer %d took effect and is not there", i, number)
+				t.Errorf("node %d: transfer %d was acknowledged but is missing", i, number)
 			case errors.Is(err, collections.ErrNotApplied) && has:
-				t.Errorf("node %d: transfer %d is there: %v", i, number, err)
+				t.Errorf("node %d: transfer %d is present despite the error %v", i, number, err)
 			case err == nil:
 				done++
 			case has:
@@ -102,17 +102,18 @@ func transferUnderFaults(t *testing.T) {
 			t.Errorf("node %d: %s", i, text)
 		}
 	}
-	t.Logf("%d transfers: %d took effect, %d of them although that was not told", len(told), (done+unsure)/nodes, unsure/nodes)
+	t.Logf("%d transfers: %d committed, %d of them without an acknowledgment", len(told), (done+unsure)/nodes, unsure/nodes)
 	if done < 50*nodes {
 		t.Errorf("only %d transfers were acknowledged", done/nodes)
 	}
 }
 
-// move transfers something between two accounts. Now and then it looks at the whole map, or refuses, or has little time.
+// randomTransfer transfers a random amount between two accounts. Some calls read the whole map, abort, or have a short
+// timeout.
 func move(t *testing.T, m *collections.Map[int, transfer], number int, rng *rand.Rand) error {
 	x := transfer{From: rng.IntN(accounts), Sum: rng.IntN(opening)}
 	x.To = (x.From + 1 + rng.IntN(accounts-1)) % accounts
-	whole, errPoor := rng.IntN(10) == 0, errors.New("too poor")
+	whole, errPoor := rng.IntN(10) == 0, errors.New("insufficient funds")
 	ctx := t.Context()
 	if rng.IntN(4) == 0 {
 		short, cancel := context.WithTimeout(ctx, time.Duration(rng.Int64N(int64(20*time.Millisecond))))
@@ -141,7 +142,7 @@ func move(t *testing.T, m *collections.Map[int, transfer], number int, rng *rand
 	return err
 }
 
-// audit says what is wrong with the accounts as a node shows them.
+// audit compares the balances with the recorded transfers. It returns an empty string if they match.
 func audit(m *collections.Map[int, transfer]) string {
 	var have, want [accounts]int
 	for k := range want {
@@ -156,7 +157,7 @@ func audit(m *collections.Map[int, transfer]) string {
 		want[x.To] += x.Sum
 	}
 	if have != want {
-		return fmt.Sprintf("the accounts have %v, their transfers say %v", have, want)
+		return fmt.Sprintf("the balances are %v, but the transfers yield %v", have, want)
 	}
 	return ""
 }

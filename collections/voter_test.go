@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A process without the types begins a collection, keeps what programs with types write, and removes what expires.
+// A JSON handle with Voter bootstraps a collection, stores the writes of typed programs, and removes expired entries.
 func TestVoterWithoutTypes(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -42,8 +42,8 @@ func TestVoterWithoutTypes(t *testing.T) {
 	})
 }
 
-// A node that has opened a collection only for reading has no vote, and cannot create it. It gets the vote with its first
-// writer, also if it is a member already, and keeps it when that is closed.
+// A node with only a reader has no vote and cannot bootstrap the collection. It gets a vote when it opens its first
+// writer, even if it is already a member.
 func TestReaderThenWriter(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -79,7 +79,7 @@ func TestReaderThenWriter(t *testing.T) {
 		}
 		voters(3)
 
-		// It gets the preference of the writer.
+		// The node adopts the writer's preference.
 		r, err := collections.NewMapReader[int, int](net.Node(1), "reluctant")
 		if err != nil {
 			t.Fatal(err)
@@ -92,7 +92,7 @@ func TestReaderThenWriter(t *testing.T) {
 			t.Errorf("the member is %+v", all)
 		}
 
-		// One that is to have no vote gets none.
+		// A writer with Observer does not give the node a vote.
 		m = intMap(t, net.Node(0), "jobs")
 		intMapReader(t, net.Node(1), "jobs")
 		worker := opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "jobs", collections.Observer()))

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// counting opens a collection with a counter, and returns what counts up by reading and writing.
+// counterOpener opens a collection and returns a function that increments a counter in it with a read-modify-write.
 type counting func(t *testing.T, net *mosaik.Network) (handle, func(context.Context) error)
 
 var countings = map[string]counting{
@@ -50,7 +50,7 @@ var countings = map[string]counting{
 	},
 }
 
-// Writers that read what others change get their turns, however far their node is from the leader.
+// Conflicting writers do not starve, however far their node is from the leader.
 func TestWritersTakeTurns(t *testing.T) {
 	t.Parallel()
 	for name, open := range countings {
@@ -92,7 +92,7 @@ func TestWritersTakeTurns(t *testing.T) {
 					cancel()
 					work.Wait()
 					if 10*slices.Min(done) < slices.Max(done) || worst > time.Second {
-						t.Errorf("%d callers on each node: %v times, the longest took %v", callers, done, worst)
+						t.Errorf("%d callers on each node: increments per node %v, maximum latency %v", callers, done, worst)
 					}
 				})
 			})
@@ -100,7 +100,7 @@ func TestWritersTakeTurns(t *testing.T) {
 	}
 }
 
-// A caller that crashes or gives up while it is in line delays the others for a second at most.
+// A waiting caller that crashes or gives up delays the other callers by about a second at most.
 func TestTurnOfACallerThatIsGone(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -130,7 +130,8 @@ func TestTurnOfACallerThatIsGone(t *testing.T) {
 					})
 				}
 				for ctx.Err() == nil && !t.Failed() {
-					soon, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond) // less than it takes in line
+					// shorter than the wait in the queue
+					soon, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 					err := c(soon)
 					cancel()
 					if err != nil && !errors.Is(err, collections.ErrNotApplied) && !errors.Is(err, collections.ErrOutcomeUnknown) {
@@ -147,7 +148,7 @@ func TestTurnOfACallerThatIsGone(t *testing.T) {
 	}
 }
 
-// A function that panics harms its own caller alone.
+// A panic in the function of an Update affects only its own caller.
 func TestUpdatePanics(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -176,12 +177,12 @@ func TestUpdatePanics(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, _ := m.Get(1); n != 40 {
-			t.Errorf("%d of 40 updates are there", n)
+			t.Errorf("%d of 40 updates were applied", n)
 		}
 	})
 }
 
-// Updates of one row by many callers take effect one after the other, with values that are too large for one command.
+// Concurrent updates of one row are all applied, even if their values do not fit into one command.
 func TestLargeUpdatesRace(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -210,7 +211,7 @@ func TestLargeUpdatesRace(t *testing.T) {
 	})
 }
 
-// While a member runs a program that does not know turns, writers compete as before.
+// Concurrent updates are all applied while a member does not support turns.
 func TestTurnsWithOlderMember(t *testing.T) {
 	t.Parallel()
 	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
@@ -230,12 +231,12 @@ func TestTurnsWithOlderMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, _ := m.Get(1); n != 40 {
-			t.Errorf("%d of 40 updates are there", n)
+			t.Errorf("%d of 40 updates were applied", n)
 		}
 	})
 }
 
-// Many callers on as many nodes die while they are in line. Together they delay the others by about a second.
+// Many waiting callers on separate nodes crash. Together they delay the next caller by about a second.
 func TestManyDeadCallersInLine(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()

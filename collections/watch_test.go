@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// watched returns the next n changes after a version, in a short form, and what to resume from behind them.
+// nextChanges formats the next n changes after a version, and returns the position from which to resume.
 func watched(t *testing.T, r *collections.MapReader[int, int], from collections.Version, n int) (string, collections.Version) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -41,7 +41,7 @@ func watchedAs(t *testing.T, r *collections.MapReader[int, int], from collection
 	return next
 }
 
-// A loop that ended continues where it was: on the same node, on another one, and after a restart of the node.
+// A Watch resumes where the previous loop stopped: on the same node, on another node, and after a restart.
 func TestWatchResumes(t *testing.T) {
 	t.Parallel()
 	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -55,7 +55,7 @@ func TestWatchResumes(t *testing.T) {
 		done[int](t)(m.Clear(t.Context()))
 		at = watchedAs(t, r, at, "put 4=4, deleted 1=0")
 		if again := watchedAs(t, &other.MapReader, at, "cleared"); again <= at {
-			t.Errorf("after %d comes %d", at, again)
+			t.Errorf("the resume position went from %d to %d", at, again)
 		}
 		net.Kill(2)
 		o := done[int](t)(m.Put(t.Context(), 5, 5))
@@ -63,20 +63,20 @@ func TestWatchResumes(t *testing.T) {
 		reach(t, o.Version, r)
 		at = watchedAs(t, r, at, "cleared, put 5=5")
 
-		// Of a write that is several changes, those that were not seen come, and perhaps some that were.
+		// Resuming in the middle of a write repeats all changes of that write.
 		done[int](t)(m.PutAll(t.Context(), pairs[int, int]([]string{"6=6", "7=7", "8=8"})))
 		middle := watchedAs(t, r, at, "put 6=6, put 7=7")
 		watchedAs(t, &m.MapReader, middle, "put 6=6, put 7=7, put 8=8")
 
-		// Elements that were not seen to the end come again, behind a Reset.
+		// Resuming in the middle of the initial elements repeats all of them after a Reset.
 		begin := watchedAs(t, r, 0, "put 5=5, put 6=6")
 		done[int](t)(m.Delete(t.Context(), 5))
 		watchedAs(t, &m.MapReader, begin, "reset, put 6=6, put 7=7, put 8=8")
 	})
 }
 
-// A loop whose changes are not kept any more gets a Reset and the elements; so does one that runs while its node gets
-// the state from others.
+// A loop gets a Reset and the current elements if its changes are no longer retained, or if its node installs a
+// snapshot while it runs.
 func TestWatchResets(t *testing.T) {
 	t.Parallel()
 	faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
@@ -96,21 +96,21 @@ func TestWatchResets(t *testing.T) {
 			}
 		}()
 		net.Isolate(2)
-		for i := range 50 { // more than the logs keep
+		for i := range 50 { // more entries than the logs retain
 			done[int](t)(m.Put(t.Context(), 2, i))
 		}
-		time.Sleep(time.Minute) // the others have given up waiting for it
+		time.Sleep(time.Minute) // the other members stop waiting for the isolated node
 		done[int](t)(m.Delete(t.Context(), 1))
 		net.Heal()
 		for _, want := range []string{"reset 0", "put 2"} {
 			if got := <-changes; got != want {
-				t.Errorf("the loop has %s, want %s", got, want)
+				t.Errorf("got %s, want %s", got, want)
 			}
 		}
 		late := opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
 		end := watchedAs(t, late, at, "reset, put 2=49")
 
-		// Of a collection that has become empty, the Reset is all, and is to be resumed from.
+		// An empty collection yields only the Reset, and a loop can resume from it.
 		done[int](t)(m.Clear(t.Context()))
 		late.Close()
 		late = opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
@@ -118,12 +118,12 @@ func TestWatchResets(t *testing.T) {
 		done[int](t)(m.Put(t.Context(), 3, 3))
 		watchedAs(t, late, end, "put 3=3")
 		r.Close()
-		for range changes { // ends
+		for range changes { // wait for the loop to exit
 		}
 	})
 }
 
-// A loop that continues on a node that has no copy yet waits for it, and gets what it has not seen.
+// A loop that resumes on a node without a replica waits for the node to catch up, and then gets the missed changes.
 func TestWatchResumesEarly(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -140,8 +140,8 @@ func TestWatchResumesEarly(t *testing.T) {
 	})
 }
 
-// A loop that continues in another history, which began when all nodes had ended, gets a Reset and the elements:
-// versions of the two say nothing of each other.
+// If all nodes have stopped and the collection was bootstrapped again, a resumed loop gets a Reset and the current
+// elements, because versions of different histories are unrelated.
 func TestWatchAnotherHistory(t *testing.T) {
 	t.Parallel()
 	for what, writes := range map[string]int{"shorter": 3, "longer": 30} {
@@ -165,7 +165,7 @@ func TestWatchAnotherHistory(t *testing.T) {
 	}
 }
 
-// Each kind of change has its name and its values.
+// Each kind of change has the expected name and values.
 func TestWatchKinds(t *testing.T) {
 	t.Parallel()
 	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
@@ -208,7 +208,7 @@ func TestWatchKinds(t *testing.T) {
 	})
 }
 
-// Conditions end with the context, with the handle and with the network.
+// The methods of When return when their condition holds, the context is done or the handle is closed.
 func TestWhen(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -230,19 +230,19 @@ func TestWhen(t *testing.T) {
 		time.Sleep(time.Second)
 		select {
 		case <-updated:
-			t.Error("a write without effect is an update")
+			t.Error("Updated returned for a write that changed nothing")
 		default:
 		}
 		if o := done[int](t)(m.Put(t.Context(), 2, 2)); <-updated != o.Version {
-			t.Error("the update has another version than the write")
+			t.Error("Updated did not return the version of the write")
 		}
 
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for what, wait := range map[string]func() error{
-			"a version that is not there": func() error { return r.When().Reaches(short, o.Version+1000) },
-			"being offline":               func() error { return r.When().Offline(short) },
-			"an update":                   func() error { _, err := r.When().Updated(short); return err },
+			"Reaches": func() error { return r.When().Reaches(short, o.Version+1000) },
+			"Offline": func() error { return r.When().Offline(short) },
+			"Updated": func() error { _, err := r.When().Updated(short); return err },
 		} {
 			if err := wait(); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s: %v", what, err)
@@ -253,7 +253,7 @@ func TestWhen(t *testing.T) {
 			t.Error(err)
 		}
 		if v, ok := r.Get(1); !ok || v != 1 {
-			t.Error("a node without the writers has lost its copy")
+			t.Error("a partitioned reader lost its replica")
 		}
 		net.Heal()
 		online(t, r)
@@ -268,7 +268,8 @@ func TestWhen(t *testing.T) {
 	})
 }
 
-// A loop that began before there was anything, and ended within the first write, gets a Reset before the elements.
+// A loop starts on an empty collection and stops in the middle of the first write. When it resumes, it gets a Reset
+// before the elements.
 func TestWatchResumesWithinFirstWrite(t *testing.T) {
 	t.Parallel()
 	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
@@ -288,11 +289,11 @@ func TestWatchResumesWithinFirstWrite(t *testing.T) {
 				}
 			}
 		}()
-		time.Sleep(time.Second) // in virtual time: the loop waits
+		time.Sleep(time.Second) // let the loop start waiting
 		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "v"))
 		done[int](t)(v.Extend(t.Context(), 1, 2, 3))
 		if first, second := <-kinds, <-kinds; first != collections.Inserted || second != collections.Reset {
-			t.Errorf("the loops begin with %v and %v", first, second)
+			t.Errorf("the loops start with %v and %v", first, second)
 		}
 	})
 }

@@ -31,7 +31,7 @@ func serverAndWorkers(t *testing.T, net *testnet.Sim, opts ...collections.Option
 	return all
 }
 
-// goroutine runs f until stop is called or the test ends. stop waits for f.
+// startGoroutine runs f until stop is called or the test finishes. stop waits for f.
 func goroutine(t *testing.T, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -48,7 +48,7 @@ func goroutine(t *testing.T, f func(context.Context)) (stop func()) {
 func TestWorkRenewsUntilHandlerReturns(t *testing.T) {
 	t.Parallel()
 	for name, begin := range map[string]func(ctx context.Context, stop func(), job *intJob){
-		"after the context has ended":            func(_ context.Context, stop func(), _ *intJob) { stop() },
+		"after the context is canceled":          func(_ context.Context, stop func(), _ *intJob) { stop() },
 		"after the handler has shortened it":     func(ctx context.Context, _ func(), job *intJob) { _ = job.Extend(ctx, 200*time.Millisecond) },
 		"after the handler has made it infinite": func(ctx context.Context, _ func(), job *intJob) { _ = job.Extend(ctx, math.MaxInt64) },
 	} {
@@ -158,7 +158,7 @@ func TestLostTakeUsesNoAttempt(t *testing.T) {
 	}
 }
 
-// When a node gives back the job of a lost response, it keeps the jobs that its handles had received before.
+// When a node releases a job after a lost response, it keeps the jobs that its handles had already received.
 func TestLostTakeKeepsOtherJobs(t *testing.T) {
 	t.Parallel()
 	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
@@ -188,7 +188,7 @@ func (c *color) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// workOff runs the jobs of a queue until the one with the key "last" is done, and returns their keys.
+// workUntilLast runs jobs until the job with the key "last" has run, and returns their keys.
 func workOff[V any](t *testing.T, q *collections.PriorityQueue[int, string, V]) (keys []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -200,13 +200,13 @@ func workOff[V any](t *testing.T, q *collections.PriorityQueue[int, string, V]) 
 		return nil
 	})
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("Work has ended after %q: %v", keys, err)
+		t.Errorf("Work returned after %q: %v", keys, err)
 	}
 	return keys
 }
 
-// A worker runs the jobs behind those that its type cannot hold. These keep their order and their attempts, and cause no
-// writes while nothing is behind them.
+// A worker skips jobs that its type cannot hold and runs the jobs behind them. The skipped jobs keep their order and
+// attempts, and cause no writes while no other job is waiting.
 func TestWorkSkipsUnreadableJobs(t *testing.T) {
 	t.Parallel()
 	type narrow struct{ Cents int32 }
@@ -217,7 +217,7 @@ func TestWorkSkipsUnreadableJobs(t *testing.T) {
 		done[narrow](t)(old.Push(ctx, 0, "first", narrow{1}))
 		next := opened[*collections.PriorityQueue[int, string, wide]](t)(collections.NewPriorityQueue[int, string, wide](net.Node(1), "jobs", once))
 		var large []collections.Entry[int, string, wide]
-		for i := range 300 { // more than one command skips
+		for i := range 300 { // more than maxClaimBatch
 			large = append(large, collections.Entry[int, string, wide]{Key: fmt.Sprint(i), Value: wide{1 << 40}})
 		}
 		done[int](t)(next.PushAll(ctx, large...))

@@ -18,16 +18,16 @@ func collect(l *List[int]) []int {
 	return out
 }
 
-// check holds the tree against its rules.
+// check verifies the invariants of the subtree.
 func (n *node[T]) check(t interface{ Fatalf(string, ...any) }, root bool) (size, depth int) {
 	if n.children == nil {
 		if len(n.elems) != n.size || n.size == 0 || n.size > maxLeafSize {
-			t.Fatalf("a leaf has %d elements, and says %d", len(n.elems), n.size)
+			t.Fatalf("a leaf has %d elements, but size %d", len(n.elems), n.size)
 		}
 		return n.size, 1
 	}
 	if len(n.children) > maxChildren || len(n.elems) > 0 || root && len(n.children) < 2 {
-		t.Fatalf("an inner node has %d nodes and %d elements", len(n.children), len(n.elems))
+		t.Fatalf("an inner node has %d children and %d elements", len(n.children), len(n.elems))
 	}
 	for i, k := range n.children {
 		s, d := k.check(t, false)
@@ -37,12 +37,12 @@ func (n *node[T]) check(t interface{ Fatalf(string, ...any) }, root bool) (size,
 		depth = d
 	}
 	if size != n.size {
-		t.Fatalf("a node counts %d elements and has %d", n.size, size)
+		t.Fatalf("a node has size %d, but %d elements", n.size, size)
 	}
 	return size, depth + 1
 }
 
-// A list does what a slice does, and its snapshots stay as they were.
+// A list behaves like a slice, and its snapshots do not change.
 func TestListIsAsSlice(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -107,7 +107,7 @@ func TestListIsAsSlice(t *testing.T) {
 	})
 }
 
-// Snapshots are read while the list changes. The race detector looks on.
+// Snapshots can be read while the list changes. The test relies on the race detector.
 func TestSnapshotsAreApart(t *testing.T) {
 	t.Parallel()
 	var l List[int]
@@ -130,7 +130,7 @@ func TestSnapshotsAreApart(t *testing.T) {
 	}
 	for range 20 {
 		if !<-done {
-			t.Error("a snapshot has other elements")
+			t.Error("a snapshot has changed")
 		}
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// The codec of commands is the general one, also for bytes that are no command.
+// The fast path behaves like the generic codec, including on corrupt input.
 func TestCodecIsTheGeneralOne(t *testing.T) {
 	t.Parallel()
 	general, own := codec.Must(codec.For[Command]()), Codec()
 	if own.Name() != general.Name() || own.Fingerprint() != general.Fingerprint() || codec.Description(own) != codec.Description(general) {
-		t.Fatal("it has another name or type")
+		t.Fatal("the codecs differ in name, fingerprint or description")
 	}
 	r := rand.New(rand.NewPCG(1, 2))
 	number := func() uint64 { return r.Uint64() >> r.IntN(64) * uint64(r.IntN(2)) }
@@ -51,7 +51,7 @@ func TestCodecIsTheGeneralOne(t *testing.T) {
 			if i == 0 && !reflect.DeepEqual(b, c) {
 				t.Fatalf("%+v is read as %+v", c, b)
 			}
-			switch at := r.IntN(len(got)); r.IntN(3) { // damage it
+			switch at := r.IntN(len(got)); r.IntN(3) { // corrupt the encoding
 			case 0:
 				got[at] = byte(r.Uint32())
 			case 1:

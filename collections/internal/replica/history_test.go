@@ -2,7 +2,7 @@ package replica
 
 import "testing"
 
-// A position is good in its own history, and in those that continue it with the same changes up to there.
+// A position is valid in its own history, and in descendants that inherited the changes up to it.
 func TestHistoryPositions(t *testing.T) {
 	t.Parallel()
 	first := NewHistory("first", nil)
@@ -10,7 +10,7 @@ func TestHistoryPositions(t *testing.T) {
 	lossy := NewHistory("lossy", []Fork{{History: "first", Commands: 10, Lossy: true}})
 	third := NewHistory("third", []Fork{{History: "second", Commands: 20}, {History: "first", Commands: 10}})
 	short := NewHistory("short", []Fork{{History: "second", Commands: 5}, {History: "first", Commands: 10}})
-	old := New(KindTable) // a program with version 2 of the replica gave out the same for positions and conditions
+	old := New(KindTable) // version 2 replicas used the same format for positions and Command.Since
 	old.Apply(LogPosition{Version: 1, Time: 1e18}, new(Command))
 	for _, test := range []struct {
 		what     string
@@ -18,23 +18,23 @@ func TestHistoryPositions(t *testing.T) {
 		position uint64
 		good     bool
 	}{
-		{"its own", first, first.Position(99), true},
-		{"of a part that was taken over", second, first.Position(10), true},
-		{"of a part that was not", second, first.Position(11), false},
-		{"of the later history", first, second.Position(5), false},
-		{"of a history that was left with losses", lossy, first.Position(5), false},
-		{"two histories ago", third, first.Position(10), true},
-		{"two histories ago, not taken over then", third, first.Position(11), false},
-		{"one history ago", third, second.Position(20), true},
-		{"two histories ago, not taken over later", short, first.Position(6), false},
-		{"two histories ago, taken over twice", short, first.Position(5), true},
-		{"none", first, NoPosition, false},
-		{"a plain version", first, 7, true},
+		{"of the same history", first, first.Position(99), true},
+		{"inherited from the parent", second, first.Position(10), true},
+		{"not inherited from the parent", second, first.Position(11), false},
+		{"of a descendant", first, second.Position(5), false},
+		{"of a lossy parent", lossy, first.Position(5), false},
+		{"inherited from the grandparent", third, first.Position(10), true},
+		{"of the grandparent, not inherited by the parent", third, first.Position(11), false},
+		{"inherited from a forked parent", third, second.Position(20), true},
+		{"of the grandparent, inherited only by the parent", short, first.Position(6), false},
+		{"of the grandparent, inherited twice", short, first.Position(5), true},
+		{"of no history", first, NoPosition, false},
+		{"without a mark", first, 7, true},
 		{"of version 2", first, old.Since(7), false},
 		{"before the history is known", nil, first.Position(7), true},
 	} {
 		if _, ok := test.in.version(test.position); ok != test.good {
-			t.Errorf("a position %s: %v", test.what, ok)
+			t.Errorf("position %s: valid = %v", test.what, ok)
 		}
 	}
 	if v, _ := third.version(third.Position(12345)); v != 12345 {
@@ -42,7 +42,7 @@ func TestHistoryPositions(t *testing.T) {
 	}
 }
 
-// All members say of a command in which history it was put into the log, though they have joined different ones since.
+// All members agree on the history that first logged a command, even if they have since joined different histories.
 func TestHistoryOfCommands(t *testing.T) {
 	t.Parallel()
 	a, b, c := NewHistory("a", nil), NewHistory("b", []Fork{{History: "a", Commands: 10}}), NewHistory("c", []Fork{{History: "b", Commands: 5}, {History: "a", Commands: 10}})
@@ -64,7 +64,7 @@ func TestHistoryOfCommands(t *testing.T) {
 	}
 }
 
-// A command with a condition on changes has no effect in another history than the one in which they were read.
+// A command with Since has no effect outside the history in which its caller read the state.
 func TestSinceInAnotherHistory(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"read", "other"} {

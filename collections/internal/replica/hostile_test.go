@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// No command that a member may send, whatever is in it, harms a replica: it does not panic, what it leaves can be given
-// to others, and the next command is done.
+// No command from a member can break a replica: Apply does not panic, later commands still apply, and the resulting
+// snapshot can be restored.
 //
 // defects: 45
 func TestHostileCommands(t *testing.T) {
@@ -38,7 +38,7 @@ func TestHostileCommands(t *testing.T) {
 			state := text(t, r)
 			again := New(kind)
 			if err := again.Restore(strings.NewReader(state)); err != nil || text(t, again) != state {
-				t.Fatalf("kind %d: what hostile commands leave cannot be restored: %v", kind, err)
+				t.Fatalf("kind %d: cannot restore the snapshot after hostile commands: %v", kind, err)
 			}
 		}
 	}

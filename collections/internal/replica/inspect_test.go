@@ -18,7 +18,7 @@ func TestTokenAfter(t *testing.T) {
 		{LogPosition{versionMask, ms}, LogPosition{versionMask + 1, 2 * ms}, false},
 	} {
 		if got := tokenAfter(tokenAt(c.token), c.since); got != c.want {
-			t.Errorf("a token of %v is after %v: %t", c.token, c.since, got)
+			t.Errorf("tokenAfter(%v, %v) = %t", c.token, c.since, got)
 		}
 	}
 }
@@ -36,7 +36,7 @@ func TestNeedsAdmission(t *testing.T) {
 		n, margin int
 		want      bool
 	}{
-		{"3", 1, 7, false}, // seven free places and one waiting row come before the taken job
+		{"3", 1, 7, false}, // seven free slots and one waiting row are used before the taken job
 		{"3", 1, 8, true},
 		{"3", 9, 0, true},
 		{"2", 100, 100, false}, // the new rows are evicted first

@@ -12,21 +12,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// plainJob is a row of a queue in the plainest form.
+// modelJob is a row of a modelQueue.
 type plainJob struct {
 	key, rank string
-	seq       uint64 // of the operation that set the priority
+	seq       uint64 // version of the operation that set the priority
 	Job
 }
 
-// plainQueue does what a queue does with jobs, by looking at each row.
+// modelQueue is a reference model of a job queue that uses linear search.
 type plainQueue []plainJob
 
 func (q plainQueue) find(key string) int {
 	return slices.IndexFunc(q, func(j plainJob) bool { return j.key == key })
 }
 
-// first returns the position of the first ready row of the lowest or highest priority, or -1.
+// first returns the index of the oldest ready row of the lowest (sign 1) or highest (sign -1) priority, or -1.
 func (q plainQueue) first(sign int) int {
 	best := -1
 	for i, j := range q {
@@ -37,7 +37,7 @@ func (q plainQueue) first(sign int) int {
 	return best
 }
 
-// apply executes an operation and returns the key and the token of the answer.
+// apply executes an operation and returns the key of the popped or claimed row. token is assigned to a claim.
 func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 	for i, j := range *q {
 		(*q)[i].Job = j.Job.AsOf(at.Time)
@@ -111,7 +111,7 @@ func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 	return key
 }
 
-// A queue gives out its jobs as a plain list does that is searched for each operation; a restored one has equal bytes.
+// A queue hands out jobs like the reference model, and its snapshot survives a round trip.
 func TestJobsAreAsModel(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -167,7 +167,7 @@ func TestJobsAreAsModel(t *testing.T) {
 			whole := text(t, r)
 			again := New(KindQueue)
 			if err := again.Restore(strings.NewReader(whole)); err != nil || text(t, again) != whole {
-				t.Fatalf("a restored queue has other bytes: %v", err)
+				t.Fatalf("the snapshot changed in a round trip: %v", err)
 			}
 			if rapid.Bool().Draw(t, "restored") {
 				r = again
@@ -176,7 +176,7 @@ func TestJobsAreAsModel(t *testing.T) {
 	})
 }
 
-// A queue without jobs is written as it was before there were any: members of both kinds compare the bytes.
+// A queue without job states uses snapshot version 1, because members of all releases compare the bytes.
 func TestStateWithoutJobs(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindQueue, 0)
@@ -190,6 +190,6 @@ func TestStateWithoutJobs(t *testing.T) {
 	cmd := NewCommand(typ, Op{Act: Delete, Key: "a"})
 	r.Apply(LogPosition{9, 9}, &cmd)
 	if whole := text(t, r); whole[0] != snapshotV1 || !strings.HasSuffix(whole, "y") {
-		t.Errorf("without jobs the state is %q", whole)
+		t.Errorf("without jobs the snapshot is %q", whole)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// Versions of a value type: each of the last two has added a field, and one has removed another.
+// Versions of a value type. They differ in which of the fields A to D they have.
 type (
 	first  struct{ A, B int8 }
 	second struct{ A, B, C int8 }
@@ -17,7 +17,7 @@ type (
 	fewer  struct{ A int8 }
 )
 
-// versions is a replica for programs with all versions.
+// versionedReplica is a replica that programs with different versions of the value type write to.
 type versions struct {
 	*testing.T
 	*Replica
@@ -28,7 +28,7 @@ func digestOf[V any]() (RowType, codec.Codec[V]) {
 	return RowType{Value: TypeString(c.Name(), codec.Description(c))}, c
 }
 
-// declares has a program with a version declare it.
+// declareVersion declares the value type V.
 func declares[V any](v versions) {
 	typ, _ := digestOf[V]()
 	if a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(typ.Value)}}}); a.Problem != None {
@@ -36,7 +36,7 @@ func declares[V any](v versions) {
 	}
 }
 
-// writes executes operations that write x as their value.
+// writeValue executes operations with x as their value.
 func writes[V any](v versions, x V, ops ...Op) {
 	typ, c := digestOf[V]()
 	text, err := c.Append(nil, &x)
@@ -54,7 +54,7 @@ func writes[V any](v versions, x V, ops ...Op) {
 	}
 }
 
-// reads returns the value of the only row as the version with all fields.
+// readValue returns the value of the only row, decoded as the version with all fields.
 func (v versions) reads() string {
 	_, c := digestOf[both]()
 	for row := range v.Freeze().Rows() {
@@ -72,21 +72,22 @@ func (v versions) reads() string {
 	return "nothing"
 }
 
-// A program changes rows that another version has written. What its type lacks stays, whichever type was declared first.
+// When a program overwrites a row from another version, the fields that its type lacks are preserved, whichever type
+// was declared first.
 func TestOtherVersionsFieldsStay(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		what string
 		kind Kind
-		set  Op   // writes the row
-		then []Op // change it
+		set  Op   // creates the row
+		then []Op // overwrite the row
 	}{
 		{"Put", KindTable, Op{Act: Put}, []Op{{Act: Put}}},
 		{"Edit", KindTable, Op{Act: Put}, []Op{{Act: Edit}}},
 		{"Delete and Put", KindTable, Op{Act: Put}, []Op{{Act: Delete}, {Act: Put}}},
 		{"Replace", KindList, Op{Act: Insert}, []Op{{Act: Replace}}},
 		{"Push", KindQueue, Op{Act: Push}, []Op{{Act: Push}}},
-		{"Revalue", KindQueue, Op{Act: Push}, []Op{{Act: SetValue}}},
+		{"SetValue", KindQueue, Op{Act: Push}, []Op{{Act: SetValue}}},
 		{"Delete and Push", KindQueue, Op{Act: Push}, []Op{{Act: Delete}, {Act: Push, To: "later"}}},
 	} {
 		t.Run(test.what, func(t *testing.T) {
@@ -127,7 +128,7 @@ func TestOtherVersionsFieldsStay(t *testing.T) {
 	}
 }
 
-// An element that a transaction moves in a list keeps what the program does not know. A new one does not get it.
+// An element that a command moves within a list keeps its unknown fields. A different element does not inherit them.
 func TestMovedElementsKeepFields(t *testing.T) {
 	t.Parallel()
 	v := versions{t, New(KindList)}
@@ -140,11 +141,11 @@ func TestMovedElementsKeepFields(t *testing.T) {
 	}
 	writes(v, first{1, 9}, Op{Act: Remove}, Op{Act: Insert})
 	if got := v.reads(); got != "{1 9 0 0}" {
-		t.Errorf("replaced by another: %s", got)
+		t.Errorf("replaced: %s", got)
 	}
 }
 
-// A command as programs with version 2 know it does what it did there.
+// A downgraded command behaves as it did in version 2.
 func TestOlderCommands(t *testing.T) {
 	t.Parallel()
 	cmd := NewCommand(1, Op{Act: Put}, Op{Act: Edit, Key: "k", TTL: 7})
@@ -153,9 +154,9 @@ func TestOlderCommands(t *testing.T) {
 		t.Errorf("%+v becomes %+v, %v", cmd, old, ok)
 	}
 	if cmd = NewCommand(1, Op{Act: Claim}); !cmd.V3 {
-		t.Error("a Take needs version 3")
+		t.Error("a Claim does not set V3")
 	} else if _, ok := cmd.Downgrade(); ok {
-		t.Error("version 2 has no Take")
+		t.Error("a Claim was downgraded")
 	}
 	v := versions{t, New(KindTable)}
 	declares[first](v)
@@ -164,11 +165,11 @@ func TestOlderCommands(t *testing.T) {
 	typ, _ := digestOf[first]()
 	v.Apply(LogPosition{Version: 9}, &Command{Type: typ.Digest(), Do: []Op{{Act: Put, Value: "\x04\x05"}}})
 	if got := v.reads(); got != "{4 5 0 0}" {
-		t.Errorf("a command of version 2 leaves %s", got)
+		t.Errorf("after a version 2 command the value is %s", got)
 	}
 }
 
-// writesText executes operations that write a text as it is, as a program with a faulty codec would.
+// writeRaw executes operations with an arbitrary encoded value, as a program with a faulty codec would.
 func writesText[V any](v versions, text string, ops ...Op) Result {
 	typ, _ := digestOf[V]()
 	for i := range ops {
@@ -178,7 +179,7 @@ func writesText[V any](v versions, text string, ops ...Op) Result {
 	return v.Apply(LogPosition{Version: v.Applied().Version + 1}, &cmd)
 }
 
-// A value that is none does no harm when another version replaces it.
+// A malformed value can be overwritten by another version of the type.
 func TestMalformedValueIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "\x00", "\x01", "\x02"} {
@@ -188,7 +189,7 @@ func TestMalformedValueIsReplaced(t *testing.T) {
 		writesText[*first](v, text, Op{Act: Put})
 		writes(v, first{2, 3}, Op{Act: Put})
 		if got, _ := v.Value(""); got.Data == "" {
-			t.Errorf("%q stays", text)
+			t.Errorf("%q was not replaced", text)
 		}
 	}
 }
@@ -203,7 +204,7 @@ type (
 	wideList   struct{ List []wide }
 )
 
-// Elements get the fields of a later version only as long as the value stays short.
+// Fields of a later version are merged into list elements only while the value stays within the size limit.
 func TestFieldsOfManyElements(t *testing.T) {
 	v := versions{t, New(KindTable)}
 	declares[narrowList](v)
@@ -221,12 +222,12 @@ func TestFieldsOfManyElements(t *testing.T) {
 	writes(v, narrowList{make([]narrow, 20000)}, Op{Act: Put})
 	runtime.ReadMemStats(&after)
 	if took := after.TotalAlloc - before.TotalAlloc; took > 100<<20 {
-		t.Errorf("20000 elements took %d MiB", took>>20)
+		t.Errorf("20000 elements allocated %d MiB", took>>20)
 	}
 }
 
-// A condition of a program with an earlier version holds although that version's values cannot become those of the later
-// one: the type is too long to be filled in.
+// A check with an earlier version of the type holds even if its value cannot be converted to the later version, because
+// that type is too large to fill in.
 func TestConditionOnLongerType(t *testing.T) {
 	t.Parallel()
 	v := versions{t, New(KindTable)}

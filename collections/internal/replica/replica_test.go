@@ -11,14 +11,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// declared returns a replica that knows one type of values, and the type's digest.
+// newDeclared returns a replica with one declared type, and the digest of that type.
 func declared(kind Kind, bound uint64) (*Replica, uint64) {
 	r := New(kind)
 	r.Apply(LogPosition{Version: 1}, &Command{Do: []Op{{Act: Declare, Key: "string", Value: "postcard/1 string", At: bound}}})
 	return r, RowType{Key: "string", Value: "postcard/1 string"}.Digest()
 }
 
-// text is the whole state of a replica.
+// snapshotOf returns the encoded snapshot of a replica.
 func text(t interface{ Fatal(...any) }, r *Replica) string {
 	var b bytes.Buffer
 	if _, err := r.Freeze().WriteTo(&b); err != nil {
@@ -27,7 +27,7 @@ func text(t interface{ Fatal(...any) }, r *Replica) string {
 	return b.String()
 }
 
-// rowOf describes a row for comparisons.
+// rowsOf formats the rows for comparisons.
 func rowsOf(f *Frozen) (out []string) {
 	for c := range f.Rows() {
 		out = append(out, fmt.Sprintf("%s/%s=%s", c.Key, c.Priority, c.New.Data))
@@ -35,11 +35,11 @@ func rowsOf(f *Frozen) (out []string) {
 	return out
 }
 
-// model is the plainest thing that does what a replica does.
+// model is a reference model of a replica.
 type model struct {
 	kind    Kind
 	bound   int
-	keys    []string // of lists: none
+	keys    []string // empty strings for lists
 	values  []string
 	ranks   []string
 	seqs    []int
@@ -66,7 +66,8 @@ func (m *model) insert(i int, key, value, priority string, expires int64) {
 	m.expires = slices.Insert(m.expires, i, expires)
 }
 
-// extreme returns the first of the lowest or highest priority, -1 if there is nothing.
+// extreme returns the index of the oldest row (newest if last is set) of the lowest priority (highest if max is set),
+// or -1.
 func (m *model) extreme(max, last bool) int {
 	best := -1
 	for i := range m.keys {
@@ -180,7 +181,7 @@ func (m *model) apply(now int64, o Op) {
 	}
 }
 
-// rows returns what a replica has to have, in its order.
+// rows returns the expected result of rowsOf.
 func (m *model) rows() (out []string) {
 	order := make([]int, len(m.keys))
 	for i := range order {
@@ -206,8 +207,8 @@ var actions = map[Kind][]Action{
 	KindQueue: {Push, Push, Push, PopMin, PopMax, Delete, SetPriority, SetValue, DeleteRange, Clear},
 }
 
-// Whatever is done, a replica has what a plain model has; so does one that was restored from its state, with equal
-// bytes; the changes after any version lead from what there was to what there is; and what was frozen stays as it was.
+// After any operations, a replica has the same rows as the model, frozen copies do not change, and its snapshot
+// survives a round trip. A truncated snapshot is rejected.
 //
 // defects: 41
 func TestReplicaIsAsModel(t *testing.T) {
@@ -254,7 +255,7 @@ func TestReplicaIsAsModel(t *testing.T) {
 			}
 			for _, p := range kept {
 				if got := rowsOf(p.frozen); !slices.Equal(got, p.rows) {
-					t.Fatalf("what was frozen at %d is %q, was %q", p.frozen.Applied().Version, got, p.rows)
+					t.Fatalf("the copy frozen at version %d has %q, want %q", p.frozen.Applied().Version, got, p.rows)
 				}
 			}
 			whole := text(t, r)
@@ -263,16 +264,16 @@ func TestReplicaIsAsModel(t *testing.T) {
 				t.Fatal(err)
 			}
 			if text(t, again) != whole {
-				t.Fatal("a restored replica has other bytes")
+				t.Fatal("the snapshot changed in a round trip")
 			}
 			if cut := rapid.IntRange(0, len(whole)-1).Draw(t, "cut"); New(kind).Restore(strings.NewReader(whole[:cut])) == nil {
-				t.Fatalf("%d of %d bytes are a state", cut, len(whole))
+				t.Fatalf("a snapshot truncated to %d of %d bytes was accepted", cut, len(whole))
 			}
 		}))
 	}
 }
 
-// A command is done as a whole or not at all, and says why.
+// A command is applied atomically, and its result names the condition that failed.
 func TestConditions(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindTable, 0)
@@ -299,7 +300,7 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// Tokens only grow, also over a restart and where there is no time.
+// Fencing tokens increase across restores, and even if the time is unknown or goes backward.
 func TestTokensGrow(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindTable, 0)
@@ -323,7 +324,7 @@ func TestTokensGrow(t *testing.T) {
 	}
 }
 
-// A collection takes a bounded number of types, and says when it is full.
+// A schema accepts at most maxTypes types and reports TooManyTypes afterwards.
 func TestTypesAreBounded(t *testing.T) {
 	t.Parallel()
 	r := New(KindTable)
@@ -339,7 +340,7 @@ func TestTypesAreBounded(t *testing.T) {
 	}
 }
 
-// The latest changes are kept by whole commands, in bounded memory.
+// The change log has bounded memory and serves only complete commands.
 func TestChanges(t *testing.T) {
 	t.Parallel()
 	var c changeLog
@@ -352,14 +353,14 @@ func TestChanges(t *testing.T) {
 		t.Errorf("%d changes of %d bytes are kept", c.len, c.size)
 	}
 	if _, ok := c.after(c.floor - 1); ok {
-		t.Error("changes that are not kept are not missed")
+		t.Error("dropped changes were not reported as unavailable")
 	}
 	got, ok := c.after(c.floor)
 	if !ok || len(got) != c.len || got[0].Version != c.floor+1 {
 		t.Errorf("after %d: %d changes of %d from %d on", c.floor, len(got), c.len, got[0].Version)
 	}
 	if got, ok := c.after(3 * maxChanges); !ok || len(got) != 0 {
-		t.Errorf("after the last one: %d", len(got))
+		t.Errorf("%d changes after the last version, want 0", len(got))
 	}
 	c.add(Change{Version: 3*maxChanges + 1, New: Value{Data: strings.Repeat("x", maxChangeBytes)}})
 	if got, ok := c.after(3*maxChanges + 1); !ok || len(got) != 0 || c.len != 0 {
@@ -385,7 +386,7 @@ func FuzzRestore(f *testing.F) {
 			once := text(t, r)
 			again := New(kind)
 			if err := again.Restore(strings.NewReader(once)); err != nil || text(t, again) != once {
-				t.Fatalf("what was restored cannot be: %v", err)
+				t.Fatalf("the restored state does not survive a round trip: %v", err)
 			}
 			if !reflect.DeepEqual(rowsOf(r.Freeze()), rowsOf(again.Freeze())) {
 				t.Fatal("rows differ")

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// After any operations, the size is the sum over the rows, MaxGrowth bounds its growth, and Trial predicts it. A restored
-// state has the same size and quota.
+// After any operation, Size is the sum over the rows, MaxGrowth bounds its growth, and DryRun predicts it. A restored
+// replica has the same size and quota.
 func TestSize(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -31,7 +31,7 @@ func TestSize(t *testing.T) {
 				sum += int64(len(row.Key) + len(row.Priority) + len(row.New.Data))
 			}
 			if r.Size() != sum || predicted != sum || sum-before > cmd.MaxGrowth() {
-				t.Fatalf("after %+v the size is %d, want %d; the trial went from %d to %d", op, r.Size(), sum, before, predicted)
+				t.Fatalf("after %+v the size is %d, want %d; the dry run went from %d to %d", op, r.Size(), sum, before, predicted)
 			}
 			var state bytes.Buffer
 			restored := New(kind)

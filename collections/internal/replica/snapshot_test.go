@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// states returns replicas that use every field of a state.
+// sampleReplicas returns replicas that together use every field of the snapshot format.
 func states() map[string]*Replica {
 	const now = 1_700_000_000_000_000_000
 	all := make(map[string]*Replica)
@@ -21,7 +21,7 @@ func states() map[string]*Replica {
 	}
 	for name, kind := range map[string]Kind{"table": KindTable, "list": KindList, "queue": KindQueue, "jobs": KindQueue, "line": KindTable} {
 		r, typ := declared(kind, 300)
-		do(r, 0, Op{Act: Declare, Key: "string", Value: "postcard/1 {A string}"}) // refused
+		do(r, 0, Op{Act: Declare, Key: "string", Value: "postcard/1 {A string}"}) // rejected
 		for i := range 3 {
 			key := Text(fmt.Sprint("k", i))
 			do(r, typ, Op{Act: Put, Key: key, Value: "v", TTL: int64(i) * 1e9}, Op{Act: Insert, Value: key, At: Last}, Op{Act: Push, Key: key, To: "p", Value: "v"})
@@ -40,11 +40,11 @@ func states() map[string]*Replica {
 	}
 	do(line, typ, Op{Act: Delete, Key: "lock"})
 	grant.Turn = NewTurn(20, 6)
-	line.Apply(LogPosition{line.applied.Version + 1, now + 102}, &grant) // the first in line holds it up
+	line.Apply(LogPosition{line.applied.Version + 1, now + 102}, &grant) // blocked by the first waiter
 	return all
 }
 
-// States are on disk, and go to members that run other versions of the program: their bytes must not change.
+// Snapshots are stored on disk and sent to members of other releases, so their bytes must not change.
 func TestStateBytes(t *testing.T) {
 	t.Parallel()
 	golden, err := os.ReadFile("testdata/states.txt")
@@ -58,16 +58,16 @@ func TestStateBytes(t *testing.T) {
 		fmt.Fprintf(&got, "%s\n%s\n", name, hex.Dump([]byte(whole)))
 		again := New(all[name].kind)
 		if err := again.Restore(strings.NewReader(whole)); err != nil || text(t, again) != whole {
-			t.Errorf("%s: what is restored differs: %v", name, err)
+			t.Errorf("%s: the snapshot changed in a round trip: %v", name, err)
 		}
 	}
 	if got.String() != string(golden) {
-		t.Errorf("states are written as\n%s\nwant\n%s", &got, golden)
+		t.Errorf("the snapshots are\n%s\nwant\n%s", &got, golden)
 	}
 }
 
-// One description writes and reads a state. To write it changes nothing, so a copy can be written twice at once; the race
-// detector sees it if not.
+// The same code writes and reads snapshots. Writing must not modify the replica, so two concurrent writes are safe. The
+// test relies on the race detector.
 func TestWriteAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, r := range states() {
@@ -85,7 +85,7 @@ func TestWriteAtOnce(t *testing.T) {
 	}
 }
 
-// largeStates has a large collection of each kind.
+// largeReplicas returns a large replica of each kind.
 func largeStates() map[string]*Replica {
 	all := make(map[string]*Replica)
 	for name, kind := range map[string]Kind{"table": KindTable, "list": KindList, "queue": KindQueue} {

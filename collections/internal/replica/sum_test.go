@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// Integers are added as numbers without bounds are, or the sum is refused.
+// Sum matches arbitrary-precision addition, or reports Overflow.
 func TestSum(t *testing.T) {
 	t.Parallel()
 	sumOf(t, rapid.Uint8())

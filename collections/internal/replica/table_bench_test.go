@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// BenchmarkTable writes rows in a random order to a table that has them, as those of a map from uint64 to uint64. It says
-// how much memory a row takes.
+// BenchmarkTable overwrites random rows of a table that resembles a map from uint64 to uint64. It also reports the
+// memory per row.
 func BenchmarkTable(b *testing.B) {
 	heap := func() uint64 {
 		runtime.GC()

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A tree has what a sorted map has, whatever is done to it, and its copies stay as they were.
+// A tree behaves like a sorted map, and its copies do not change.
 func TestTree(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(30) {
@@ -25,9 +25,9 @@ func TestTree(t *testing.T) {
 		key := func() string {
 			k := fmt.Sprint(r.IntN(keys))
 			if len(k) == 3 {
-				k = strings.Repeat(k, 60) // longer than a byte can say
+				k = strings.Repeat(k, 60) // the length needs a two-byte uvarint
 			}
-			return k[:len(k)-len(k)%2] // also the empty one
+			return k[:len(k)-len(k)%2] // includes the empty key
 		}
 		for step := range 6000 {
 			k := key()
@@ -83,7 +83,7 @@ func partsOf(p packed) (key string, c cell) {
 	return key, c
 }
 
-// A tree whose inner nodes are split and joined keeps its rows in their order.
+// A tree keeps its rows in order when inner nodes are split and merged.
 func TestLargeTree(t *testing.T) {
 	t.Parallel()
 	const n = 20_000
@@ -116,7 +116,7 @@ func TestLargeTree(t *testing.T) {
 	for i := range there {
 		there[i] = true
 	}
-	for step := range 10 * n { // most rows go, and some come again
+	for step := range 10 * n { // removes most rows and adds some back
 		i := r.IntN(n)
 		if there[i] = !there[i] && r.IntN(20) == 0; there[i] {
 			tr.set(key(i), pack(key(i), cell{}))

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// callers play who waits for a lock or for a row, in milliseconds of the group's time.
+// waitQueueTest applies the commands of competing callers, and checks that a restored replica behaves identically. Its
+// methods take the group's time in milliseconds.
 type callers struct {
 	t   *testing.T
 	r   *Replica
@@ -31,12 +32,12 @@ func (c *callers) apply(ms int, cmd Command) Result {
 	at := LogPosition{c.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
 	a := c.r.Apply(at, &cmd)
 	if b := again.Apply(at, &cmd); a != b || text(c.t, c.r) != text(c.t, again) {
-		c.t.Fatalf("a copy answers %+v, not %+v, or has another state then", b, a)
+		c.t.Fatalf("a restored replica diverged: result %+v, want %+v", b, a)
 	}
 	return a
 }
 
-// swap sets a row from one value to another.
+// swap returns a compare-and-swap command.
 func swap(turn uint64, key, from, to Text) Command {
 	return Command{Turn: turn, If: []Check{{key, &from}}, Do: []Op{{Act: Put, Key: key, Value: to}}}
 }
@@ -54,10 +55,10 @@ func (c *callers) wants(ms int, cmd Command, effect bool) {
 	}
 }
 
-// Turns of three handles.
+// threeTurns returns turns of three different handles.
 func turns() (a, b, c uint64) { return NewTurn(1, 1), NewTurn(2, 3), NewTurn(3, 5) }
 
-// Who loses has its turn before those who come later, also if their commands arrive first.
+// A caller that lost a conflict goes before later callers, even if their commands arrive first.
 func TestTurns(t *testing.T) {
 	t.Parallel()
 	s := newCallers(t)
@@ -69,13 +70,13 @@ func TestTurns(t *testing.T) {
 	s.wants(2, swap(one, "k", "1", "3"), true)
 	s.wants(3, swap(two, "k", "3", "4"), true)
 	if len(s.r.waiters) != 0 {
-		t.Errorf("in line: %v", s.r.waiters)
+		t.Errorf("waiters = %v, want none", s.r.waiters)
 	}
 	s.wants(4, swap(0, "k", "4", "5"), true)
 }
 
-// A lock is given in the order of the turns. Who is silent when its turn comes, or gives up, delays the others by half a
-// second at most, with all callers of its handle.
+// A lock is granted in the order of the turns. A handle that gives up or ignores a probe delays the other callers by at
+// most half a second, however many of its callers are waiting.
 func TestLockLine(t *testing.T) {
 	t.Parallel()
 	s := newCallers(t)
@@ -100,11 +101,11 @@ func TestLockLine(t *testing.T) {
 	now.Turn = three
 	s.wants(50_504, now, false)
 	if len(s.r.waiters) != 0 {
-		t.Errorf("who does not wait is in line: %v", s.r.waiters)
+		t.Errorf("a caller that does not wait entered the wait queue: %v", s.r.waiters)
 	}
 }
 
-// Many callers of many handles have died in line. They lose their places together, and one that answers keeps its own.
+// The waiters of many crashed handles are removed together, and a waiter that answers the probe stays in the queue.
 func TestDeadHandles(t *testing.T) {
 	t.Parallel()
 	s := newCallers(t)
@@ -116,22 +117,22 @@ func TestDeadHandles(t *testing.T) {
 	s.apply(1000, release)
 	s.wants(1001, last, false)
 	if a := s.r.WaitStatus(&alive); a.RespondAt == 0 || a.RespondAt >= a.Deadline || a.Handles != 8 {
-		t.Errorf("a caller that is there sees %+v", a)
+		t.Errorf("status of the probed caller: %+v", a)
 	}
 	s.wants(1200, alive, false)
 	if a := s.r.WaitStatus(&alive); a.RespondAt != 0 {
-		t.Errorf("after its answer it sees %+v", a)
+		t.Errorf("status after responding: %+v", a)
 	}
 	s.wants(1402, last, false)
 	if len(s.r.waiters) != 2 {
-		t.Errorf("in line: %v", s.r.waiters)
+		t.Errorf("waiters = %v, want two", s.r.waiters)
 	}
 	s.wants(1403, alive, true)
 	s.apply(1404, release)
 	s.wants(1405, last, true)
 }
 
-// A line has a limit. Those beyond it have no place, and get the lock when no other caller waits.
+// The wait queue holds at most maxWaiters callers, and a full queue can be restored from a snapshot.
 func TestLongLine(t *testing.T) {
 	t.Parallel()
 	r, typ := declared(KindTable, 0)
@@ -155,7 +156,7 @@ func TestLongLine(t *testing.T) {
 	}
 }
 
-// A state without waiting callers has the bytes that programs with version 2 write.
+// A snapshot without waiters has the format that version 2 replicas write.
 func TestStateWithoutLine(t *testing.T) {
 	t.Parallel()
 	s := newCallers(t)
@@ -171,7 +172,7 @@ func TestStateWithoutLine(t *testing.T) {
 	}
 }
 
-// A token is higher than the one that its caller knows of, and there is always a higher one.
+// A granted token is higher than the requested floor, unless the floor is so high that no higher token would remain.
 func TestTokensRise(t *testing.T) {
 	t.Parallel()
 	s := newCallers(t)
@@ -184,7 +185,7 @@ func TestTokensRise(t *testing.T) {
 		cmd.Do[0].With = c.known
 		a := s.apply(i, cmd)
 		if a.Token < c.least || a.Token <= last {
-			t.Errorf("after %d, and %d known: token %d", last, c.known, a.Token)
+			t.Errorf("after token %d with floor %d: got token %d", last, c.known, a.Token)
 		}
 		last = a.Token
 		s.apply(i, release)
