@@ -13,10 +13,10 @@ import (
 // keep its turn alive forever.
 func TestAcquireAbandonedDuringOutage(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
-		server := opened[*collections.Lock](t)(collections.NewLock(net.Node(0), "l"))
-		worker := opened[*collections.Lock](t)(collections.NewLock(net.Node(1), "l", collections.Observer()))
-		lease := acquired(t, server)
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		server := mustOpen[*collections.Lock](t)(collections.NewLock(net.Node(0), "l"))
+		worker := mustOpen[*collections.Lock](t)(collections.NewLock(net.Node(1), "l", collections.Observer()))
+		lease := mustAcquire(t, server)
 		before := server.Version()
 		time.AfterFunc(time.Second, func() { net.Isolate(1); net.Reset(0, 1) })
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -25,7 +25,7 @@ func TestAcquireAbandonedDuringOutage(t *testing.T) {
 			t.Fatalf("the worker did not enter the wait queue: %v", err)
 		}
 		time.Sleep(8 * time.Second)
-		release(t, lease)
+		mustRelease(t, lease)
 		net.Heal()
 		ctx, cancel = context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
@@ -59,15 +59,15 @@ func TestWriteAbandonedDuringOutage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
-				server := opened[*intMap](t)(collections.NewMap[int, int](net.Node(0), "m"))
-				worker := opened[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Observer()))
+			withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+				server := mustOpen[*intMap](t)(collections.NewMap[int, int](net.Node(0), "m"))
+				worker := mustOpen[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Observer()))
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				calls := 0
 				err := increment(ctx, worker, func() {
 					if calls++; calls < 3 { // the second conflict puts the caller into the wait queue
-						done[int](t)(server.Put(t.Context(), 1, 10*calls))
+						mustWrite[int](t)(server.Put(t.Context(), 1, 10*calls))
 						return
 					}
 					net.Isolate(1)

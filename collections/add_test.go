@@ -19,13 +19,13 @@ func TestAdd(t *testing.T) {
 	for _, old := range []bool{false, true} {
 		t.Run(map[bool]string{false: "current members", true: "with a version 2 member"}[old], func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 4, func(t *testing.T, net *testnet.Net) {
+			withNet(t, 4, func(t *testing.T, net *testnet.Net) {
 				if old {
-					older(t, net.Node(3), "map", replica.KindTable, "m")
+					joinAsV2(t, net.Node(3), "map", replica.KindTable, "m")
 				}
 				var ms []*collections.Map[int, int]
 				for i := range 3 { // WaitForUpgrade must not keep Add from working
-					ms = append(ms, opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(i), "m", collections.WithGroup(groups.WaitForUpgrade()))))
+					ms = append(ms, mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(i), "m", collections.WithGroup(groups.WaitForUpgrade()))))
 				}
 				var work sync.WaitGroup
 				for _, m := range ms {
@@ -57,27 +57,27 @@ func TestAdd(t *testing.T) {
 // Add accepts only number types, and keeps the expiry of an existing entry.
 func TestAddTypes(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		texts := opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "texts"))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		texts := mustOpen[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(0), "texts"))
 		if _, err := texts.Add(t.Context(), "a", "b"); !errors.Is(err, collections.ErrNotNumbers) || !errors.Is(err, collections.ErrNotApplied) || texts.Len() != 0 {
 			t.Errorf("Add on strings: got %v, want ErrNotNumbers", err)
 		}
-		spans := opened[*collections.Map[string, time.Duration]](t)(collections.NewMap[string, time.Duration](net.Node(0), "spans"))
-		done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute)))
+		spans := mustOpen[*collections.Map[string, time.Duration]](t)(collections.NewMap[string, time.Duration](net.Node(0), "spans"))
+		mustWrite[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute)))
 		time.Sleep(40 * time.Second)
-		if o := done[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute))); o.Value != 2*time.Second {
+		if o := mustWrite[time.Duration](t)(spans.Add(t.Context(), "a", time.Second, collections.TTL(time.Minute))); o.Value != 2*time.Second {
 			t.Errorf("%+v", o)
 		}
 		time.Sleep(21 * time.Second)
 		if v, ok := spans.Get("a"); ok {
 			t.Errorf("%v has not expired a minute after it was created", v)
 		}
-		plain := opened[*collections.Map[collections.JSON, collections.JSON]](t)(collections.NewMap[collections.JSON, collections.JSON](net.Node(1), "spans"))
-		if o := done[collections.JSON](t)(plain.Add(t.Context(), `"a"`, `7`)); o.Value != "7" {
+		plain := mustOpen[*collections.Map[collections.JSON, collections.JSON]](t)(collections.NewMap[collections.JSON, collections.JSON](net.Node(1), "spans"))
+		if o := mustWrite[collections.JSON](t)(plain.Add(t.Context(), `"a"`, `7`)); o.Value != "7" {
 			t.Errorf("as JSON: %+v", o)
 		}
-		cell := opened[*collections.Cell[float64]](t)(collections.NewCell[float64](net.Node(0), "c"))
-		done[float64](t)(cell.Add(t.Context(), 0.5))
+		cell := mustOpen[*collections.Cell[float64]](t)(collections.NewCell[float64](net.Node(0), "c"))
+		mustWrite[float64](t)(cell.Add(t.Context(), 0.5))
 		for _, n := range []float64{math.Inf(1), math.NaN()} {
 			if _, err := cell.Add(t.Context(), n); !errors.Is(err, collections.ErrOverflow) {
 				t.Errorf("Add(%v): got %v, want ErrOverflow", n, err)

@@ -14,9 +14,9 @@ import (
 
 // The test removes a dead member, recovers the collection from quorum loss, and bootstraps another collection from its
 // backup.
-func TestOperate(t *testing.T) {
+func TestRemoveMemberRecoverAndBackup(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		var ms []*collections.Map[string, int]
 		for _, node := range net.Nodes() {
 			m, err := collections.NewMap[string, int](node, "m", collections.ExpectMembers(3))
@@ -27,12 +27,12 @@ func TestOperate(t *testing.T) {
 			ms = append(ms, m)
 		}
 		for _, m := range ms {
-			online(t, m)
+			waitOnline(t, m)
 		}
 		net.WaitFor("three voters", func() bool { return ms[0].Status().Group.Voters == 3 })
 		ctx := t.Context()
-		o := done[int](t)(ms[0].Put(ctx, "a", 1))
-		reach(t, o.Version, ms[0], ms[1], ms[2])
+		o := mustWrite[int](t)(ms[0].Put(ctx, "a", 1))
+		waitVersion(t, o.Version, ms[0], ms[1], ms[2])
 		gone := net.Node(2).ID()
 		net.Kill(2)
 		net.WaitUntil("a node is removed", func() error { return ms[0].RemoveMember(ctx, gone) })
@@ -56,8 +56,8 @@ func TestOperate(t *testing.T) {
 		from := groups.BackupFrom(func(context.Context) (io.ReadCloser, error) {
 			return io.NopCloser(bytes.NewReader(backup.Bytes())), nil
 		})
-		next := opened[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "next", collections.WithGroup(groups.StartFrom(from))))
-		same(t, next.All(), map[string]int{"a": 1})
+		next := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "next", collections.WithGroup(groups.StartFrom(from))))
+		checkEntries(t, next.All(), map[string]int{"a": 1})
 
 		wait, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()

@@ -19,35 +19,35 @@ import (
 // A full queue evicts only ready or delayed entries, and a push reports when its own entry was not kept.
 func TestFullQueueKeepsTakenAndFailedJobs(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, q := t.Context(), openJobs(t, net.Node(0), collections.Bounded(3), collections.MaxAttempts(1))
 		push := func(priority int, key string, evicted bool, fails error, want string) {
 			t.Helper()
 			o, err := q.Push(ctx, priority, key, 1)
-			if got := infos(q); o.Evicted != evicted || !errors.Is(err, fails) || got != want {
+			if got := jobStates(q); o.Evicted != evicted || !errors.Is(err, fails) || got != want {
 				t.Errorf("push of %s: %+v, %v; the queue has %s, want %s", key, o, err, got, want)
 			}
 		}
 		push(0, "dead", false, nil, "dead ready 0")
-		if err := take(t, q, time.Hour).Return(ctx, 0); err != nil {
+		if err := mustTake(t, q, time.Hour).Return(ctx, 0); err != nil {
 			t.Fatal(err)
 		}
 		push(1, "runs", false, nil, "runs ready 0, dead failed 1")
-		running := take(t, q, time.Hour)
+		running := mustTake(t, q, time.Hour)
 		const kept = ", runs taken 1, dead failed 1"
 		push(5, "a", false, nil, "a ready 0"+kept)
 		push(0, "lowest", true, nil, "a ready 0"+kept)
 		push(5, "equal", true, nil, "a ready 0"+kept)
 		push(6, "b", false, nil, "b ready 0"+kept)
 		push(2, "b", false, nil, "b ready 0"+kept)
-		o := done[int](t)(q.PushAll(ctx, collections.Entry[int, string, int]{Priority: 8, Key: "c"}, collections.Entry[int, string, int]{Priority: 7, Key: "d"}))
-		if got := infos(q); !o.Evicted || got != "c ready 0"+kept {
+		o := mustWrite[int](t)(q.PushAll(ctx, collections.Entry[int, string, int]{Priority: 8, Key: "c"}, collections.Entry[int, string, int]{Priority: 7, Key: "d"}))
+		if got := jobStates(q); !o.Evicted || got != "c ready 0"+kept {
 			t.Errorf("PushAll: %+v; the queue has %s", o, got)
 		}
-		if o := done[int](t)(q.PushAfter(ctx, time.Hour, 3, "e", 1)); !o.Evicted {
-			t.Errorf("PushAfter: %+v; the queue has %s", o, infos(q))
+		if o := mustWrite[int](t)(q.PushAfter(ctx, time.Hour, 3, "e", 1)); !o.Evicted {
+			t.Errorf("PushAfter: %+v; the queue has %s", o, jobStates(q))
 		}
-		take(t, q, time.Hour)
+		mustTake(t, q, time.Hour)
 		push(9, "high", true, collections.ErrQueueFull, "c taken 1"+kept)
 		push(0, "low", true, collections.ErrNotApplied, "c taken 1"+kept)
 		if o, err := q.PushAll(ctx, collections.Entry[int, string, int]{Priority: 9, Key: "high"}); !errors.Is(err, collections.ErrQueueFull) || o.Value != 0 {
@@ -65,9 +65,9 @@ func TestFullQueueKeepsTakenAndFailedJobs(t *testing.T) {
 		}
 		push(9, "high", false, nil, "high ready 0, c taken 1, dead failed 1")
 
-		plain := opened[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "plain", collections.Bounded(2)))
+		plain := mustOpen[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "plain", collections.Bounded(2)))
 		for i, evicted := range []bool{false, false, true} {
-			if o := done[int](t)(plain.Push(ctx, 0, fmt.Sprint(i), i)); o.Evicted != evicted {
+			if o := mustWrite[int](t)(plain.Push(ctx, 0, fmt.Sprint(i), i)); o.Evicted != evicted {
 				t.Errorf("push %d to a queue without jobs: %+v", i, o)
 			}
 		}
@@ -77,10 +77,10 @@ func TestFullQueueKeepsTakenAndFailedJobs(t *testing.T) {
 // Concurrent pushes from several nodes do not evict a running job.
 func TestConcurrentPushesKeepRunningJob(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		qs := serverAndWorkers(t, net, collections.Bounded(4))
-		job := take(t, qs[0], time.Hour)
-		reach(t, qs[0].Version(), qs[1], qs[2])
+		job := mustTake(t, qs[0], time.Hour)
+		waitVersion(t, qs[0].Version(), qs[1], qs[2])
 		var pushers sync.WaitGroup
 		for i := range 12 {
 			pushers.Go(func() {
@@ -90,20 +90,20 @@ func TestConcurrentPushesKeepRunningJob(t *testing.T) {
 			})
 		}
 		pushers.Wait()
-		if err := job.Extend(t.Context(), time.Hour); err != nil || infos(qs[0]) != "12 ready 0, 11 ready 0, 10 ready 0, a taken 1" {
-			t.Errorf("the queue has %s: %v", infos(qs[0]), err)
+		if err := job.Extend(t.Context(), time.Hour); err != nil || jobStates(qs[0]) != "12 ready 0, 11 ready 0, 10 ready 0, a taken 1" {
+			t.Errorf("the queue has %s: %v", jobStates(qs[0]), err)
 		}
 	})
 }
 
 // A push that must protect running jobs completes although workers keep changing the queue.
-func TestPushBesideBusyWorkers(t *testing.T) {
+func TestPushWithBusyWorkers(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := serverAndWorkers(t, net, collections.Bounded(2))
-		job := take(t, qs[0], time.Hour)
-		done[int](t)(qs[0].Push(t.Context(), 1, "waiting", 1))
-		reach(t, qs[0].Version(), qs[1])
+		job := mustTake(t, qs[0], time.Hour)
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "waiting", 1))
+		waitVersion(t, qs[0].Version(), qs[1])
 		net.SetLink(0, 1, testnet.Link{Delay: 10 * time.Millisecond})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		var worker sync.WaitGroup
@@ -115,7 +115,7 @@ func TestPushBesideBusyWorkers(t *testing.T) {
 		_, err := qs[1].Push(ctx, 9, "urgent", 1)
 		cancel()
 		worker.Wait()
-		if got := infos(qs[1]); err != nil || got != "urgent ready 0, a taken 1" {
+		if got := jobStates(qs[1]); err != nil || got != "urgent ready 0, a taken 1" {
 			t.Errorf("the queue has %s: %v", got, err)
 		}
 	})
@@ -124,30 +124,30 @@ func TestPushBesideBusyWorkers(t *testing.T) {
 // Export and Import preserve delays, leases and dead letters.
 func TestImportKeepsJobStates(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, from := t.Context(), openJobs(t, net.Node(0), collections.MaxAttempts(1))
-		to := opened[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "moved"))
-		done[int](t)(from.Push(ctx, 0, "dead", 1))
-		if err := take(t, from, time.Hour).Return(ctx, 0); err != nil {
+		to := mustOpen[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "moved"))
+		mustWrite[int](t)(from.Push(ctx, 0, "dead", 1))
+		if err := mustTake(t, from, time.Hour).Return(ctx, 0); err != nil {
 			t.Fatal(err)
 		}
-		done[int](t)(from.Push(ctx, 0, "running", 2))
-		take(t, from, 2*time.Second)
-		done[int](t)(from.PushAfter(ctx, 4*time.Second, 0, "later", 3))
-		done[int](t)(from.Push(ctx, 0, "ready", 4))
-		began := time.Now()
+		mustWrite[int](t)(from.Push(ctx, 0, "running", 2))
+		mustTake(t, from, 2*time.Second)
+		mustWrite[int](t)(from.PushAfter(ctx, 4*time.Second, 0, "later", 3))
+		mustWrite[int](t)(from.Push(ctx, 0, "ready", 4))
+		start := time.Now()
 		var file bytes.Buffer
 		if err := from.Export(ctx, &file); err != nil {
 			t.Fatal(err)
 		}
 
-		done[int](t)(to.Push(ctx, 7, "dead", 9))
-		done[int](t)(to.Push(ctx, 1<<31-1, "own", 0))
+		mustWrite[int](t)(to.Push(ctx, 7, "dead", 9))
+		mustWrite[int](t)(to.Push(ctx, 1<<31-1, "own", 0))
 		resume := to.Resume()
-		if o := done[int](t)(to.Import(ctx, bytes.NewReader(file.Bytes()))); o.Value != 3 {
+		if o := mustWrite[int](t)(to.Import(ctx, bytes.NewReader(file.Bytes()))); o.Value != 3 {
 			t.Errorf("Import: %+v", o)
 		}
-		if got := infos(to); got != "own ready 0, dead failed 1, running delayed 0, later delayed 0, ready ready 0" {
+		if got := jobStates(to); got != "own ready 0, dead failed 1, running delayed 0, later delayed 0, ready ready 0" {
 			t.Errorf("imported %s from\n%s", got, &file)
 		}
 		for c := range to.Watch(ctx, resume) {
@@ -158,14 +158,14 @@ func TestImportKeepsJobStates(t *testing.T) {
 		}
 		var got []string
 		for range 4 {
-			got = append(got, fmt.Sprint(take(t, to, time.Hour).Entry().Key, " ", time.Since(began).Round(time.Second)))
+			got = append(got, fmt.Sprint(mustTake(t, to, time.Hour).Entry().Key, " ", time.Since(start).Round(time.Second)))
 		}
 		if want := []string{"own 0s", "ready 0s", "running 2s", "later 4s"}; !slices.Equal(got, want) {
 			t.Errorf("took %q, want %q", got, want)
 		}
-		none(t, to)
-		done[int](t)(to.Retry(ctx, "dead"))
-		if e := take(t, to, time.Hour).Entry(); e.Key != "dead" || e.Value != 1 {
+		checkNoJob(t, to)
+		mustWrite[int](t)(to.Retry(ctx, "dead"))
+		if e := mustTake(t, to, time.Hour).Entry(); e.Key != "dead" || e.Value != 1 {
 			t.Errorf("after Retry: %+v", e)
 		}
 
@@ -185,15 +185,15 @@ func TestImportKeepsJobStates(t *testing.T) {
 // A list that v0.2 has filled beyond its capacity keeps its elements. The capacity applies once the list is within it.
 func TestOverfullListKeepsElements(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		ctx, g := t.Context(), older(t, net.Node(1), "vec", replica.KindList, "v")
-		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.Bounded(3)))
-		done[int](t)(v.Extend(ctx, 1, 2, 3, 4, 5))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		ctx, g := t.Context(), joinAsV2(t, net.Node(1), "vec", replica.KindList, "v")
+		v := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.Bounded(3)))
+		mustWrite[int](t)(v.Extend(ctx, 1, 2, 3, 4, 5))
 		before := v.Status().Group.Type
 		g.Close()
 		net.WaitFor("the group is upgraded", func() bool { return v.Status().Group.Type != before })
-		done[int](t)(v.PushBack(ctx, 6))
-		done[int](t)(v.PushFront(ctx, 0))
+		mustWrite[int](t)(v.PushBack(ctx, 6))
+		mustWrite[int](t)(v.PushFront(ctx, 0))
 		if _, err := v.Tx(ctx, func(ctx context.Context, tx *collections.Vec[int]) error {
 			_, err := tx.PushBack(ctx, tx.Len())
 			if err == nil {
@@ -206,8 +206,8 @@ func TestOverfullListKeepsElements(t *testing.T) {
 		if got, note := vecElements(v), v.Status().Note; !slices.Equal(got, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}) || !strings.Contains(note, "not enforced") {
 			t.Errorf("the list has %v, and the note %q", got, note)
 		}
-		done[int](t)(v.Truncate(ctx, 3))
-		done[int](t)(v.PushBack(ctx, 9))
+		mustWrite[int](t)(v.Truncate(ctx, 3))
+		mustWrite[int](t)(v.PushBack(ctx, 9))
 		if got, note := vecElements(v), v.Status().Note; !slices.Equal(got, []int{1, 2, 9}) || note != "" {
 			t.Errorf("after Truncate the list has %v, and the note %q", got, note)
 		}

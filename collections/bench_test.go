@@ -97,7 +97,7 @@ func BenchmarkMapPut(b *testing.B) {
 		b.Run(fmt.Sprint(writers, "/plain"), func(b *testing.B) {
 			var g *groups.Group[[60]byte, struct{}, int]
 			for _, node := range threeNodes(b) {
-				h, err := groups.Join(node, groups.KeyFrom("plain"), func() *calls { return new(calls) })
+				h, err := groups.Join(node, groups.KeyFrom("plain"), func() *commandCounter { return new(commandCounter) })
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -126,7 +126,7 @@ func runWriters(b *testing.B, writers int, do func() error) {
 	b.SetParallelism((writers + 1) / 2)
 	b.ReportAllocs()
 	b.ResetTimer()
-	began := proctest.CPUTime(b)
+	start := proctest.CPUTime(b)
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			if err := do(); err != nil {
@@ -135,20 +135,20 @@ func runWriters(b *testing.B, writers int, do func() error) {
 			}
 		}
 	})
-	b.ReportMetric(float64(proctest.CPUTime(b)-began)/float64(b.N), "cpu-ns/op")
+	b.ReportMetric(float64(proctest.CPUTime(b)-start)/float64(b.N), "cpu-ns/op")
 }
 
 // commandCounter is a state machine that counts its commands.
-type calls int
+type commandCounter int
 
-func (*calls) Signature() id.ID { return id.Of("calls") }
+func (*commandCounter) Signature() id.ID { return id.Of("calls") }
 
-func (c *calls) Apply(groups.ApplyContext, [60]byte) int {
+func (c *commandCounter) Apply(groups.ApplyContext, [60]byte) int {
 	*c++
 	return int(*c)
 }
 
-func (c *calls) Query(struct{}) int { return int(*c) }
+func (c *commandCounter) Query(struct{}) int { return int(*c) }
 
 // BenchmarkMapUpdate increments a counter from a single writer on the leader of three members.
 func BenchmarkMapUpdate(b *testing.B) {

@@ -15,7 +15,7 @@ import (
 
 // exampleNode starts a single node and returns an option that makes collections bootstrap quickly. Real programs need
 // neither that option nor WithoutRegistry.
-func alone(name string) (*mosaik.Network, collections.Option) {
+func exampleNode(name string) (*mosaik.Network, collections.Option) {
 	net, err := mosaik.New(context.Background(), name, mosaik.WithoutRegistry())
 	if err != nil {
 		log.Fatal(err)
@@ -33,10 +33,10 @@ func must[T any](v T, err error) T {
 
 func ExampleNewMap() {
 	ctx := context.Background()
-	net, quick := alone("example map")
+	net, fastBootstrap := exampleNode("example map")
 	defer net.Close()
 
-	prices := must(collections.NewMap[string, int](net, "prices", quick))
+	prices := must(collections.NewMap[string, int](net, "prices", fastBootstrap))
 	defer prices.Close()
 	must(prices.Put(ctx, "ETH", 1834))
 	must(prices.Put(ctx, "BTC", 67000))
@@ -53,18 +53,18 @@ func ExampleNewMap() {
 
 func ExampleMap_Tx() {
 	ctx := context.Background()
-	net, quick := alone("example tx")
+	net, fastBootstrap := exampleNode("example tx")
 	defer net.Close()
-	accounts := must(collections.NewMap[string, int](net, "accounts", quick))
+	accounts := must(collections.NewMap[string, int](net, "accounts", fastBootstrap))
 	defer accounts.Close()
 	must(accounts.Put(ctx, "alice", 25))
 
-	errPoor := errors.New("insufficient funds")
+	errInsufficientFunds := errors.New("insufficient funds")
 	pay := func(amount int) error {
 		_, err := accounts.Tx(ctx, func(tx *collections.Tx[string, int]) error {
 			alice, _ := tx.Get("alice")
 			if alice < amount {
-				return errPoor
+				return errInsufficientFunds
 			}
 			bob, _ := tx.Get("bob")
 			tx.Put("alice", alice-amount)
@@ -73,7 +73,7 @@ func ExampleMap_Tx() {
 		})
 		return err
 	}
-	fmt.Println(pay(10), errors.Is(pay(20), errPoor))
+	fmt.Println(pay(10), errors.Is(pay(20), errInsufficientFunds))
 	for name, money := range accounts.All() {
 		fmt.Println(name, money)
 	}
@@ -85,9 +85,9 @@ func ExampleMap_Tx() {
 
 func ExampleMap_Update() {
 	ctx := context.Background()
-	net, quick := alone("example update")
+	net, fastBootstrap := exampleNode("example update")
 	defer net.Close()
-	visits := must(collections.NewMap[string, int](net, "visits", quick))
+	visits := must(collections.NewMap[string, int](net, "visits", fastBootstrap))
 	defer visits.Close()
 	for range 3 { // any node may do this concurrently
 		must(visits.Update(ctx, "home", func(n int, _ bool) (int, bool) { return n + 1, true }))
@@ -98,9 +98,9 @@ func ExampleMap_Update() {
 
 func ExampleMapReader_Watch() {
 	ctx := context.Background()
-	net, quick := alone("example watch")
+	net, fastBootstrap := exampleNode("example watch")
 	defer net.Close()
-	jobs := must(collections.NewMap[string, string](net, "jobs", quick))
+	jobs := must(collections.NewMap[string, string](net, "jobs", fastBootstrap))
 	defer jobs.Close()
 	must(jobs.Put(ctx, "a", "waiting"))
 	must(jobs.Put(ctx, "a", "done"))
@@ -127,9 +127,9 @@ func ExampleMapReader_Watch() {
 
 func ExampleNewSet() {
 	ctx := context.Background()
-	net, quick := alone("example set")
+	net, fastBootstrap := exampleNode("example set")
 	defer net.Close()
-	members := must(collections.NewSet[string](net, "members", quick))
+	members := must(collections.NewSet[string](net, "members", fastBootstrap))
 	defer members.Close()
 	fmt.Println(must(members.AddAll(ctx, "bob", "ann", "bob")).Value, "are new")
 	fmt.Println(must(members.Add(ctx, "ann")).OK)
@@ -145,9 +145,9 @@ func ExampleNewSet() {
 
 func ExampleNewVec() {
 	ctx := context.Background()
-	net, quick := alone("example vec")
+	net, fastBootstrap := exampleNode("example vec")
 	defer net.Close()
-	playlist := must(collections.NewVec[string](net, "playlist", quick))
+	playlist := must(collections.NewVec[string](net, "playlist", fastBootstrap))
 	defer playlist.Close()
 	must(playlist.Extend(ctx, "one", "three"))
 	must(playlist.Insert(ctx, 1, "two"))
@@ -163,9 +163,9 @@ func ExampleNewVec() {
 
 func ExampleNewCell() {
 	ctx := context.Background()
-	net, quick := alone("example cell")
+	net, fastBootstrap := exampleNode("example cell")
 	defer net.Close()
-	version := must(collections.NewCell[string](net, "version", quick))
+	version := must(collections.NewCell[string](net, "version", fastBootstrap))
 	defer version.Close()
 	must(version.Store(ctx, "1.0"))
 	fmt.Println(must(version.CompareAndSwap(ctx, "0.9", "1.1")).OK, must(version.CompareAndSwap(ctx, "1.0", "1.1")).OK)
@@ -177,9 +177,9 @@ func ExampleNewCell() {
 
 func ExampleNewOnce() {
 	ctx := context.Background()
-	net, quick := alone("example once")
+	net, fastBootstrap := exampleNode("example once")
 	defer net.Close()
-	winner := must(collections.NewOnce[string](net, "winner", quick))
+	winner := must(collections.NewOnce[string](net, "winner", fastBootstrap))
 	defer winner.Close()
 	fmt.Println(must(winner.Store(ctx, "ann")).OK)
 	second := must(winner.Store(ctx, "bob"))
@@ -191,9 +191,9 @@ func ExampleNewOnce() {
 
 func ExampleNewPriorityQueue() {
 	ctx := context.Background()
-	net, quick := alone("example queue")
+	net, fastBootstrap := exampleNode("example queue")
 	defer net.Close()
-	jobs := must(collections.NewPriorityQueue[int, string, []string](net, "jobs", quick))
+	jobs := must(collections.NewPriorityQueue[int, string, []string](net, "jobs", fastBootstrap))
 	defer jobs.Close()
 	must(jobs.Push(ctx, 5, "report", []string{"make", "report"}))
 	must(jobs.Push(ctx, 1, "backup", []string{"make", "backup"}))
@@ -213,9 +213,9 @@ func ExampleNewPriorityQueue() {
 
 func ExamplePriorityQueue_Work() {
 	ctx, stop := context.WithCancel(context.Background())
-	net, quick := alone("example work")
+	net, fastBootstrap := exampleNode("example work")
 	defer net.Close()
-	mails := must(collections.NewPriorityQueue[int, string, string](net, "mails", quick))
+	mails := must(collections.NewPriorityQueue[int, string, string](net, "mails", fastBootstrap))
 	defer mails.Close()
 	must(mails.Push(ctx, 1, "ann", "the newsletter"))
 	must(mails.Push(ctx, 9, "bob", "your new password"))
@@ -233,9 +233,9 @@ func ExamplePriorityQueue_Work() {
 
 func ExampleNewLock() {
 	ctx := context.Background()
-	net, quick := alone("example lock")
+	net, fastBootstrap := exampleNode("example lock")
 	defer net.Close()
-	lock := must(collections.NewLock(net, "printer", quick))
+	lock := must(collections.NewLock(net, "printer", fastBootstrap))
 	defer lock.Close()
 
 	lease := must(lock.Acquire(ctx)) // at most one holder across all nodes
@@ -266,9 +266,9 @@ func ExampleDefineMap() {
 
 func ExampleMapReader_Export() {
 	ctx := context.Background()
-	net, quick := alone("example export")
+	net, fastBootstrap := exampleNode("example export")
 	defer net.Close()
-	prices := must(collections.NewMap[string, int](net, "prices", quick))
+	prices := must(collections.NewMap[string, int](net, "prices", fastBootstrap))
 	defer prices.Close()
 	must(prices.Put(ctx, "BTC", 67000))
 	if err := prices.Export(ctx, os.Stdout); err != nil {

@@ -15,50 +15,50 @@ import (
 )
 
 // mirror maintains a copy of a map through Watch. It keeps its resume position between loops.
-type follower struct {
-	has    map[int]int
-	place  collections.Version
-	resets int
+type mirror struct {
+	entries map[int]int
+	resume  collections.Version
+	resets  int
 }
 
 // catchUp watches r until the mirror equals it.
-func (f *follower) follow(t *testing.T, r *collections.MapReader[int, int]) {
+func (f *mirror) catchUp(t *testing.T, r *collections.MapReader[int, int]) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	want := maps.Collect(r.All())
-	if f.has == nil {
-		f.has = make(map[int]int)
+	if f.entries == nil {
+		f.entries = make(map[int]int)
 	}
-	for c := range r.Watch(ctx, f.place) {
-		switch f.place = c.Resume; c.Kind {
+	for c := range r.Watch(ctx, f.resume) {
+		switch f.resume = c.Resume; c.Kind {
 		case collections.Reset:
-			clear(f.has)
+			clear(f.entries)
 			f.resets++
 		case collections.Put:
-			f.has[c.Key] = c.New
+			f.entries[c.Key] = c.New
 		case collections.Deleted:
-			delete(f.has, c.Key)
+			delete(f.entries, c.Key)
 		}
-		if maps.Equal(f.has, want) {
+		if maps.Equal(f.entries, want) {
 			return
 		}
 	}
-	if !maps.Equal(f.has, want) {
-		t.Errorf("the mirror has %v, want %v", f.has, want)
+	if !maps.Equal(f.entries, want) {
+		t.Errorf("the mirror has %v, want %v", f.entries, want)
 	}
 }
 
 // putEach sets each key to value with a separate write.
-func putAll(t *testing.T, m *collections.Map[int, int], value int, keys ...int) {
+func putEach(t *testing.T, m *collections.Map[int, int], value int, keys ...int) {
 	t.Helper()
 	for _, k := range keys {
-		done[int](t)(m.Put(t.Context(), k, value))
+		mustWrite[int](t)(m.Put(t.Context(), k, value))
 	}
 }
 
 // openOnThreeNodes opens a collection on three nodes, and reopens it on each node that restarts.
-func open3[H handle](t *testing.T, net *testnet.Sim, open func(*mosaik.Network, string, ...collections.Option) (H, error), opts ...collections.Option) []H {
+func openOnThreeNodes[H handle](t *testing.T, net *testnet.Sim, open func(*mosaik.Network, string, ...collections.Option) (H, error), opts ...collections.Option) []H {
 	hs := make([]H, 3)
 	join := func(i int, node *mosaik.Network) {
 		var err error
@@ -71,28 +71,28 @@ func open3[H handle](t *testing.T, net *testnet.Sim, open func(*mosaik.Network, 
 		join(i, node)
 	}
 	for _, h := range hs {
-		online(t, h)
+		waitOnline(t, h)
 	}
 	return hs
 }
 
 // Two of three members crash, and the third continues without the writes that only they had. A watcher that has seen
 // those writes gets a Reset, on whichever node it resumes.
-func TestWatchAfterLoss(t *testing.T) {
+func TestWatchResetsAfterLostWrites(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
-		ms := open3(t, net, collections.NewMap[int, int])
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+		ms := openOnThreeNodes(t, net, collections.NewMap[int, int])
 		net.WaitFor("three voters", func() bool { return ms[0].Status().Group.Voters == 3 })
 		lost, last := []int{0, 1}, 2
 		if ms[2].Status().Group.Role == groups.Leader {
 			lost, last = []int{0, 2}, 1
 		}
-		putAll(t, ms[0], 1, 1, 2)
-		reach(t, ms[0].Version(), ms[last])
-		var f follower
+		putEach(t, ms[0], 1, 1, 2)
+		waitVersion(t, ms[0].Version(), ms[last])
+		var f mirror
 		net.Isolate(last)
-		putAll(t, ms[0], 2, 3, 4, 5)
-		f.follow(t, &ms[0].MapReader)
+		putEach(t, ms[0], 2, 3, 4, 5)
+		f.catchUp(t, &ms[0].MapReader)
 		for _, i := range lost {
 			net.Kill(i)
 		}
@@ -105,10 +105,10 @@ func TestWatchAfterLoss(t *testing.T) {
 			s := ms[last].Status()
 			return s.Online && len(s.Group.Lineage) == 1 && s.Group.Lineage[0].Lossy
 		})
-		f.follow(t, &ms[last].MapReader)
-		putAll(t, ms[last], 3, 6, 7, 8, 9)
-		reach(t, ms[last].Version(), ms[0])
-		f.follow(t, &ms[0].MapReader)
+		f.catchUp(t, &ms[last].MapReader)
+		putEach(t, ms[last], 3, 6, 7, 8, 9)
+		waitVersion(t, ms[last].Version(), ms[0])
+		f.catchUp(t, &ms[0].MapReader)
 		if f.resets == 0 {
 			t.Error("the mirror got no Reset")
 		}
@@ -118,22 +118,22 @@ func TestWatchAfterLoss(t *testing.T) {
 // A partitioned node forks the history. It commits a transaction on a list that depends on elements that the other
 // nodes have removed. After the merge the transaction has no effect. The list has not changed since the version that
 // the transaction read, but that version belongs to another history.
-func TestTxOfAnotherHistory(t *testing.T) {
+func TestTxFromForkIsDiscarded(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		ctx := t.Context()
-		vs := open3(t, net, collections.NewVec[string], collections.WithGroup(groups.AvailabilityFirst(5*time.Second)))
+		vs := openOnThreeNodes(t, net, collections.NewVec[string], collections.WithGroup(groups.AvailabilityFirst(5*time.Second)))
 		net.WaitFor("three voters", func() bool { return vs[0].Status().Group.Voters == 3 })
-		reach(t, done[int](t)(vs[0].Extend(ctx, "a", "b", "c")).Version, vs[2])
+		waitVersion(t, mustWrite[int](t)(vs[0].Extend(ctx, "a", "b", "c")).Version, vs[2])
 		history := vs[2].Status().Group.History
 		net.Isolate(2)
 		net.WaitFor("the third node forks", func() bool {
 			s := vs[2].Status()
 			return s.Online && s.Group.History != history
 		})
-		done[int](t)(vs[0].Truncate(ctx, 1))
+		mustWrite[int](t)(vs[0].Truncate(ctx, 1))
 		for range 5 { // these writes apply only in the fork
-			done[string](t)(vs[2].Set(ctx, 2, "C"))
+			mustWrite[string](t)(vs[2].Set(ctx, 2, "C"))
 		}
 		if _, err := vs[2].Tx(ctx, func(ctx context.Context, tx *collections.Vec[string]) error {
 			last, _ := tx.Back()
@@ -165,9 +165,9 @@ func TestTxOfAnotherHistory(t *testing.T) {
 // Transactions on a list commit while a member does not support Command.History.
 func TestTxWithOlderMember(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		older(t, net.Node(1), "vec", replica.KindList, "v")
-		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.WithGroup(groups.WaitForUpgrade())))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		joinAsV2(t, net.Node(1), "vec", replica.KindList, "v")
+		v := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.WithGroup(groups.WaitForUpgrade())))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := v.Tx(ctx, func(ctx context.Context, tx *collections.Vec[int]) error {
@@ -183,12 +183,12 @@ func TestTxWithOlderMember(t *testing.T) {
 // behavior as the group.
 func TestFullListWithOlderMember(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		older(t, net.Node(1), "vec", replica.KindList, "v")
-		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.Bounded(3)))
-		online(t, v)
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		joinAsV2(t, net.Node(1), "vec", replica.KindList, "v")
+		v := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.Bounded(3)))
+		waitOnline(t, v)
 		for i := range 3 {
-			done[int](t)(v.PushBack(t.Context(), i+1))
+			mustWrite[int](t)(v.PushBack(t.Context(), i+1))
 		}
 		var saw []int
 		_, err := v.Tx(t.Context(), func(ctx context.Context, tx *collections.Vec[int]) error {

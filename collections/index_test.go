@@ -9,7 +9,7 @@ import (
 
 // A map that is only written has no index. Repeated reads build a complete index during concurrent writes. The index is
 // dropped when the last handle that can use it is closed.
-func TestIndexIsMadeDuringWrites(t *testing.T) {
+func TestIndexIsBuiltDuringWrites(t *testing.T) {
 	t.Parallel()
 	const n = 5_000
 	net := testnet.Loopback(t, 1)

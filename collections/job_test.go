@@ -20,7 +20,7 @@ type jobQueue = collections.PriorityQueue[int, string, int]
 
 func openJobs(t *testing.T, node *mosaik.Network, opts ...collections.Option) *jobQueue {
 	t.Helper()
-	return opened[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](node, "jobs", opts...))
+	return mustOpen[*jobQueue](t)(collections.NewPriorityQueue[int, string, int](node, "jobs", opts...))
 }
 
 // openAllJobs opens the queue on all nodes, with ExpectMembers set to their number.
@@ -35,13 +35,13 @@ func openAllJobs(t *testing.T, net *testnet.Net) (all []*jobQueue) {
 		all = append(all, q)
 	}
 	for _, q := range all {
-		online(t, q)
+		waitOnline(t, q)
 	}
 	return all
 }
 
 // mustTake claims a job that is ready or becomes ready within a minute.
-func take(t *testing.T, q *jobQueue, lease time.Duration) *collections.Job[int, string, int] {
+func mustTake(t *testing.T, q *jobQueue, lease time.Duration) *collections.Job[int, string, int] {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -53,7 +53,7 @@ func take(t *testing.T, q *jobQueue, lease time.Duration) *collections.Job[int, 
 }
 
 // checkNoJob fails the test if a job can be claimed.
-func none(t *testing.T, q *jobQueue) {
+func checkNoJob(t *testing.T, q *jobQueue) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -63,7 +63,7 @@ func none(t *testing.T, q *jobQueue) {
 }
 
 // jobStates formats the key, state and attempts of each job.
-func infos(q *jobQueue) string {
+func jobStates(q *jobQueue) string {
 	var out []string
 	for j := range q.Jobs() {
 		out = append(out, fmt.Sprint(j.Entry.Key, " ", j.State, " ", j.Attempts))
@@ -74,7 +74,7 @@ func infos(q *jobQueue) string {
 // While no worker fails, each job runs once and in priority order, however many workers are waiting.
 func TestJobsAreDoneOnce(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var mu sync.Mutex
 		did := make(map[string]int)
 		var order []int
@@ -106,7 +106,7 @@ func TestJobsAreDoneOnce(t *testing.T) {
 		for i := range 36 {
 			entries = append(entries, collections.Entry[int, string, int]{Priority: i / 12, Key: fmt.Sprint(i), Value: i})
 		}
-		done[int](t)(first.PushAll(t.Context(), entries...))
+		mustWrite[int](t)(first.PushAll(t.Context(), entries...))
 		net.WaitFor("all jobs are done", func() bool { return first.Len() == 0 })
 		cancel()
 		workers.Wait()
@@ -121,30 +121,30 @@ func TestJobsAreDoneOnce(t *testing.T) {
 
 // The job of a crashed worker becomes ready when its lease expires. A worker that closes the queue releases its jobs
 // immediately, and that attempt does not count.
-func TestJobOfDeadWorker(t *testing.T) {
+func TestJobIsReadyAfterWorkerFails(t *testing.T) {
 	t.Parallel()
-	faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
-		done[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
-		began := time.Now()
-		take(t, qs[3], 20*time.Second)
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		start := time.Now()
+		mustTake(t, qs[3], 20*time.Second)
 		net.Kill(3)
-		job := take(t, qs[1], 20*time.Second)
-		if waited := time.Since(began); job.Attempt() != 2 || waited < 20*time.Second || waited > 22*time.Second {
+		job := mustTake(t, qs[1], 20*time.Second)
+		if waited := time.Since(start); job.Attempt() != 2 || waited < 20*time.Second || waited > 22*time.Second {
 			t.Errorf("attempt %d after %v", job.Attempt(), waited)
 		}
-		began = time.Now()
+		start = time.Now()
 		if err := qs[1].Close(); err != nil {
 			t.Fatal(err)
 		}
-		if job := take(t, qs[0], time.Minute); job.Attempt() != 2 || time.Since(began) > 5*time.Second {
-			t.Errorf("attempt %d, %v after the queue was closed", job.Attempt(), time.Since(began))
+		if job := mustTake(t, qs[0], time.Minute); job.Attempt() != 2 || time.Since(start) > 5*time.Second {
+			t.Errorf("attempt %d, %v after the queue was closed", job.Attempt(), time.Since(start))
 		}
 	})
 }
 
 // A graceful shutdown releases the node's jobs immediately, including jobs whose claim is in flight.
-func TestJobsOfClosedNode(t *testing.T) {
+func TestShutdownReleasesJobs(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 3)
 	net.DiscoverAll(t.Context())
@@ -159,38 +159,38 @@ func TestJobsOfClosedNode(t *testing.T) {
 		})
 	}
 	for i := range jobs {
-		done[int](t)(qs[1].Push(t.Context(), 1, fmt.Sprint(i), i))
+		mustWrite[int](t)(qs[1].Push(t.Context(), 1, fmt.Sprint(i), i))
 	}
 	net.Close(0)
 	work.Wait()
 	for range jobs {
-		take(t, qs[2], time.Hour)
+		mustTake(t, qs[2], time.Hour)
 	}
 }
 
 // A worker can extend, complete or release a job until another worker claims it, even after its lease has expired.
-func TestJobEnds(t *testing.T) {
+func TestJobSettlement(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		q, other := openJobs(t, net.Node(0), collections.MaxAttempts(3)), openJobs(t, net.Node(1), collections.MaxAttempts(3))
 		ctx := t.Context()
-		done[int](t)(q.Push(ctx, 1, "a", 1))
+		mustWrite[int](t)(q.Push(ctx, 1, "a", 1))
 		if _, err := q.Take(ctx, time.Millisecond); !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("a lease of a millisecond: %v", err)
 		}
 
-		late := take(t, q, time.Second)
-		none(t, other)
+		late := mustTake(t, q, time.Second)
+		checkNoJob(t, other)
 		if err := late.Extend(ctx, 10*time.Second); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(5 * time.Second)
-		none(t, other)
+		checkNoJob(t, other)
 		time.Sleep(6 * time.Second) // the lease has expired, but can still be extended
 		if err := late.Extend(ctx, time.Second); err != nil {
 			t.Error(err)
 		}
-		job := take(t, other, time.Minute)
+		job := mustTake(t, other, time.Minute)
 		for what, err := range map[string]error{"extend": late.Extend(ctx, time.Second), "done": late.Done(ctx)} {
 			if !errors.Is(err, collections.ErrLost) || !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("%s by a worker that was too slow: %v", what, err)
@@ -202,14 +202,14 @@ func TestJobEnds(t *testing.T) {
 		if err := job.Done(ctx); !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("done after return: %v", err)
 		}
-		none(t, q)
-		began := time.Now()
-		if job = take(t, q, time.Second); job.Attempt() != 3 || time.Since(began) < 29*time.Second {
-			t.Errorf("attempt %d after %v", job.Attempt(), time.Since(began))
+		checkNoJob(t, q)
+		start := time.Now()
+		if job = mustTake(t, q, time.Second); job.Attempt() != 3 || time.Since(start) < 29*time.Second {
+			t.Errorf("attempt %d after %v", job.Attempt(), time.Since(start))
 		}
 		time.Sleep(2 * time.Second)
-		none(t, other)
-		if got := infos(q); got != "a failed 3" {
+		checkNoJob(t, other)
+		if got := jobStates(q); got != "a failed 3" {
 			t.Errorf("after three attempts: %s", got)
 		}
 		if err := job.Done(ctx); err != nil { // the lease has expired, but no other worker has claimed the job
@@ -219,52 +219,52 @@ func TestJobEnds(t *testing.T) {
 			t.Errorf("done again: %v, %d left", err, q.Len())
 		}
 
-		done[int](t)(q.Push(ctx, 1, "b", 1))
+		mustWrite[int](t)(q.Push(ctx, 1, "b", 1))
 		for range 3 {
-			if err := take(t, q, time.Second).Return(ctx, 0); err != nil {
+			if err := mustTake(t, q, time.Second).Return(ctx, 0); err != nil {
 				t.Error(err)
 			}
 		}
-		none(t, q)
-		if o := done[int](t)(q.Retry(ctx, "b")); !o.OK {
+		checkNoJob(t, q)
+		if o := mustWrite[int](t)(q.Retry(ctx, "b")); !o.OK {
 			t.Error("Retry did not find the failed job")
 		}
-		job = take(t, other, time.Minute)
-		done[int](t)(q.Push(ctx, 1, "b", 2)) // a new job
+		job = mustTake(t, other, time.Minute)
+		mustWrite[int](t)(q.Push(ctx, 1, "b", 2)) // a new job
 		if err := job.Done(ctx); job.Attempt() != 1 || !errors.Is(err, collections.ErrLost) {
 			t.Errorf("attempt %d, the job was replaced: %v", job.Attempt(), err)
 		}
-		if got := infos(q); got != "b ready 0" {
+		if got := jobStates(q); got != "b ready 0" {
 			t.Error(got)
 		}
 	})
 }
 
 // A delayed job is visible to reads, and workers get it when it is due. PopMin and PopMax skip delayed and taken jobs.
-func TestJobIsDue(t *testing.T) {
+func TestDelayedJobBecomesReady(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		q, other := openJobs(t, net.Node(0)), openJobs(t, net.Node(1))
 		ctx := t.Context()
-		done[int](t)(q.PushAfter(ctx, time.Minute/2, 9, "later", 1))
-		done[int](t)(q.PushAfter(ctx, -time.Minute, 5, "now", 1))
-		done[int](t)(q.Push(ctx, 1, "last", 1))
-		if got := infos(q); got != "later delayed 0, now ready 0, last ready 0" {
+		mustWrite[int](t)(q.PushAfter(ctx, time.Minute/2, 9, "later", 1))
+		mustWrite[int](t)(q.PushAfter(ctx, -time.Minute, 5, "now", 1))
+		mustWrite[int](t)(q.Push(ctx, 1, "last", 1))
+		if got := jobStates(q); got != "later delayed 0, now ready 0, last ready 0" {
 			t.Error(got)
 		}
 		if max, _ := q.Max(); max.Key != "later" || !q.Has("later") || q.Len() != 3 {
 			t.Errorf("reads show %+v of %d", max, q.Len())
 		}
-		began := time.Now()
-		now := take(t, other, time.Hour)
-		if o := done[collections.Entry[int, string, int]](t)(q.PopMax(ctx)); now.Entry().Key != "now" || o.Value.Key != "last" {
+		start := time.Now()
+		now := mustTake(t, other, time.Hour)
+		if o := mustWrite[collections.Entry[int, string, int]](t)(q.PopMax(ctx)); now.Entry().Key != "now" || o.Value.Key != "last" {
 			t.Errorf("took %q, popped %q", now.Entry().Key, o.Value.Key)
 		}
-		if o := done[collections.Entry[int, string, int]](t)(q.PopMin(ctx)); o.OK {
+		if o := mustWrite[collections.Entry[int, string, int]](t)(q.PopMin(ctx)); o.OK {
 			t.Errorf("popped %+v", o.Value)
 		}
-		if job := take(t, q, time.Second); job.Entry().Key != "later" || time.Since(began) < 29*time.Second || time.Since(began) > 31*time.Second {
-			t.Errorf("took %q after %v", job.Entry().Key, time.Since(began))
+		if job := mustTake(t, q, time.Second); job.Entry().Key != "later" || time.Since(start) < 29*time.Second || time.Since(start) > 31*time.Second {
+			t.Errorf("took %q after %v", job.Entry().Key, time.Since(start))
 		}
 	})
 }
@@ -272,10 +272,10 @@ func TestJobIsDue(t *testing.T) {
 // A transaction completes a job atomically with its other writes.
 func TestJobInTransaction(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		q, other := openJobs(t, net.Node(0)), openJobs(t, net.Node(1))
 		ctx := t.Context()
-		done[int](t)(q.Push(ctx, 1, "a", 1))
+		mustWrite[int](t)(q.Push(ctx, 1, "a", 1))
 		next := func(job *collections.Job[int, string, int], key string) error {
 			_, err := q.Tx(ctx, func(ctx context.Context, tx *jobQueue) error {
 				if _, err := tx.Push(ctx, 1, key, 1); err != nil {
@@ -285,21 +285,21 @@ func TestJobInTransaction(t *testing.T) {
 			})
 			return err
 		}
-		late := take(t, q, time.Second)
-		job := take(t, other, time.Hour)
+		late := mustTake(t, q, time.Second)
+		job := mustTake(t, other, time.Hour)
 		if err := next(late, "b"); !errors.Is(err, collections.ErrLost) || !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("a transaction with a job that another worker has: %v", err)
 		}
-		if got := infos(q); got != "a taken 2" {
+		if got := jobStates(q); got != "a taken 2" {
 			t.Errorf("after an aborted transaction: %s", got)
 		}
 		if err := job.Return(ctx, 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := next(take(t, q, time.Hour), "b"); err != nil {
+		if err := next(mustTake(t, q, time.Hour), "b"); err != nil {
 			t.Error(err)
 		}
-		if got := infos(q); got != "b ready 0" {
+		if got := jobStates(q); got != "b ready 0" {
 			t.Errorf("after the transaction: %s", got)
 		}
 		_, err := q.Tx(ctx, func(ctx context.Context, tx *jobQueue) error {
@@ -313,16 +313,16 @@ func TestJobInTransaction(t *testing.T) {
 }
 
 // Work retries a failed job with backoff, and cancels the handler of a lost job.
-func TestWorkTriesAgain(t *testing.T) {
+func TestWorkRetriesWithBackoff(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
-		done[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
 		ctx, cancel := context.WithCancel(t.Context())
-		began := time.Now()
+		start := time.Now()
 		var tries []time.Duration
 		err := qs[0].Work(ctx, time.Second, func(ctx context.Context, job *collections.Job[int, string, int]) error {
-			tries = append(tries, time.Since(began).Round(time.Second))
+			tries = append(tries, time.Since(start).Round(time.Second))
 			if job.Attempt() == 4 {
 				cancel()
 				return ctx.Err()
@@ -332,7 +332,7 @@ func TestWorkTriesAgain(t *testing.T) {
 		if want := []time.Duration{0, 1 * time.Second, 3 * time.Second, 7 * time.Second}; !errors.Is(err, context.Canceled) || !slices.Equal(tries, want) {
 			t.Errorf("tried after %v, want %v: %v", tries, want, err)
 		}
-		if got := infos(qs[0]); got != "a ready 3" {
+		if got := jobStates(qs[0]); got != "a ready 3" {
 			t.Errorf("after a worker was stopped: %s", got)
 		}
 
@@ -340,10 +340,10 @@ func TestWorkTriesAgain(t *testing.T) {
 		ctx, cancel = context.WithCancel(t.Context())
 		defer cancel()
 		err = qs[(leader+1)%3].Work(ctx, 5*time.Second, func(ctx context.Context, _ *collections.Job[int, string, int]) error {
-			began := time.Now()
+			start := time.Now()
 			net.Isolate((leader + 1) % 3)
 			<-ctx.Done()
-			if took := time.Since(began); !errors.Is(context.Cause(ctx), collections.ErrLost) || took > 5*time.Second {
+			if took := time.Since(start); !errors.Is(context.Cause(ctx), collections.ErrLost) || took > 5*time.Second {
 				t.Errorf("on a partitioned node, the handler was canceled after %v: %v", took, context.Cause(ctx))
 			}
 			cancel()
@@ -352,6 +352,6 @@ func TestWorkTriesAgain(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		take(t, qs[leader], time.Second)
+		mustTake(t, qs[leader], time.Second)
 	})
 }

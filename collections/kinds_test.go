@@ -15,15 +15,15 @@ import (
 // An expired entry is hidden from reads, is removed on all nodes at the same version, and is reported as Expired.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		m := intMap(t, net.Node(0), "m")
 		other := intMap(t, net.Node(1), "m")
 		r := intMapReader(t, net.Node(2), "m")
 		if _, err := m.Put(t.Context(), 1, 10, collections.TTL(3*time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		o := done[int](t)(m.Put(t.Context(), 2, 20))
-		reach(t, o.Version, other, r)
+		o := mustWrite[int](t)(m.Put(t.Context(), 2, 20))
+		waitVersion(t, o.Version, other, r)
 		if _, ok := r.Get(1); !ok || r.Len() != 2 {
 			t.Error("the entry expired too early")
 		}
@@ -52,10 +52,10 @@ func TestExpiry(t *testing.T) {
 // A lock has one holder at a time, its tokens increase, and it becomes free after the lease time if the holder crashes.
 func TestLock(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var locks []*collections.Lock
 		for i := range 3 {
-			l := opened[*collections.Lock](t)(collections.NewLock(net.Node(i), "l", collections.LeaseTime(3*time.Second)))
+			l := mustOpen[*collections.Lock](t)(collections.NewLock(net.Node(i), "l", collections.LeaseTime(3*time.Second)))
 			locks = append(locks, l)
 		}
 		first, err := locks[0].Acquire(t.Context())
@@ -92,13 +92,13 @@ func TestLock(t *testing.T) {
 			t.Errorf("token %d after %d", second.Token(), first.Token())
 		}
 		time.Sleep(time.Second)
-		began := time.Now()
+		start := time.Now()
 		net.Kill(1)
 		third, err := locks[2].Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took < 2*time.Second || took > 10*time.Second || third.Token() <= second.Token() {
+		if took := time.Since(start); took < 2*time.Second || took > 10*time.Second || third.Token() <= second.Token() {
 			t.Errorf("token %d after %d, %v after the crash", third.Token(), second.Token(), took)
 		}
 		if err := third.Release(t.Context()); err != nil {
@@ -113,10 +113,10 @@ func TestLock(t *testing.T) {
 // Concurrent transfers between accounts preserve the total.
 func TestTx(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		ms := []*collections.Map[int, int]{intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m"), intMap(t, net.Node(2), "m")}
 		for k := range 4 {
-			done[int](t)(ms[0].Put(t.Context(), k, 100))
+			mustWrite[int](t)(ms[0].Put(t.Context(), k, 100))
 		}
 		finished := make(chan error)
 		for i, m := range ms {
@@ -166,10 +166,10 @@ func TestJSONAndMismatch(t *testing.T) {
 		Cents int
 		From  string
 	}
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
-		m := opened[*collections.Map[string, price]](t)(collections.NewMap[string, price](net.Node(0), "m"))
-		done[price](t)(m.Put(t.Context(), "BTC", price{100, "x"}))
-		j := opened[*collections.Map[collections.JSON, collections.JSON]](t)(collections.NewMap[collections.JSON, collections.JSON](net.Node(1), "m"))
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+		m := mustOpen[*collections.Map[string, price]](t)(collections.NewMap[string, price](net.Node(0), "m"))
+		mustWrite[price](t)(m.Put(t.Context(), "BTC", price{100, "x"}))
+		j := mustOpen[*collections.Map[collections.JSON, collections.JSON]](t)(collections.NewMap[collections.JSON, collections.JSON](net.Node(1), "m"))
 		if v, ok := j.Get(`"BTC"`); !ok || v != `{"Cents":100,"From":"x"}` {
 			t.Errorf("as JSON: %q %v", v, ok)
 		}
@@ -177,7 +177,7 @@ func TestJSONAndMismatch(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		reach(t, o.Version, m)
+		waitVersion(t, o.Version, m)
 		if v, ok := m.Get("ETH"); !ok || v.Cents != 5 {
 			t.Errorf("written as JSON: %v", v)
 		}
@@ -206,8 +206,8 @@ func TestJSONAndMismatch(t *testing.T) {
 		if _, err := m.Import(t.Context(), strings.NewReader(whole[:len(whole)-15])); !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("a truncated file: %v", err)
 		}
-		done[int](t)(m.Clear(t.Context()))
-		if o := done[int](t)(m.Import(t.Context(), strings.NewReader(whole))); o.Value != 2 || m.Len() != 2 {
+		mustWrite[int](t)(m.Clear(t.Context()))
+		if o := mustWrite[int](t)(m.Import(t.Context(), strings.NewReader(whole))); o.Value != 2 || m.Len() != 2 {
 			t.Errorf("import: %+v", o)
 		}
 	})
@@ -216,12 +216,12 @@ func TestJSONAndMismatch(t *testing.T) {
 // A JSON handle can import a queue, as the mosaik command does.
 func TestImportQueueAsJSON(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		type text = collections.JSON
-		q := opened[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "q"))
-		j := opened[*collections.PriorityQueue[text, text, text]](t)(collections.NewPriorityQueue[text, text, text](net.Node(1), "q"))
-		o := done[int](t)(j.Import(t.Context(), strings.NewReader(`{"priority":-3,"key":"a","value":1}`)))
-		reach(t, o.Version, q)
+		q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "q"))
+		j := mustOpen[*collections.PriorityQueue[text, text, text]](t)(collections.NewPriorityQueue[text, text, text](net.Node(1), "q"))
+		o := mustWrite[int](t)(j.Import(t.Context(), strings.NewReader(`{"priority":-3,"key":"a","value":1}`)))
+		waitVersion(t, o.Version, q)
 		if e, ok := q.Min(); !ok || e.Priority != -3 || e.Key != "a" || e.Value != 1 {
 			t.Errorf("imported: %+v %v", e, ok)
 		}
@@ -231,13 +231,13 @@ func TestImportQueueAsJSON(t *testing.T) {
 // A bounded list keeps the latest elements, at whichever end they are added. Watch reports the evictions.
 func TestBoundedVec(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
-		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.Bounded(3)))
-		other := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "v"))
-		var follows []int
-		var place collections.Version
-		has := func(what string, want ...int) {
+		v := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(0), "v", collections.Bounded(3)))
+		other := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "v"))
+		var watched []int
+		var resume collections.Version
+		check := func(what string, want ...int) {
 			t.Helper()
 			if err := other.Strong(ctx); err != nil {
 				t.Fatal(err)
@@ -249,25 +249,25 @@ func TestBoundedVec(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("%s: the list has %v, want %v", what, got, want)
 			}
-			for c := range other.Watch(ctx, place) {
-				if place = c.Resume; c.Kind == collections.Inserted {
-					follows = slices.Insert(follows, c.At, c.New)
+			for c := range other.Watch(ctx, resume) {
+				if resume = c.Resume; c.Kind == collections.Inserted {
+					watched = slices.Insert(watched, c.At, c.New)
 				} else {
-					follows = slices.Delete(follows, c.At, c.At+1)
+					watched = slices.Delete(watched, c.At, c.At+1)
 				}
-				if slices.Equal(follows, want) {
+				if slices.Equal(watched, want) {
 					break
 				}
 			}
 		}
-		done[int](t)(v.Extend(ctx, 1, 2, 3, 4, 5))
-		has("Extend", 3, 4, 5)
-		done[int](t)(other.PushBack(ctx, 6)) // this handle was opened without Bounded
-		has("PushBack", 4, 5, 6)
-		done[int](t)(v.PushFront(ctx, 7))
-		has("PushFront", 7, 4, 5)
-		done[int](t)(v.Insert(ctx, 2, 8))
-		has("Insert", 4, 8, 5)
+		mustWrite[int](t)(v.Extend(ctx, 1, 2, 3, 4, 5))
+		check("Extend", 3, 4, 5)
+		mustWrite[int](t)(other.PushBack(ctx, 6)) // this handle was opened without Bounded
+		check("PushBack", 4, 5, 6)
+		mustWrite[int](t)(v.PushFront(ctx, 7))
+		check("PushFront", 7, 4, 5)
+		mustWrite[int](t)(v.Insert(ctx, 2, 8))
+		check("Insert", 4, 8, 5)
 		if s := v.Status(); s.Bound != 3 || s.Note != "" {
 			t.Errorf("bound %d, %q", s.Bound, s.Note)
 		}

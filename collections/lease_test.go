@@ -11,7 +11,7 @@ import (
 
 // A holder whose incoming messages are delayed and whose outgoing messages are dropped must notice the loss of its
 // lease before another caller acquires the lock. Its view of the group's time lags, so it must not rely on that time.
-func TestLeaseOfLateHolder(t *testing.T) {
+func TestLaggingHolderLosesLeaseInTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
@@ -26,7 +26,7 @@ func TestLeaseOfLateHolder(t *testing.T) {
 			locks = append(locks, l)
 		}
 		for _, l := range locks {
-			online(t, l)
+			waitOnline(t, l)
 		}
 		leader := net.IndexOf(locks[0].Status().Group.Leader)
 		holder, other := (leader+1)%3, (leader+2)%3
@@ -42,12 +42,12 @@ func TestLeaseOfLateHolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
+		start := time.Now()
 		select {
 		case <-lease.Done():
 		default:
 			<-lease.Done()
-			t.Errorf("the lock had two holders for %v", time.Since(began))
+			t.Errorf("the lock had two holders for %v", time.Since(start))
 		}
 		if next.Token() <= lease.Token() {
 			t.Errorf("token %d after %d", next.Token(), lease.Token())
@@ -63,23 +63,23 @@ func roles(net *testnet.Sim, l *collections.Lock) (leader, a, b int) {
 
 // A caller that is partitioned just as it is granted the lock delays other callers only for the initial lease. When the
 // response finally arrives, the caller waits for the lock again.
-func TestGrantToACallerThatIsCutOff(t *testing.T) {
+func TestGrantToPartitionedCaller(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		locks := openLocks(t, net.Net)
-		leader, deaf, other := roles(net, locks[0])
-		release(t, acquired(t, locks[deaf]))
-		net.SetLink(deaf, leader, testnet.Link{Delay: 20 * time.Millisecond})
+		leader, partitioned, other := roles(net, locks[0])
+		mustRelease(t, mustAcquire(t, locks[partitioned]))
+		net.SetLink(partitioned, leader, testnet.Link{Delay: 20 * time.Millisecond})
 		got := make(chan *collections.Lease)
-		go func() { got <- acquired(t, locks[deaf]) }()
+		go func() { got <- mustAcquire(t, locks[partitioned]) }()
 		time.Sleep(30 * time.Millisecond) // the request has arrived, but the response has not
-		net.CutOneWay(leader, deaf)
+		net.CutOneWay(leader, partitioned)
 		if _, held := locks[leader].Holder(); !held {
 			t.Fatal("the lock was not granted")
 		}
-		began := time.Now()
-		lease := acquired(t, locks[other])
-		if took := time.Since(began); took > 3*time.Second {
+		start := time.Now()
+		lease := mustAcquire(t, locks[other])
+		if took := time.Since(start); took > 3*time.Second {
 			t.Errorf("the next caller waited for %v", took)
 		}
 		net.Heal()
@@ -88,24 +88,24 @@ func TestGrantToACallerThatIsCutOff(t *testing.T) {
 			t.Fatal("a caller got the lock while another caller held it")
 		case <-time.After(5 * time.Second):
 		}
-		release(t, lease)
+		mustRelease(t, lease)
 		late := <-got
 		select {
 		case <-late.Done():
 			t.Error("the partitioned caller got an expired lease")
 		default:
 		}
-		release(t, late)
+		mustRelease(t, late)
 	})
 }
 
 // A holder that is partitioned soon after the grant keeps the lock for most of the lease time.
-func TestLeaseOfANewHolder(t *testing.T) {
+func TestInitialLeaseIsExtended(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		locks := openLocks(t, net.Net)
 		_, holder, _ := roles(net, locks[0])
-		lease := acquired(t, locks[holder])
+		lease := mustAcquire(t, locks[holder])
 		time.Sleep(200 * time.Millisecond)
 		net.Isolate(holder)
 		select {

@@ -15,7 +15,7 @@ import (
 )
 
 // A node logs a warning if a v0.2 node has the collection under the id of its unnormalized name.
-func TestFormerName(t *testing.T) {
+func TestLegacyNameWarning(t *testing.T) {
 	t.Parallel()
 	const typed = "cafe\u0301"
 	for name, older := range map[string]bool{"alone": false, "with a v0.2 node": true} {
@@ -28,7 +28,7 @@ func TestFormerName(t *testing.T) {
 				net.DiscoverAll(t.Context())
 				if older {
 					key := groups.OpenKey("collection " + typed).Former()[0]
-					fresh := func() olderMachine { return olderMachine{"map", replica.New(replica.KindTable)} }
+					fresh := func() v2StateMachine { return v2StateMachine{"map", replica.New(replica.KindTable)} }
 					g, err := groups.Join(net.Node(0), key, fresh, groups.WithName("map "+typed))
 					if err != nil {
 						t.Fatal(err)
@@ -42,7 +42,7 @@ func TestFormerName(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				online(t, m)
+				waitOnline(t, m)
 				synctest.Wait()
 				m.Close()
 				net.Close(1)

@@ -19,7 +19,7 @@ import (
 
 func openLock(t *testing.T, node *mosaik.Network, opts ...collections.Option) *collections.Lock {
 	t.Helper()
-	return opened[*collections.Lock](t)(collections.NewLock(node, "l", opts...))
+	return mustOpen[*collections.Lock](t)(collections.NewLock(node, "l", opts...))
 }
 
 // openLocks opens the lock on all nodes.
@@ -34,12 +34,12 @@ func openLocks(t *testing.T, net *testnet.Net, opts ...collections.Option) (lock
 		locks = append(locks, l)
 	}
 	for _, l := range locks {
-		online(t, l)
+		waitOnline(t, l)
 	}
 	return locks
 }
 
-func acquired(t *testing.T, l *collections.Lock) *collections.Lease {
+func mustAcquire(t *testing.T, l *collections.Lock) *collections.Lease {
 	t.Helper()
 	lease, err := l.Acquire(t.Context())
 	if err != nil {
@@ -48,7 +48,7 @@ func acquired(t *testing.T, l *collections.Lock) *collections.Lease {
 	return lease
 }
 
-func release(t *testing.T, lease *collections.Lease) {
+func mustRelease(t *testing.T, lease *collections.Lease) {
 	t.Helper()
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
@@ -56,24 +56,24 @@ func release(t *testing.T, lease *collections.Lease) {
 }
 
 // Callers on all nodes acquire the lock in FIFO order. A handover takes two commands, however many callers are waiting.
-func TestLockInOrder(t *testing.T) {
+func TestLockIsFIFO(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
-		first := acquired(t, locks[0])
+		first := mustAcquire(t, locks[0])
 		const callers = 30
 		var order []int // only the holder appends
 		var work sync.WaitGroup
 		for i := range callers {
 			work.Go(func() {
-				lease := acquired(t, locks[i%3])
+				lease := mustAcquire(t, locks[i%3])
 				order = append(order, i)
-				release(t, lease)
+				mustRelease(t, lease)
 			})
 			time.Sleep(20 * time.Millisecond)
 		}
 		before := locks[0].Version()
-		release(t, first)
+		mustRelease(t, first)
 		work.Wait()
 		if !slices.IsSorted(order) || len(order) != callers {
 			t.Errorf("the order is %v", order)
@@ -85,9 +85,9 @@ func TestLockInOrder(t *testing.T) {
 }
 
 // Workers that immediately acquire the lock again do not starve other workers.
-func TestLockIsShared(t *testing.T) {
+func TestLockIsFair(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
 		done := make([]int, 3)
 		var work sync.WaitGroup
@@ -95,7 +95,7 @@ func TestLockIsShared(t *testing.T) {
 		for i, l := range locks {
 			work.Go(func() {
 				for ; time.Now().Before(end); done[i]++ {
-					release(t, acquired(t, l))
+					mustRelease(t, mustAcquire(t, l))
 				}
 			})
 		}
@@ -107,14 +107,14 @@ func TestLockIsShared(t *testing.T) {
 }
 
 // Callers that crash or give up while waiting delay the next caller by about a second, however many there are.
-func TestLockPassesTheDeadBy(t *testing.T) {
+func TestLockSkipsDeadWaiters(t *testing.T) {
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		t.Run(map[bool]string{true: "crash", false: "give up"}[crash], func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
+			withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 				locks := openLocks(t, net.Net)
-				first := acquired(t, locks[0])
+				first := mustAcquire(t, locks[0])
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				var gone sync.WaitGroup
@@ -127,7 +127,7 @@ func TestLockPassesTheDeadBy(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				got := make(chan *collections.Lease)
-				go func() { got <- acquired(t, locks[1]) }()
+				go func() { got <- mustAcquire(t, locks[1]) }()
 				time.Sleep(time.Second)
 				if crash {
 					net.Kill(3)
@@ -135,21 +135,21 @@ func TestLockPassesTheDeadBy(t *testing.T) {
 				cancel()
 				gone.Wait()
 				time.Sleep(time.Second)
-				release(t, first)
-				began := time.Now()
+				mustRelease(t, first)
+				start := time.Now()
 				lease := <-got
-				most := 100 * time.Millisecond
+				limit := 100 * time.Millisecond
 				if crash {
-					most = 1500 * time.Millisecond
+					limit = 1500 * time.Millisecond
 				}
-				if took := time.Since(began); took > most {
+				if took := time.Since(start); took > limit {
 					t.Errorf("the handover took %v", took)
 				}
-				release(t, lease)
+				mustRelease(t, lease)
 				if lease, ok, err := locks[2].TryAcquire(t.Context()); !ok || err != nil {
 					t.Errorf("a free lock: %v, %v", ok, err)
 				} else {
-					release(t, lease)
+					mustRelease(t, lease)
 				}
 			})
 		})
@@ -159,9 +159,9 @@ func TestLockPassesTheDeadBy(t *testing.T) {
 // TryAcquire acquires a free lock without waiters, and never waits for the holder.
 func TestTryAcquire(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
-		began := time.Now()
+		start := time.Now()
 		lease, ok, err := locks[0].TryAcquire(t.Context())
 		if !ok || err != nil || lease.Token() == 0 {
 			t.Fatal(ok, err)
@@ -171,11 +171,11 @@ func TestTryAcquire(t *testing.T) {
 				t.Errorf("a lock that is held: %v, %v, %v", other, ok, err)
 			}
 		}
-		release(t, lease)
+		mustRelease(t, lease)
 		if next, ok, err := locks[1].TryAcquire(t.Context()); !ok || err != nil || next.Token() <= lease.Token() {
 			t.Errorf("a lock that was released: %v, %v", ok, err)
 		}
-		if took := time.Since(began); took > 100*time.Millisecond {
+		if took := time.Since(start); took > 100*time.Millisecond {
 			t.Errorf("it took %v", took)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -187,7 +187,7 @@ func TestTryAcquire(t *testing.T) {
 }
 
 // However a holder shuts down, the next caller does not have to wait for the lease to expire.
-func TestLockIsFreed(t *testing.T) {
+func TestLockIsReleasedOnShutdown(t *testing.T) {
 	t.Parallel()
 	for name, stop := range map[string]func(t *testing.T, net *testnet.Sim, l *collections.Lock, lease *collections.Lease){
 		"Release with a canceled context": func(t *testing.T, _ *testnet.Sim, _ *collections.Lock, lease *collections.Lease) {
@@ -228,9 +228,9 @@ func TestLockIsFreed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+			withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 				locks := openLocks(t, net.Net)
-				lease := acquired(t, locks[0])
+				lease := mustAcquire(t, locks[0])
 				waits := make(chan error, 1)
 				waits <- collections.ErrClosed
 				if !strings.HasPrefix(name, "Release") { // a caller is waiting when the lock is closed
@@ -241,10 +241,10 @@ func TestLockIsFreed(t *testing.T) {
 					}()
 				}
 				time.Sleep(time.Second)
-				began := time.Now()
+				start := time.Now()
 				stop(t, net, locks[0], lease)
-				next := acquired(t, locks[1])
-				if took := time.Since(began); took > 500*time.Millisecond {
+				next := mustAcquire(t, locks[1])
+				if took := time.Since(start); took > 500*time.Millisecond {
 					t.Errorf("the next holder waited for %v", took)
 				}
 				if next.Token() <= lease.Token() {
@@ -259,24 +259,24 @@ func TestLockIsFreed(t *testing.T) {
 }
 
 // A caller that times out at any moment leaves the lock free, even if it was just granted.
-func TestAcquireGivenUp(t *testing.T) {
+func TestAcquireTimeoutLeavesLockFree(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		locks := openLocks(t, net.Net)
-		release(t, acquired(t, locks[0]))
+		mustRelease(t, mustAcquire(t, locks[0]))
 		net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond})
-		for patience := time.Millisecond; patience < 100*time.Millisecond; patience += 3 * time.Millisecond {
+		for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += 3 * time.Millisecond {
 			for i := range locks {
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				lease, err := locks[i].Acquire(ctx)
 				cancel()
 				if err == nil {
-					release(t, lease)
+					mustRelease(t, lease)
 				}
-				began := time.Now()
-				release(t, acquired(t, locks[(i+1)%3]))
-				if took := time.Since(began); took > time.Second {
-					t.Errorf("after a timeout of %v (%v), the next holder waited for %v", patience, err, took)
+				start := time.Now()
+				mustRelease(t, mustAcquire(t, locks[(i+1)%3]))
+				if took := time.Since(start); took > time.Second {
+					t.Errorf("after a timeout of %v (%v), the next holder waited for %v", timeout, err, took)
 				}
 			}
 		}
@@ -286,15 +286,15 @@ func TestAcquireGivenUp(t *testing.T) {
 // The lock stays exclusive while a member does not support the wait queue.
 func TestLockWithOlderMember(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
-		older(t, net.Node(2), "lock", replica.KindTable, "l")
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+		joinAsV2(t, net.Node(2), "lock", replica.KindTable, "l")
 		locks := []*collections.Lock{openLock(t, net.Node(0), collections.WithGroup(groups.WaitForUpgrade())), openLock(t, net.Node(1))}
 		locks[0].RaiseToken(1 << 62)
 		var work sync.WaitGroup
 		holders, taken := 0, 0
 		for i := range 20 {
 			work.Go(func() {
-				lease := acquired(t, locks[i%2])
+				lease := mustAcquire(t, locks[i%2])
 				holders++
 				taken++
 				if holders != 1 {
@@ -302,7 +302,7 @@ func TestLockWithOlderMember(t *testing.T) {
 				}
 				time.Sleep(10 * time.Millisecond)
 				holders--
-				release(t, lease)
+				mustRelease(t, lease)
 			})
 		}
 		work.Wait()
@@ -312,27 +312,27 @@ func TestLockWithOlderMember(t *testing.T) {
 		if lease, ok, err := locks[0].TryAcquire(t.Context()); !ok || err != nil {
 			t.Error(ok, err)
 		} else {
-			release(t, lease)
+			mustRelease(t, lease)
 		}
 	})
 }
 
 // RaiseToken keeps tokens increasing when the resource has seen a token from a clock that was ahead.
-func TestTokenAfterRestart(t *testing.T) {
+func TestRaiseToken(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
-		lease := acquired(t, locks[0])
+		lease := mustAcquire(t, locks[0])
 		seen := lease.Token() + uint64(time.Hour) // issued by a clock that was ahead
-		release(t, lease)
+		mustRelease(t, lease)
 		locks[1].RaiseToken(seen)
 		for _, l := range []*collections.Lock{locks[1], locks[0]} {
-			next := acquired(t, l)
+			next := mustAcquire(t, l)
 			if next.Token() <= seen {
 				t.Errorf("token %d after %d", next.Token(), seen)
 			}
 			seen = next.Token()
-			release(t, next)
+			mustRelease(t, next)
 		}
 	})
 }
@@ -341,9 +341,9 @@ func TestTokenAfterRestart(t *testing.T) {
 // timeout.
 func TestNodeClosesWithLockAndFunction(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net, collections.LeaseTime(time.Minute))
-		acquired(t, locks[0])
+		mustAcquire(t, locks[0])
 		running := make(chan struct{})
 		if _, err := functions.Serve(net.Node(0), "f", func(ctx context.Context, _ string) (string, error) {
 			close(running)
@@ -358,12 +358,12 @@ func TestNodeClosesWithLockAndFunction(t *testing.T) {
 		}
 		go c.Call(t.Context(), "x")
 		<-running
-		began := time.Now()
+		start := time.Now()
 		var closing sync.WaitGroup
 		closing.Go(func() { net.Close(0) })
 		defer closing.Wait()
-		acquired(t, locks[1])
-		if took := time.Since(began); took > 10*time.Second {
+		mustAcquire(t, locks[1])
+		if took := time.Since(start); took > 10*time.Second {
 			t.Errorf("the lock is free after %v", took)
 		}
 	})

@@ -16,18 +16,18 @@ import (
 
 // The tests run on a simulated network in virtual time, so these timeouts from the specification cost no real time.
 const (
-	onlineWithin = 10 * time.Second
-	writeWithin  = 2 * time.Second
+	onlineTimeout = 10 * time.Second
+	writeTimeout  = 2 * time.Second
 )
 
 // withNet runs a test on n simulated nodes that have discovered each other.
-func simulated(t *testing.T, n int, do func(t *testing.T, net *testnet.Net)) {
+func withNet(t *testing.T, n int, do func(t *testing.T, net *testnet.Net)) {
 	t.Helper()
-	faulty(t, n, func(t *testing.T, net *testnet.Sim) { do(t, net.Net) })
+	withSim(t, n, func(t *testing.T, net *testnet.Sim) { do(t, net.Net) })
 }
 
 // withSim is like withNet, but also lets the test inject faults.
-func faulty(t *testing.T, n int, do func(t *testing.T, net *testnet.Sim)) {
+func withSim(t *testing.T, n int, do func(t *testing.T, net *testnet.Sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, n)
@@ -45,9 +45,9 @@ type handle interface {
 }
 
 // waitOnline fails the test unless the collection comes online in time.
-func online(t *testing.T, h handle) {
+func waitOnline(t *testing.T, h handle) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), onlineWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), onlineTimeout)
 	defer cancel()
 	if err := h.When().Online(ctx); err != nil {
 		t.Fatal(err)
@@ -56,20 +56,20 @@ func online(t *testing.T, h handle) {
 
 // mustOpen returns a function that checks the result of opening a collection, waits until it is online, and closes it
 // when the test finishes.
-func opened[H handle](t *testing.T) func(h H, err error) H {
+func mustOpen[H handle](t *testing.T) func(h H, err error) H {
 	return func(h H, err error) H {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { h.Close() })
-		online(t, h)
+		waitOnline(t, h)
 		return h
 	}
 }
 
 // mustWrite returns a function that returns the outcome of a write, and fails the test if the write failed.
-func done[T any](t *testing.T) func(o collections.Outcome[T], err error) collections.Outcome[T] {
+func mustWrite[T any](t *testing.T) func(o collections.Outcome[T], err error) collections.Outcome[T] {
 	return func(o collections.Outcome[T], err error) collections.Outcome[T] {
 		t.Helper()
 		if err != nil {
@@ -80,9 +80,9 @@ func done[T any](t *testing.T) func(o collections.Outcome[T], err error) collect
 }
 
 // waitVersion waits until the handles have applied a version.
-func reach(t *testing.T, v collections.Version, on ...handle) {
+func waitVersion(t *testing.T, v collections.Version, on ...handle) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), writeWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), writeTimeout)
 	defer cancel()
 	for i, h := range on {
 		if err := h.When().Reaches(ctx, v); err != nil {
@@ -91,7 +91,7 @@ func reach(t *testing.T, v collections.Version, on ...handle) {
 	}
 }
 
-func same[K comparable, V comparable](t *testing.T, got iter.Seq2[K, V], want map[K]V) {
+func checkEntries[K comparable, V comparable](t *testing.T, got iter.Seq2[K, V], want map[K]V) {
 	t.Helper()
 	if m := maps.Collect(got); !maps.Equal(m, want) {
 		t.Errorf("got %v, want %v", m, want)
@@ -100,25 +100,25 @@ func same[K comparable, V comparable](t *testing.T, got iter.Seq2[K, V], want ma
 
 func intMap(t *testing.T, node *mosaik.Network, name string) *collections.Map[int, int] {
 	t.Helper()
-	return opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](node, name))
+	return mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](node, name))
 }
 
 func intMapReader(t *testing.T, node *mosaik.Network, name string) *collections.MapReader[int, int] {
 	t.Helper()
-	return opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](node, name))
+	return mustOpen[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](node, name))
 }
 
 // spec: collections/map/smoke_no_catchup
 func TestMapSmoke(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
 		m := intMap(t, net.Node(0), "m")
 		r := intMapReader(t, net.Node(1), "m")
 		if _, ok := r.Get(1); ok || r.Len() != 0 || r.Has(1) {
 			t.Error("a new map is not empty")
 		}
-		put := done[int](t)
+		put := mustWrite[int](t)
 		if o := put(m.Put(ctx, 1, 10)); o.OK || o.Value != 0 {
 			t.Errorf("first put: %+v", o)
 		}
@@ -126,26 +126,26 @@ func TestMapSmoke(t *testing.T) {
 		if !o.OK || o.Value != 10 {
 			t.Errorf("second put: %+v", o)
 		}
-		reach(t, o.Version, r)
-		same(t, r.All(), map[int]int{1: 11})
+		waitVersion(t, o.Version, r)
+		checkEntries(t, r.All(), map[int]int{1: 11})
 		o = put(m.PutAll(ctx, maps.All(map[int]int{-2: 20, 3: 30, 300: 40})))
 		if o.Value != 3 {
 			t.Errorf("put all: %+v", o)
 		}
-		reach(t, o.Version, r)
+		waitVersion(t, o.Version, r)
 		if keys := slices.Collect(r.Keys()); !slices.Equal(keys, []int{-2, 1, 3, 300}) {
 			t.Errorf("keys: %v", keys)
 		}
 		if values := slices.Collect(r.Values()); !slices.Equal(values, []int{20, 11, 30, 40}) {
 			t.Errorf("values: %v", values)
 		}
-		same(t, r.Range(1, 300), map[int]int{1: 11, 3: 30})
+		checkEntries(t, r.Range(1, 300), map[int]int{1: 11, 3: 30})
 		o = put(m.Delete(ctx, 3))
 		if !o.OK || o.Value != 30 {
 			t.Errorf("delete: %+v", o)
 		}
 		o = put(m.Clear(ctx))
-		reach(t, o.Version, r)
+		waitVersion(t, o.Version, r)
 		if o.Value != 3 || r.Len() != 0 || m.Len() != 0 {
 			t.Errorf("clear: %+v, then %d and %d entries", o, m.Len(), r.Len())
 		}

@@ -18,7 +18,7 @@ import (
 )
 
 // gatherMetrics returns the metrics of collections by name and labels, such as "writes_total map m applied".
-func gathered(t *testing.T, reg *prometheus.Registry) map[string]float64 {
+func gatherMetrics(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	all, err := reg.Gather()
 	if err != nil {
@@ -45,13 +45,13 @@ func gathered(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 // The metrics cover all handles of a collection on a node, and are removed when the last handle is closed.
 func TestMetrics(t *testing.T) {
 	t.Parallel()
-	faulty(t, 0, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 0, func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()
 		net.Add(mosaik.WithMetrics(reg))
 		node := net.Node(0)
 		check := func(want map[string]float64) {
 			t.Helper()
-			got := gathered(t, reg)
+			got := gatherMetrics(t, reg)
 			for name, v := range want {
 				if x, there := got[name]; !there || x != v {
 					t.Errorf("%s is %v, want %v", name, x, v)
@@ -61,14 +61,14 @@ func TestMetrics(t *testing.T) {
 
 		m := intMap(t, node, "m")
 		for k := range 3 {
-			done[int](t)(m.Put(t.Context(), k, k))
+			mustWrite[int](t)(m.Put(t.Context(), k, k))
 		}
-		done[int](t)(m.PutIfAbsent(t.Context(), 1, 5))
+		mustWrite[int](t)(m.PutIfAbsent(t.Context(), 1, 5))
 		json, err := collections.NewMap[collections.JSON, collections.JSON](node, "m")
 		if err != nil {
 			t.Fatal(err)
 		}
-		done[collections.JSON](t)(json.Delete(t.Context(), "1"))
+		mustWrite[collections.JSON](t)(json.Delete(t.Context(), "1"))
 		if err := json.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -86,11 +86,11 @@ func TestMetrics(t *testing.T) {
 		stopLost()
 		check(map[string]float64{"watchers map m": 0})
 
-		q := opened[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](node, "jobs", collections.MaxAttempts(1)))
+		q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](node, "jobs", collections.MaxAttempts(1)))
 		for _, k := range []string{"a", "b", "c"} {
-			done[int](t)(q.Push(t.Context(), 1, k, 1))
+			mustWrite[int](t)(q.Push(t.Context(), 1, k, 1))
 		}
-		done[int](t)(q.PushAfter(t.Context(), time.Hour, 1, "later", 1))
+		mustWrite[int](t)(q.PushAfter(t.Context(), time.Hour, 1, "later", 1))
 		job, err := q.Take(t.Context(), time.Minute)
 		if err != nil {
 			t.Fatal(err)
@@ -102,7 +102,7 @@ func TestMetrics(t *testing.T) {
 		time.Sleep(2 * time.Hour) // no command is applied when the delay expires
 		check(map[string]float64{"jobs queue jobs ready": 3, "jobs queue jobs taken": 0, "jobs queue jobs delayed": 0, "jobs queue jobs failed": 1})
 
-		l := opened[*collections.Lock](t)(collections.NewLock(node, "l"))
+		l := mustOpen[*collections.Lock](t)(collections.NewLock(node, "l"))
 		lease, err := l.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -128,7 +128,7 @@ func TestMetrics(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if left := gathered(t, reg); len(left) > 0 {
+		if left := gatherMetrics(t, reg); len(left) > 0 {
 			t.Errorf("metrics remain after all handles were closed: %v", left)
 		}
 	})
@@ -144,23 +144,23 @@ func (impostor) Query(int) (n int)                      { return n }
 // The status of a node reports which groups are collections, and whether they require a secret or tickets.
 func TestStatusNamesCollections(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		done[int](t)(intMap(t, net.Node(0), "open").Put(t.Context(), 1, 1))
-		closed := opened[*collections.Cell[int]](t)(collections.NewCell[int](net.Node(0), "closed", collections.WithSecret("xyz")))
-		done[int](t)(closed.Store(t.Context(), 1))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		mustWrite[int](t)(intMap(t, net.Node(0), "open").Put(t.Context(), 1, 1))
+		closed := mustOpen[*collections.Cell[int]](t)(collections.NewCell[int](net.Node(0), "closed", collections.WithSecret("xyz")))
+		mustWrite[int](t)(closed.Store(t.Context(), 1))
 		g, err := groups.Join(net.Node(0), groups.RandomKey(), func() impostor { return impostor{} }, groups.WithName("map of something"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer g.Close()
-		said, err := net.Node(1).StatusOf(t.Context(), net.Node(0).ID())
+		reported, err := net.Node(1).StatusOf(t.Context(), net.Node(0).ID())
 		if err != nil {
 			t.Fatal(err)
 		}
 		want := map[string]status.Collection{
 			"map open": {Kind: "map", Name: "open", Elements: 1}, "cell closed": {Kind: "cell", Name: "closed", Secret: true}, "map of something": {},
 		}
-		for _, g := range said.Groups {
+		for _, g := range reported.Groups {
 			if g.Collection != want[g.Name] {
 				t.Errorf("%s is %+v", g.Name, g.Collection)
 			}

@@ -9,7 +9,7 @@ import (
 
 // The key of a collection does not depend on Unicode normalization or white space in its name and secret. The key that
 // v0.2 derived is kept as a former key, so that existing stores can be opened.
-func TestKeyAsWritten(t *testing.T) {
+func TestKeyIsNormalized(t *testing.T) {
 	t.Parallel()
 	clean, err := parseOptions("café", []Option{WithSecret("s")})
 	if err != nil {

@@ -38,11 +38,11 @@ func awaitQuota(h interface{ Status() collections.Status }, quota int64) {
 // The quota of one writer applies to all writers. A full collection accepts the writes that do not grow it.
 func TestQuota(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		type outcome = collections.Outcome[string]
 		ctx, value := t.Context(), strings.Repeat("x", 300)
 		open := func(i int, opts ...collections.Option) *collections.Map[string, string] {
-			return opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(i), "m", opts...))
+			return mustOpen[*collections.Map[string, string]](t)(collections.NewMap[string, string](net.Node(i), "m", opts...))
 		}
 		first := open(0, collections.Quota(1000))
 		var writers sync.WaitGroup
@@ -53,30 +53,30 @@ func TestQuota(t *testing.T) {
 		if s := first.Status(); s.Len != 3 || s.Size < 900 || s.Size > 1000 {
 			t.Fatalf("ten concurrent writes left %d elements with %d bytes, want 3", s.Len, s.Size)
 		}
-		done[int](t)(first.Clear(ctx))
+		mustWrite[int](t)(first.Clear(ctx))
 
 		second := open(1)
 		awaitQuota(second, 1000)
 		for _, key := range []string{"a", "b", "c"} {
-			done[string](t)(second.Put(ctx, key, value))
+			mustWrite[string](t)(second.Put(ctx, key, value))
 		}
 		exceedsQuota[outcome](t, "a new key")(second.Put(ctx, "d", value))
 		exceedsQuota[outcome](t, "a larger value")(second.Put(ctx, "a", value+value))
 		exceedsQuota[outcome](t, "Update")(second.Update(ctx, "a", func(s string, _ bool) (string, bool) { return s + s, true }))
-		done[string](t)(second.Put(ctx, "a", strings.ToUpper(value)))
-		if o := done[string](t)(second.PutIfAbsent(ctx, "a", value+value)); o.OK {
+		mustWrite[string](t)(second.Put(ctx, "a", strings.ToUpper(value)))
+		if o := mustWrite[string](t)(second.PutIfAbsent(ctx, "a", value+value)); o.OK {
 			t.Error("PutIfAbsent replaced a value")
 		}
-		done[string](t)(first.Delete(ctx, "a"))
-		done[string](t)(second.Put(ctx, "d", value))
+		mustWrite[string](t)(first.Delete(ctx, "a"))
+		mustWrite[string](t)(second.Put(ctx, "d", value))
 
 		open(2, collections.Quota(400))
 		awaitQuota(first, 400)
-		done[string](t)(first.Put(ctx, "b", "smaller"))
+		mustWrite[string](t)(first.Put(ctx, "b", "smaller"))
 		exceedsQuota[outcome](t, "above a lowered quota")(first.Put(ctx, "e", ""))
 		open(2, collections.Quota(0))
 		awaitQuota(first, 0)
-		done[string](t)(first.Put(ctx, "e", value+value+value))
+		mustWrite[string](t)(first.Put(ctx, "e", value+value+value))
 	})
 }
 
@@ -84,10 +84,10 @@ func TestQuota(t *testing.T) {
 // the same size.
 func TestQuotaOfOtherKinds(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, value, quota := t.Context(), strings.Repeat("x", 300), collections.Quota(400)
-		q := opened[*collections.PriorityQueue[int, int, string]](t)(collections.NewPriorityQueue[int, int, string](net.Node(0), "q", quota))
-		done[string](t)(q.Push(ctx, 1, 1, value))
+		q := mustOpen[*collections.PriorityQueue[int, int, string]](t)(collections.NewPriorityQueue[int, int, string](net.Node(0), "q", quota))
+		mustWrite[string](t)(q.Push(ctx, 1, 1, value))
 		exceedsQuota[collections.Outcome[string]](t, "Push")(q.Push(ctx, 1, 2, value))
 		job, err := q.Take(ctx, time.Minute)
 		if err == nil {
@@ -96,9 +96,9 @@ func TestQuotaOfOtherKinds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		done[string](t)(q.Push(ctx, 1, 2, value))
+		mustWrite[string](t)(q.Push(ctx, 1, 2, value))
 
-		v := opened[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v", quota, collections.Bounded(1)))
+		v := mustOpen[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v", quota, collections.Bounded(1)))
 		for _, s := range []string{value, value, value + value} {
 			if _, err := v.PushBack(ctx, s); errors.Is(err, collections.ErrQuotaExceeded) != (s != value) {
 				t.Errorf("PushBack of %d bytes: %v", len(s), err)
@@ -110,14 +110,14 @@ func TestQuotaOfOtherKinds(t *testing.T) {
 // The quota rejects a write only because of the collection's size, not because of concurrent calls or a stale replica.
 func TestQuotaUnderConcurrency(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		type stringMap = collections.Map[string, string]
 		ctx, value := t.Context(), strings.Repeat("x", 1000)
-		server := opened[*stringMap](t)(collections.NewMap[string, string](net.Node(0), "m", collections.Quota(5000)))
-		m := opened[*stringMap](t)(collections.NewMap[string, string](net.Node(1), "m", collections.Observer()))
+		server := mustOpen[*stringMap](t)(collections.NewMap[string, string](net.Node(0), "m", collections.Quota(5000)))
+		m := mustOpen[*stringMap](t)(collections.NewMap[string, string](net.Node(1), "m", collections.Observer()))
 		awaitQuota(m, 5000)
 		net.SetLink(0, 1, testnet.Link{Delay: 5 * time.Millisecond})
-		done[string](t)(m.Put(ctx, "a", value))
+		mustWrite[string](t)(m.Put(ctx, "a", value))
 
 		var calls sync.WaitGroup
 		for range 8 {
@@ -133,11 +133,11 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 		}
 		calls.Wait()
 
-		done[string](t)(server.Delete(ctx, "b"))
+		mustWrite[string](t)(server.Delete(ctx, "b"))
 		exceedsQuota[collections.Outcome[string]](t, "PutIfAbsent on a stale replica")(m.PutIfAbsent(ctx, "b", strings.Repeat(value, 10)))
 
 		// makes the first attempts conflict, so that the updates are batched
-		done[string](t)(server.Put(ctx, "a", "changed"))
+		mustWrite[string](t)(server.Put(ctx, "a", "changed"))
 		for i := range 6 {
 			calls.Go(func() {
 				_, err := m.Update(ctx, "a", func(string, bool) (string, bool) { return strings.Repeat(value, 10), i == 5 })
@@ -154,9 +154,9 @@ func TestQuotaUnderConcurrency(t *testing.T) {
 // A quota is not stored while some member could not restore a snapshot that contains it.
 func TestQuotaWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		type intMap = collections.Map[int, int]
-		other := opened[*intMap](t)(collections.NewMap[int, int](net.Node(0), "m"))
+		other := mustOpen[*intMap](t)(collections.NewMap[int, int](net.Node(0), "m"))
 		previous := net.Add(func(c *node.Config) error {
 			open := c.NewHost
 			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
@@ -166,8 +166,8 @@ func TestQuotaWaitsForUpgrade(t *testing.T) {
 			return nil
 		})
 		net.DiscoverAll(t.Context())
-		old := opened[*intMap](t)(collections.NewMap[int, int](previous, "m", collections.Observer()))
-		m := opened[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Quota(1)))
+		old := mustOpen[*intMap](t)(collections.NewMap[int, int](previous, "m", collections.Observer()))
+		m := mustOpen[*intMap](t)(collections.NewMap[int, int](net.Node(1), "m", collections.Quota(1)))
 		time.Sleep(5 * time.Second)
 		if quota := other.Status().Quota; quota != 0 {
 			t.Errorf("the quota %d was stored while an old member was present", quota)
@@ -195,13 +195,13 @@ func (w memoryWarnings) Handle(_ context.Context, r slog.Record) error {
 
 // A growing collection logs a warning when the heap is near GOMEMLIMIT, and not before.
 func TestMemoryWarning(t *testing.T) { // not parallel, because it changes the memory limit of the process
-	simulated(t, 0, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 0, func(t *testing.T, net *testnet.Net) {
 		warnings := memoryWarnings{slog.DiscardHandler, make(chan struct{}, 10)}
 		logged := net.Add(mosaik.WithLogger(slog.New(warnings)))
-		m := opened[*collections.Map[string, string]](t)(collections.NewMap[string, string](logged, "m"))
+		m := mustOpen[*collections.Map[string, string]](t)(collections.NewMap[string, string](logged, "m"))
 		grow := func(keys ...string) int {
 			for _, key := range keys {
-				done[string](t)(m.Put(t.Context(), key, strings.Repeat("x", 600<<10)))
+				mustWrite[string](t)(m.Put(t.Context(), key, strings.Repeat("x", 600<<10)))
 			}
 			synctest.Wait()
 			return len(warnings.seen)

@@ -24,22 +24,22 @@ type (
 // loses that field.
 func TestRolloutKeepsNewField(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		ctx, key := t.Context(), func(i int) string { return fmt.Sprint(i % 4) }
 		const rounds = 12
-		old := opened[*collections.Map[string, priceOld]](t)(collections.NewMap[string, priceOld](net.Node(0), "m"))
-		oldQueue := opened[*collections.PriorityQueue[int, string, priceOld]](t)(collections.NewPriorityQueue[int, string, priceOld](net.Node(0), "q"))
-		oldList := opened[*collections.Vec[priceOld]](t)(collections.NewVec[priceOld](net.Node(0), "v"))
+		old := mustOpen[*collections.Map[string, priceOld]](t)(collections.NewMap[string, priceOld](net.Node(0), "m"))
+		oldQueue := mustOpen[*collections.PriorityQueue[int, string, priceOld]](t)(collections.NewPriorityQueue[int, string, priceOld](net.Node(0), "q"))
+		oldList := mustOpen[*collections.Vec[priceOld]](t)(collections.NewVec[priceOld](net.Node(0), "v"))
 		var maps []*collections.Map[string, priceNew]
 		for i := 1; i < 3; i++ {
-			maps = append(maps, opened[*collections.Map[string, priceNew]](t)(collections.NewMap[string, priceNew](net.Node(i), "m")))
+			maps = append(maps, mustOpen[*collections.Map[string, priceNew]](t)(collections.NewMap[string, priceNew](net.Node(i), "m")))
 		}
-		queue := opened[*collections.PriorityQueue[int, string, priceNew]](t)(collections.NewPriorityQueue[int, string, priceNew](net.Node(1), "q"))
-		list := opened[*collections.Vec[priceNew]](t)(collections.NewVec[priceNew](net.Node(1), "v"))
+		queue := mustOpen[*collections.PriorityQueue[int, string, priceNew]](t)(collections.NewPriorityQueue[int, string, priceNew](net.Node(1), "q"))
+		list := mustOpen[*collections.Vec[priceNew]](t)(collections.NewVec[priceNew](net.Node(1), "v"))
 		for i := range 4 {
-			done[priceNew](t)(maps[0].Put(ctx, key(i), priceNew{0, "from " + key(i)}))
-			done[priceNew](t)(queue.Push(ctx, i, key(i), priceNew{i, "from " + key(i)}))
-			done[priceNew](t)(list.PushBack(ctx, priceNew{i, "from " + key(i)}))
+			mustWrite[priceNew](t)(maps[0].Put(ctx, key(i), priceNew{0, "from " + key(i)}))
+			mustWrite[priceNew](t)(queue.Push(ctx, i, key(i), priceNew{i, "from " + key(i)}))
+			mustWrite[priceNew](t)(list.PushBack(ctx, priceNew{i, "from " + key(i)}))
 		}
 		var work sync.WaitGroup
 		var mu sync.Mutex
@@ -130,25 +130,25 @@ func TestRolloutKeepsNewField(t *testing.T) {
 // A modified entry keeps its expiry, and a replaced entry does not.
 func TestExpiryOfChangedEntries(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, m := t.Context(), intMap(t, net.Node(0), "m")
 		soon := collections.TTL(time.Minute)
 		for k := range 8 {
-			done[int](t)(m.Put(ctx, k, 1, soon))
+			mustWrite[int](t)(m.Put(ctx, k, 1, soon))
 		}
 		time.Sleep(30 * time.Second)
 		more := func(v int, _ bool) (int, bool) { return v + 1, true }
-		done[int](t)(m.Update(ctx, 0, more))
-		done[int](t)(m.CompareAndSwap(ctx, 1, 1, 2))
-		done[int](t)(m.CompareAndSwap(ctx, 2, 1, 2, soon))
-		done[int](t)(m.CompareAndSwap(ctx, 3, 1, 2, collections.TTL(0)))
-		done[int](t)(m.Put(ctx, 4, 2))
-		done[int](t)(m.Put(ctx, 5, 2, collections.TTL(0)))
-		done[int](t)(m.Put(ctx, 6, 2, collections.TTL(-time.Second)))
-		done[int](t)(m.Update(ctx, 8, more)) // creates the entry
+		mustWrite[int](t)(m.Update(ctx, 0, more))
+		mustWrite[int](t)(m.CompareAndSwap(ctx, 1, 1, 2))
+		mustWrite[int](t)(m.CompareAndSwap(ctx, 2, 1, 2, soon))
+		mustWrite[int](t)(m.CompareAndSwap(ctx, 3, 1, 2, collections.TTL(0)))
+		mustWrite[int](t)(m.Put(ctx, 4, 2))
+		mustWrite[int](t)(m.Put(ctx, 5, 2, collections.TTL(0)))
+		mustWrite[int](t)(m.Put(ctx, 6, 2, collections.TTL(-time.Second)))
+		mustWrite[int](t)(m.Update(ctx, 8, more)) // creates the entry
 		time.Sleep(31 * time.Second)
-		same(t, m.All(), map[int]int{2: 2, 3: 2, 4: 2, 5: 2, 8: 1})
+		checkEntries(t, m.All(), map[int]int{2: 2, 3: 2, 4: 2, 5: 2, 8: 1})
 		time.Sleep(time.Hour)
-		same(t, m.All(), map[int]int{3: 2, 4: 2, 5: 2, 8: 1})
+		checkEntries(t, m.All(), map[int]int{3: 2, 4: 2, 5: 2, 8: 1})
 	})
 }

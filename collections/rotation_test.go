@@ -31,7 +31,7 @@ func startRotation(t *testing.T, net *testnet.Sim, issuers []tickettest.Issuer, 
 		r.open(i, opts...)
 	}
 	for _, m := range r.maps {
-		online(t, m)
+		waitOnline(t, m)
 	}
 	r.write(0)
 	return r
@@ -86,7 +86,7 @@ func (r *rotation) roll(opts ...collections.Option) {
 				}
 			})
 			r.restart(i, opts...)
-			online(r.t, r.maps[i])
+			waitOnline(r.t, r.maps[i])
 			r.net.WaitFor("three voters", func() bool { return r.maps[i].Status().Group.Voters == len(r.maps) })
 		}()
 		if err := r.maps[i].Strong(r.t.Context()); err != nil || r.maps[i].Len() != r.written {
@@ -99,7 +99,7 @@ func (r *rotation) roll(opts ...collections.Option) {
 }
 
 // checkRejected checks that the last node gets no data with the options, and does not bootstrap an empty map either.
-func (r *rotation) refuses(opts ...collections.Option) {
+func (r *rotation) checkRejected(opts ...collections.Option) {
 	r.t.Helper()
 	r.restart(2, opts...)
 	time.Sleep(10 * time.Second)
@@ -111,7 +111,7 @@ func (r *rotation) refuses(opts ...collections.Option) {
 func TestRepeatedSecretRotation(t *testing.T) {
 	tier.Need(t, tier.CI, "it derives four keys and restarts 20 nodes")
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		created := collections.CreatedWith(collections.WithSecret("a"))
 		r := startRotation(t, net, nil, collections.WithSecret("a"))
 		r.roll(collections.WithChangingSecret("a", "b"))
@@ -120,23 +120,23 @@ func TestRepeatedSecretRotation(t *testing.T) {
 		r.roll(created, collections.WithSecret("c"))
 		r.roll(collections.WithChangingSecret("c", "d"), created)
 		r.roll(collections.WithChangedSecret("a", "d"))
-		r.refuses(collections.WithSecret("a"))
-		r.refuses(created, collections.WithChangingSecret("b", "c"))
-		r.refuses(created)
+		r.checkRejected(collections.WithSecret("a"))
+		r.checkRejected(created, collections.WithChangingSecret("b", "c"))
+		r.checkRejected(created)
 	})
 }
 
 func TestAddAndRemoveSecret(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts 13 nodes")
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		created, secret := collections.CreatedWith(), collections.WithSecret("a")
 		r := startRotation(t, net, nil)
 		r.roll(created, secret, collections.WithSecretOptional())
 		r.roll(created, secret)
-		r.refuses()
+		r.checkRejected()
 		r.restart(2, created, secret)
-		online(t, r.maps[2])
+		waitOnline(t, r.maps[2])
 		r.roll(collections.WithSecretOptional(), created, secret)
 		r.roll()
 	})
@@ -145,16 +145,16 @@ func TestAddAndRemoveSecret(t *testing.T) {
 func TestChangeValidators(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts 14 nodes")
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		a, b := tickettest.New("a"), tickettest.New("b")
 		created := collections.CreatedWith(collections.RequireTicket(a))
 		r := startRotation(t, net, []tickettest.Issuer{a, b}, collections.RequireTicket(a))
 		r.roll(created, collections.RequireTicket(b))
 		r.issuers = []tickettest.Issuer{a}
-		r.refuses(collections.RequireTicket(a))
+		r.checkRejected(collections.RequireTicket(a))
 		r.issuers = []tickettest.Issuer{a, b}
 		r.restart(2, created, collections.RequireTicket(b))
-		online(t, r.maps[2])
+		waitOnline(t, r.maps[2])
 		r.roll(created)
 		r.roll(created, collections.WithGroup(groups.RequireTicket(b)), collections.RequireTicket(a))
 	})
@@ -164,15 +164,15 @@ func TestChangeValidators(t *testing.T) {
 // empty map.
 func TestRequireTicketTooEarly(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		r, issuer := startRotation(t, net, nil), tickettest.New("a")
 		r.issuers = []tickettest.Issuer{issuer}
-		r.refuses(collections.CreatedWith(), collections.RequireTicket(issuer))
+		r.checkRejected(collections.CreatedWith(), collections.RequireTicket(issuer))
 		if reason := r.maps[2].Status().Reason; !strings.Contains(reason, "needs a ticket that the new validators accept") {
 			t.Errorf("the reason is %q", reason)
 		}
 		issuer.Give(t, time.Hour, net.Node(0), net.Node(1))
-		online(t, r.maps[2])
+		waitOnline(t, r.maps[2])
 		if r.maps[2].Len() != r.written {
 			t.Errorf("%d entries, want %d", r.maps[2].Len(), r.written)
 		}
@@ -201,7 +201,7 @@ func TestWrongRotation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+			withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 				r := startRotation(t, net, []tickettest.Issuer{issuer}, c.before...)
 				r.restart(0, c.after...)
 				time.Sleep(10 * time.Second)
@@ -227,7 +227,7 @@ func TestWrongRotation(t *testing.T) {
 // them.
 func TestHandlesNeedTheSameAccess(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		issuer := tickettest.New("a")
 		for name, restrict := range map[string]collections.Option{"secret": collections.WithSecret("a"), "ticket": collections.RequireTicket(issuer)} {
 			for range 2 {

@@ -10,18 +10,18 @@ import (
 
 // During a secret rotation, a node with both secrets shares the collection first with nodes that have the old secret,
 // and then with nodes that have the new secret. Afterwards the old secret grants no access.
-func TestChangeOfSecret(t *testing.T) {
+func TestSecretRotation(t *testing.T) {
 	t.Parallel()
-	simulated(t, 4, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
 		open := func(i int, secret collections.Option) (*collections.Map[string, int], error) {
 			return collections.NewMap[string, int](net.Node(i), "prices", secret)
 		}
-		before := opened[*collections.Map[string, int]](t)(open(0, collections.WithSecret("old")))
-		done[int](t)(before.Put(t.Context(), "a", 1))
-		during := opened[*collections.Map[string, int]](t)(open(1, collections.WithChangingSecret("old\n", "next")))
-		done[int](t)(during.Put(t.Context(), "b", 2))
+		before := mustOpen[*collections.Map[string, int]](t)(open(0, collections.WithSecret("old")))
+		mustWrite[int](t)(before.Put(t.Context(), "a", 1))
+		during := mustOpen[*collections.Map[string, int]](t)(open(1, collections.WithChangingSecret("old\n", "next")))
+		mustWrite[int](t)(during.Put(t.Context(), "b", 2))
 		before.Close()
-		after := opened[*collections.Map[string, int]](t)(open(2, collections.WithChangedSecret("old", "next")))
+		after := mustOpen[*collections.Map[string, int]](t)(open(2, collections.WithChangedSecret("old", "next")))
 		if a, _ := after.Get("a"); a != 1 || after.Len() != 2 {
 			t.Errorf("with the new secret there are %d entries", after.Len())
 		}

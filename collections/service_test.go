@@ -9,7 +9,7 @@ import (
 )
 
 // A handle that is opened while the last handle is closing keeps the collection in the status and the metrics.
-func TestOpenedWhileTheLastIsClosed(t *testing.T) {
+func TestOpenDuringLastClose(t *testing.T) {
 	t.Parallel()
 	s, err := serviceOf(testnet.Loopback(t, 1).Node(0))
 	if err != nil {
@@ -20,7 +20,7 @@ func TestOpenedWhileTheLastIsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	i, group := &instance{kind: kindMap, name: "m"}, id.Of("group")
-	told := func() status.Collection {
+	reported := func() status.Collection {
 		n := status.Node{Groups: []status.Group{{ID: group}}}
 		s.Describe(&n)
 		return n.Groups[0].Collection
@@ -39,12 +39,12 @@ func TestOpenedWhileTheLastIsClosed(t *testing.T) {
 	}
 	second := open()
 	s.unregister(i) // on behalf of the first handle
-	if got := told(); got.Name != "m" {
+	if got := reported(); got.Name != "m" {
 		t.Errorf("with a handle the status has %+v", got)
 	}
 	i.removeHandle(second, second.types)
 	s.unregister(i)
-	if got := told(); got.Name != "" {
+	if got := reported(); got.Name != "" {
 		t.Errorf("without a handle the status has %+v", got)
 	}
 }

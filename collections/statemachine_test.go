@@ -11,7 +11,7 @@ import (
 )
 
 // The frozen copy of a finished loop is garbage collected once the collection changes.
-func TestFrozenIsNotKept(t *testing.T) {
+func TestFrozenCopyIsCollected(t *testing.T) {
 	m := newStateMachine(kindMap, new(instance))
 	read := weak.Make(m.freeze())
 	m.Apply(groups.ApplyContext{Index: 1}, replica.Command{})
@@ -22,7 +22,7 @@ func TestFrozenIsNotKept(t *testing.T) {
 }
 
 // A node remembers the highest fencing token when its state machine is replaced.
-func TestTokenOfAnotherHistory(t *testing.T) {
+func TestTokenSurvivesStateReset(t *testing.T) {
 	own := new(instance)
 	grant := replica.Command{Do: []replica.Op{{Act: replica.Grant, Value: "x"}}}
 	newStateMachine(kindLock, own).Apply(groups.ApplyContext{Index: 1, Time: time.Unix(1000, 0)}, grant)

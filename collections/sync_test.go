@@ -22,7 +22,7 @@ var syncKinds = map[string]opener{
 }
 
 // addRange adds the numbers in [from, to) with one call.
-func add(ctx context.Context, p player, from, to int) (collections.Version, error) {
+func addRange(ctx context.Context, p driver, from, to int) (collections.Version, error) {
 	numbers := make([]int, 0, to-from)
 	for n := from; n < to; n++ {
 		numbers = append(numbers, n)
@@ -30,7 +30,7 @@ func add(ctx context.Context, p player, from, to int) (collections.Version, erro
 	var o collections.Outcome[int]
 	var err error
 	switch p := p.(type) {
-	case mapPlayer[int, int]:
+	case mapDriver[int, int]:
 		o, err = p.w.PutAll(ctx, func(yield func(int, int) bool) {
 			for _, n := range numbers {
 				if !yield(n, n) {
@@ -38,11 +38,11 @@ func add(ctx context.Context, p player, from, to int) (collections.Version, erro
 				}
 			}
 		})
-	case setPlayer[int]:
+	case setDriver[int]:
 		o, err = p.w.AddAll(ctx, numbers...)
-	case vecPlayer[int]:
+	case vecDriver[int]:
 		o, err = p.w.Extend(ctx, numbers...)
-	case queuePlayer[int, int, int]:
+	case queueDriver[int, int, int]:
 		entries := make([]collections.Entry[int, int, int], len(numbers))
 		for i, n := range numbers {
 			entries[i] = collections.Entry[int, int, int]{Priority: n, Key: n, Value: n}
@@ -56,10 +56,10 @@ func add(ctx context.Context, p player, from, to int) (collections.Version, erro
 }
 
 // elements returns the numbers in a collection. It yields -1 for an element whose key, priority and value differ.
-func elements(p player) iter.Seq[int] {
+func elements(p driver) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		switch p := p.(type) {
-		case mapPlayer[int, int]:
+		case mapDriver[int, int]:
 			for k, v := range p.All() {
 				if k != v {
 					k = -1
@@ -68,15 +68,15 @@ func elements(p player) iter.Seq[int] {
 					return
 				}
 			}
-		case setPlayer[int]:
+		case setDriver[int]:
 			p.All()(yield)
-		case vecPlayer[int]:
+		case vecDriver[int]:
 			for _, v := range p.All() {
 				if !yield(v) {
 					return
 				}
 			}
-		case queuePlayer[int, int, int]:
+		case queueDriver[int, int, int]:
 			for e := range p.Ascend() {
 				if e.Key != e.Priority || e.Value != e.Priority {
 					e.Key = -1
@@ -90,7 +90,7 @@ func elements(p player) iter.Seq[int] {
 }
 
 // checkRange checks that a collection contains exactly the numbers in [0, n).
-func holds(p player, n int) error {
+func checkRange(p driver, n int) error {
 	i := 0
 	for x := range elements(p) {
 		if x != i {
@@ -106,7 +106,7 @@ func holds(p player, n int) error {
 
 // shortRetention makes members compact their logs almost immediately, so that a joining node receives a snapshot, in
 // chunks of about batch elements.
-func inBatches(batch int) collections.Option {
+func shortRetention(batch int) collections.Option {
 	return collections.WithGroup(groups.WithRetention(groups.Retention{Keep: 2, MaxEntries: 4, Chunk: min(batch*8, 4<<20)}))
 }
 
@@ -116,18 +116,18 @@ type syncTest struct {
 	net  *testnet.Net
 	open opener
 	opts []collections.Option
-	w    player
+	w    driver
 	last collections.Version
 }
 
 // runSyncTest runs a test for each kind.
-func synced(t *testing.T, nodes int, opt collections.Option, do func(t *syncTest)) {
+func runSyncTest(t *testing.T, nodes int, opt collections.Option, do func(t *syncTest)) {
 	for kind, open := range syncKinds {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, nodes, func(t *testing.T, net *testnet.Net) {
+			withNet(t, nodes, func(t *testing.T, net *testnet.Net) {
 				s := &syncTest{T: t, net: net, open: open, opts: []collections.Option{opt}}
-				s.w = s.on(0, false, onlineWithin)
+				s.w = s.openOnline(0, false, onlineTimeout)
 				do(s)
 			})
 		})
@@ -135,14 +135,14 @@ func synced(t *testing.T, nodes int, opt collections.Option, do func(t *syncTest
 }
 
 // openOnline opens the collection on a node and waits until it is online.
-func (t *syncTest) on(i int, reader bool, within time.Duration) player {
+func (t *syncTest) openOnline(i int, reader bool, within time.Duration) driver {
 	t.Helper()
 	return t.join(i, reader, within)()
 }
 
 // join opens the collection on a node and returns a function that waits until it is online. The timeout starts when
 // join is called.
-func (t *syncTest) join(i int, reader bool, within time.Duration) func() player {
+func (t *syncTest) join(i int, reader bool, within time.Duration) func() driver {
 	t.Helper()
 	h, err := t.open(t.net.Node(i), "x", reader, t.opts...)
 	if err != nil {
@@ -154,7 +154,7 @@ func (t *syncTest) join(i int, reader bool, within time.Duration) func() player 
 		defer cancel()
 		joined <- h.When().Online(ctx)
 	}()
-	return func() player {
+	return func() driver {
 		t.Helper()
 		if err := <-joined; err != nil {
 			t.Fatalf("node %d: %v", i, err)
@@ -167,7 +167,7 @@ func (t *syncTest) join(i int, reader bool, within time.Duration) func() player 
 func (t *syncTest) add(from, to, size int) {
 	t.Helper()
 	for ; from < to; from += size {
-		v, err := add(t.Context(), t.w, from, min(from+size, to))
+		v, err := addRange(t.Context(), t.w, from, min(from+size, to))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -176,7 +176,7 @@ func (t *syncTest) add(from, to, size int) {
 }
 
 // checkConverged checks that the handles and the writer soon contain exactly the numbers in [0, n).
-func (t *syncTest) agree(n int, all ...player) {
+func (t *syncTest) checkConverged(n int, all ...driver) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second+time.Duration(n)*10*time.Millisecond)
 	defer cancel()
@@ -184,7 +184,7 @@ func (t *syncTest) agree(n int, all ...player) {
 		if err := h.When().Reaches(ctx, t.last); err != nil {
 			t.Fatalf("handle %d: %v", i, err)
 		}
-		if err := holds(h, n); err != nil {
+		if err := checkRange(h, n); err != nil {
 			t.Errorf("handle %d: %v", i, err)
 		}
 	}
@@ -206,17 +206,17 @@ func TestSyncFrozen(t *testing.T) {
 			if c.items > 10_000 {
 				tier.Need(t, tier.Long, "it takes many seconds of CPU time")
 			}
-			synced(t, 3, inBatches(c.batch), func(t *syncTest) {
-				r := t.on(1, true, onlineWithin)
-				t.add(0, c.items, portion(c.items, c.batch, c.single))
-				t.agree(c.items, r, t.on(2, true, lateWithin))
+			runSyncTest(t, 3, shortRetention(c.batch), func(t *syncTest) {
+				r := t.openOnline(1, true, onlineTimeout)
+				t.add(0, c.items, itemsPerCall(c.items, c.batch, c.single))
+				t.checkConverged(c.items, r, t.openOnline(2, true, joinTimeout))
 			})
 		})
 	}
 }
 
 // itemsPerCall returns how many numbers each call writes.
-func portion(items, batch int, single bool) int {
+func itemsPerCall(items, batch int, single bool) int {
 	if single {
 		return items
 	}
@@ -239,12 +239,12 @@ func TestSyncWhileWriting(t *testing.T) {
 			if c.items > 10_000 {
 				tier.Need(t, tier.Long, "it takes many seconds of CPU time")
 			}
-			synced(t, 3, inBatches(c.batch), func(t *syncTest) {
-				r := t.on(1, true, onlineWithin)
-				t.add(0, c.items, portion(c.items, c.batch, c.single))
-				late := t.join(2, true, lateWithin)
+			runSyncTest(t, 3, shortRetention(c.batch), func(t *syncTest) {
+				r := t.openOnline(1, true, onlineTimeout)
+				t.add(0, c.items, itemsPerCall(c.items, c.batch, c.single))
+				late := t.join(2, true, joinTimeout)
 				t.add(c.items, c.items+c.extra, 1)
-				t.agree(c.items+c.extra, r, late())
+				t.checkConverged(c.items+c.extra, r, late())
 			})
 		})
 	}
@@ -253,18 +253,18 @@ func TestSyncWhileWriting(t *testing.T) {
 // spec: collections/sync/empty (M S V P)
 func TestSyncEmpty(t *testing.T) {
 	t.Parallel()
-	synced(t, 2, inBatches(100), func(t *syncTest) { t.agree(0, t.on(1, true, lateWithin)) })
+	runSyncTest(t, 2, shortRetention(100), func(t *syncTest) { t.checkConverged(0, t.openOnline(1, true, joinTimeout)) })
 }
 
 // spec: collections/sync/single_entry (M P)
 // spec: collections/sync/single_element (S V)
 func TestSyncSingle(t *testing.T) {
 	t.Parallel()
-	synced(t, 3, inBatches(100), func(t *syncTest) {
-		r := t.on(1, true, onlineWithin)
+	runSyncTest(t, 3, shortRetention(100), func(t *syncTest) {
+		r := t.openOnline(1, true, onlineTimeout)
 		t.add(0, 1, 1)
-		t.agree(1, r, t.on(2, true, lateWithin))
-		if q, ok := t.w.(queuePlayer[int, int, int]); ok {
+		t.checkConverged(1, r, t.openOnline(2, true, joinTimeout))
+		if q, ok := t.w.(queueDriver[int, int, int]); ok {
 			least, _ := q.Min()
 			if most, ok := q.Max(); !ok || least != most {
 				t.Errorf("with one entry, Min is %v, Max is %v", least, most)
@@ -281,7 +281,7 @@ func TestSyncReaderFirst(t *testing.T) {
 	for kind, open := range syncKinds {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+			withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 				r, err := open(net.Node(1), "x", true)
 				if err != nil {
 					t.Fatal(err)
@@ -291,10 +291,10 @@ func TestSyncReaderFirst(t *testing.T) {
 					t.Errorf("a reader alone: online %v, reason %q", s.Online, s.Reason)
 				}
 				s := &syncTest{T: t, net: net, open: open}
-				s.w = s.on(0, false, onlineWithin)
+				s.w = s.openOnline(0, false, onlineTimeout)
 				s.add(0, 100, 100)
-				online(t, r)
-				s.agree(100, r)
+				waitOnline(t, r)
+				s.checkConverged(100, r)
 				if s := r.Status(); !s.Online || s.Reason != "" {
 					t.Errorf("with a writer: online %v, reason %q", s.Online, s.Reason)
 				}
@@ -309,9 +309,9 @@ func TestSyncBatchSizes(t *testing.T) {
 	for _, c := range []struct{ items, batch int }{{10, 10_000}, {100, 100_000}, {100, 1}, {1000, 1}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			t.Parallel()
-			synced(t, 2, inBatches(c.batch), func(t *syncTest) {
+			runSyncTest(t, 2, shortRetention(c.batch), func(t *syncTest) {
 				t.add(0, c.items, c.batch)
-				t.agree(c.items, t.on(1, true, lateWithin))
+				t.checkConverged(c.items, t.openOnline(1, true, joinTimeout))
 			})
 		})
 	}
@@ -320,29 +320,29 @@ func TestSyncBatchSizes(t *testing.T) {
 // spec: collections/sync/many_readers (M S V P)
 func TestSyncManyReaders(t *testing.T) {
 	t.Parallel()
-	synced(t, 6, inBatches(100), func(t *syncTest) {
+	runSyncTest(t, 6, shortRetention(100), func(t *syncTest) {
 		t.add(0, 1000, 1000)
-		var joining []func() player
+		var joining []func() driver
 		for i := range 5 {
-			joining = append(joining, t.join(1+i, true, onlineWithin))
+			joining = append(joining, t.join(1+i, true, onlineTimeout))
 		}
-		var rs []player
+		var rs []driver
 		for _, wait := range joining {
 			rs = append(rs, wait())
 		}
-		t.agree(1000, rs...)
+		t.checkConverged(1000, rs...)
 	})
 }
 
 // spec: collections/sync/incremental_after_convergence (M S V P)
 func TestSyncIncremental(t *testing.T) {
 	t.Parallel()
-	synced(t, 3, inBatches(100), func(t *syncTest) {
-		a, b := t.on(1, true, onlineWithin), t.on(2, true, onlineWithin)
+	runSyncTest(t, 3, shortRetention(100), func(t *syncTest) {
+		a, b := t.openOnline(1, true, onlineTimeout), t.openOnline(2, true, onlineTimeout)
 		t.add(0, 500, 50)
-		t.agree(500, a, b)
+		t.checkConverged(500, a, b)
 		t.add(500, 1000, 50)
-		t.agree(1000, a, b)
+		t.checkConverged(1000, a, b)
 	})
 }
 
@@ -351,14 +351,14 @@ func TestSyncIncremental(t *testing.T) {
 // spec: collections/sync/concurrent_reads_during_sync (M S V P)
 func TestSyncConcurrentReads(t *testing.T) {
 	t.Parallel()
-	synced(t, 2, inBatches(100), func(t *syncTest) {
+	runSyncTest(t, 2, shortRetention(100), func(t *syncTest) {
 		r, err := t.open(t.net.Node(1), "x", true, t.opts...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		written := make(chan error)
 		go func() {
-			_, err := add(t.Context(), t.w, 0, 10_000)
+			_, err := addRange(t.Context(), t.w, 0, 10_000)
 			written <- err
 		}()
 		states := 0
@@ -366,7 +366,7 @@ func TestSyncConcurrentReads(t *testing.T) {
 			if n = r.Len(); n == was {
 				continue
 			}
-			if err := holds(r, n); err != nil {
+			if err := checkRange(r, n); err != nil {
 				t.Fatal(err)
 			}
 			was = n
@@ -388,12 +388,12 @@ func TestSyncExtend(t *testing.T) {
 	for _, c := range []struct{ items, extra, batch int }{{1000, 500, 100}, {10_000, 5000, 100}, {10_000, 5000, 1000}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			t.Parallel()
-			synced(t, 3, inBatches(c.batch), func(t *syncTest) {
-				r := t.on(1, true, onlineWithin)
+			runSyncTest(t, 3, shortRetention(c.batch), func(t *syncTest) {
+				r := t.openOnline(1, true, onlineTimeout)
 				t.add(0, c.items, c.batch)
-				late := t.join(2, true, lateWithin)
+				late := t.join(2, true, joinTimeout)
 				t.add(c.items, c.items+c.extra, c.extra)
-				t.agree(c.items+c.extra, r, late())
+				t.checkConverged(c.items+c.extra, r, late())
 			})
 		})
 	}
@@ -402,14 +402,14 @@ func TestSyncExtend(t *testing.T) {
 // spec: collections/sync/clear_and_repopulate (M S V P)
 func TestSyncClear(t *testing.T) {
 	t.Parallel()
-	synced(t, 3, inBatches(100), func(t *syncTest) {
-		r := t.on(1, true, onlineWithin)
+	runSyncTest(t, 3, shortRetention(100), func(t *syncTest) {
+		r := t.openOnline(1, true, onlineTimeout)
 		t.add(0, 500, 100)
-		if got, _, err := t.w.play(t.Context(), "clear", nil); err != nil || got != "500 true" {
+		if got, _, err := t.w.exec(t.Context(), "clear", nil); err != nil || got != "500 true" {
 			t.Fatalf("clear: %s %v", got, err)
 		}
 		t.add(0, 200, 100)
-		t.agree(200, r, t.on(2, true, lateWithin))
+		t.checkConverged(200, r, t.openOnline(2, true, joinTimeout))
 	})
 }
 
@@ -428,28 +428,28 @@ func TestSyncLarge(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 3, func(t *testing.T, net *testnet.Net) {
-				s := &syncTest{T: t, net: net, open: c.open, opts: []collections.Option{inBatches(1250)}}
-				s.w = s.on(0, false, onlineWithin)
-				r := s.on(1, true, onlineWithin)
+			withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+				s := &syncTest{T: t, net: net, open: c.open, opts: []collections.Option{shortRetention(1250)}}
+				s.w = s.openOnline(0, false, onlineTimeout)
+				r := s.openOnline(1, true, onlineTimeout)
 				for i := 0; i < 100; i += 10 {
 					var args []string
 					for k := i; k < i+10; k++ {
 						args = append(args, fmt.Sprintf(c.form, k, strings.Repeat("x", 10_000)))
 					}
-					_, v, err := s.w.play(t.Context(), c.verb, args)
+					_, v, err := s.w.exec(t.Context(), c.verb, args)
 					if err != nil {
 						t.Fatal(err)
 					}
 					s.last = v
 				}
-				want, err := s.w.show()
+				want, err := s.w.dump()
 				if err != nil || s.w.Len() != 100 {
 					t.Fatalf("%d elements: %v", s.w.Len(), err)
 				}
-				for _, h := range []player{r, s.on(2, true, 30*time.Second)} {
-					reach(t, s.last, h)
-					if got, err := h.show(); err != nil || got != want {
+				for _, h := range []driver{r, s.openOnline(2, true, 30*time.Second)} {
+					waitVersion(t, s.last, h)
+					if got, err := h.dump(); err != nil || got != want {
 						t.Errorf("a reader with %d elements differs from the writer: %v", h.Len(), err)
 					}
 				}
@@ -461,20 +461,20 @@ func TestSyncLarge(t *testing.T) {
 // spec: collections/sync/recreate_reader (M S V P)
 func TestSyncRecreateReader(t *testing.T) {
 	t.Parallel()
-	synced(t, 2, inBatches(100), func(t *syncTest) {
-		r := t.on(1, true, onlineWithin)
+	runSyncTest(t, 2, shortRetention(100), func(t *syncTest) {
+		r := t.openOnline(1, true, onlineTimeout)
 		t.add(0, 100, 100)
-		t.agree(100, r)
+		t.checkConverged(100, r)
 		if err := r.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := holds(r, 0); err != nil {
+		if err := checkRange(r, 0); err != nil {
 			t.Errorf("a closed handle: %v", err)
 		}
-		if _, err := r.show(); err != nil || !errors.Is(r.Strong(t.Context()), collections.ErrClosed) {
+		if _, err := r.dump(); err != nil || !errors.Is(r.Strong(t.Context()), collections.ErrClosed) {
 			t.Errorf("a closed handle: %v", err)
 		}
 		t.add(100, 200, 100)
-		t.agree(200, t.on(1, true, lateWithin))
+		t.checkConverged(200, t.openOnline(1, true, joinTimeout))
 	})
 }

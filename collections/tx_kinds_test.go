@@ -16,7 +16,7 @@ import (
 const txRounds = 12 // transactions per node
 
 // runOnAll runs txRounds transactions on each handle, concurrently across handles.
-func fromAll[H interface{ Strong(context.Context) error }](t *testing.T, handles []H, tx func(H) (collections.Version, error)) {
+func runOnAll[H interface{ Strong(context.Context) error }](t *testing.T, handles []H, tx func(H) (collections.Version, error)) {
 	t.Helper()
 	var wg sync.WaitGroup
 	for _, h := range handles {
@@ -38,13 +38,13 @@ func fromAll[H interface{ Strong(context.Context) error }](t *testing.T, handles
 // number of transactions.
 func TestTxOnVec(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var vs []*collections.Vec[int]
 		for _, node := range net.Nodes() {
-			vs = append(vs, opened[*collections.Vec[int]](t)(collections.NewVec[int](node, "v")))
+			vs = append(vs, mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](node, "v")))
 		}
-		done[int](t)(vs[0].Extend(t.Context(), 0, 1, 2, 3, 4, 5, 6))
-		fromAll(t, vs, func(v *collections.Vec[int]) (collections.Version, error) {
+		mustWrite[int](t)(vs[0].Extend(t.Context(), 0, 1, 2, 3, 4, 5, 6))
+		runOnAll(t, vs, func(v *collections.Vec[int]) (collections.Version, error) {
 			return v.Tx(t.Context(), func(ctx context.Context, tx *collections.Vec[int]) error {
 				first, err := tx.PopFront(ctx)
 				if err != nil {
@@ -78,15 +78,15 @@ func TestTxOnVec(t *testing.T) {
 // Each transaction pops the lowest entry and pushes it back with a higher priority value.
 func TestTxOnQueue(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var qs []*collections.PriorityQueue[int, string, int]
 		for _, node := range net.Nodes() {
-			qs = append(qs, opened[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](node, "q")))
+			qs = append(qs, mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](node, "q")))
 		}
 		for i, key := range []string{"a", "b", "c"} {
-			done[int](t)(qs[0].Push(t.Context(), i, key, 0))
+			mustWrite[int](t)(qs[0].Push(t.Context(), i, key, 0))
 		}
-		fromAll(t, qs, func(q *collections.PriorityQueue[int, string, int]) (collections.Version, error) {
+		runOnAll(t, qs, func(q *collections.PriorityQueue[int, string, int]) (collections.Version, error) {
 			return q.Tx(t.Context(), func(ctx context.Context, tx *collections.PriorityQueue[int, string, int]) error {
 				job, err := tx.PopMin(ctx)
 				if err != nil {
@@ -115,13 +115,13 @@ func TestTxOnQueue(t *testing.T) {
 // Each transaction moves a mark to the other side. The mark is always on exactly one side.
 func TestTxOnSet(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var ss []*collections.Set[string]
 		for _, node := range net.Nodes() {
-			ss = append(ss, opened[*collections.Set[string]](t)(collections.NewSet[string](node, "s")))
+			ss = append(ss, mustOpen[*collections.Set[string]](t)(collections.NewSet[string](node, "s")))
 		}
-		done[string](t)(ss[0].Add(t.Context(), "left"))
-		fromAll(t, ss, func(s *collections.Set[string]) (collections.Version, error) {
+		mustWrite[string](t)(ss[0].Add(t.Context(), "left"))
+		runOnAll(t, ss, func(s *collections.Set[string]) (collections.Version, error) {
 			return s.Tx(t.Context(), func(ctx context.Context, tx *collections.Set[string]) error {
 				from, to := "left", "right"
 				if tx.Has(to) {
@@ -144,10 +144,10 @@ func TestTxOnSet(t *testing.T) {
 }
 
 // A failed transaction writes nothing, even if its function ignores errors. A transaction does not see expired entries.
-func TestTxWithoutEffect(t *testing.T) {
+func TestAbortedTxWritesNothing(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
-		s := opened[*collections.Set[float64]](t)(collections.NewSet[float64](net.Node(0), "s"))
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		s := mustOpen[*collections.Set[float64]](t)(collections.NewSet[float64](net.Node(0), "s"))
 		var kept *collections.Set[float64]
 		for name, do := range map[string]func(ctx context.Context, tx *collections.Set[float64]) error{
 			"an error": func(context.Context, *collections.Set[float64]) error { return errors.New("no") },
@@ -166,7 +166,7 @@ func TestTxWithoutEffect(t *testing.T) {
 		} {
 			_, err := s.Tx(t.Context(), func(ctx context.Context, tx *collections.Set[float64]) error {
 				kept = tx
-				done[float64](t)(tx.Add(ctx, 1))
+				mustWrite[float64](t)(tx.Add(ctx, 1))
 				return do(ctx, tx)
 			})
 			if !errors.Is(err, collections.ErrNotApplied) || s.Len() != 0 {
@@ -176,8 +176,8 @@ func TestTxWithoutEffect(t *testing.T) {
 		if _, err := kept.Add(t.Context(), 2); !errors.Is(err, collections.ErrNotApplied) || s.Len() != 0 {
 			t.Errorf("after the transaction: %v, %d elements", err, s.Len())
 		}
-		done[float64](t)(s.Add(t.Context(), 3, collections.TTL(time.Second)))
-		done[float64](t)(s.Add(t.Context(), 4))
+		mustWrite[float64](t)(s.Add(t.Context(), 3, collections.TTL(time.Second)))
+		mustWrite[float64](t)(s.Add(t.Context(), 4))
 		time.Sleep(time.Second + time.Millisecond)
 		if _, err := s.Tx(t.Context(), func(ctx context.Context, tx *collections.Set[float64]) error {
 			if tx.Has(3) || !tx.Has(4) || tx.Len() != 1 {

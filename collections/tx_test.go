@@ -19,8 +19,8 @@ import (
 type transfer struct{ From, To, Sum int }
 
 const (
-	accounts = 5
-	opening  = 100
+	accounts       = 5
+	initialBalance = 100
 )
 
 // Transactions from all nodes stay serializable under random network faults. Each transaction commits atomically and at
@@ -51,7 +51,7 @@ func transferUnderFaults(t *testing.T) {
 		maps = append(maps, m)
 	}
 	for k := range accounts { // the balance of an account is its Sum
-		if _, err := maps[0].Put(t.Context(), k, transfer{Sum: opening}); err != nil {
+		if _, err := maps[0].Put(t.Context(), k, transfer{Sum: initialBalance}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,7 +62,7 @@ func transferUnderFaults(t *testing.T) {
 		net.Play(t.Context(), net.RandomSchedule(40*time.Second))
 	})
 	var mu sync.Mutex
-	told := make(map[int]error)
+	results := make(map[int]error)
 	for i, m := range maps {
 		wg.Go(func() {
 			rng := rand.New(rand.NewPCG(net.Seed(), uint64(i)))
@@ -73,9 +73,9 @@ func transferUnderFaults(t *testing.T) {
 				case <-time.After(time.Duration(rng.Int64N(int64(200 * time.Millisecond)))):
 				}
 				number := n*nodes + i + accounts
-				err := move(t, m, number, rng)
+				err := randomTransfer(t, m, number, rng)
 				mu.Lock()
-				told[number] = err
+				results[number] = err
 				mu.Unlock()
 			}
 		})
@@ -86,7 +86,7 @@ func transferUnderFaults(t *testing.T) {
 		if err := m.Strong(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for number, err := range told {
+		for number, err := range results {
 			switch has := m.Has(number); {
 			case err == nil && !has:
 				t.Errorf("node %d: transfer %d was acknowledged but is missing", i, number)
@@ -102,7 +102,7 @@ func transferUnderFaults(t *testing.T) {
 			t.Errorf("node %d: %s", i, text)
 		}
 	}
-	t.Logf("%d transfers: %d committed, %d of them without an acknowledgment", len(told), (done+unsure)/nodes, unsure/nodes)
+	t.Logf("%d transfers: %d committed, %d of them without an acknowledgment", len(results), (done+unsure)/nodes, unsure/nodes)
 	if done < 50*nodes {
 		t.Errorf("only %d transfers were acknowledged", done/nodes)
 	}
@@ -110,10 +110,10 @@ func transferUnderFaults(t *testing.T) {
 
 // randomTransfer transfers a random amount between two accounts. Some calls read the whole map, abort, or have a short
 // timeout.
-func move(t *testing.T, m *collections.Map[int, transfer], number int, rng *rand.Rand) error {
-	x := transfer{From: rng.IntN(accounts), Sum: rng.IntN(opening)}
+func randomTransfer(t *testing.T, m *collections.Map[int, transfer], number int, rng *rand.Rand) error {
+	x := transfer{From: rng.IntN(accounts), Sum: rng.IntN(initialBalance)}
 	x.To = (x.From + 1 + rng.IntN(accounts-1)) % accounts
-	whole, errPoor := rng.IntN(10) == 0, errors.New("insufficient funds")
+	whole, errInsufficientFunds := rng.IntN(10) == 0, errors.New("insufficient funds")
 	ctx := t.Context()
 	if rng.IntN(4) == 0 {
 		short, cancel := context.WithTimeout(ctx, time.Duration(rng.Int64N(int64(20*time.Millisecond))))
@@ -126,7 +126,7 @@ func move(t *testing.T, m *collections.Map[int, transfer], number int, rng *rand
 		}
 		from, _ := tx.Get(x.From)
 		if from.Sum < x.Sum {
-			return errPoor
+			return errInsufficientFunds
 		}
 		to, _ := tx.Get(x.To)
 		tx.Put(x.From, transfer{Sum: from.Sum - x.Sum})
@@ -146,7 +146,7 @@ func move(t *testing.T, m *collections.Map[int, transfer], number int, rng *rand
 func audit(m *collections.Map[int, transfer]) string {
 	var have, want [accounts]int
 	for k := range want {
-		want[k] = opening
+		want[k] = initialBalance
 	}
 	for k, x := range m.All() {
 		if k < accounts {

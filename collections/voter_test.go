@@ -13,9 +13,9 @@ import (
 // A JSON handle with Voter bootstraps a collection, stores the writes of typed programs, and removes expired entries.
 func TestVoterWithoutTypes(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		type text = collections.JSON
-		keeper := opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(0), "m", collections.Voter()))
+		keeper := mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(0), "m", collections.Voter()))
 		if s := keeper.Status(); s.Reason != "" || s.Note != "" || s.Group.Voters != 1 {
 			t.Errorf("the status is %+v", s)
 		}
@@ -23,10 +23,10 @@ func TestVoterWithoutTypes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		online(t, writer)
-		done[int](t)(writer.Put(t.Context(), "stays", 1))
-		o := done[int](t)(writer.Put(t.Context(), "goes", 2, collections.TTL(3*time.Second)))
-		reach(t, o.Version, keeper)
+		waitOnline(t, writer)
+		mustWrite[int](t)(writer.Put(t.Context(), "stays", 1))
+		o := mustWrite[int](t)(writer.Put(t.Context(), "goes", 2, collections.TTL(3*time.Second)))
+		waitVersion(t, o.Version, keeper)
 		if err := writer.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -37,8 +37,8 @@ func TestVoterWithoutTypes(t *testing.T) {
 			}
 			break
 		}
-		later := opened[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(2), "m"))
-		same(t, later.All(), map[string]int{"stays": 1})
+		later := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(2), "m"))
+		checkEntries(t, later.All(), map[string]int{"stays": 1})
 	})
 }
 
@@ -46,7 +46,7 @@ func TestVoterWithoutTypes(t *testing.T) {
 // writer, even if it is already a member.
 func TestReaderThenWriter(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		first, err := collections.NewMap[collections.JSON, collections.JSON](net.Node(0), "m")
 		if err != nil {
 			t.Fatal(err)
@@ -57,10 +57,10 @@ func TestReaderThenWriter(t *testing.T) {
 			t.Errorf("without a writer: %v, %q", s.Online, s.Reason)
 		}
 		m := intMap(t, net.Node(0), "m")
-		done[int](t)(m.Put(t.Context(), 1, 1))
+		mustWrite[int](t)(m.Put(t.Context(), 1, 1))
 		voters := func(want int) {
 			t.Helper()
-			for end := time.Now().Add(onlineWithin); m.Status().Group.Voters != want; time.Sleep(time.Millisecond) {
+			for end := time.Now().Add(onlineTimeout); m.Status().Group.Voters != want; time.Sleep(time.Millisecond) {
 				if time.Now().After(end) {
 					t.Fatalf("%d voters, want %d: %+v", m.Status().Group.Voters, want, m.Status().Group.Members)
 				}
@@ -85,9 +85,9 @@ func TestReaderThenWriter(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer r.Close()
-		w := opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "reluctant",
+		w := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "reluctant",
 			collections.WithGroup(groups.WithPreference(groups.Reluctant))))
-		online(t, w)
+		waitOnline(t, w)
 		if all := w.Status().Group.Members; len(all) != 1 || all[0].Preference != groups.Reluctant {
 			t.Errorf("the member is %+v", all)
 		}
@@ -95,8 +95,8 @@ func TestReaderThenWriter(t *testing.T) {
 		// A writer with Observer does not give the node a vote.
 		m = intMap(t, net.Node(0), "jobs")
 		intMapReader(t, net.Node(1), "jobs")
-		worker := opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "jobs", collections.Observer()))
-		done[int](t)(worker.Put(t.Context(), 1, 1))
+		worker := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "jobs", collections.Observer()))
+		mustWrite[int](t)(worker.Put(t.Context(), 1, 1))
 		time.Sleep(time.Minute)
 		voters(1)
 	})

@@ -17,9 +17,9 @@ import (
 )
 
 // counterOpener opens a collection and returns a function that increments a counter in it with a read-modify-write.
-type counting func(t *testing.T, net *mosaik.Network) (handle, func(context.Context) error)
+type counterOpener func(t *testing.T, net *mosaik.Network) (handle, func(context.Context) error)
 
-var countings = map[string]counting{
+var counters = map[string]counterOpener{
 	"Map.Update": func(t *testing.T, net *mosaik.Network) (handle, func(context.Context) error) {
 		m := intMap(t, net, "m")
 		return m, func(ctx context.Context) error {
@@ -39,7 +39,7 @@ var countings = map[string]counting{
 		}
 	},
 	"Vec.Tx": func(t *testing.T, net *mosaik.Network) (handle, func(context.Context) error) {
-		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net, "v"))
+		v := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net, "v"))
 		return v, func(ctx context.Context) error {
 			_, err := v.Tx(ctx, func(ctx context.Context, tx *collections.Vec[int]) error {
 				_, err := tx.PushBack(ctx, tx.Len())
@@ -53,11 +53,11 @@ var countings = map[string]counting{
 // Conflicting writers do not starve, however far their node is from the leader.
 func TestWritersTakeTurns(t *testing.T) {
 	t.Parallel()
-	for name, open := range countings {
+	for name, open := range counters {
 		for _, callers := range []int{1, 20} {
 			t.Run(fmt.Sprint(name, " ", callers), func(t *testing.T) {
 				t.Parallel()
-				faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+				withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 					net.SetLinks(testnet.Link{Delay: 500 * time.Microsecond})
 					net.SetLink(2, 0, testnet.Link{Delay: 5 * time.Millisecond})
 					net.SetLink(2, 1, testnet.Link{Delay: 5 * time.Millisecond})
@@ -75,14 +75,14 @@ func TestWritersTakeTurns(t *testing.T) {
 						for range callers {
 							work.Go(func() {
 								for ctx.Err() == nil {
-									began := time.Now()
+									start := time.Now()
 									if err := count(t.Context()); err != nil {
 										t.Error(err)
 										return
 									}
 									mu.Lock()
 									done[i]++
-									worst = max(worst, time.Since(began))
+									worst = max(worst, time.Since(start))
 									mu.Unlock()
 								}
 							})
@@ -101,16 +101,16 @@ func TestWritersTakeTurns(t *testing.T) {
 }
 
 // A waiting caller that crashes or gives up delays the other callers by about a second at most.
-func TestTurnOfACallerThatIsGone(t *testing.T) {
+func TestDeadWaiterDelaysUpdatesBriefly(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		t.Run(map[bool]string{true: "crash", false: "gives up"}[crash], func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
-				_, a := countings["Map.Update"](t, net.Node(0))
-				_, b := countings["Map.Update"](t, net.Node(1))
-				_, c := countings["Map.Update"](t, net.Node(2))
+			withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
+				_, a := counters["Map.Update"](t, net.Node(0))
+				_, b := counters["Map.Update"](t, net.Node(1))
+				_, c := counters["Map.Update"](t, net.Node(2))
 				net.SetLink(2, 0, testnet.Link{Delay: 20 * time.Millisecond})
 				net.SetLink(2, 1, testnet.Link{Delay: 20 * time.Millisecond})
 				var work sync.WaitGroup
@@ -119,11 +119,11 @@ func TestTurnOfACallerThatIsGone(t *testing.T) {
 				for _, count := range []func(context.Context) error{a, b} {
 					work.Go(func() {
 						for ctx.Err() == nil {
-							began := time.Now()
+							start := time.Now()
 							if err := count(t.Context()); err != nil {
 								t.Error(err)
 							}
-							if took := time.Since(began); took > 1500*time.Millisecond || !crash && took > 300*time.Millisecond {
+							if took := time.Since(start); took > 1500*time.Millisecond || !crash && took > 300*time.Millisecond {
 								t.Errorf("an update took %v", took)
 							}
 						}
@@ -151,7 +151,7 @@ func TestTurnOfACallerThatIsGone(t *testing.T) {
 // A panic in the function of an Update affects only its own caller.
 func TestUpdatePanics(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		m, other := intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m")
 		var work sync.WaitGroup
 		for i := range 60 {
@@ -183,13 +183,13 @@ func TestUpdatePanics(t *testing.T) {
 }
 
 // Concurrent updates of one row are all applied, even if their values do not fit into one command.
-func TestLargeUpdatesRace(t *testing.T) {
+func TestLargeConcurrentUpdates(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		var work sync.WaitGroup
 		var ms []*collections.Map[int, []byte]
 		for i := range 2 {
-			m := opened[*collections.Map[int, []byte]](t)(collections.NewMap[int, []byte](net.Node(i), "m"))
+			m := mustOpen[*collections.Map[int, []byte]](t)(collections.NewMap[int, []byte](net.Node(i), "m"))
 			ms = append(ms, m)
 		}
 		for i := range 20 {
@@ -214,8 +214,8 @@ func TestLargeUpdatesRace(t *testing.T) {
 // Concurrent updates are all applied while a member does not support turns.
 func TestTurnsWithOlderMember(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
-		older(t, net.Node(2), "map", replica.KindTable, "m")
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+		joinAsV2(t, net.Node(2), "map", replica.KindTable, "m")
 		m, other := intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m")
 		var work sync.WaitGroup
 		for i := range 40 {
@@ -237,11 +237,11 @@ func TestTurnsWithOlderMember(t *testing.T) {
 }
 
 // Many waiting callers on separate nodes crash. Together they delay the next caller by about a second.
-func TestManyDeadCallersInLine(t *testing.T) {
+func TestManyDeadWaiters(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	const dead = 12
-	faulty(t, 3+dead, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3+dead, func(t *testing.T, net *testnet.Sim) {
 		var locks []*collections.Lock
 		for i := range 3 + dead {
 			opts := []collections.Option{collections.ExpectMembers(3)}
@@ -256,9 +256,9 @@ func TestManyDeadCallersInLine(t *testing.T) {
 			locks = append(locks, l)
 		}
 		for _, l := range locks {
-			online(t, l)
+			waitOnline(t, l)
 		}
-		lease := acquired(t, locks[0])
+		lease := mustAcquire(t, locks[0])
 		for i := range dead {
 			go locks[3+i].Acquire(t.Context())
 			time.Sleep(50 * time.Millisecond)
@@ -266,10 +266,10 @@ func TestManyDeadCallersInLine(t *testing.T) {
 		for i := range dead {
 			net.Kill(3 + i)
 		}
-		release(t, lease)
-		began := time.Now()
-		release(t, acquired(t, locks[1]))
-		if took := time.Since(began); took > 1500*time.Millisecond {
+		mustRelease(t, lease)
+		start := time.Now()
+		mustRelease(t, mustAcquire(t, locks[1]))
+		if took := time.Since(start); took > 1500*time.Millisecond {
 			t.Errorf("the lock was free after %v", took)
 		}
 	})

@@ -13,7 +13,7 @@ import (
 )
 
 // nextChanges formats the next n changes after a version, and returns the position from which to resume.
-func watched(t *testing.T, r *collections.MapReader[int, int], from collections.Version, n int) (string, collections.Version) {
+func nextChanges(t *testing.T, r *collections.MapReader[int, int], from collections.Version, n int) (string, collections.Version) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -32,9 +32,9 @@ func watched(t *testing.T, r *collections.MapReader[int, int], from collections.
 	return "", 0
 }
 
-func watchedAs(t *testing.T, r *collections.MapReader[int, int], from collections.Version, want string) collections.Version {
+func checkChanges(t *testing.T, r *collections.MapReader[int, int], from collections.Version, want string) collections.Version {
 	t.Helper()
-	got, next := watched(t, r, from, strings.Count(want, ",")+1)
+	got, next := nextChanges(t, r, from, strings.Count(want, ",")+1)
 	if got != want {
 		t.Errorf("watched %s, want %s", got, want)
 	}
@@ -44,34 +44,34 @@ func watchedAs(t *testing.T, r *collections.MapReader[int, int], from collection
 // A Watch resumes where the previous loop stopped: on the same node, on another node, and after a restart.
 func TestWatchResumes(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		m := intMap(t, net.Node(0), "m")
 		other := intMap(t, net.Node(1), "m")
 		r := intMapReader(t, net.Node(2), "m")
-		done[int](t)(m.PutAll(t.Context(), pairs[int, int]([]string{"1=1", "2=2", "3=3"})))
-		at := watchedAs(t, r, 0, "put 1=1, put 2=2, put 3=3")
-		done[int](t)(m.Put(t.Context(), 4, 4))
-		done[int](t)(m.Delete(t.Context(), 1))
-		done[int](t)(m.Clear(t.Context()))
-		at = watchedAs(t, r, at, "put 4=4, deleted 1=0")
-		if again := watchedAs(t, &other.MapReader, at, "cleared"); again <= at {
+		mustWrite[int](t)(m.PutAll(t.Context(), parsePairs[int, int]([]string{"1=1", "2=2", "3=3"})))
+		at := checkChanges(t, r, 0, "put 1=1, put 2=2, put 3=3")
+		mustWrite[int](t)(m.Put(t.Context(), 4, 4))
+		mustWrite[int](t)(m.Delete(t.Context(), 1))
+		mustWrite[int](t)(m.Clear(t.Context()))
+		at = checkChanges(t, r, at, "put 4=4, deleted 1=0")
+		if again := checkChanges(t, &other.MapReader, at, "cleared"); again <= at {
 			t.Errorf("the resume position went from %d to %d", at, again)
 		}
 		net.Kill(2)
-		o := done[int](t)(m.Put(t.Context(), 5, 5))
+		o := mustWrite[int](t)(m.Put(t.Context(), 5, 5))
 		r = intMapReader(t, net.Restart(2), "m")
-		reach(t, o.Version, r)
-		at = watchedAs(t, r, at, "cleared, put 5=5")
+		waitVersion(t, o.Version, r)
+		at = checkChanges(t, r, at, "cleared, put 5=5")
 
 		// Resuming in the middle of a write repeats all changes of that write.
-		done[int](t)(m.PutAll(t.Context(), pairs[int, int]([]string{"6=6", "7=7", "8=8"})))
-		middle := watchedAs(t, r, at, "put 6=6, put 7=7")
-		watchedAs(t, &m.MapReader, middle, "put 6=6, put 7=7, put 8=8")
+		mustWrite[int](t)(m.PutAll(t.Context(), parsePairs[int, int]([]string{"6=6", "7=7", "8=8"})))
+		middle := checkChanges(t, r, at, "put 6=6, put 7=7")
+		checkChanges(t, &m.MapReader, middle, "put 6=6, put 7=7, put 8=8")
 
 		// Resuming in the middle of the initial elements repeats all of them after a Reset.
-		begin := watchedAs(t, r, 0, "put 5=5, put 6=6")
-		done[int](t)(m.Delete(t.Context(), 5))
-		watchedAs(t, &m.MapReader, begin, "reset, put 6=6, put 7=7, put 8=8")
+		begin := checkChanges(t, r, 0, "put 5=5, put 6=6")
+		mustWrite[int](t)(m.Delete(t.Context(), 5))
+		checkChanges(t, &m.MapReader, begin, "reset, put 6=6, put 7=7, put 8=8")
 	})
 }
 
@@ -79,14 +79,14 @@ func TestWatchResumes(t *testing.T) {
 // snapshot while it runs.
 func TestWatchResets(t *testing.T) {
 	t.Parallel()
-	faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
-		few := inBatches(100)
-		m := opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "m", few))
-		opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", few))
-		r := opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(2), "m", few))
-		o := done[int](t)(m.Put(t.Context(), 1, 1))
-		reach(t, o.Version, r)
-		at := watchedAs(t, r, 0, "put 1=1")
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
+		few := shortRetention(100)
+		m := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "m", few))
+		mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", few))
+		r := mustOpen[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(2), "m", few))
+		o := mustWrite[int](t)(m.Put(t.Context(), 1, 1))
+		waitVersion(t, o.Version, r)
+		at := checkChanges(t, r, 0, "put 1=1")
 
 		changes := make(chan string)
 		go func() {
@@ -97,26 +97,26 @@ func TestWatchResets(t *testing.T) {
 		}()
 		net.Isolate(2)
 		for i := range 50 { // more entries than the logs retain
-			done[int](t)(m.Put(t.Context(), 2, i))
+			mustWrite[int](t)(m.Put(t.Context(), 2, i))
 		}
 		time.Sleep(time.Minute) // the other members stop waiting for the isolated node
-		done[int](t)(m.Delete(t.Context(), 1))
+		mustWrite[int](t)(m.Delete(t.Context(), 1))
 		net.Heal()
 		for _, want := range []string{"reset 0", "put 2"} {
 			if got := <-changes; got != want {
 				t.Errorf("got %s, want %s", got, want)
 			}
 		}
-		late := opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
-		end := watchedAs(t, late, at, "reset, put 2=49")
+		late := mustOpen[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
+		end := checkChanges(t, late, at, "reset, put 2=49")
 
 		// An empty collection yields only the Reset, and a loop can resume from it.
-		done[int](t)(m.Clear(t.Context()))
+		mustWrite[int](t)(m.Clear(t.Context()))
 		late.Close()
-		late = opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
-		end = watchedAs(t, late, end, "reset")
-		done[int](t)(m.Put(t.Context(), 3, 3))
-		watchedAs(t, late, end, "put 3=3")
+		late = mustOpen[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
+		end = checkChanges(t, late, end, "reset")
+		mustWrite[int](t)(m.Put(t.Context(), 3, 3))
+		checkChanges(t, late, end, "put 3=3")
 		r.Close()
 		for range changes { // wait for the loop to exit
 		}
@@ -126,39 +126,39 @@ func TestWatchResets(t *testing.T) {
 // A loop that resumes on a node without a replica waits for the node to catch up, and then gets the missed changes.
 func TestWatchResumesEarly(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		m := intMap(t, net.Node(0), "m")
-		done[int](t)(m.Put(t.Context(), 1, 1))
-		at := watchedAs(t, &m.MapReader, 0, "put 1=1")
-		done[int](t)(m.Put(t.Context(), 2, 2))
+		mustWrite[int](t)(m.Put(t.Context(), 1, 1))
+		at := checkChanges(t, &m.MapReader, 0, "put 1=1")
+		mustWrite[int](t)(m.Put(t.Context(), 2, 2))
 		r, err := collections.NewMapReader[int, int](net.Node(1), "m")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer r.Close()
-		watchedAs(t, r, at, "put 2=2")
+		checkChanges(t, r, at, "put 2=2")
 	})
 }
 
 // If all nodes have stopped and the collection was bootstrapped again, a resumed loop gets a Reset and the current
 // elements, because versions of different histories are unrelated.
-func TestWatchAnotherHistory(t *testing.T) {
+func TestWatchResetsInNewHistory(t *testing.T) {
 	t.Parallel()
 	for what, writes := range map[string]int{"shorter": 3, "longer": 30} {
-		faulty(t, 1, func(t *testing.T, net *testnet.Sim) {
+		withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
 			m := intMap(t, net.Node(0), "m")
 			for i := range 10 {
-				done[int](t)(m.Put(t.Context(), 1, i))
+				mustWrite[int](t)(m.Put(t.Context(), 1, i))
 			}
-			at := watchedAs(t, &m.MapReader, 0, "put 1=9")
+			at := checkChanges(t, &m.MapReader, 0, "put 1=9")
 			net.Kill(0)
 			m = intMap(t, net.Restart(0), "m")
 			for i := range writes {
-				done[int](t)(m.Put(t.Context(), 2, i))
+				mustWrite[int](t)(m.Put(t.Context(), 2, i))
 			}
-			at = watchedAs(t, &m.MapReader, at, fmt.Sprintf("reset, put 2=%d", writes-1))
-			done[int](t)(m.Put(t.Context(), 3, 3))
-			if watchedAs(t, &m.MapReader, at, "put 3=3"); t.Failed() {
+			at = checkChanges(t, &m.MapReader, at, fmt.Sprintf("reset, put 2=%d", writes-1))
+			mustWrite[int](t)(m.Put(t.Context(), 3, 3))
+			if checkChanges(t, &m.MapReader, at, "put 3=3"); t.Failed() {
 				t.Fatalf("the new history is %s", what)
 			}
 		})
@@ -168,15 +168,15 @@ func TestWatchAnotherHistory(t *testing.T) {
 // Each kind of change has the expected name and values.
 func TestWatchKinds(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
-		v := opened[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v"))
-		begin := done[string](t)(v.PushBack(ctx, "b")).Version
-		done[string](t)(v.PushFront(ctx, "a"))
-		done[string](t)(v.Set(ctx, 1, "c"))
-		done[string](t)(v.Swap(ctx, 0, 1))
-		done[int](t)(v.Truncate(ctx, 1))
-		done[int](t)(v.Clear(ctx))
+		v := mustOpen[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v"))
+		begin := mustWrite[string](t)(v.PushBack(ctx, "b")).Version
+		mustWrite[string](t)(v.PushFront(ctx, "a"))
+		mustWrite[string](t)(v.Set(ctx, 1, "c"))
+		mustWrite[string](t)(v.Swap(ctx, 0, 1))
+		mustWrite[int](t)(v.Truncate(ctx, 1))
+		mustWrite[int](t)(v.Clear(ctx))
 		var got []string
 		for c := range v.Watch(ctx, begin) {
 			got = append(got, fmt.Sprintf("%v %d %s/%s", c.Kind, c.At, c.New, c.Old))
@@ -188,12 +188,12 @@ func TestWatchKinds(t *testing.T) {
 			t.Errorf("a list: %v", got)
 		}
 
-		q := opened[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "q", collections.Bounded(2)))
-		begin = done[int](t)(q.Push(ctx, 1, "a", 10)).Version
-		done[int](t)(q.Push(ctx, 2, "b", 20))
-		done[int](t)(q.SetPriority(ctx, "a", 3))
-		done[int](t)(q.Push(ctx, 4, "c", 30))
-		done[int](t)(q.Remove(ctx, "c"))
+		q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(collections.NewPriorityQueue[int, string, int](net.Node(0), "q", collections.Bounded(2)))
+		begin = mustWrite[int](t)(q.Push(ctx, 1, "a", 10)).Version
+		mustWrite[int](t)(q.Push(ctx, 2, "b", 20))
+		mustWrite[int](t)(q.SetPriority(ctx, "a", 3))
+		mustWrite[int](t)(q.Push(ctx, 4, "c", 30))
+		mustWrite[int](t)(q.Remove(ctx, "c"))
 		got = nil
 		for c := range q.Watch(ctx, begin) {
 			got = append(got, fmt.Sprintf("%v %s %v/%v", c.Kind, c.Key, c.New, c.Old))
@@ -211,11 +211,11 @@ func TestWatchKinds(t *testing.T) {
 // The methods of When return when their condition holds, the context is done or the handle is closed.
 func TestWhen(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		m := intMap(t, net.Node(0), "m")
 		r := intMapReader(t, net.Node(1), "m")
-		o := done[int](t)(m.Put(t.Context(), 1, 1))
-		reach(t, o.Version, r)
+		o := mustWrite[int](t)(m.Put(t.Context(), 1, 1))
+		waitVersion(t, o.Version, r)
 
 		updated := make(chan collections.Version)
 		go func() {
@@ -226,14 +226,14 @@ func TestWhen(t *testing.T) {
 			updated <- v
 		}()
 		time.Sleep(time.Second)
-		done[int](t)(m.Delete(t.Context(), 9)) // changes nothing
+		mustWrite[int](t)(m.Delete(t.Context(), 9)) // changes nothing
 		time.Sleep(time.Second)
 		select {
 		case <-updated:
 			t.Error("Updated returned for a write that changed nothing")
 		default:
 		}
-		if o := done[int](t)(m.Put(t.Context(), 2, 2)); <-updated != o.Version {
+		if o := mustWrite[int](t)(m.Put(t.Context(), 2, 2)); <-updated != o.Version {
 			t.Error("Updated did not return the version of the write")
 		}
 
@@ -256,7 +256,7 @@ func TestWhen(t *testing.T) {
 			t.Error("a partitioned reader lost its replica")
 		}
 		net.Heal()
-		online(t, r)
+		waitOnline(t, r)
 
 		ended := make(chan error)
 		go func() { ended <- r.When().Offline(t.Context()) }()
@@ -272,7 +272,7 @@ func TestWhen(t *testing.T) {
 // before the elements.
 func TestWatchResumesWithinFirstWrite(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		r, err := collections.NewVecReader[int](net.Node(0), "v")
 		if err != nil {
 			t.Fatal(err)
@@ -290,8 +290,8 @@ func TestWatchResumesWithinFirstWrite(t *testing.T) {
 			}
 		}()
 		time.Sleep(time.Second) // let the loop start waiting
-		v := opened[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "v"))
-		done[int](t)(v.Extend(t.Context(), 1, 2, 3))
+		v := mustOpen[*collections.Vec[int]](t)(collections.NewVec[int](net.Node(1), "v"))
+		mustWrite[int](t)(v.Extend(t.Context(), 1, 2, 3))
 		if first, second := <-kinds, <-kinds; first != collections.Inserted || second != collections.Reset {
 			t.Errorf("the loops start with %v and %v", first, second)
 		}

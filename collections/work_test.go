@@ -24,15 +24,15 @@ func serverAndWorkers(t *testing.T, net *testnet.Sim, opts ...collections.Option
 	for _, node := range net.Nodes()[1:] {
 		all = append(all, openJobs(t, node, append(opts, collections.Observer())...))
 	}
-	o := done[int](t)(all[0].Push(t.Context(), 0, "a", 1))
+	o := mustWrite[int](t)(all[0].Push(t.Context(), 0, "a", 1))
 	for _, q := range all {
-		reach(t, o.Version, q)
+		waitVersion(t, o.Version, q)
 	}
 	return all
 }
 
 // startGoroutine runs f until stop is called or the test finishes. stop waits for f.
-func goroutine(t *testing.T, f func(context.Context)) (stop func()) {
+func startGoroutine(t *testing.T, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { f(ctx) })
@@ -54,7 +54,7 @@ func TestWorkRenewsUntilHandlerReturns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+			withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 				qs := serverAndWorkers(t, net)
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
@@ -69,7 +69,7 @@ func TestWorkRenewsUntilHandlerReturns(t *testing.T) {
 					return nil
 				})
 				if n := qs[1].Len(); n != 0 {
-					t.Errorf("the queue has %s", infos(qs[1]))
+					t.Errorf("the queue has %s", jobStates(qs[1]))
 				}
 			})
 		})
@@ -88,11 +88,11 @@ func TestHandlerIsCanceledBeforeNextAttempt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+			withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 				qs := serverAndWorkers(t, net)
 				net.SetLink(0, 1, testnet.Link{Delay: c.delay})
 				begun := make(chan context.Context, 1)
-				goroutine(t, func(ctx context.Context) {
+				startGoroutine(t, func(ctx context.Context) {
 					_ = qs[1].Work(ctx, c.lease, func(ctx context.Context, job *intJob) error {
 						if c.extend != 0 {
 							_ = job.Extend(ctx, c.extend)
@@ -107,7 +107,7 @@ func TestHandlerIsCanceledBeforeNextAttempt(t *testing.T) {
 					})
 				})
 				handler := <-begun
-				take(t, qs[0], time.Minute)
+				mustTake(t, qs[0], time.Minute)
 				if cause := context.Cause(handler); !errors.Is(cause, collections.ErrLost) {
 					t.Errorf("another worker has the job, and the first handler's context has the cause %v", cause)
 				}
@@ -124,11 +124,11 @@ func TestLostTakeUsesNoAttempt(t *testing.T) {
 		for _, stops := range []bool{false, true} {
 			t.Run(fmt.Sprint(outage, " worker stops ", stops), func(t *testing.T) {
 				t.Parallel()
-				faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+				withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 					qs := serverAndWorkers(t, net, collections.MaxAttempts(1))
 					var runs atomic.Int32
 					work := func(q *jobQueue) (stop func()) {
-						return goroutine(t, func(ctx context.Context) {
+						return startGoroutine(t, func(ctx context.Context) {
 							_ = q.Work(ctx, time.Second, func(ctx context.Context, job *intJob) error {
 								if runs.Add(1); job.Attempt() != 1 || ctx.Err() != nil {
 									t.Errorf("attempt %d, context %v", job.Attempt(), ctx.Err())
@@ -140,7 +140,7 @@ func TestLostTakeUsesNoAttempt(t *testing.T) {
 					net.CutOneWay(0, 1)
 					stop := work(qs[1])
 					time.Sleep(outage)
-					if got := infos(qs[0]); got != "a failed 1" {
+					if got := jobStates(qs[0]); got != "a failed 1" {
 						t.Fatalf("during the outage the queue has %s", got)
 					}
 					if stops {
@@ -161,18 +161,18 @@ func TestLostTakeUsesNoAttempt(t *testing.T) {
 // When a node releases a job after a lost response, it keeps the jobs that its handles had already received.
 func TestLostTakeKeepsOtherJobs(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := serverAndWorkers(t, net)
-		take(t, openJobs(t, net.Node(1), collections.Observer()), time.Hour)
-		done[int](t)(qs[1].Push(t.Context(), 0, "b", 1))
+		mustTake(t, openJobs(t, net.Node(1), collections.Observer()), time.Hour)
+		mustWrite[int](t)(qs[1].Push(t.Context(), 0, "b", 1))
 		net.CutOneWay(0, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if _, err := qs[1].Take(ctx, time.Hour); !errors.Is(err, collections.ErrNotApplied) || infos(qs[0]) != "a taken 1, b taken 1" {
-			t.Fatalf("Take returned %v, and the queue has %s", err, infos(qs[0]))
+		if _, err := qs[1].Take(ctx, time.Hour); !errors.Is(err, collections.ErrNotApplied) || jobStates(qs[0]) != "a taken 1, b taken 1" {
+			t.Fatalf("Take returned %v, and the queue has %s", err, jobStates(qs[0]))
 		}
 		net.Heal()
-		net.WaitFor("b is ready again", func() bool { return infos(qs[0]) == "a taken 1, b ready 0" })
+		net.WaitFor("b is ready again", func() bool { return jobStates(qs[0]) == "a taken 1, b ready 0" })
 	})
 }
 
@@ -189,7 +189,7 @@ func (c *color) UnmarshalBinary(b []byte) error {
 }
 
 // workUntilLast runs jobs until the job with the key "last" has run, and returns their keys.
-func workOff[V any](t *testing.T, q *collections.PriorityQueue[int, string, V]) (keys []string) {
+func workUntilLast[V any](t *testing.T, q *collections.PriorityQueue[int, string, V]) (keys []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -211,18 +211,18 @@ func TestWorkSkipsUnreadableJobs(t *testing.T) {
 	t.Parallel()
 	type narrow struct{ Cents int32 }
 	type wide struct{ Cents int64 }
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		ctx, once := t.Context(), collections.MaxAttempts(1)
-		old := opened[*collections.PriorityQueue[int, string, narrow]](t)(collections.NewPriorityQueue[int, string, narrow](net.Node(0), "jobs", once))
-		done[narrow](t)(old.Push(ctx, 0, "first", narrow{1}))
-		next := opened[*collections.PriorityQueue[int, string, wide]](t)(collections.NewPriorityQueue[int, string, wide](net.Node(1), "jobs", once))
+		old := mustOpen[*collections.PriorityQueue[int, string, narrow]](t)(collections.NewPriorityQueue[int, string, narrow](net.Node(0), "jobs", once))
+		mustWrite[narrow](t)(old.Push(ctx, 0, "first", narrow{1}))
+		next := mustOpen[*collections.PriorityQueue[int, string, wide]](t)(collections.NewPriorityQueue[int, string, wide](net.Node(1), "jobs", once))
 		var large []collections.Entry[int, string, wide]
 		for i := range 300 { // more than maxClaimBatch
 			large = append(large, collections.Entry[int, string, wide]{Key: fmt.Sprint(i), Value: wide{1 << 40}})
 		}
-		done[int](t)(next.PushAll(ctx, large...))
-		done[wide](t)(next.Push(ctx, 0, "last", wide{2}))
-		if got := workOff(t, old); !slices.Equal(got, []string{"first", "last"}) {
+		mustWrite[int](t)(next.PushAll(ctx, large...))
+		mustWrite[wide](t)(next.Push(ctx, 0, "last", wide{2}))
+		if got := workUntilLast(t, old); !slices.Equal(got, []string{"first", "last"}) {
 			t.Errorf("the old worker ran %q", got)
 		}
 		before := old.Version()
@@ -240,11 +240,11 @@ func TestWorkSkipsUnreadableJobs(t *testing.T) {
 // A job that the value's own decoder rejects does not reach the handler as a zero value.
 func TestWorkSkipsUndecodableJobs(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
-		q := opened[*collections.PriorityQueue[int, string, color]](t)(collections.NewPriorityQueue[int, string, color](net.Node(0), "jobs"))
-		done[color](t)(q.Push(t.Context(), 0, "new", color{"teal"}))
-		done[color](t)(q.Push(t.Context(), 0, "last", color{"red"}))
-		if got := workOff(t, q); !slices.Equal(got, []string{"last"}) || q.Len() != 1 {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		q := mustOpen[*collections.PriorityQueue[int, string, color]](t)(collections.NewPriorityQueue[int, string, color](net.Node(0), "jobs"))
+		mustWrite[color](t)(q.Push(t.Context(), 0, "new", color{"teal"}))
+		mustWrite[color](t)(q.Push(t.Context(), 0, "last", color{"red"}))
+		if got := workUntilLast(t, q); !slices.Equal(got, []string{"last"}) || q.Len() != 1 {
 			t.Errorf("the worker ran %q, and %d jobs are left", got, q.Len())
 		}
 	})

@@ -43,7 +43,7 @@ func (n *node[T]) check(t interface{ Fatalf(string, ...any) }, root bool) (size,
 }
 
 // A list behaves like a slice, and its snapshots do not change.
-func TestListIsAsSlice(t *testing.T) {
+func TestListMatchesSlice(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var l List[int]
@@ -108,7 +108,7 @@ func TestListIsAsSlice(t *testing.T) {
 }
 
 // Snapshots can be read while the list changes. The test relies on the race detector.
-func TestSnapshotsAreApart(t *testing.T) {
+func TestSnapshotsAreIndependent(t *testing.T) {
 	t.Parallel()
 	var l List[int]
 	done := make(chan bool)

@@ -10,7 +10,7 @@ import (
 )
 
 // The fast path behaves like the generic codec, including on corrupt input.
-func TestCodecIsTheGeneralOne(t *testing.T) {
+func TestCodecMatchesGenericCodec(t *testing.T) {
 	t.Parallel()
 	general, own := codec.Must(codec.For[Command]()), Codec()
 	if own.Name() != general.Name() || own.Fingerprint() != general.Fingerprint() || codec.Description(own) != codec.Description(general) {

@@ -43,7 +43,7 @@ func TestHistoryPositions(t *testing.T) {
 }
 
 // All members agree on the history that first logged a command, even if they have since joined different histories.
-func TestHistoryOfCommands(t *testing.T) {
+func TestHistoryOf(t *testing.T) {
 	t.Parallel()
 	a, b, c := NewHistory("a", nil), NewHistory("b", []Fork{{History: "a", Commands: 10}}), NewHistory("c", []Fork{{History: "b", Commands: 5}, {History: "a", Commands: 10}})
 	many := make([]Fork, maxForks)
@@ -68,7 +68,7 @@ func TestHistoryOfCommands(t *testing.T) {
 func TestSinceInAnotherHistory(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"read", "other"} {
-		r, typ := declared(KindList, 0)
+		r, typ := newDeclared(KindList, 0)
 		r.SetHistory(NewHistory(name, nil))
 		cmd := NewCommand(typ, Op{Act: Insert, At: Last})
 		cmd.Since, cmd.History = r.Since(r.Applied().Version), historyNumber("read")

@@ -19,7 +19,7 @@ func TestHostileCommands(t *testing.T) {
 	word := func() Text { return words[rng.IntN(len(words))] }
 	for kind := KindTable; kind <= KindQueue; kind++ {
 		for range 200 {
-			r, typ := declared(kind, one(0, 1, 3, math.MaxUint64))
+			r, typ := newDeclared(kind, one(0, 1, 3, math.MaxUint64))
 			for v := uint64(2); v < 60; v++ {
 				c := Command{Type: one(0, typ, typ, typ, 99), Since: one(0, 0, 0, v, math.MaxUint64), Turn: one(0, 0, 1, 5000, v<<12, math.MaxUint64), V3: rng.IntN(2) == 0}
 				if rng.IntN(4) == 0 {
@@ -35,9 +35,9 @@ func TestHostileCommands(t *testing.T) {
 				}
 				r.Apply(LogPosition{v, int64(one(0, v, 10*v))}, &c)
 			}
-			state := text(t, r)
+			state := snapshotOf(t, r)
 			again := New(kind)
-			if err := again.Restore(strings.NewReader(state)); err != nil || text(t, again) != state {
+			if err := again.Restore(strings.NewReader(state)); err != nil || snapshotOf(t, again) != state {
 				t.Fatalf("kind %d: cannot restore the snapshot after hostile commands: %v", kind, err)
 			}
 		}

@@ -26,7 +26,7 @@ func TestTokenAfter(t *testing.T) {
 // Pushes to a bounded queue need a transaction only if a taken or failed job is at risk.
 func TestNeedsAdmission(t *testing.T) {
 	t.Parallel()
-	r, typ := declared(KindQueue, 10)
+	r, typ := newDeclared(KindQueue, 10)
 	for v, op := range []Op{{Act: Push, Key: "taken", To: "2"}, {Act: Claim, TTL: 1e9}, {Act: Push, Key: "low", To: "1"}, {Act: Push, Key: "high", To: "3"}} {
 		cmd := NewCommand(typ, op)
 		r.Apply(LogPosition{uint64(v + 2), int64(v + 1)}, &cmd)

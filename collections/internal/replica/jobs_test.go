@@ -13,24 +13,24 @@ import (
 )
 
 // modelJob is a row of a modelQueue.
-type plainJob struct {
-	key, rank string
-	seq       uint64 // version of the operation that set the priority
+type modelJob struct {
+	key, priority string
+	seq           uint64 // version of the operation that set the priority
 	Job
 }
 
 // modelQueue is a reference model of a job queue that uses linear search.
-type plainQueue []plainJob
+type modelQueue []modelJob
 
-func (q plainQueue) find(key string) int {
-	return slices.IndexFunc(q, func(j plainJob) bool { return j.key == key })
+func (q modelQueue) find(key string) int {
+	return slices.IndexFunc(q, func(j modelJob) bool { return j.key == key })
 }
 
 // first returns the index of the oldest ready row of the lowest (sign 1) or highest (sign -1) priority, or -1.
-func (q plainQueue) first(sign int) int {
+func (q modelQueue) first(sign int) int {
 	best := -1
 	for i, j := range q {
-		if j.State == JobReady && (best < 0 || cmp.Or(sign*strings.Compare(j.rank, q[best].rank), cmp.Compare(j.seq, q[best].seq)) < 0) {
+		if j.State == JobReady && (best < 0 || cmp.Or(sign*strings.Compare(j.priority, q[best].priority), cmp.Compare(j.seq, q[best].seq)) < 0) {
 			best = i
 		}
 	}
@@ -38,7 +38,7 @@ func (q plainQueue) first(sign int) int {
 }
 
 // apply executes an operation and returns the key of the popped or claimed row. token is assigned to a claim.
-func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
+func (q *modelQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 	for i, j := range *q {
 		(*q)[i].Job = j.Job.AsOf(at.Time)
 	}
@@ -46,7 +46,7 @@ func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 	mine := i >= 0 && op.With != 0 && (*q)[i].Token == op.With
 	switch op.Act {
 	case Push, Schedule:
-		j := plainJob{key: string(op.Key), rank: string(op.To), seq: at.Version}
+		j := modelJob{key: string(op.Key), priority: string(op.To), seq: at.Version}
 		if op.Act == Schedule && op.TTL > 0 {
 			j.State, j.Until = JobDelayed, at.Time+op.TTL
 		}
@@ -54,7 +54,7 @@ func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 			*q = append(*q, j)
 			break
 		}
-		if (*q)[i].rank == j.rank {
+		if (*q)[i].priority == j.priority {
 			j.seq = (*q)[i].seq
 		}
 		(*q)[i] = j
@@ -112,12 +112,12 @@ func (q *plainQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 }
 
 // A queue hands out jobs like the reference model, and its snapshot survives a round trip.
-func TestJobsAreAsModel(t *testing.T) {
+func TestJobsMatchModel(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		r, typ := declared(KindQueue, 0)
-		var q plainQueue
+		r, typ := newDeclared(KindQueue, 0)
+		var q modelQueue
 		now := int64(1e6)
 		tokens := []uint64{0, 1}
 		for v := uint64(2); v < 60; v++ {
@@ -133,7 +133,7 @@ func TestJobsAreAsModel(t *testing.T) {
 				op.To, op.At, op.TTL = "worker", rapid.Uint64Range(0, 2).Draw(t, "limit"), rapid.Int64Range(1, 8).Draw(t, "lease")
 			case Complete, Extend, Release:
 				op.With, op.TTL = tokens[max(0, len(tokens)-1-rapid.IntRange(0, 3).Draw(t, "token"))], rapid.Int64Range(1, 5).Draw(t, "lease")
-				if i := slices.IndexFunc(q, func(j plainJob) bool { return j.Token == op.With }); i >= 0 {
+				if i := slices.IndexFunc(q, func(j modelJob) bool { return j.Token == op.With }); i >= 0 {
 					op.Key = Text(q[i].key)
 				}
 				if op.Act == Release {
@@ -149,14 +149,16 @@ func TestJobsAreAsModel(t *testing.T) {
 			if a.Token != 0 {
 				tokens = append(tokens, a.Token)
 			}
-			slices.SortFunc(q, func(a, b plainJob) int { return cmp.Or(strings.Compare(b.rank, a.rank), cmp.Compare(a.seq, b.seq)) })
+			slices.SortFunc(q, func(a, b modelJob) int {
+				return cmp.Or(strings.Compare(b.priority, a.priority), cmp.Compare(a.seq, b.seq))
+			})
 			var got, want []string
 			ready := 0
 			for row, j := range r.Freeze().Queue().Jobs() {
 				got = append(got, fmt.Sprint(row.Key, row.Priority, j))
 			}
 			for _, j := range q {
-				want = append(want, fmt.Sprint(j.key, j.rank, j.Job))
+				want = append(want, fmt.Sprint(j.key, j.priority, j.Job))
 				if j.State == JobReady {
 					ready++
 				}
@@ -164,9 +166,9 @@ func TestJobsAreAsModel(t *testing.T) {
 			if n, _ := r.Queue().Available(now); !slices.Equal(got, want) || n != ready {
 				t.Fatalf("after %+v at %d: %d ready of %q, want %d of %q", op, now, n, got, ready, want)
 			}
-			whole := text(t, r)
+			whole := snapshotOf(t, r)
 			again := New(KindQueue)
-			if err := again.Restore(strings.NewReader(whole)); err != nil || text(t, again) != whole {
+			if err := again.Restore(strings.NewReader(whole)); err != nil || snapshotOf(t, again) != whole {
 				t.Fatalf("the snapshot changed in a round trip: %v", err)
 			}
 			if rapid.Bool().Draw(t, "restored") {
@@ -177,19 +179,19 @@ func TestJobsAreAsModel(t *testing.T) {
 }
 
 // A queue without job states uses snapshot version 1, because members of all releases compare the bytes.
-func TestStateWithoutJobs(t *testing.T) {
+func TestSnapshotWithoutJobs(t *testing.T) {
 	t.Parallel()
-	r, typ := declared(KindQueue, 0)
+	r, typ := newDeclared(KindQueue, 0)
 	for v, op := range []Op{{Act: Push, Key: "a", To: "1", Value: "x"}, {Act: Claim, TTL: 10}, {Act: Push, Key: "b", To: "1", Value: "y"}} {
 		cmd := NewCommand(typ, op)
 		r.Apply(LogPosition{uint64(v + 2), int64(v + 1)}, &cmd)
 	}
-	if whole := text(t, r); whole[0] != snapshotV2 {
+	if whole := snapshotOf(t, r); whole[0] != snapshotV2 {
 		t.Errorf("with a job the version is %d", whole[0])
 	}
 	cmd := NewCommand(typ, Op{Act: Delete, Key: "a"})
 	r.Apply(LogPosition{9, 9}, &cmd)
-	if whole := text(t, r); whole[0] != snapshotV1 || !strings.HasSuffix(whole, "y") {
+	if whole := snapshotOf(t, r); whole[0] != snapshotV1 || !strings.HasSuffix(whole, "y") {
 		t.Errorf("without jobs the snapshot is %q", whole)
 	}
 }

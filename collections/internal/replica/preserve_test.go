@@ -10,15 +10,15 @@ import (
 
 // Versions of a value type. They differ in which of the fields A to D they have.
 type (
-	first  struct{ A, B int8 }
-	second struct{ A, B, C int8 }
-	other  struct{ A, B, D int8 }
-	both   struct{ A, B, C, D int8 }
-	fewer  struct{ A int8 }
+	typeAB   struct{ A, B int8 }
+	typeABC  struct{ A, B, C int8 }
+	typeABD  struct{ A, B, D int8 }
+	typeABCD struct{ A, B, C, D int8 }
+	typeA    struct{ A int8 }
 )
 
 // versionedReplica is a replica that programs with different versions of the value type write to.
-type versions struct {
+type versionedReplica struct {
 	*testing.T
 	*Replica
 }
@@ -29,7 +29,7 @@ func digestOf[V any]() (RowType, codec.Codec[V]) {
 }
 
 // declareVersion declares the value type V.
-func declares[V any](v versions) {
+func declareVersion[V any](v versionedReplica) {
 	typ, _ := digestOf[V]()
 	if a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(typ.Value)}}}); a.Problem != None {
 		v.Fatalf("%T is not declared: %d", *new(V), a.Problem)
@@ -37,7 +37,7 @@ func declares[V any](v versions) {
 }
 
 // writeValue executes operations with x as their value.
-func writes[V any](v versions, x V, ops ...Op) {
+func writeValue[V any](v versionedReplica, x V, ops ...Op) {
 	typ, c := digestOf[V]()
 	text, err := c.Append(nil, &x)
 	if err != nil {
@@ -55,12 +55,12 @@ func writes[V any](v versions, x V, ops ...Op) {
 }
 
 // readValue returns the value of the only row, decoded as the version with all fields.
-func (v versions) reads() string {
-	_, c := digestOf[both]()
+func (v versionedReplica) readValue() string {
+	_, c := digestOf[typeABCD]()
 	for row := range v.Freeze().Rows() {
 		_, from := SplitType(v.Schema().Type(row.New.Type))
 		d, err := codec.Resolve(c, from)
-		var x both
+		var x typeABCD
 		if err == nil {
 			err = d.Decode([]byte(row.New.Data), &x)
 		}
@@ -74,7 +74,7 @@ func (v versions) reads() string {
 
 // When a program overwrites a row from another version, the fields that its type lacks are preserved, whichever type
 // was declared first.
-func TestOtherVersionsFieldsStay(t *testing.T) {
+func TestUnknownFieldsArePreserved(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		what string
@@ -93,34 +93,34 @@ func TestOtherVersionsFieldsStay(t *testing.T) {
 		t.Run(test.what, func(t *testing.T) {
 			t.Parallel()
 			for _, newFirst := range []bool{false, true} {
-				v := versions{t, New(test.kind)}
+				v := versionedReplica{t, New(test.kind)}
 				if newFirst {
-					declares[second](v)
+					declareVersion[typeABC](v)
 				}
-				declares[first](v)
-				declares[second](v)
-				writes(v, second{1, 2, 3}, test.set)
-				writes(v, first{4, 5}, test.then...)
-				if got := v.reads(); got != "{4 5 3 0}" {
+				declareVersion[typeAB](v)
+				declareVersion[typeABC](v)
+				writeValue(v, typeABC{1, 2, 3}, test.set)
+				writeValue(v, typeAB{4, 5}, test.then...)
+				if got := v.readValue(); got != "{4 5 3 0}" {
 					t.Errorf("a field that was added: %s", got)
 				}
-				declares[other](v)
-				writes(v, other{6, 7, 0}, test.then...)
-				if got := v.reads(); got != "{6 7 3 0}" {
+				declareVersion[typeABD](v)
+				writeValue(v, typeABD{6, 7, 0}, test.then...)
+				if got := v.readValue(); got != "{6 7 3 0}" {
 					t.Errorf("two versions with different fields: %s", got)
 				}
-				declares[both](v)
-				writes(v, other{6, 7, 8}, test.then...)
-				if got := v.reads(); got != "{6 7 3 8}" {
+				declareVersion[typeABCD](v)
+				writeValue(v, typeABD{6, 7, 8}, test.then...)
+				if got := v.readValue(); got != "{6 7 3 8}" {
 					t.Errorf("both fields, with a type that has both: %s", got)
 				}
-				declares[fewer](v)
-				writes(v, fewer{9}, test.then...)
-				if got := v.reads(); got != "{9 7 3 8}" {
+				declareVersion[typeA](v)
+				writeValue(v, typeA{9}, test.then...)
+				if got := v.readValue(); got != "{9 7 3 8}" {
 					t.Errorf("a field that was removed: %s", got)
 				}
-				writes(v, both{}, test.then...)
-				if got := v.reads(); got != "{0 0 0 0}" {
+				writeValue(v, typeABCD{}, test.then...)
+				if got := v.readValue(); got != "{0 0 0 0}" {
 					t.Errorf("a program that knows all fields: %s", got)
 				}
 			}
@@ -131,22 +131,22 @@ func TestOtherVersionsFieldsStay(t *testing.T) {
 // An element that a command moves within a list keeps its unknown fields. A different element does not inherit them.
 func TestMovedElementsKeepFields(t *testing.T) {
 	t.Parallel()
-	v := versions{t, New(KindList)}
-	declares[first](v)
-	declares[second](v)
-	writes(v, second{1, 2, 3}, Op{Act: Insert})
-	writes(v, first{1, 2}, Op{Act: Remove}, Op{Act: Insert})
-	if got := v.reads(); got != "{1 2 3 0}" {
+	v := versionedReplica{t, New(KindList)}
+	declareVersion[typeAB](v)
+	declareVersion[typeABC](v)
+	writeValue(v, typeABC{1, 2, 3}, Op{Act: Insert})
+	writeValue(v, typeAB{1, 2}, Op{Act: Remove}, Op{Act: Insert})
+	if got := v.readValue(); got != "{1 2 3 0}" {
 		t.Errorf("moved: %s", got)
 	}
-	writes(v, first{1, 9}, Op{Act: Remove}, Op{Act: Insert})
-	if got := v.reads(); got != "{1 9 0 0}" {
+	writeValue(v, typeAB{1, 9}, Op{Act: Remove}, Op{Act: Insert})
+	if got := v.readValue(); got != "{1 9 0 0}" {
 		t.Errorf("replaced: %s", got)
 	}
 }
 
 // A downgraded command behaves as it did in version 2.
-func TestOlderCommands(t *testing.T) {
+func TestDowngrade(t *testing.T) {
 	t.Parallel()
 	cmd := NewCommand(1, Op{Act: Put}, Op{Act: Edit, Key: "k", TTL: 7})
 	old, ok := cmd.Downgrade()
@@ -158,19 +158,19 @@ func TestOlderCommands(t *testing.T) {
 	} else if _, ok := cmd.Downgrade(); ok {
 		t.Error("a Claim was downgraded")
 	}
-	v := versions{t, New(KindTable)}
-	declares[first](v)
-	declares[second](v)
-	writes(v, second{1, 2, 3}, Op{Act: Put})
-	typ, _ := digestOf[first]()
+	v := versionedReplica{t, New(KindTable)}
+	declareVersion[typeAB](v)
+	declareVersion[typeABC](v)
+	writeValue(v, typeABC{1, 2, 3}, Op{Act: Put})
+	typ, _ := digestOf[typeAB]()
 	v.Apply(LogPosition{Version: 9}, &Command{Type: typ.Digest(), Do: []Op{{Act: Put, Value: "\x04\x05"}}})
-	if got := v.reads(); got != "{4 5 0 0}" {
+	if got := v.readValue(); got != "{4 5 0 0}" {
 		t.Errorf("after a version 2 command the value is %s", got)
 	}
 }
 
 // writeRaw executes operations with an arbitrary encoded value, as a program with a faulty codec would.
-func writesText[V any](v versions, text string, ops ...Op) Result {
+func writeRaw[V any](v versionedReplica, text string, ops ...Op) Result {
 	typ, _ := digestOf[V]()
 	for i := range ops {
 		ops[i].Value = Text(text)
@@ -183,11 +183,11 @@ func writesText[V any](v versions, text string, ops ...Op) Result {
 func TestMalformedValueIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "\x00", "\x01", "\x02"} {
-		v := versions{t, New(KindTable)}
-		declares[first](v)
-		declares[*first](v)
-		writesText[*first](v, text, Op{Act: Put})
-		writes(v, first{2, 3}, Op{Act: Put})
+		v := versionedReplica{t, New(KindTable)}
+		declareVersion[typeAB](v)
+		declareVersion[*typeAB](v)
+		writeRaw[*typeAB](v, text, Op{Act: Put})
+		writeValue(v, typeAB{2, 3}, Op{Act: Put})
 		if got, _ := v.Value(""); got.Data == "" {
 			t.Errorf("%q was not replaced", text)
 		}
@@ -205,10 +205,10 @@ type (
 )
 
 // Fields of a later version are merged into list elements only while the value stays within the size limit.
-func TestFieldsOfManyElements(t *testing.T) {
-	v := versions{t, New(KindTable)}
-	declares[narrowList](v)
-	declares[wideList](v)
+func TestFieldMergeIsBounded(t *testing.T) {
+	v := versionedReplica{t, New(KindTable)}
+	declareVersion[narrowList](v)
+	declareVersion[wideList](v)
 	_, c := digestOf[wideList]()
 	one := wideList{List: make([]wide, 1)}
 	one.List[0].More[5] = 1
@@ -216,10 +216,10 @@ func TestFieldsOfManyElements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	writesText[wideList](v, string(text), Op{Act: Put})
+	writeRaw[wideList](v, string(text), Op{Act: Put})
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	writes(v, narrowList{make([]narrow, 20000)}, Op{Act: Put})
+	writeValue(v, narrowList{make([]narrow, 20000)}, Op{Act: Put})
 	runtime.ReadMemStats(&after)
 	if took := after.TotalAlloc - before.TotalAlloc; took > 100<<20 {
 		t.Errorf("20000 elements allocated %d MiB", took>>20)
@@ -228,17 +228,17 @@ func TestFieldsOfManyElements(t *testing.T) {
 
 // A check with an earlier version of the type holds even if its value cannot be converted to the later version, because
 // that type is too large to fill in.
-func TestConditionOnLongerType(t *testing.T) {
+func TestCheckAgainstLargerType(t *testing.T) {
 	t.Parallel()
-	v := versions{t, New(KindTable)}
-	declares[narrow](v)
-	declares[wide](v)
+	v := versionedReplica{t, New(KindTable)}
+	declareVersion[narrow](v)
+	declareVersion[wide](v)
 	_, c := digestOf[wide]()
 	text, err := c.Append(nil, &wide{A: 7})
 	if err != nil {
 		t.Fatal(err)
 	}
-	writesText[wide](v, string(text), Op{Act: Put})
+	writeRaw[wide](v, string(text), Op{Act: Put})
 	typ, _ := digestOf[narrow]()
 	seven := Text("\x07")
 	a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Type: typ.Digest(), If: []Check{{Value: &seven}}, Do: []Op{{Act: Delete}}})

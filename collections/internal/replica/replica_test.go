@@ -12,14 +12,14 @@ import (
 )
 
 // newDeclared returns a replica with one declared type, and the digest of that type.
-func declared(kind Kind, bound uint64) (*Replica, uint64) {
+func newDeclared(kind Kind, capacity uint64) (*Replica, uint64) {
 	r := New(kind)
-	r.Apply(LogPosition{Version: 1}, &Command{Do: []Op{{Act: Declare, Key: "string", Value: "postcard/1 string", At: bound}}})
+	r.Apply(LogPosition{Version: 1}, &Command{Do: []Op{{Act: Declare, Key: "string", Value: "postcard/1 string", At: capacity}}})
 	return r, RowType{Key: "string", Value: "postcard/1 string"}.Digest()
 }
 
 // snapshotOf returns the encoded snapshot of a replica.
-func text(t interface{ Fatal(...any) }, r *Replica) string {
+func snapshotOf(t interface{ Fatal(...any) }, r *Replica) string {
 	var b bytes.Buffer
 	if _, err := r.Freeze().WriteTo(&b); err != nil {
 		t.Fatal(err)
@@ -37,14 +37,14 @@ func rowsOf(f *Frozen) (out []string) {
 
 // model is a reference model of a replica.
 type model struct {
-	kind    Kind
-	bound   int
-	keys    []string // empty strings for lists
-	values  []string
-	ranks   []string
-	seqs    []int
-	expires []int64
-	seq     int
+	kind       Kind
+	capacity   int
+	keys       []string // empty strings for lists
+	values     []string
+	priorities []string
+	seqs       []int
+	expires    []int64
+	seq        int
 }
 
 func (m *model) at(key string) int {
@@ -56,13 +56,13 @@ func (m *model) at(key string) int {
 
 func (m *model) remove(i int) {
 	m.keys, m.values = slices.Delete(m.keys, i, i+1), slices.Delete(m.values, i, i+1)
-	m.ranks, m.seqs = slices.Delete(m.ranks, i, i+1), slices.Delete(m.seqs, i, i+1)
+	m.priorities, m.seqs = slices.Delete(m.priorities, i, i+1), slices.Delete(m.seqs, i, i+1)
 	m.expires = slices.Delete(m.expires, i, i+1)
 }
 
 func (m *model) insert(i int, key, value, priority string, expires int64) {
 	m.keys, m.values = slices.Insert(m.keys, i, key), slices.Insert(m.values, i, value)
-	m.ranks, m.seqs = slices.Insert(m.ranks, i, priority), slices.Insert(m.seqs, i, m.seq)
+	m.priorities, m.seqs = slices.Insert(m.priorities, i, priority), slices.Insert(m.seqs, i, m.seq)
 	m.expires = slices.Insert(m.expires, i, expires)
 }
 
@@ -73,7 +73,7 @@ func (m *model) extreme(max, last bool) int {
 	for i := range m.keys {
 		c := 0
 		if best >= 0 {
-			c = strings.Compare(m.ranks[i], m.ranks[best])
+			c = strings.Compare(m.priorities[i], m.priorities[best])
 			if max {
 				c = -c
 			}
@@ -119,7 +119,7 @@ func (m *model) apply(now int64, o Op) {
 	case DeleteRange:
 		by := m.keys
 		if m.kind == KindQueue {
-			by = m.ranks
+			by = m.priorities
 		}
 		for i := n - 1; i >= 0; i-- {
 			if by[i] >= op.key && (op.to == "" || by[i] < op.to) {
@@ -127,7 +127,7 @@ func (m *model) apply(now int64, o Op) {
 			}
 		}
 	case Clear:
-		*m = model{kind: m.kind, bound: m.bound, seq: m.seq}
+		*m = model{kind: m.kind, capacity: m.capacity, seq: m.seq}
 	case Insert:
 		at := op.at
 		if at == Last {
@@ -157,13 +157,13 @@ func (m *model) apply(now int64, o Op) {
 	case Push:
 		if i := m.at(op.key); i >= 0 {
 			m.values[i] = op.value
-			if m.ranks[i] != op.to {
-				m.ranks[i], m.seqs[i] = op.to, m.seq
+			if m.priorities[i] != op.to {
+				m.priorities[i], m.seqs[i] = op.to, m.seq
 			}
 		} else {
 			m.insert(n, op.key, op.value, op.to, 0)
 		}
-		if m.bound > 0 && len(m.keys) > m.bound {
+		if m.capacity > 0 && len(m.keys) > m.capacity {
 			m.remove(m.extreme(false, true))
 		}
 	case PopMin, PopMax:
@@ -172,7 +172,7 @@ func (m *model) apply(now int64, o Op) {
 		}
 	case SetPriority:
 		if i := m.at(op.key); i >= 0 {
-			m.ranks[i], m.seqs[i] = op.to, m.seq
+			m.priorities[i], m.seqs[i] = op.to, m.seq
 		}
 	case SetValue:
 		if i := m.at(op.key); i >= 0 {
@@ -189,14 +189,14 @@ func (m *model) rows() (out []string) {
 	}
 	if m.kind == KindQueue {
 		slices.SortFunc(order, func(a, b int) int {
-			if c := strings.Compare(m.ranks[a], m.ranks[b]); c != 0 {
+			if c := strings.Compare(m.priorities[a], m.priorities[b]); c != 0 {
 				return c
 			}
 			return m.seqs[a] - m.seqs[b]
 		})
 	}
 	for _, i := range order {
-		out = append(out, fmt.Sprintf("%s/%s=%s", m.keys[i], m.ranks[i], m.values[i]))
+		out = append(out, fmt.Sprintf("%s/%s=%s", m.keys[i], m.priorities[i], m.values[i]))
 	}
 	return out
 }
@@ -211,7 +211,7 @@ var actions = map[Kind][]Action{
 // survives a round trip. A truncated snapshot is rejected.
 //
 // defects: 41
-func TestReplicaIsAsModel(t *testing.T) {
+func TestReplicaMatchesModel(t *testing.T) {
 	t.Parallel()
 	for kind, acts := range actions {
 		t.Run(fmt.Sprint(kind), rapid.MakeCheck(func(t *rapid.T) {
@@ -219,8 +219,8 @@ func TestReplicaIsAsModel(t *testing.T) {
 			if kind == KindQueue {
 				bound = rapid.SampledFrom([]uint64{0, 1, 3}).Draw(t, "bound")
 			}
-			r, typ := declared(kind, bound)
-			m := &model{kind: kind, bound: int(bound)}
+			r, typ := newDeclared(kind, bound)
+			m := &model{kind: kind, capacity: int(bound)}
 			name := rapid.SampledFrom([]Text{"a", "b", "c", "d", "e"})
 			position := rapid.Uint64Range(0, 6)
 			type past struct {
@@ -258,12 +258,12 @@ func TestReplicaIsAsModel(t *testing.T) {
 					t.Fatalf("the copy frozen at version %d has %q, want %q", p.frozen.Applied().Version, got, p.rows)
 				}
 			}
-			whole := text(t, r)
+			whole := snapshotOf(t, r)
 			again := New(kind)
 			if err := again.Restore(strings.NewReader(whole)); err != nil {
 				t.Fatal(err)
 			}
-			if text(t, again) != whole {
+			if snapshotOf(t, again) != whole {
 				t.Fatal("the snapshot changed in a round trip")
 			}
 			if cut := rapid.IntRange(0, len(whole)-1).Draw(t, "cut"); New(kind).Restore(strings.NewReader(whole[:cut])) == nil {
@@ -276,7 +276,7 @@ func TestReplicaIsAsModel(t *testing.T) {
 // A command is applied atomically, and its result names the condition that failed.
 func TestConditions(t *testing.T) {
 	t.Parallel()
-	r, typ := declared(KindTable, 0)
+	r, typ := newDeclared(KindTable, 0)
 	one, two := Text("1"), Text("2")
 	put := func(key, value Text) Op { return Op{Act: Put, Key: key, Value: value} }
 	for i, c := range []struct {
@@ -301,9 +301,9 @@ func TestConditions(t *testing.T) {
 }
 
 // Fencing tokens increase across restores, and even if the time is unknown or goes backward.
-func TestTokensGrow(t *testing.T) {
+func TestTokensIncrease(t *testing.T) {
 	t.Parallel()
-	r, typ := declared(KindTable, 0)
+	r, typ := newDeclared(KindTable, 0)
 	last := uint64(0)
 	for i, now := range []int64{0, 0, 500, 500, 100, 501} {
 		grant := Command{Type: typ, Do: []Op{{Act: Grant, Value: "me", TTL: 1000}}}
@@ -317,7 +317,7 @@ func TestTokensGrow(t *testing.T) {
 		}
 		r.Apply(LogPosition{uint64(11 + 2*i), now}, &Command{Do: []Op{{Act: Delete}}})
 		next := New(KindTable)
-		if err := next.Restore(strings.NewReader(text(t, r))); err != nil {
+		if err := next.Restore(strings.NewReader(snapshotOf(t, r))); err != nil {
 			t.Fatal(err)
 		}
 		r = next
@@ -341,7 +341,7 @@ func TestTypesAreBounded(t *testing.T) {
 }
 
 // The change log has bounded memory and serves only complete commands.
-func TestChanges(t *testing.T) {
+func TestChangeLogIsBounded(t *testing.T) {
 	t.Parallel()
 	var c changeLog
 	for v := uint64(1); v <= 3*maxChanges; v++ {
@@ -370,12 +370,12 @@ func TestChanges(t *testing.T) {
 
 func FuzzRestore(f *testing.F) {
 	for kind := KindTable; kind <= KindQueue; kind++ {
-		r, typ := declared(kind, 5)
+		r, typ := newDeclared(kind, 5)
 		for v := uint64(2); v < 6; v++ {
 			r.Apply(LogPosition{v, int64(v)}, &Command{Type: typ, Do: []Op{
 				{Act: Put, Key: Text(fmt.Sprint(v)), Value: "x", TTL: 100}, {Act: Insert, Value: "y"}, {Act: Push, Key: Text(fmt.Sprint(v)), To: "r", Value: "z"}}})
 		}
-		f.Add([]byte(text(f, r)))
+		f.Add([]byte(snapshotOf(f, r)))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for kind := KindTable; kind <= KindQueue; kind++ {
@@ -383,9 +383,9 @@ func FuzzRestore(f *testing.F) {
 			if r.Restore(bytes.NewReader(data)) != nil {
 				continue
 			}
-			once := text(t, r)
+			once := snapshotOf(t, r)
 			again := New(kind)
-			if err := again.Restore(strings.NewReader(once)); err != nil || text(t, again) != once {
+			if err := again.Restore(strings.NewReader(once)); err != nil || snapshotOf(t, again) != once {
 				t.Fatalf("the restored state does not survive a round trip: %v", err)
 			}
 			if !reflect.DeepEqual(rowsOf(r.Freeze()), rowsOf(again.Freeze())) {

@@ -13,14 +13,14 @@ import (
 )
 
 // sampleReplicas returns replicas that together use every field of the snapshot format.
-func states() map[string]*Replica {
+func sampleReplicas() map[string]*Replica {
 	const now = 1_700_000_000_000_000_000
 	all := make(map[string]*Replica)
 	do := func(r *Replica, typ uint64, ops ...Op) {
 		r.Apply(LogPosition{r.applied.Version + 1, now + int64(r.applied.Version)}, &Command{Type: typ, V3: true, Do: ops})
 	}
 	for name, kind := range map[string]Kind{"table": KindTable, "list": KindList, "queue": KindQueue, "jobs": KindQueue, "line": KindTable} {
-		r, typ := declared(kind, 300)
+		r, typ := newDeclared(kind, 300)
 		do(r, 0, Op{Act: Declare, Key: "string", Value: "postcard/1 {A string}"}) // rejected
 		for i := range 3 {
 			key := Text(fmt.Sprint("k", i))
@@ -45,19 +45,19 @@ func states() map[string]*Replica {
 }
 
 // Snapshots are stored on disk and sent to members of other releases, so their bytes must not change.
-func TestStateBytes(t *testing.T) {
+func TestSnapshotBytes(t *testing.T) {
 	t.Parallel()
 	golden, err := os.ReadFile("testdata/states.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got strings.Builder
-	all := states()
+	all := sampleReplicas()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		whole := text(t, all[name])
+		whole := snapshotOf(t, all[name])
 		fmt.Fprintf(&got, "%s\n%s\n", name, hex.Dump([]byte(whole)))
 		again := New(all[name].kind)
-		if err := again.Restore(strings.NewReader(whole)); err != nil || text(t, again) != whole {
+		if err := again.Restore(strings.NewReader(whole)); err != nil || snapshotOf(t, again) != whole {
 			t.Errorf("%s: the snapshot changed in a round trip: %v", name, err)
 		}
 	}
@@ -68,10 +68,10 @@ func TestStateBytes(t *testing.T) {
 
 // The same code writes and reads snapshots. Writing must not modify the replica, so two concurrent writes are safe. The
 // test relies on the race detector.
-func TestWriteAtOnce(t *testing.T) {
+func TestConcurrentWriteTo(t *testing.T) {
 	t.Parallel()
-	for name, r := range states() {
-		frozen, want := r.Freeze(), text(t, r)
+	for name, r := range sampleReplicas() {
+		frozen, want := r.Freeze(), snapshotOf(t, r)
 		var wg sync.WaitGroup
 		for range 2 {
 			wg.Go(func() {
@@ -86,10 +86,10 @@ func TestWriteAtOnce(t *testing.T) {
 }
 
 // largeReplicas returns a large replica of each kind.
-func largeStates() map[string]*Replica {
+func largeReplicas() map[string]*Replica {
 	all := make(map[string]*Replica)
 	for name, kind := range map[string]Kind{"table": KindTable, "list": KindList, "queue": KindQueue} {
-		r, typ := declared(kind, 0)
+		r, typ := newDeclared(kind, 0)
 		value := Text(strings.Repeat("x", 64))
 		for i := range uint64(200_000) {
 			key := Text(fmt.Sprintf("key %08d", i*7919%200_000))
@@ -102,9 +102,9 @@ func largeStates() map[string]*Replica {
 }
 
 func BenchmarkState(b *testing.B) {
-	for name, r := range largeStates() {
+	for name, r := range largeReplicas() {
 		frozen := r.Freeze()
-		whole := text(b, r)
+		whole := snapshotOf(b, r)
 		b.Run("write "+name, func(b *testing.B) {
 			b.SetBytes(int64(len(whole)))
 			b.ReportAllocs()

@@ -9,29 +9,29 @@ import (
 
 // waitQueueTest applies the commands of competing callers, and checks that a restored replica behaves identically. Its
 // methods take the group's time in milliseconds.
-type callers struct {
+type waitQueueTest struct {
 	t   *testing.T
 	r   *Replica
 	typ uint64
 	v   uint64
 }
 
-func newCallers(t *testing.T) *callers {
-	r, typ := declared(KindTable, 0)
-	return &callers{t, r, typ, 1}
+func newWaitQueueTest(t *testing.T) *waitQueueTest {
+	r, typ := newDeclared(KindTable, 0)
+	return &waitQueueTest{t, r, typ, 1}
 }
 
-func (c *callers) apply(ms int, cmd Command) Result {
+func (c *waitQueueTest) apply(ms int, cmd Command) Result {
 	c.v++
 	cmd.Type = c.typ
-	before := text(c.t, c.r)
+	before := snapshotOf(c.t, c.r)
 	again := New(KindTable)
 	if err := again.Restore(strings.NewReader(before)); err != nil {
 		c.t.Fatal(err)
 	}
 	at := LogPosition{c.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
 	a := c.r.Apply(at, &cmd)
-	if b := again.Apply(at, &cmd); a != b || text(c.t, c.r) != text(c.t, again) {
+	if b := again.Apply(at, &cmd); a != b || snapshotOf(c.t, c.r) != snapshotOf(c.t, again) {
 		c.t.Fatalf("a restored replica diverged: result %+v, want %+v", b, a)
 	}
 	return a
@@ -48,7 +48,7 @@ func acquire(turn uint64) Command {
 
 var release = Command{Do: []Op{{Act: Delete}}}
 
-func (c *callers) wants(ms int, cmd Command, effect bool) {
+func (c *waitQueueTest) expect(ms int, cmd Command, effect bool) {
 	c.t.Helper()
 	if a := c.apply(ms, cmd); a.Conflicted() == effect {
 		c.t.Errorf("at %d ms, turn %#x: %+v", ms, cmd.Turn, a)
@@ -56,86 +56,86 @@ func (c *callers) wants(ms int, cmd Command, effect bool) {
 }
 
 // threeTurns returns turns of three different handles.
-func turns() (a, b, c uint64) { return NewTurn(1, 1), NewTurn(2, 3), NewTurn(3, 5) }
+func threeTurns() (a, b, c uint64) { return NewTurn(1, 1), NewTurn(2, 3), NewTurn(3, 5) }
 
 // A caller that lost a conflict goes before later callers, even if their commands arrive first.
-func TestTurns(t *testing.T) {
+func TestTurnsOrderConflictingWrites(t *testing.T) {
 	t.Parallel()
-	s := newCallers(t)
-	one, two, three := turns()
+	s := newWaitQueueTest(t)
+	one, two, three := threeTurns()
 	s.apply(0, Command{Do: []Op{{Act: Put, Key: "k", Value: "1"}, {Act: Put, Key: "other", Value: "1"}}})
-	s.wants(0, swap(one, "k", "0", "9"), false)
-	s.wants(1, swap(two, "k", "1", "2"), false)
-	s.wants(1, swap(three, "other", "1", "2"), true)
-	s.wants(2, swap(one, "k", "1", "3"), true)
-	s.wants(3, swap(two, "k", "3", "4"), true)
+	s.expect(0, swap(one, "k", "0", "9"), false)
+	s.expect(1, swap(two, "k", "1", "2"), false)
+	s.expect(1, swap(three, "other", "1", "2"), true)
+	s.expect(2, swap(one, "k", "1", "3"), true)
+	s.expect(3, swap(two, "k", "3", "4"), true)
 	if len(s.r.waiters) != 0 {
 		t.Errorf("waiters = %v, want none", s.r.waiters)
 	}
-	s.wants(4, swap(0, "k", "4", "5"), true)
+	s.expect(4, swap(0, "k", "4", "5"), true)
 }
 
 // A lock is granted in the order of the turns. A handle that gives up or ignores a probe delays the other callers by at
 // most half a second, however many of its callers are waiting.
-func TestLockLine(t *testing.T) {
+func TestLockWaitQueue(t *testing.T) {
 	t.Parallel()
-	s := newCallers(t)
-	one, two, three := turns()
+	s := newWaitQueueTest(t)
+	one, two, three := threeTurns()
 	if a := s.apply(0, acquire(one)); a.Token == 0 {
 		t.Fatalf("%+v", a)
 	}
 	for i := range uint64(20) {
-		s.wants(1, acquire(two+i<<handleBits), false)
+		s.expect(1, acquire(two+i<<handleBits), false)
 	}
-	s.wants(2, acquire(three+100<<handleBits), false)
-	s.wants(50_000, acquire(one+200<<handleBits), false)
+	s.expect(2, acquire(three+100<<handleBits), false)
+	s.expect(50_000, acquire(one+200<<handleBits), false)
 	s.apply(50_010, release)
-	s.wants(50_011, acquire(one+200<<handleBits), false)
-	s.wants(50_012, acquire(three+100<<handleBits), false)
-	s.wants(50_500, acquire(three+100<<handleBits), true)
+	s.expect(50_011, acquire(one+200<<handleBits), false)
+	s.expect(50_012, acquire(three+100<<handleBits), false)
+	s.expect(50_500, acquire(three+100<<handleBits), true)
 	s.apply(50_501, release)
-	s.wants(50_502, Command{Turn: one + 200<<handleBits}, true) // gives up
+	s.expect(50_502, Command{Turn: one + 200<<handleBits}, true) // gives up
 	now := acquire(two)
 	now.Do[0].At = 1
-	s.wants(50_503, now, true)
+	s.expect(50_503, now, true)
 	now.Turn = three
-	s.wants(50_504, now, false)
+	s.expect(50_504, now, false)
 	if len(s.r.waiters) != 0 {
 		t.Errorf("a caller that does not wait entered the wait queue: %v", s.r.waiters)
 	}
 }
 
 // The waiters of many crashed handles are removed together, and a waiter that answers the probe stays in the queue.
-func TestDeadHandles(t *testing.T) {
+func TestDeadHandlesAreRemoved(t *testing.T) {
 	t.Parallel()
-	s := newCallers(t)
+	s := newWaitQueueTest(t)
 	s.apply(0, acquire(NewTurn(1, 1)))
 	for i := range uint64(20) {
-		s.wants(1, acquire(NewTurn(2+i, 3+2*i)), false)
+		s.expect(1, acquire(NewTurn(2+i, 3+2*i)), false)
 	}
 	alive, last := acquire(NewTurn(10, 3+2*8)), acquire(NewTurn(100, 101))
 	s.apply(1000, release)
-	s.wants(1001, last, false)
+	s.expect(1001, last, false)
 	if a := s.r.WaitStatus(&alive); a.RespondAt == 0 || a.RespondAt >= a.Deadline || a.Handles != 8 {
 		t.Errorf("status of the probed caller: %+v", a)
 	}
-	s.wants(1200, alive, false)
+	s.expect(1200, alive, false)
 	if a := s.r.WaitStatus(&alive); a.RespondAt != 0 {
 		t.Errorf("status after responding: %+v", a)
 	}
-	s.wants(1402, last, false)
+	s.expect(1402, last, false)
 	if len(s.r.waiters) != 2 {
 		t.Errorf("waiters = %v, want two", s.r.waiters)
 	}
-	s.wants(1403, alive, true)
+	s.expect(1403, alive, true)
 	s.apply(1404, release)
-	s.wants(1405, last, true)
+	s.expect(1405, last, true)
 }
 
 // The wait queue holds at most maxWaiters callers, and a full queue can be restored from a snapshot.
-func TestLongLine(t *testing.T) {
+func TestWaitQueueIsBounded(t *testing.T) {
 	t.Parallel()
-	r, typ := declared(KindTable, 0)
+	r, typ := newDeclared(KindTable, 0)
 	apply := func(cmd Command) Result {
 		cmd.Type = typ
 		return r.Apply(LogPosition{r.applied.Version + 1, int64(time.Second)}, &cmd)
@@ -157,26 +157,26 @@ func TestLongLine(t *testing.T) {
 }
 
 // A snapshot without waiters has the format that version 2 replicas write.
-func TestStateWithoutLine(t *testing.T) {
+func TestSnapshotWithoutWaiters(t *testing.T) {
 	t.Parallel()
-	s := newCallers(t)
-	one, two, _ := turns()
+	s := newWaitQueueTest(t)
+	one, two, _ := threeTurns()
 	s.apply(0, acquire(one))
-	plain := text(t, s.r)
-	s.wants(0, acquire(two), false)
-	with := text(t, s.r)
+	plain := snapshotOf(t, s.r)
+	s.expect(0, acquire(two), false)
+	with := snapshotOf(t, s.r)
 	s.apply(0, Command{Turn: two})
-	without := text(t, s.r)
+	without := snapshotOf(t, s.r)
 	if plain[0] != 1 || with[0] != 2 || len(with) <= len(plain) || fmt.Sprintf("%x", without[0]) != "1" || len(without) != len(plain) {
 		t.Errorf("%x\n%x\n%x", plain, with, without)
 	}
 }
 
 // A granted token is higher than the requested floor, unless the floor is so high that no higher token would remain.
-func TestTokensRise(t *testing.T) {
+func TestTokenFloor(t *testing.T) {
 	t.Parallel()
-	s := newCallers(t)
-	one, two, three := turns()
+	s := newWaitQueueTest(t)
+	one, two, three := threeTurns()
 	last := uint64(0)
 	for i, c := range []struct{ turn, known, least uint64 }{
 		{one, 0, uint64(time.Second)}, {two, 1 << 62, 1<<62 + 1}, {three, 5, 1<<62 + 2}, {three + 1<<handleBits, 1<<64 - 1, 1<<62 + 3},

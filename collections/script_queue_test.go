@@ -14,77 +14,77 @@ import (
 
 // queueDriver runs scripts on a PriorityQueue. Entries are written as priority:key=value, from the lowest priority to
 // the highest.
-type queuePlayer[P cmp.Ordered, K, V comparable] struct {
+type queueDriver[P cmp.Ordered, K, V comparable] struct {
 	*collections.PriorityQueueReader[P, K, V]
 	w *collections.PriorityQueue[P, K, V]
 }
 
-func openQueue[P cmp.Ordered, K, V comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+func openQueue[P cmp.Ordered, K, V comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewPriorityQueueReader[P, K, V](net, name, opts...)
-		return queuePlayer[P, K, V]{r, nil}, err
+		return queueDriver[P, K, V]{r, nil}, err
 	}
 	w, err := collections.NewPriorityQueue[P, K, V](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return queuePlayer[P, K, V]{&w.PriorityQueueReader, w}, nil
+	return queueDriver[P, K, V]{&w.PriorityQueueReader, w}, nil
 }
 
-func entriesOf[P cmp.Ordered, K, V comparable](args []string) (out []collections.Entry[P, K, V]) {
+func parseEntries[P cmp.Ordered, K, V comparable](args []string) (out []collections.Entry[P, K, V]) {
 	for _, a := range args {
 		p, rest, _ := strings.Cut(a, ":")
 		k, v, _ := strings.Cut(rest, "=")
-		out = append(out, collections.Entry[P, K, V]{Priority: word[P](p), Key: word[K](k), Value: word[V](v)})
+		out = append(out, collections.Entry[P, K, V]{Priority: parseArg[P](p), Key: parseArg[K](k), Value: parseArg[V](v)})
 	}
 	return out
 }
 
-func (p queuePlayer[P, K, V]) play(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (p queueDriver[P, K, V]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	switch verb {
 	case "push":
-		e := entriesOf[P, K, V](args)[0]
-		return came(p.w.Push(ctx, e.Priority, e.Key, e.Value))
+		e := parseEntries[P, K, V](args)[0]
+		return formatOutcome(p.w.Push(ctx, e.Priority, e.Key, e.Value))
 	case "pushall":
-		return came(p.w.PushAll(ctx, entriesOf[P, K, V](args)...))
+		return formatOutcome(p.w.PushAll(ctx, parseEntries[P, K, V](args)...))
 	case "fill": // the priority is ten times the key
 		var all []string
 		for _, n := range numberRange(args) {
 			all = append(all, n+"0:"+n+"="+n)
 		}
-		return came(p.w.PushAll(ctx, entriesOf[P, K, V](all)...))
+		return formatOutcome(p.w.PushAll(ctx, parseEntries[P, K, V](all)...))
 	case "popmin":
-		return came(p.w.PopMin(ctx))
+		return formatOutcome(p.w.PopMin(ctx))
 	case "popmax":
-		return came(p.w.PopMax(ctx))
+		return formatOutcome(p.w.PopMax(ctx))
 	case "removemany":
-		return came(p.w.RemoveMany(ctx, wordsOf[K](args)...))
+		return formatOutcome(p.w.RemoveMany(ctx, parseArgs[K](args)...))
 	case "between":
-		return came(p.w.RemoveRange(ctx, word[P](args[0]), word[P](args[1])))
+		return formatOutcome(p.w.RemoveRange(ctx, parseArg[P](args[0]), parseArg[P](args[1])))
 	case "below":
-		return came(p.w.RemoveBelow(ctx, word[P](args[0])))
+		return formatOutcome(p.w.RemoveBelow(ctx, parseArg[P](args[0])))
 	case "above":
-		return came(p.w.RemoveAbove(ctx, word[P](args[0])))
+		return formatOutcome(p.w.RemoveAbove(ctx, parseArg[P](args[0])))
 	case "clear":
-		return came(p.w.Clear(ctx))
+		return formatOutcome(p.w.Clear(ctx))
 	}
-	k := word[K](args[0])
+	k := parseArg[K](args[0])
 	switch verb {
 	case "priority":
-		return came(p.w.SetPriority(ctx, k, word[P](args[1])))
+		return formatOutcome(p.w.SetPriority(ctx, k, parseArg[P](args[1])))
 	case "value":
-		return came(p.w.SetValue(ctx, k, word[V](args[1])))
+		return formatOutcome(p.w.SetValue(ctx, k, parseArg[V](args[1])))
 	case "cas":
-		return came(p.w.CompareAndSwap(ctx, k, word[V](args[1]), word[V](args[2])))
+		return formatOutcome(p.w.CompareAndSwap(ctx, k, parseArg[V](args[1]), parseArg[V](args[2])))
 	case "car":
-		return came(p.w.CompareAndRemove(ctx, k, word[V](args[1])))
+		return formatOutcome(p.w.CompareAndRemove(ctx, k, parseArg[V](args[1])))
 	case "remove":
-		return came(p.w.Remove(ctx, k))
+		return formatOutcome(p.w.Remove(ctx, k))
 	}
 	return unknownVerb(verb)
 }
 
-func (p queuePlayer[P, K, V]) show() (string, error) {
+func (p queueDriver[P, K, V]) dump() (string, error) {
 	up, down := slices.Collect(p.Ascend()), slices.Collect(p.Descend())
 	byPriority := func(a, b collections.Entry[P, K, V]) int { return cmp.Compare(b.Priority, a.Priority) }
 	if sorted := slices.Clone(up); !slices.Equal(down, sorted) {
@@ -106,12 +106,12 @@ func (p queuePlayer[P, K, V]) show() (string, error) {
 		}
 		out = append(out, fmt.Sprintf("%v:%v=%v", e.Priority, e.Key, e.Value))
 	}
-	return shown(p, out)
+	return formatElements(p, out)
 }
 
 // bounded returns an opener for queues with capacity n.
 func bounded(n int) opener {
-	return func(net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+	return func(net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 		return openQueue[int, string, int](net, name, reader, append(opts, collections.Bounded(n))...)
 	}
 }
@@ -120,7 +120,7 @@ func bounded(n int) opener {
 func TestQueueScripts(t *testing.T) {
 	t.Parallel()
 	numbers, texts := openQueue[int, int, int], openQueue[int, string, string]
-	play(t, []script{
+	runScripts(t, []script{
 		// spec: collections/depq/smoke_no_catchup
 		{"smoke_no_catchup", numbers, `wr
 			clear = 0 false | nothing

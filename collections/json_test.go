@@ -17,7 +17,7 @@ type text = collections.JSON
 
 // Typed handles and JSON handles on one node share a collection. In the scripts, handle 0 is typed, handle 1 is a JSON
 // handle on the same node, and handle 2 is a typed handle on another node.
-func TestJSONBesideTypes(t *testing.T) {
+func TestJSONAndTypedHandlesShareCollection(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		typed, json opener
@@ -60,14 +60,14 @@ func TestJSONBesideTypes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-				st := &stage{t: t, net: net}
+			withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+				st := &scriptRun{t: t, net: net}
 				for i, open := range []opener{c.typed, c.json, c.typed} {
 					h, err := open(net.Node(i/2), "x", false)
 					if err != nil {
 						t.Fatal(err)
 					}
-					online(t, h)
+					waitOnline(t, h)
 					st.all = append(st.all, unquoted{h})
 				}
 				for step := range strings.Lines(strings.TrimSpace(c.text)) {
@@ -79,24 +79,24 @@ func TestJSONBesideTypes(t *testing.T) {
 }
 
 // unquoted removes JSON quotes from a dump, so that JSON handles and typed handles can be compared.
-type unquoted struct{ player }
+type unquoted struct{ driver }
 
-func (u unquoted) show() (string, error) {
-	s, err := u.player.show()
+func (u unquoted) dump() (string, error) {
+	s, err := u.driver.dump()
 	return strings.ReplaceAll(s, `"`, ""), err
 }
 
 func jsonMap(t *testing.T, net *testnet.Net, node int, opts ...collections.Option) *collections.Map[text, text] {
 	t.Helper()
-	return opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(node), "m", opts...))
+	return mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(node), "m", opts...))
 }
 
 // Watch, Tx and Update on one handle see the writes of the other handle.
-func TestJSONBesideTypesTogether(t *testing.T) {
+func TestJSONAndTypedHandlesInteroperate(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		typed, json := intMap(t, net.Node(0), "m"), jsonMap(t, net, 0)
-		done[int](t)(typed.Put(t.Context(), 1, 10))
+		mustWrite[int](t)(typed.Put(t.Context(), 1, 10))
 		var seen []string
 		from := collections.Version(0)
 		for c := range json.Watch(t.Context(), 0) {
@@ -110,9 +110,9 @@ func TestJSONBesideTypesTogether(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		done[text](t)(json.Update(t.Context(), "1", func(v text, _ bool) (text, bool) { return v + "1", true }))
-		done[int](t)(typed.Update(t.Context(), 1, func(v int, _ bool) (int, bool) { return v + 1, true }))
-		same(t, typed.All(), map[int]int{1: 102, 2: 100})
+		mustWrite[text](t)(json.Update(t.Context(), "1", func(v text, _ bool) (text, bool) { return v + "1", true }))
+		mustWrite[int](t)(typed.Update(t.Context(), 1, func(v int, _ bool) (int, bool) { return v + 1, true }))
+		checkEntries(t, typed.All(), map[int]int{1: 102, 2: 100})
 		for c := range json.Watch(t.Context(), from) {
 			if seen = append(seen, c.Kind.String()+" "+string(c.Key+c.New)); len(seen) == 4 {
 				break
@@ -127,8 +127,8 @@ func TestJSONBesideTypesTogether(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		set := opened[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "s"))
-		jsonSet := opened[*collections.Set[text]](t)(collections.NewSet[text](net.Node(0), "s"))
+		set := mustOpen[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "s"))
+		jsonSet := mustOpen[*collections.Set[text]](t)(collections.NewSet[text](net.Node(0), "s"))
 		_, err = set.Tx(t.Context(), func(ctx context.Context, tx *collections.Set[int]) error {
 			_, err := jsonSet.Add(ctx, "1")
 			return err
@@ -140,13 +140,13 @@ func TestJSONBesideTypesTogether(t *testing.T) {
 }
 
 // Both typed handles and JSON handles can claim jobs.
-func TestJobsAsJSONBesideTypes(t *testing.T) {
+func TestJSONAndTypedHandlesClaimJobs(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		typed := openJobs(t, net.Node(0))
-		json := opened[*collections.PriorityQueue[text, text, text]](t)(collections.NewPriorityQueue[text, text, text](net.Node(0), "jobs"))
-		done[int](t)(typed.Push(t.Context(), 2, "b", 20))
-		done[text](t)(json.Push(t.Context(), "1", `"a"`, "10"))
+		json := mustOpen[*collections.PriorityQueue[text, text, text]](t)(collections.NewPriorityQueue[text, text, text](net.Node(0), "jobs"))
+		mustWrite[int](t)(typed.Push(t.Context(), 2, "b", 20))
+		mustWrite[text](t)(json.Push(t.Context(), "1", `"a"`, "10"))
 		job, err := json.Take(t.Context(), time.Second)
 		if err != nil {
 			t.Fatal(err)
@@ -154,14 +154,14 @@ func TestJobsAsJSONBesideTypes(t *testing.T) {
 		if e := job.Entry(); e != (collections.Entry[text, text, text]{Priority: "2", Key: `"b"`, Value: "20"}) {
 			t.Errorf("took %+v", e)
 		}
-		other := take(t, typed, time.Second)
+		other := mustTake(t, typed, time.Second)
 		if e := other.Entry(); e.Key != "a" || e.Value != 10 {
 			t.Errorf("took %+v", e)
 		}
 		if err := errors.Join(job.Done(t.Context()), other.Return(t.Context(), time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		if got := infos(typed); got != "a delayed 1" {
+		if got := jobStates(typed); got != "a delayed 1" {
 			t.Errorf("the queue has %q", got)
 		}
 	})
@@ -170,9 +170,9 @@ func TestJobsAsJSONBesideTypes(t *testing.T) {
 // A JSON handle gets the priority type from the schema, even if it only watches.
 func TestWatchQueueAsJSON(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		done[int](t)(openJobs(t, net.Node(0)).Push(t.Context(), 2, "b", 20))
-		r := opened[*collections.PriorityQueueReader[text, text, text]](t)(collections.NewPriorityQueueReader[text, text, text](net.Node(1), "jobs"))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		mustWrite[int](t)(openJobs(t, net.Node(0)).Push(t.Context(), 2, "b", 20))
+		r := mustOpen[*collections.PriorityQueueReader[text, text, text]](t)(collections.NewPriorityQueueReader[text, text, text](net.Node(1), "jobs"))
 		for c := range r.Watch(t.Context(), 0) {
 			if c.New != (collections.Entry[text, text, text]{Priority: "2", Key: `"b"`, Value: "20"}) {
 				t.Errorf("got %+v", c.New)
@@ -184,11 +184,11 @@ func TestWatchQueueAsJSON(t *testing.T) {
 
 // Handles can be opened and closed in any order. A typed handle reads what was written while no typed handle was open,
 // even if the node's first handle was a JSON handle.
-func TestHandlesOfOtherTypesComeAndGo(t *testing.T) {
+func TestReopenTypedHandleWithJSONHandleOpen(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		other := intMap(t, net.Node(1), "m")
-		done[int](t)(other.Put(t.Context(), 1, 1))
+		mustWrite[int](t)(other.Put(t.Context(), 1, 1))
 		json := jsonMap(t, net, 0)
 		want := map[int]int{1: 1}
 		for i := 2; i < 6; i++ {
@@ -196,20 +196,20 @@ func TestHandlesOfOtherTypesComeAndGo(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			online(t, typed)
+			waitOnline(t, typed)
 			for k, v := range want {
 				if got, ok := typed.Get(k); !ok || got != v {
 					t.Errorf("handle %d: %d has %d, %v", i, k, got, ok)
 				}
 			}
 			want[i] = i
-			done[int](t)(typed.Put(t.Context(), i, i))
-			same(t, typed.All(), want)
+			mustWrite[int](t)(typed.Put(t.Context(), i, i))
+			checkEntries(t, typed.All(), want)
 			if err := typed.Close(); err != nil {
 				t.Fatal(err)
 			}
 			want[1] = 10 * i
-			reach(t, done[int](t)(other.Put(t.Context(), 1, want[1])).Version, json)
+			waitVersion(t, mustWrite[int](t)(other.Put(t.Context(), 1, want[1])).Version, json)
 		}
 		if v, ok := json.Get("1"); !ok || v != "50" {
 			t.Errorf("the JSON handle has %q, %v", v, ok)
@@ -225,12 +225,12 @@ func TestTwoVersionsOfATypeOnOneNode(t *testing.T) {
 		Name string
 		Age  int
 	}
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
-		first := opened[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
-		done[before](t)(first.Put(t.Context(), "a", before{"Ann"}))
-		second := opened[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(0), "m"))
-		done[after](t)(second.Put(t.Context(), "b", after{"Bob", 7}))
-		same(t, first.All(), map[string]before{"a": {"Ann"}, "b": {"Bob"}})
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		first := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
+		mustWrite[before](t)(first.Put(t.Context(), "a", before{"Ann"}))
+		second := mustOpen[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(0), "m"))
+		mustWrite[after](t)(second.Put(t.Context(), "b", after{"Bob", 7}))
+		checkEntries(t, first.All(), map[string]before{"a": {"Ann"}, "b": {"Bob"}})
 		if got := maps.Collect(second.All()); !maps.Equal(got, map[string]after{"a": {Name: "Ann"}, "b": {"Bob", 7}}) {
 			t.Errorf("the later version has %v", got)
 		}

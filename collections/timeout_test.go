@@ -15,9 +15,9 @@ import (
 
 // Callers time out and close their handle, like a function with a deadline and "defer lock.Close()". They do not delay
 // later callers, even if the lock was granted just as they timed out.
-func TestGiveUpAndCloseLock(t *testing.T) {
+func TestTimeoutAndCloseLeaveLockFree(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
 		attempt := func(within time.Duration) {
 			l := openLock(t, net.Node(1))
@@ -28,18 +28,18 @@ func TestGiveUpAndCloseLock(t *testing.T) {
 		}
 		soon := func(what string) {
 			t.Helper()
-			began := time.Now()
-			lease := acquired(t, locks[2])
-			if took := time.Since(began); took > 200*time.Millisecond {
+			start := time.Now()
+			lease := mustAcquire(t, locks[2])
+			if took := time.Since(start); took > 200*time.Millisecond {
 				t.Errorf("%s: acquiring the free lock took %v", what, took)
 			}
-			release(t, lease)
+			mustRelease(t, lease)
 		}
-		lease := acquired(t, locks[0])
+		lease := mustAcquire(t, locks[0])
 		for range 3 {
 			attempt(100 * time.Millisecond)
 		}
-		release(t, lease)
+		mustRelease(t, lease)
 		soon("after callers that waited")
 		for i := range 30 {
 			attempt(time.Duration(i) * 200 * time.Microsecond)
@@ -53,13 +53,13 @@ func TestGiveUpAndCloseLock(t *testing.T) {
 func TestTxWithDeadlines(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var maps []*collections.Map[int, int]
 		for _, node := range net.Nodes() {
 			maps = append(maps, intMap(t, node, "m"))
 		}
 		for _, m := range maps {
-			online(t, m)
+			waitOnline(t, m)
 		}
 		var mu sync.Mutex
 		applied := 0

@@ -11,79 +11,79 @@ import (
 )
 
 // cellDriver runs scripts on a Cell or a Once.
-type cellPlayer[T comparable] struct {
-	common
+type cellDriver[T comparable] struct {
+	commonMethods
 	load func() (T, bool)
 	w    *collections.Cell[T]
 	once *collections.Once[T]
 }
 
-func openCell[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+func openCell[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewCellReader[T](net, name, opts...)
 		if err != nil {
 			return nil, err
 		}
-		return cellPlayer[T]{common: r, load: r.Load}, nil
+		return cellDriver[T]{commonMethods: r, load: r.Load}, nil
 	}
 	w, err := collections.NewCell[T](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return cellPlayer[T]{common: w, load: w.Load, w: w}, nil
+	return cellDriver[T]{commonMethods: w, load: w.Load, w: w}, nil
 }
 
-func openOnce[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+func openOnce[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewOnceReader[T](net, name, opts...)
 		if err != nil {
 			return nil, err
 		}
-		return cellPlayer[T]{common: r, load: r.Load}, nil
+		return cellDriver[T]{commonMethods: r, load: r.Load}, nil
 	}
 	w, err := collections.NewOnce[T](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return cellPlayer[T]{common: w, load: w.Load, once: w}, nil
+	return cellDriver[T]{commonMethods: w, load: w.Load, once: w}, nil
 }
 
-func (p cellPlayer[T]) play(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
-	vs := append(wordsOf[T](args), *new(T))
+func (p cellDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+	vs := append(parseArgs[T](args), *new(T))
 	if p.once != nil {
-		return came(p.once.Store(ctx, vs[0]))
+		return formatOutcome(p.once.Store(ctx, vs[0]))
 	}
 	switch verb {
 	case "store":
-		return came(p.w.Store(ctx, vs[0]))
+		return formatOutcome(p.w.Store(ctx, vs[0]))
 	case "add":
-		return came(p.w.StoreIfEmpty(ctx, vs[0]))
+		return formatOutcome(p.w.StoreIfEmpty(ctx, vs[0]))
 	case "cas":
-		return came(p.w.CompareAndSwap(ctx, vs[0], vs[1]))
+		return formatOutcome(p.w.CompareAndSwap(ctx, vs[0], vs[1]))
 	case "cac":
-		return came(p.w.CompareAndClear(ctx, vs[0]))
+		return formatOutcome(p.w.CompareAndClear(ctx, vs[0]))
 	case "sum":
-		return came(p.w.Add(ctx, vs[0]))
+		return formatOutcome(p.w.Add(ctx, vs[0]))
 	case "none":
-		return came(p.w.Update(ctx, func(v T, _ bool) (T, bool) { return v, false }))
+		return formatOutcome(p.w.Update(ctx, func(v T, _ bool) (T, bool) { return v, false }))
 	case "clear":
-		return came(p.w.Clear(ctx))
+		return formatOutcome(p.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p cellPlayer[T]) show() (string, error) {
+func (p cellDriver[T]) dump() (string, error) {
 	var out []string
 	if v, ok := p.load(); ok {
 		out = append(out, fmt.Sprint(v))
 	}
-	return shown(p, out)
+	return formatElements(p, out)
 }
 
 func TestCellScripts(t *testing.T) {
 	t.Parallel()
 	numbers, texts := openCell[int], openCell[string]
-	play(t, []script{
+	runScripts(t, []script{
 		// spec: collections/cell/smoke_no_catchup
 		{"smoke_no_catchup", numbers, `wr
 			clear = 0 false | nothing
@@ -201,7 +201,7 @@ func TestCellScripts(t *testing.T) {
 func TestOnceScripts(t *testing.T) {
 	t.Parallel()
 	numbers, texts := openOnce[int], openOnce[string]
-	play(t, []script{
+	runScripts(t, []script{
 		// spec: collections/once/smoke
 		{"smoke", numbers, `wr
 			store 42 = 42 true | 42

@@ -10,55 +10,55 @@ import (
 )
 
 // vecDriver runs scripts on a Vec.
-type vecPlayer[T comparable] struct {
+type vecDriver[T comparable] struct {
 	*collections.VecReader[T]
 	w *collections.Vec[T]
 }
 
-func openVec[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+func openVec[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewVecReader[T](net, name, opts...)
-		return vecPlayer[T]{r, nil}, err
+		return vecDriver[T]{r, nil}, err
 	}
 	w, err := collections.NewVec[T](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return vecPlayer[T]{&w.VecReader, w}, nil
+	return vecDriver[T]{&w.VecReader, w}, nil
 }
 
-func (p vecPlayer[T]) play(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
-	at := func(i int) int { return word[int](args[i]) }
+func (p vecDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+	at := func(i int) int { return parseArg[int](args[i]) }
 	switch verb {
 	case "push":
-		return came(p.w.PushBack(ctx, word[T](args[0])))
+		return formatOutcome(p.w.PushBack(ctx, parseArg[T](args[0])))
 	case "pushfront":
-		return came(p.w.PushFront(ctx, word[T](args[0])))
+		return formatOutcome(p.w.PushFront(ctx, parseArg[T](args[0])))
 	case "extend":
-		return came(p.w.Extend(ctx, wordsOf[T](args)...))
+		return formatOutcome(p.w.Extend(ctx, parseArgs[T](args)...))
 	case "fill":
-		return came(p.w.Extend(ctx, wordsOf[T](numberRange(args))...))
+		return formatOutcome(p.w.Extend(ctx, parseArgs[T](numberRange(args))...))
 	case "insert":
-		return came(p.w.Insert(ctx, at(0), word[T](args[1])))
+		return formatOutcome(p.w.Insert(ctx, at(0), parseArg[T](args[1])))
 	case "set":
-		return came(p.w.Set(ctx, at(0), word[T](args[1])))
+		return formatOutcome(p.w.Set(ctx, at(0), parseArg[T](args[1])))
 	case "swap":
-		return came(p.w.Swap(ctx, at(0), at(1)))
+		return formatOutcome(p.w.Swap(ctx, at(0), at(1)))
 	case "pop":
-		return came(p.w.PopBack(ctx))
+		return formatOutcome(p.w.PopBack(ctx))
 	case "popfront":
-		return came(p.w.PopFront(ctx))
+		return formatOutcome(p.w.PopFront(ctx))
 	case "remove":
-		return came(p.w.Remove(ctx, at(0)))
+		return formatOutcome(p.w.Remove(ctx, at(0)))
 	case "truncate":
-		return came(p.w.Truncate(ctx, at(0)))
+		return formatOutcome(p.w.Truncate(ctx, at(0)))
 	case "clear":
-		return came(p.w.Clear(ctx))
+		return formatOutcome(p.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p vecPlayer[T]) show() (string, error) {
+func (p vecDriver[T]) dump() (string, error) {
 	var out []string
 	first := make(map[T]int)
 	for i, v := range p.All() {
@@ -86,14 +86,14 @@ func (p vecPlayer[T]) show() (string, error) {
 			return "", fmt.Errorf("Get(%d) returns %v for a position out of range", i, v)
 		}
 	}
-	return shown(p, out)
+	return formatElements(p, out)
 }
 
 // defects: 45, 48
 func TestVecScripts(t *testing.T) {
 	t.Parallel()
 	numbers, texts := openVec[int], openVec[string]
-	play(t, []script{
+	runScripts(t, []script{
 		// spec: collections/vec/smoke_no_catchup
 		{"smoke_no_catchup", numbers, `wr
 			push 10 | 10

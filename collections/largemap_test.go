@@ -11,7 +11,7 @@ import (
 )
 
 // identityPairs yields n pairs (i, i), starting at zero.
-func million(n int) func(yield func(uint64, uint64) bool) {
+func identityPairs(n int) func(yield func(uint64, uint64) bool) {
 	return func(yield func(uint64, uint64) bool) {
 		for i := range uint64(n) {
 			if !yield(i, i) {
@@ -35,7 +35,7 @@ func TestMillionEntries(t *testing.T) {
 	}
 	before := heap()
 	plain := make(map[uint64]uint64)
-	for k, v := range million(n) {
+	for k, v := range identityPairs(n) {
 		plain[k] = v
 	}
 	perPlain := float64(heap()-before) / n
@@ -50,12 +50,12 @@ func TestMillionEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	began := time.Now()
-	o, err := m.PutAll(t.Context(), million(n))
+	start := time.Now()
+	o, err := m.PutAll(t.Context(), identityPairs(n))
 	if err != nil || o.Value != n {
 		t.Fatalf("%+v, %v", o, err)
 	}
-	wrote := time.Since(began)
+	wrote := time.Since(start)
 	log := m.Status().Group.LogBytes // excluded, because compaction frees it
 	per := (float64(heap()-before) - float64(log)) / n
 	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); { // repeated reads build the index
@@ -63,7 +63,7 @@ func TestMillionEntries(t *testing.T) {
 	}
 	perRead := (float64(heap()-before) - float64(m.Status().Group.LogBytes)) / n
 
-	began = time.Now()
+	start = time.Now()
 	r, err := collections.NewMapReader[uint64, uint64](net.Node(1), "m")
 	if err != nil {
 		t.Fatal(err)
@@ -72,17 +72,17 @@ func TestMillionEntries(t *testing.T) {
 	if err := r.When().Reaches(t.Context(), o.Version); err != nil {
 		t.Fatal(err)
 	}
-	joined := time.Since(began)
+	joined := time.Since(start)
 	if r.Len() != n {
 		t.Fatalf("the reader has %d entries", r.Len())
 	}
-	began = time.Now()
+	start = time.Now()
 	for range 100 {
 		for range m.All() {
 			break
 		}
 	}
-	snapshot := time.Since(began) / 100
+	snapshot := time.Since(start) / 100
 	t.Logf("a map of a million uint64: written in %v, %.0f bytes per entry plus %d MiB of log, %.0f with an index (Go map: %.0f), a reader catches up in %v, a loop starts in %v",
 		wrote.Round(time.Millisecond), per, log>>20, perRead, perPlain, joined.Round(time.Millisecond), snapshot)
 }

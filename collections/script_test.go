@@ -15,10 +15,10 @@ import (
 )
 
 // joinTimeout is how soon a handle must be online if the collection already exists.
-const lateWithin = 5 * time.Second
+const joinTimeout = 5 * time.Second
 
 // commonMethods holds the methods that scripts use on all kinds.
-type common interface {
+type commonMethods interface {
 	handle
 	Status() collections.Status
 	Strong(ctx context.Context) error
@@ -26,18 +26,18 @@ type common interface {
 }
 
 // driver adapts a collection of any kind to scripts.
-type player interface {
-	common
+type driver interface {
+	commonMethods
 
 	// exec performs a write and returns its formatted outcome. It must not be called on a reader.
-	play(ctx context.Context, verb string, args []string) (result string, v collections.Version, err error)
+	exec(ctx context.Context, verb string, args []string) (result string, v collections.Version, err error)
 
 	// dump returns the elements in order. It fails if the handle's read methods contradict each other.
-	show() (string, error)
+	dump() (string, error)
 }
 
 // opener opens a collection of one kind, as a reader or a writer.
-type opener func(net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error)
+type opener func(net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error)
 
 // script is a test scenario for one collection. Its first line has one letter for each node that opens the collection
 // at the start: w for a writer, r for a reader. Each further line is a step:
@@ -55,20 +55,20 @@ type script struct {
 }
 
 // runScripts runs each script as a subtest. The scripts of each kind are in a separate file.
-func play(t *testing.T, scripts []script) {
+func runScripts(t *testing.T, scripts []script) {
 	t.Helper()
 	for _, s := range scripts {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			roles, steps, _ := strings.Cut(strings.TrimSpace(s.text), "\n")
 			nodes := len(roles) + strings.Count(steps, "open ")
-			simulated(t, nodes, func(t *testing.T, net *testnet.Net) {
-				st := &stage{t: t, net: net, open: s.open}
+			withNet(t, nodes, func(t *testing.T, net *testnet.Net) {
+				st := &scriptRun{t: t, net: net, open: s.open}
 				for _, role := range roles {
 					st.join(role == 'r')
 				}
 				for i := range st.all {
-					online(t, st.all[i])
+					waitOnline(t, st.all[i])
 				}
 				for step := range strings.Lines(steps) {
 					if step = strings.TrimSpace(step); step != "" {
@@ -81,14 +81,14 @@ func play(t *testing.T, scripts []script) {
 }
 
 // scriptRun is the state of a running script.
-type stage struct {
+type scriptRun struct {
 	t    *testing.T
 	net  *testnet.Net
 	open opener
-	all  []player
+	all  []driver
 }
 
-func (s *stage) join(reader bool) player {
+func (s *scriptRun) join(reader bool) driver {
 	s.t.Helper()
 	h, err := s.open(s.net.Node(len(s.all)), "x", reader)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *stage) join(reader bool) player {
 	return h
 }
 
-func (s *stage) step(line string) {
+func (s *scriptRun) step(line string) {
 	s.t.Helper()
 	rest, content, _ := strings.Cut(line, " | ")
 	rest, want, _ := strings.Cut(rest, " = ")
@@ -109,15 +109,15 @@ func (s *stage) step(line string) {
 	}
 	version := s.all[0].Version()
 	if words[0] == "open" {
-		ctx, cancel := context.WithTimeout(s.t.Context(), lateWithin)
+		ctx, cancel := context.WithTimeout(s.t.Context(), joinTimeout)
 		defer cancel()
 		if err := s.join(words[1] == "r").When().Online(ctx); err != nil {
 			s.t.Fatalf("%s: %v", line, err)
 		}
 	} else {
-		ctx, cancel := context.WithTimeout(s.t.Context(), writeWithin)
+		ctx, cancel := context.WithTimeout(s.t.Context(), writeTimeout)
 		defer cancel()
-		got, v, err := s.all[who].play(ctx, words[0], words[1:])
+		got, v, err := s.all[who].exec(ctx, words[0], words[1:])
 		if err != nil {
 			s.t.Fatalf("%s: %v", line, err)
 		}
@@ -127,8 +127,8 @@ func (s *stage) step(line string) {
 		version = v
 	}
 	for i, h := range s.all {
-		reach(s.t, version, h)
-		shown, err := h.show()
+		waitVersion(s.t, version, h)
+		shown, err := h.dump()
 		if err != nil {
 			s.t.Errorf("%s: handle %d: %v", line, i, err)
 		}
@@ -142,28 +142,28 @@ func (s *stage) step(line string) {
 }
 
 // parseArg parses an argument of a step.
-func word[T any](text string) (v T) {
+func parseArg[T any](text string) (v T) {
 	if _, err := fmt.Sscan(text, &v); err != nil {
 		panic(err) // the script is wrong
 	}
 	return v
 }
 
-func wordsOf[T any](texts []string) (out []T) {
+func parseArgs[T any](texts []string) (out []T) {
 	for _, text := range texts {
-		out = append(out, word[T](text))
+		out = append(out, parseArg[T](text))
 	}
 	return out
 }
 
 // formatOutcome formats the outcome of a write for comparison with a script.
-func came[T any](o collections.Outcome[T], err error) (string, collections.Version, error) {
+func formatOutcome[T any](o collections.Outcome[T], err error) (string, collections.Version, error) {
 	return fmt.Sprint(o.Value, " ", o.OK), o.Version, err
 }
 
 // numberRange returns the numbers in the range [args[0], args[1]).
 func numberRange(args []string) (out []string) {
-	for i := word[int](args[0]); i < word[int](args[1]); i++ {
+	for i := parseArg[int](args[0]); i < parseArg[int](args[1]); i++ {
 		out = append(out, strconv.Itoa(i))
 	}
 	return out
@@ -174,7 +174,7 @@ func unknownVerb(verb string) (string, collections.Version, error) {
 }
 
 // formatElements joins elements, and checks that their number equals Len.
-func shown(h handle, elements []string) (string, error) {
+func formatElements(h handle, elements []string) (string, error) {
 	if h.Len() != len(elements) {
 		return "", fmt.Errorf("Len is %d, but the handle yields %d elements: %v", h.Len(), len(elements), elements)
 	}

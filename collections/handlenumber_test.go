@@ -10,7 +10,7 @@ import (
 
 // Two handles of a lock have the same handle number. Closing the waiting handle must not release the other handle's
 // lease.
-func TestHandlesWithOneNumber(t *testing.T) {
+func TestHandleNumberCollision(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		node := testnet.Simulated(t, 1).Node(0)

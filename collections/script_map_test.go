@@ -13,71 +13,71 @@ import (
 )
 
 // mapDriver runs scripts on a Map. Entries are written as key=value.
-type mapPlayer[K, V comparable] struct {
+type mapDriver[K, V comparable] struct {
 	*collections.MapReader[K, V]
 	w *collections.Map[K, V]
 }
 
-func openMap[K, V comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+func openMap[K, V comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewMapReader[K, V](net, name, opts...)
-		return mapPlayer[K, V]{r, nil}, err
+		return mapDriver[K, V]{r, nil}, err
 	}
 	w, err := collections.NewMap[K, V](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return mapPlayer[K, V]{&w.MapReader, w}, nil
+	return mapDriver[K, V]{&w.MapReader, w}, nil
 }
 
-func pairs[K, V any](args []string) iter.Seq2[K, V] {
+func parsePairs[K, V any](args []string) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for _, a := range args {
 			k, v, _ := strings.Cut(a, "=")
-			if !yield(word[K](k), word[V](v)) {
+			if !yield(parseArg[K](k), parseArg[V](v)) {
 				return
 			}
 		}
 	}
 }
 
-func (p mapPlayer[K, V]) play(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (p mapDriver[K, V]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	var k K
 	if len(args) > 0 && verb != "putall" {
-		k = word[K](args[0])
+		k = parseArg[K](args[0])
 	}
 	switch verb {
 	case "put":
-		return came(p.w.Put(ctx, k, word[V](args[1])))
+		return formatOutcome(p.w.Put(ctx, k, parseArg[V](args[1])))
 	case "add":
-		return came(p.w.PutIfAbsent(ctx, k, word[V](args[1])))
+		return formatOutcome(p.w.PutIfAbsent(ctx, k, parseArg[V](args[1])))
 	case "putall":
-		return came(p.w.PutAll(ctx, pairs[K, V](args)))
+		return formatOutcome(p.w.PutAll(ctx, parsePairs[K, V](args)))
 	case "fill": // the value is ten times the key
 		var all []string
 		for _, n := range numberRange(args) {
 			all = append(all, n+"="+n+"0")
 		}
-		return came(p.w.PutAll(ctx, pairs[K, V](all)))
+		return formatOutcome(p.w.PutAll(ctx, parsePairs[K, V](all)))
 	case "cas":
-		return came(p.w.CompareAndSwap(ctx, k, word[V](args[1]), word[V](args[2])))
+		return formatOutcome(p.w.CompareAndSwap(ctx, k, parseArg[V](args[1]), parseArg[V](args[2])))
 	case "cad":
-		return came(p.w.CompareAndDelete(ctx, k, word[V](args[1])))
+		return formatOutcome(p.w.CompareAndDelete(ctx, k, parseArg[V](args[1])))
 	case "sum":
-		return came(p.w.Add(ctx, k, word[V](args[1])))
+		return formatOutcome(p.w.Add(ctx, k, parseArg[V](args[1])))
 	case "none": // an update that removes the key
-		return came(p.w.Update(ctx, k, func(v V, _ bool) (V, bool) { return v, false }))
+		return formatOutcome(p.w.Update(ctx, k, func(v V, _ bool) (V, bool) { return v, false }))
 	case "delete":
-		return came(p.w.Delete(ctx, k))
+		return formatOutcome(p.w.Delete(ctx, k))
 	case "deletemany":
-		return came(p.w.DeleteMany(ctx, wordsOf[K](args)...))
+		return formatOutcome(p.w.DeleteMany(ctx, parseArgs[K](args)...))
 	case "clear":
-		return came(p.w.Clear(ctx))
+		return formatOutcome(p.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p mapPlayer[K, V]) show() (string, error) {
+func (p mapDriver[K, V]) dump() (string, error) {
 	var out []string
 	keys, values := slices.Collect(p.Keys()), slices.Collect(p.Values())
 	for k, v := range p.All() {
@@ -86,14 +86,14 @@ func (p mapPlayer[K, V]) show() (string, error) {
 		}
 		out = append(out, fmt.Sprintf("%v=%v", k, v))
 	}
-	return shown(p, out)
+	return formatElements(p, out)
 }
 
 // defects: 48
 func TestMapScripts(t *testing.T) {
 	t.Parallel()
 	numbers, texts := openMap[int, int], openMap[string, string]
-	play(t, []script{
+	runScripts(t, []script{
 		// spec: collections/map/catchup_single_reader
 		{"catchup_single_reader", numbers, `w
 			fill 0 100 = 100 true

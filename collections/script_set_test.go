@@ -11,42 +11,42 @@ import (
 )
 
 // setDriver runs scripts on a Set.
-type setPlayer[T comparable] struct {
+type setDriver[T comparable] struct {
 	*collections.SetReader[T]
 	w *collections.Set[T]
 }
 
-func openSet[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (player, error) {
+func openSet[T comparable](net *mosaik.Network, name string, reader bool, opts ...collections.Option) (driver, error) {
 	if reader {
 		r, err := collections.NewSetReader[T](net, name, opts...)
-		return setPlayer[T]{r, nil}, err
+		return setDriver[T]{r, nil}, err
 	}
 	w, err := collections.NewSet[T](net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return setPlayer[T]{&w.SetReader, w}, nil
+	return setDriver[T]{&w.SetReader, w}, nil
 }
 
-func (p setPlayer[T]) play(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (p setDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	switch verb {
 	case "add":
-		return came(p.w.Add(ctx, word[T](args[0])))
+		return formatOutcome(p.w.Add(ctx, parseArg[T](args[0])))
 	case "addall":
-		return came(p.w.AddAll(ctx, wordsOf[T](args)...))
+		return formatOutcome(p.w.AddAll(ctx, parseArgs[T](args)...))
 	case "fill":
-		return came(p.w.AddAll(ctx, wordsOf[T](numberRange(args))...))
+		return formatOutcome(p.w.AddAll(ctx, parseArgs[T](numberRange(args))...))
 	case "remove":
-		return came(p.w.Remove(ctx, word[T](args[0])))
+		return formatOutcome(p.w.Remove(ctx, parseArg[T](args[0])))
 	case "removeall":
-		return came(p.w.RemoveAll(ctx, wordsOf[T](args)...))
+		return formatOutcome(p.w.RemoveAll(ctx, parseArgs[T](args)...))
 	case "clear":
-		return came(p.w.Clear(ctx))
+		return formatOutcome(p.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p setPlayer[T]) show() (string, error) {
+func (p setDriver[T]) dump() (string, error) {
 	var out []string
 	for v := range p.All() {
 		if !p.Has(v) {
@@ -54,13 +54,13 @@ func (p setPlayer[T]) show() (string, error) {
 		}
 		out = append(out, fmt.Sprint(v))
 	}
-	return shown(p, out)
+	return formatElements(p, out)
 }
 
 func TestSetScripts(t *testing.T) {
 	t.Parallel()
 	numbers, texts := openSet[int], openSet[string]
-	play(t, []script{
+	runScripts(t, []script{
 		// spec: collections/set/smoke_no_catchup
 		{"smoke_no_catchup", numbers, `wr
 			clear = 0 false | nothing
@@ -176,20 +176,20 @@ func TestSetScripts(t *testing.T) {
 // spec: collections/set/subset_check
 func TestSubset(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
-		s := opened[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "s"))
-		o := done[int](t)(s.AddAll(t.Context(), 1, 2, 3))
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+		s := mustOpen[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "s"))
+		o := mustWrite[int](t)(s.AddAll(t.Context(), 1, 2, 3))
 		var rs []*collections.SetReader[int]
 		for i := range 2 {
-			r := opened[*collections.SetReader[int]](t)(collections.NewSetReader[int](net.Node(1+i), "s"))
-			reach(t, o.Version, r)
+			r := mustOpen[*collections.SetReader[int]](t)(collections.NewSetReader[int](net.Node(1+i), "s"))
+			waitVersion(t, o.Version, r)
 			rs = append(rs, r)
 		}
 		if !rs[0].SubsetOf(rs[1]) || !rs[1].SubsetOf(rs[0]) || !s.SubsetOf(rs[0]) {
 			t.Error("equal sets are not subsets of each other")
 		}
-		other := opened[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "other"))
-		done[int](t)(other.AddAll(t.Context(), 1, 2))
+		other := mustOpen[*collections.Set[int]](t)(collections.NewSet[int](net.Node(0), "other"))
+		mustWrite[int](t)(other.AddAll(t.Context(), 1, 2))
 		if !other.SubsetOf(rs[0]) || rs[0].SubsetOf(other) {
 			t.Error("the smaller set is not the only subset")
 		}

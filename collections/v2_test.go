@@ -11,7 +11,7 @@ import (
 )
 
 // v2Command is replica.Command as of version 2.
-type olderCommand struct {
+type v2Command struct {
 	Type  uint64
 	Since uint64
 	If    []replica.Check
@@ -19,34 +19,34 @@ type olderCommand struct {
 }
 
 // v2StateMachine is the state machine of a version 2 replica.
-type olderMachine struct {
+type v2StateMachine struct {
 	kind string
 	*replica.Replica
 }
 
-func (m olderMachine) Signature() id.ID {
+func (m v2StateMachine) Signature() id.ID {
 	return id.ID{}.Derive([]byte("mosaik collection v1"), []byte(m.kind))
 }
 
-func (m olderMachine) Apply(ctx groups.ApplyContext, c olderCommand) replica.Result {
+func (m v2StateMachine) Apply(ctx groups.ApplyContext, c v2Command) replica.Result {
 	at := replica.LogPosition{Version: uint64(ctx.Index), Time: ctx.Time.UnixNano()}
 	return m.Replica.Apply(at, &replica.Command{Type: c.Type, Since: c.Since, If: c.If, Do: c.Do})
 }
 
-func (m olderMachine) Query(struct{}) (none replica.Result) { return none }
+func (m v2StateMachine) Query(struct{}) (none replica.Result) { return none }
 
-func (m olderMachine) Snapshot() (groups.View, error) { return olderView{m.Freeze()}, nil }
+func (m v2StateMachine) Snapshot() (groups.View, error) { return v2View{m.Freeze()}, nil }
 
-func (m olderMachine) Restore(r io.Reader) error { return m.Replica.Restore(r) }
+func (m v2StateMachine) Restore(r io.Reader) error { return m.Replica.Restore(r) }
 
-type olderView struct{ *replica.Frozen }
+type v2View struct{ *replica.Frozen }
 
-func (olderView) Release() {}
+func (v2View) Release() {}
 
 // joinAsV2 makes a node join a collection as a version 2 replica.
-func older(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[olderCommand, struct{}, replica.Result] {
+func joinAsV2(t *testing.T, net *mosaik.Network, kind string, rows replica.Kind, name string) *groups.Group[v2Command, struct{}, replica.Result] {
 	t.Helper()
-	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() olderMachine { return olderMachine{kind, replica.New(rows)} })
+	g, err := groups.Join(net, groups.OpenKey("collection "+name), func() v2StateMachine { return v2StateMachine{kind, replica.New(rows)} })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,46 +33,46 @@ var (
 // spec: collections/depq/bounded_collection_macro
 func TestDefinitions(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		ctx, w, r, late := t.Context(), net.Node(0), net.Node(1), net.Node(2)
 
-		m := opened[*collections.Map[int, int]](t)(defMap.Writer(w))
-		mr := opened[*collections.MapReader[int, int]](t)(defMap.Reader(r))
-		reach(t, done[int](t)(m.Put(ctx, 1, 10)).Version, mr)
-		same(t, mr.All(), map[int]int{1: 10})
+		m := mustOpen[*collections.Map[int, int]](t)(defMap.Writer(w))
+		mr := mustOpen[*collections.MapReader[int, int]](t)(defMap.Reader(r))
+		waitVersion(t, mustWrite[int](t)(m.Put(ctx, 1, 10)).Version, mr)
+		checkEntries(t, mr.All(), map[int]int{1: 10})
 
-		v := opened[*collections.Vec[int]](t)(defVec.Writer(w))
-		vr := opened[*collections.VecReader[int]](t)(defVec.Reader(r))
-		reach(t, done[int](t)(v.PushBack(ctx, 5)).Version, vr)
-		same(t, vr.All(), map[int]int{0: 5})
+		v := mustOpen[*collections.Vec[int]](t)(defVec.Writer(w))
+		vr := mustOpen[*collections.VecReader[int]](t)(defVec.Reader(r))
+		waitVersion(t, mustWrite[int](t)(v.PushBack(ctx, 5)).Version, vr)
+		checkEntries(t, vr.All(), map[int]int{0: 5})
 
-		s := opened[*collections.Set[int]](t)(defSet.Writer(w))
-		sr := opened[*collections.SetReader[int]](t)(defSet.Reader(r))
-		reach(t, done[int](t)(s.Add(ctx, 5)).Version, sr)
+		s := mustOpen[*collections.Set[int]](t)(defSet.Writer(w))
+		sr := mustOpen[*collections.SetReader[int]](t)(defSet.Reader(r))
+		waitVersion(t, mustWrite[int](t)(s.Add(ctx, 5)).Version, sr)
 		if !sr.Has(5) || sr.Len() != 1 {
 			t.Error("the set's reader does not have the element")
 		}
 
-		c := opened[*collections.Cell[int]](t)(defCell.Writer(w))
-		cr := opened[*collections.CellReader[int]](t)(defCell.Reader(r))
-		reach(t, done[int](t)(c.Store(ctx, 7)).Version, cr)
+		c := mustOpen[*collections.Cell[int]](t)(defCell.Writer(w))
+		cr := mustOpen[*collections.CellReader[int]](t)(defCell.Reader(r))
+		waitVersion(t, mustWrite[int](t)(c.Store(ctx, 7)).Version, cr)
 		if x, ok := cr.Load(); !ok || x != 7 {
 			t.Errorf("the cell's reader has %d", x)
 		}
 
-		o := opened[*collections.Once[int]](t)(defOnce.Writer(w))
-		or := opened[*collections.OnceReader[int]](t)(defOnce.Reader(r))
-		reach(t, done[int](t)(o.Store(ctx, 42)).Version, or)
-		for i, h := range []*collections.OnceReader[int]{or, opened[*collections.OnceReader[int]](t)(defOnce.Reader(late))} {
+		o := mustOpen[*collections.Once[int]](t)(defOnce.Writer(w))
+		or := mustOpen[*collections.OnceReader[int]](t)(defOnce.Reader(r))
+		waitVersion(t, mustWrite[int](t)(o.Store(ctx, 42)).Version, or)
+		for i, h := range []*collections.OnceReader[int]{or, mustOpen[*collections.OnceReader[int]](t)(defOnce.Reader(late))} {
 			if x, ok := h.Load(); !ok || x != 42 {
 				t.Errorf("reader %d has %d", i, x)
 			}
 		}
 
-		q := opened[*collections.PriorityQueue[int, string, int]](t)(defQueue.Writer(w))
-		qr := opened[*collections.PriorityQueueReader[int, string, int]](t)(defQueue.Reader(r))
+		q := mustOpen[*collections.PriorityQueue[int, string, int]](t)(defQueue.Writer(w))
+		qr := mustOpen[*collections.PriorityQueueReader[int, string, int]](t)(defQueue.Reader(r))
 		for i, k := range []string{"k0", "k1", "k2", "k3", "k4", "k5"} {
-			reach(t, done[int](t)(q.Push(ctx, i, k, i)).Version, qr)
+			waitVersion(t, mustWrite[int](t)(q.Push(ctx, i, k, i)).Version, qr)
 		}
 		if qr.Len() != 5 || qr.Has("k0") || qr.Status().Bound != 5 {
 			t.Errorf("the queue has %d entries", qr.Len())
@@ -81,7 +81,7 @@ func TestDefinitions(t *testing.T) {
 }
 
 // checkExcluded checks that a handle is still offline and empty after 5 s.
-func excluded(t *testing.T, h handle, err error) {
+func checkExcluded(t *testing.T, h handle, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -104,21 +104,21 @@ func TestTickets(t *testing.T) {
 	for _, k := range allKinds {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+			withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 				i := tickettest.New("a")
 				i.Give(t, time.Hour, net.Node(0), net.Node(1))
-				w := opened[player](t)(k.open(net.Node(0), "x", false, collections.RequireTicket(i)))
-				r := opened[player](t)(k.open(net.Node(1), "x", true, collections.RequireTicket(i)))
-				_, v, err := w.play(t.Context(), k.verb, k.args)
+				w := mustOpen[driver](t)(k.open(net.Node(0), "x", false, collections.RequireTicket(i)))
+				r := mustOpen[driver](t)(k.open(net.Node(1), "x", true, collections.RequireTicket(i)))
+				_, v, err := w.exec(t.Context(), k.verb, k.args)
 				if err != nil {
 					t.Fatal(err)
 				}
-				reach(t, v, r)
-				if got, err := r.show(); err != nil || got != k.shows {
+				waitVersion(t, v, r)
+				if got, err := r.dump(); err != nil || got != k.shows {
 					t.Errorf("the reader has %s, %v", got, err)
 				}
 				out, err := k.open(net.Node(2), "x", true, collections.RequireTicket(i))
-				excluded(t, out, err)
+				checkExcluded(t, out, err)
 			})
 		})
 	}
@@ -126,9 +126,9 @@ func TestTickets(t *testing.T) {
 
 // spec: collections/auth/different_auths_produce_different_group_ids
 // spec: collections/auth/macros_different_validators_group_ids
-func TestTicketsMakeOtherGroups(t *testing.T) {
+func TestValidatorsChangeGroupID(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		seen := make(map[id.ID]int)
 		a, b := collections.RequireTicket(tickettest.New("a")), collections.RequireTicket(tickettest.New("b"))
 		for i, opts := range [][]collections.Option{nil, {a}, {b}, {a, b}, {b, a}, {collections.WithSecret("s")}, {collections.WithSecret("t")}} {
@@ -156,15 +156,15 @@ func TestDefinitionWithTickets(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+			withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 				a.Give(t, time.Hour, net.Nodes()...)
 				b.Give(t, time.Hour, net.Nodes()[:2]...)
-				m := opened[*collections.Map[int, int]](t)(def.Writer(net.Node(0)))
-				r := opened[*collections.MapReader[int, int]](t)(def.Reader(net.Node(1)))
-				reach(t, done[int](t)(m.Put(t.Context(), 1, 100)).Version, r)
-				same(t, r.All(), map[int]int{1: 100})
+				m := mustOpen[*collections.Map[int, int]](t)(def.Writer(net.Node(0)))
+				r := mustOpen[*collections.MapReader[int, int]](t)(def.Reader(net.Node(1)))
+				waitVersion(t, mustWrite[int](t)(m.Put(t.Context(), 1, 100)).Version, r)
+				checkEntries(t, r.All(), map[int]int{1: 100})
 				out, err := def.Reader(net.Node(2))
-				excluded(t, out, err)
+				checkExcluded(t, out, err)
 			})
 		})
 	}
@@ -175,15 +175,15 @@ func TestDefinitionWithTickets(t *testing.T) {
 // defects: 34
 func TestSecret(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
-		w := opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "x", collections.WithSecret("right")))
-		o := done[int](t)(w.Put(t.Context(), 1, 1))
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
+		w := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(0), "x", collections.WithSecret("right")))
+		o := mustWrite[int](t)(w.Put(t.Context(), 1, 1))
 		for i, opts := range [][]collections.Option{nil, {collections.WithSecret("wrong")}} {
 			r, err := collections.NewMapReader[int, int](net.Node(1+i), "x", opts...)
-			excluded(t, r, err)
+			checkExcluded(t, r, err)
 		}
-		r := opened[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(1), "x", collections.WithSecret("right")))
-		reach(t, o.Version, r)
-		same(t, r.All(), map[int]int{1: 1})
+		r := mustOpen[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(1), "x", collections.WithSecret("right")))
+		waitVersion(t, o.Version, r)
+		checkEntries(t, r.All(), map[int]int{1: 1})
 	})
 }

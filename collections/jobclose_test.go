@@ -16,25 +16,25 @@ import (
 )
 
 // Closing the queue cancels the handlers of Work immediately, because other workers can then claim their jobs.
-func TestCloseEndsWork(t *testing.T) {
+func TestCloseCancelsHandlers(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
-		done[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
-		began, told := make(chan struct{}), make(chan time.Time, 1)
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		start, canceled := make(chan struct{}), make(chan time.Time, 1)
 		go qs[0].Work(t.Context(), time.Hour, func(ctx context.Context, _ *collections.Job[int, string, int]) error {
-			close(began)
+			close(start)
 			<-ctx.Done()
-			told <- time.Now()
+			canceled <- time.Now()
 			return ctx.Err()
 		})
-		<-began
+		<-start
 		qs[0].Close()
-		if job := take(t, qs[1], time.Hour); job.Attempt() != 1 {
+		if job := mustTake(t, qs[1], time.Hour); job.Attempt() != 1 {
 			t.Errorf("attempt %d after the first worker closed the queue, want 1", job.Attempt())
 		}
 		select {
-		case at := <-told:
+		case at := <-canceled:
 			if since := time.Since(at); since < 0 {
 				t.Errorf("the handler was canceled %v after another worker claimed the job", -since)
 			}
@@ -47,26 +47,26 @@ func TestCloseEndsWork(t *testing.T) {
 // A handle that is closing releases its job and does not claim it again for a waiting Take.
 func TestCloseWhileTakeWaits(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
-		done[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
-		take(t, qs[0], time.Hour)
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		mustTake(t, qs[0], time.Hour)
 		go qs[0].Take(t.Context(), time.Hour)
 		time.Sleep(time.Second)
 		qs[0].Close()
-		take(t, qs[1], time.Second)
+		mustTake(t, qs[1], time.Second)
 	})
 }
 
 // A handler can settle its job in a transaction. Work treats that like any other Done or Return.
-func TestJobEndsInTransaction(t *testing.T) {
+func TestHandlerSettlesJobInTransaction(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	faulty(t, 1, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 1, func(t *testing.T, net *testnet.Sim) {
 		net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		net.DiscoverAll(t.Context())
 		q := openJobs(t, net.Node(1))
-		done[int](t)(q.Push(t.Context(), 1, "a", 1))
+		mustWrite[int](t)(q.Push(t.Context(), 1, "a", 1))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		err := q.Work(ctx, 3*time.Second, func(within context.Context, job *collections.Job[int, string, int]) error {
@@ -87,7 +87,7 @@ func TestJobEndsInTransaction(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		if got := infos(q); got != "b ready 0" {
+		if got := jobStates(q); got != "b ready 0" {
 			t.Errorf("the queue has %s", got)
 		}
 		synctest.Wait() // wait for the goroutines that log
@@ -96,14 +96,14 @@ func TestJobEndsInTransaction(t *testing.T) {
 		}
 
 		// An aborted transaction leaves the job claimed.
-		job := take(t, q, time.Hour)
+		job := mustTake(t, q, time.Hour)
 		_, err = q.Tx(t.Context(), func(ctx context.Context, _ *jobQueue) error {
 			if err := job.Return(ctx, 0); err != nil {
 				t.Error(err)
 			}
 			return errors.New("abort")
 		})
-		if got := infos(q); got != "b taken 1" {
+		if got := jobStates(q); got != "b taken 1" {
 			t.Errorf("after an aborted transaction (%v): %s", err, got)
 		}
 		if err := job.Done(t.Context()); err != nil {
@@ -115,32 +115,32 @@ func TestJobEndsInTransaction(t *testing.T) {
 // Close releases the last job even after many jobs were completed in transactions.
 func TestCloseAfterTransactions(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
 		for i := range 40 {
-			done[int](t)(qs[0].Push(t.Context(), 1, fmt.Sprint(i, strings.Repeat("x", 30000)), 1))
-			job := take(t, qs[0], time.Hour)
+			mustWrite[int](t)(qs[0].Push(t.Context(), 1, fmt.Sprint(i, strings.Repeat("x", 30000)), 1))
+			job := mustTake(t, qs[0], time.Hour)
 			if _, err := qs[0].Tx(t.Context(), func(ctx context.Context, _ *jobQueue) error { return job.Done(ctx) }); err != nil {
 				t.Fatal(err)
 			}
 		}
-		done[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
-		take(t, qs[0], time.Hour)
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		mustTake(t, qs[0], time.Hour)
 		qs[0].Close()
-		take(t, qs[1], time.Second)
+		mustTake(t, qs[1], time.Second)
 	})
 }
 
 // If a handler panics, its job becomes ready again when the lease expires.
 func TestWorkPanics(t *testing.T) {
 	t.Parallel()
-	faulty(t, 2, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
-		done[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
+		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
 		func() {
 			defer func() { _ = recover() }()
 			_ = qs[0].Work(t.Context(), time.Second, func(context.Context, *collections.Job[int, string, int]) error { panic("bad job") })
 		}()
-		take(t, qs[1], time.Second)
+		mustTake(t, qs[1], time.Second)
 	})
 }

@@ -21,20 +21,20 @@ import (
 
 // withTwoVersions opens a map on two nodes with two versions of the value type. The old program writes old under the
 // key "old", and then the new program writes new under the key "new".
-func sideBySide[Old, New any](t *testing.T, old Old, new New, check func(t *testing.T, before *collections.Map[string, Old], after *collections.Map[string, New])) {
+func withTwoVersions[Old, New any](t *testing.T, old Old, new New, check func(t *testing.T, before *collections.Map[string, Old], after *collections.Map[string, New])) {
 	t.Helper()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		before := opened[*collections.Map[string, Old]](t)(collections.NewMap[string, Old](net.Node(0), "m"))
-		done[Old](t)(before.Put(t.Context(), "old", old))
-		after := opened[*collections.Map[string, New]](t)(collections.NewMap[string, New](net.Node(1), "m"))
-		o := done[New](t)(after.Put(t.Context(), "new", new))
-		reach(t, o.Version, before)
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		before := mustOpen[*collections.Map[string, Old]](t)(collections.NewMap[string, Old](net.Node(0), "m"))
+		mustWrite[Old](t)(before.Put(t.Context(), "old", old))
+		after := mustOpen[*collections.Map[string, New]](t)(collections.NewMap[string, New](net.Node(1), "m"))
+		o := mustWrite[New](t)(after.Put(t.Context(), "new", new))
+		waitVersion(t, o.Version, before)
 		check(t, before, after)
 	})
 }
 
 // checkView checks the entries that a program sees, through both All and Get.
-func shows[V comparable](t *testing.T, who string, m *collections.Map[string, V], want map[string]V) {
+func checkView[V comparable](t *testing.T, who string, m *collections.Map[string, V], want map[string]V) {
 	t.Helper()
 	if got := maps.Collect(m.All()); !maps.Equal(got, want) {
 		t.Errorf("the %s program sees %+v, want %+v", who, got, want)
@@ -49,44 +49,44 @@ func shows[V comparable](t *testing.T, who string, m *collections.Map[string, V]
 // The following tests cover the rows of the table in docs/types.md: what programs with the old and the new type each
 // see.
 
-func TestFieldMore(t *testing.T) {
+func TestAddedField(t *testing.T) {
 	t.Parallel()
 	type before struct{ Cents int }
 	type after struct {
 		Cents int
 		From  string
 	}
-	sideBySide(t, before{1}, after{2, "x"}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		shows(t, "old", old, map[string]before{"old": {1}, "new": {2}})
-		shows(t, "new", new, map[string]after{"old": {1, ""}, "new": {2, "x"}})
+	withTwoVersions(t, before{1}, after{2, "x"}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		checkView(t, "old", old, map[string]before{"old": {1}, "new": {2}})
+		checkView(t, "new", new, map[string]after{"old": {1, ""}, "new": {2, "x"}})
 
 		// Each program can swap and update the values that the other program wrote.
-		if o := done[after](t)(new.CompareAndSwap(t.Context(), "old", after{Cents: 1}, after{3, "y"})); !o.OK {
+		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{Cents: 1}, after{3, "y"})); !o.OK {
 			t.Errorf("the new program swaps an old value: %+v", o)
 		}
-		if o := done[before](t)(old.CompareAndSwap(t.Context(), "new", before{2}, before{4})); !o.OK {
+		if o := mustWrite[before](t)(old.CompareAndSwap(t.Context(), "new", before{2}, before{4})); !o.OK {
 			t.Errorf("the old program swaps a new value: %+v", o)
 		}
-		o := done[before](t)(old.Update(t.Context(), "old", func(v before, _ bool) (before, bool) { return before{v.Cents + 10}, true }))
-		reach(t, o.Version, new)
-		shows(t, "old", old, map[string]before{"old": {13}, "new": {4}})
-		shows(t, "new", new, map[string]after{"old": {13, "y"}, "new": {4, "x"}})
+		o := mustWrite[before](t)(old.Update(t.Context(), "old", func(v before, _ bool) (before, bool) { return before{v.Cents + 10}, true }))
+		waitVersion(t, o.Version, new)
+		checkView(t, "old", old, map[string]before{"old": {13}, "new": {4}})
+		checkView(t, "new", new, map[string]after{"old": {13, "y"}, "new": {4, "x"}})
 		if s := new.Status(); s.Reason != "" || len(s.Values) != 2 || !strings.Contains(s.Values[1], "From") {
 			t.Errorf("types: %q %q", s.Reason, s.Values)
 		}
 	})
 }
 
-func TestFieldLess(t *testing.T) {
+func TestRemovedField(t *testing.T) {
 	t.Parallel()
 	type before struct {
 		Cents int
 		From  string
 	}
 	type after struct{ Cents int }
-	sideBySide(t, before{1, "x"}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		shows(t, "old", old, map[string]before{"old": {1, "x"}, "new": {2, ""}})
-		shows(t, "new", new, map[string]after{"old": {1}, "new": {2}})
+	withTwoVersions(t, before{1, "x"}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		checkView(t, "old", old, map[string]before{"old": {1, "x"}, "new": {2, ""}})
+		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
 	})
 }
 
@@ -94,69 +94,69 @@ func TestWiderInteger(t *testing.T) {
 	t.Parallel()
 	type before struct{ N uint16 }
 	type after struct{ N uint32 }
-	sideBySide(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		shows(t, "old", old, map[string]before{"old": {1}, "new": {2}})
-		shows(t, "new", new, map[string]after{"old": {1}, "new": {2}})
-		o := done[after](t)(new.Put(t.Context(), "new", after{70_000}))
-		reach(t, o.Version, old)
-		shows(t, "old", old, map[string]before{"old": {1}}) // the other value does not fit
+	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		checkView(t, "old", old, map[string]before{"old": {1}, "new": {2}})
+		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
+		o := mustWrite[after](t)(new.Put(t.Context(), "new", after{70_000}))
+		waitVersion(t, o.Version, old)
+		checkView(t, "old", old, map[string]before{"old": {1}}) // the other value does not fit
 		if v, ok := old.Get("new"); ok {
 			t.Errorf("the old program gets %v", v)
 		}
 		if _, err := old.Update(t.Context(), "new", func(before, bool) (before, bool) { return before{}, true }); !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("Update of an undecodable value: got %v, want ErrNotApplied", err)
 		}
-		shows(t, "new", new, map[string]after{"old": {1}, "new": {70_000}})
+		checkView(t, "new", new, map[string]after{"old": {1}, "new": {70_000}})
 	})
 }
 
 // An old program cannot pop elements that its type cannot hold, because they would be lost.
-func TestOldProgramLeavesWhatItCannotHold(t *testing.T) {
+func TestPopRejectsUndecodableElement(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		oldJobs := opened[*collections.PriorityQueue[int, string, uint16]](t)(collections.NewPriorityQueue[int, string, uint16](net.Node(0), "jobs"))
-		newJobs := opened[*collections.PriorityQueue[int, string, uint32]](t)(collections.NewPriorityQueue[int, string, uint32](net.Node(1), "jobs"))
-		oldList := opened[*collections.Vec[uint16]](t)(collections.NewVec[uint16](net.Node(0), "list"))
-		newList := opened[*collections.Vec[uint32]](t)(collections.NewVec[uint32](net.Node(1), "list"))
-		done[uint32](t)(newJobs.Push(t.Context(), 1, "large", 70_000))
-		done[uint32](t)(newJobs.Push(t.Context(), 2, "small", 7))
-		done[int](t)(newList.Extend(t.Context(), 70_000, 7))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		oldJobs := mustOpen[*collections.PriorityQueue[int, string, uint16]](t)(collections.NewPriorityQueue[int, string, uint16](net.Node(0), "jobs"))
+		newJobs := mustOpen[*collections.PriorityQueue[int, string, uint32]](t)(collections.NewPriorityQueue[int, string, uint32](net.Node(1), "jobs"))
+		oldList := mustOpen[*collections.Vec[uint16]](t)(collections.NewVec[uint16](net.Node(0), "list"))
+		newList := mustOpen[*collections.Vec[uint32]](t)(collections.NewVec[uint32](net.Node(1), "list"))
+		mustWrite[uint32](t)(newJobs.Push(t.Context(), 1, "large", 70_000))
+		mustWrite[uint32](t)(newJobs.Push(t.Context(), 2, "small", 7))
+		mustWrite[int](t)(newList.Extend(t.Context(), 70_000, 7))
 
-		refused := func(what string, err error) {
+		checkRejected := func(what string, err error) {
 			if !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
 		_, err := oldJobs.PopMin(t.Context())
-		refused("PopMin", err)
+		checkRejected("PopMin", err)
 		_, err = oldJobs.Tx(t.Context(), func(ctx context.Context, tx *collections.PriorityQueue[int, string, uint16]) error {
 			_, _ = tx.PopMin(ctx)
 			return nil
 		})
-		refused("PopMin in a transaction", err)
+		checkRejected("PopMin in a transaction", err)
 		_, err = oldList.PopFront(t.Context())
-		refused("PopFront", err)
-		if o := done[collections.Entry[int, string, uint16]](t)(oldJobs.PopMax(t.Context())); o.Value.Value != 7 {
+		checkRejected("PopFront", err)
+		if o := mustWrite[collections.Entry[int, string, uint16]](t)(oldJobs.PopMax(t.Context())); o.Value.Value != 7 {
 			t.Errorf("PopMax: %+v", o)
 		}
-		if o := done[uint16](t)(oldList.PopBack(t.Context())); o.Value != 7 {
+		if o := mustWrite[uint16](t)(oldList.PopBack(t.Context())); o.Value != 7 {
 			t.Errorf("PopBack: %+v", o)
 		}
-		if o := done[collections.Entry[int, string, uint32]](t)(newJobs.PopMin(t.Context())); o.Value.Value != 70_000 {
+		if o := mustWrite[collections.Entry[int, string, uint32]](t)(newJobs.PopMin(t.Context())); o.Value.Value != 70_000 {
 			t.Errorf("the new program pops %+v", o)
 		}
-		if o := done[uint32](t)(newList.PopFront(t.Context())); o.Value != 70_000 {
+		if o := mustWrite[uint32](t)(newList.PopFront(t.Context())); o.Value != 70_000 {
 			t.Errorf("the new program pops %+v", o)
 		}
 	})
 }
 
 // The changes that an old program watches add up to what its reads return.
-func TestOldProgramWatchesWhatItReads(t *testing.T) {
+func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 	t.Parallel()
 	type before struct{ N uint16 }
 	type after struct{ N uint32 }
-	sideBySide(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
 		mirror := make(map[string]before)
 		for c := range old.Watch(t.Context(), 0) {
 			if c.Kind == collections.Put {
@@ -166,9 +166,9 @@ func TestOldProgramWatchesWhatItReads(t *testing.T) {
 			}
 			switch {
 			case c.Key == "old" && len(mirror) == 2: // all initial elements have arrived
-				done[after](t)(new.Put(t.Context(), "never", after{80_000}))
-				done[after](t)(new.Put(t.Context(), "new", after{70_000}))
-				done[after](t)(new.Put(t.Context(), "end", after{3}))
+				mustWrite[after](t)(new.Put(t.Context(), "never", after{80_000}))
+				mustWrite[after](t)(new.Put(t.Context(), "new", after{70_000}))
+				mustWrite[after](t)(new.Put(t.Context(), "end", after{3}))
 			case c.Key == "end":
 				if want := maps.Collect(old.All()); !maps.Equal(mirror, want) {
 					t.Errorf("mirror %v, want %v", mirror, want)
@@ -177,10 +177,10 @@ func TestOldProgramWatchesWhatItReads(t *testing.T) {
 			}
 		}
 	})
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		old := opened[*collections.Vec[uint16]](t)(collections.NewVec[uint16](net.Node(0), "list"))
-		new := opened[*collections.Vec[uint32]](t)(collections.NewVec[uint32](net.Node(1), "list"))
-		done[int](t)(new.Extend(t.Context(), 1, 70_000, 3))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		old := mustOpen[*collections.Vec[uint16]](t)(collections.NewVec[uint16](net.Node(0), "list"))
+		new := mustOpen[*collections.Vec[uint32]](t)(collections.NewVec[uint32](net.Node(1), "list"))
+		mustWrite[int](t)(new.Extend(t.Context(), 1, 70_000, 3))
 		var mirror []uint16
 		for c := range old.Watch(t.Context(), 0) {
 			if mirror = slices.Insert(mirror, c.At, c.New); len(mirror) == 3 {
@@ -198,14 +198,14 @@ func TestPointerInsteadOfValue(t *testing.T) {
 	type before struct{ N int }
 	type after struct{ N *int }
 	seven := 7
-	sideBySide(t, before{1}, after{&seven}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		shows(t, "old", old, map[string]before{"old": {1}, "new": {7}})
+	withTwoVersions(t, before{1}, after{&seven}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		checkView(t, "old", old, map[string]before{"old": {1}, "new": {7}})
 		if v, ok := new.Get("old"); !ok || v.N == nil || *v.N != 1 {
 			t.Errorf("the new program gets %v %v", v, ok)
 		}
-		o := done[after](t)(new.Put(t.Context(), "new", after{nil}))
-		reach(t, o.Version, old)
-		shows(t, "old", old, map[string]before{"old": {1}, "new": {0}})
+		o := mustWrite[after](t)(new.Put(t.Context(), "new", after{nil}))
+		waitVersion(t, o.Version, old)
+		checkView(t, "old", old, map[string]before{"old": {1}, "new": {0}})
 	})
 }
 
@@ -215,20 +215,20 @@ func TestRenamedField(t *testing.T) {
 	type after struct {
 		Price int `mosaik:"Cents"`
 	}
-	sideBySide(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		shows(t, "old", old, map[string]before{"old": {1}, "new": {2}})
-		shows(t, "new", new, map[string]after{"old": {1}, "new": {2}})
+	withTwoVersions(t, before{1}, after{2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		checkView(t, "old", old, map[string]before{"old": {1}, "new": {2}})
+		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
 	})
 }
 
 // Any other change of a type is a mismatch. The later program gets an error that names both types, and writes nothing.
-func TestOtherTypes(t *testing.T) {
+func TestIncompatibleTypesAreRejected(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		m := intMap(t, net.Node(0), "m")
-		done[int](t)(m.Put(t.Context(), 1, 1))
-		q := opened[player](t)(openQueue[int, int, int](net.Node(0), "q", false))
-		if _, _, err := q.play(t.Context(), "push", []string{"1:1=1"}); err != nil {
+		mustWrite[int](t)(m.Put(t.Context(), 1, 1))
+		q := mustOpen[driver](t)(openQueue[int, int, int](net.Node(0), "q", false))
+		if _, _, err := q.exec(t.Context(), "push", []string{"1:1=1"}); err != nil {
 			t.Fatal(err)
 		}
 		first := map[string]interface{ Status() collections.Status }{"m": m, "q": q}
@@ -261,19 +261,19 @@ func TestOtherTypes(t *testing.T) {
 				t.Errorf("other %s: Status reports %q, but Online returned %q", what, s.Reason, err)
 			}
 			words := strings.Fields(c.write)
-			if _, _, err := h.play(t.Context(), words[0], words[1:]); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
+			if _, _, err := h.exec(t.Context(), words[0], words[1:]); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("other %s: a write: %v", what, err)
 			}
-			_, _ = h.show() // must not panic
-			_, misfit, _ := strings.Cut(err.Error(), "type: ")
-			for end := time.Now().Add(writeWithin); !strings.Contains(first[c.name].Status().Refused, misfit); time.Sleep(time.Millisecond) {
+			_, _ = h.dump() // must not panic
+			_, mismatch, _ := strings.Cut(err.Error(), "type: ")
+			for end := time.Now().Add(writeTimeout); !strings.Contains(first[c.name].Status().Refused, mismatch); time.Sleep(time.Millisecond) {
 				if time.Now().After(end) {
-					t.Fatalf("other %s: the first node reports %q, want %q", what, first[c.name].Status().Refused, misfit)
+					t.Fatalf("other %s: the first node reports %q, want %q", what, first[c.name].Status().Refused, mismatch)
 				}
 			}
 			h.Close()
 		}
-		same(t, m.All(), map[int]int{1: 1})
+		checkEntries(t, m.All(), map[int]int{1: 1})
 
 		// On a single node, opening the second handle already fails.
 		if _, err := collections.NewMap[int, string](net.Node(0), "m"); !errors.Is(err, collections.ErrTypeMismatch) {
@@ -286,11 +286,11 @@ func TestOtherTypes(t *testing.T) {
 }
 
 // opaqueID has its own marshaling methods, like most UUID types. Only those methods can encode its zero value.
-type mark [2]byte
+type opaqueID [2]byte
 
-func (m mark) MarshalBinary() ([]byte, error) { return m[:], nil }
+func (m opaqueID) MarshalBinary() ([]byte, error) { return m[:], nil }
 
-func (m *mark) UnmarshalBinary(b []byte) error {
+func (m *opaqueID) UnmarshalBinary(b []byte) error {
 	if copy(m[:], b) != len(b) {
 		return errors.New("want at most two bytes")
 	}
@@ -298,30 +298,30 @@ func (m *mark) UnmarshalBinary(b []byte) error {
 }
 
 // Conditional writes work on old values even if the new field's type has its own marshaling methods.
-func TestFieldMoreWithMethods(t *testing.T) {
+func TestAddedFieldWithMarshaler(t *testing.T) {
 	t.Parallel()
 	type before struct{ N int }
 	type after struct {
 		N int
-		M mark
+		M opaqueID
 	}
-	sideBySide(t, before{1}, after{N: 2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
-		if o := done[after](t)(new.CompareAndSwap(t.Context(), "old", after{N: 9}, after{})); o.OK || o.Value != (after{N: 1}) {
+	withTwoVersions(t, before{1}, after{N: 2}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{N: 9}, after{})); o.OK || o.Value != (after{N: 1}) {
 			t.Errorf("a swap of another value: %+v", o)
 		}
-		if o := done[after](t)(new.CompareAndSwap(t.Context(), "old", after{N: 1}, after{N: 3})); !o.OK {
+		if o := mustWrite[after](t)(new.CompareAndSwap(t.Context(), "old", after{N: 1}, after{N: 3})); !o.OK {
 			t.Errorf("a swap of the old value: %+v", o)
 		}
-		done[before](t)(old.Put(t.Context(), "old", before{4}))
+		mustWrite[before](t)(old.Put(t.Context(), "old", before{4}))
 		calls := 0
 		add := func(v after) after {
 			if calls++; calls > 9 {
 				t.Fatal("too many retries")
 			}
-			return after{v.N + 1, mark{1, 2}}
+			return after{v.N + 1, opaqueID{1, 2}}
 		}
-		done[after](t)(new.Update(t.Context(), "old", func(v after, _ bool) (after, bool) { return add(v), true }))
-		done[before](t)(old.Put(t.Context(), "old", before{5}))
+		mustWrite[after](t)(new.Update(t.Context(), "old", func(v after, _ bool) (after, bool) { return add(v), true }))
+		mustWrite[before](t)(old.Put(t.Context(), "old", before{5}))
 		_, err := new.Tx(t.Context(), func(tx *collections.Tx[string, after]) error {
 			v, _ := tx.Get("old")
 			tx.Put("old", add(v))
@@ -330,13 +330,13 @@ func TestFieldMoreWithMethods(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		shows(t, "new", new, map[string]after{"old": {6, mark{1, 2}}, "new": {N: 2}})
+		checkView(t, "new", new, map[string]after{"old": {6, opaqueID{1, 2}}, "new": {N: 2}})
 	})
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		old := opened[*collections.Vec[before]](t)(collections.NewVec[before](net.Node(0), "v"))
-		o := done[int](t)(old.Extend(t.Context(), before{1}, before{2}))
-		new := opened[*collections.Vec[after]](t)(collections.NewVec[after](net.Node(1), "v"))
-		reach(t, o.Version, new)
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		old := mustOpen[*collections.Vec[before]](t)(collections.NewVec[before](net.Node(0), "v"))
+		o := mustWrite[int](t)(old.Extend(t.Context(), before{1}, before{2}))
+		new := mustOpen[*collections.Vec[after]](t)(collections.NewVec[after](net.Node(1), "v"))
+		waitVersion(t, o.Version, new)
 		if i, ok := new.Index(after{N: 2}); i != 1 || !ok {
 			t.Errorf("an old element is found at %d, %v", i, ok)
 		}
@@ -344,7 +344,7 @@ func TestFieldMoreWithMethods(t *testing.T) {
 }
 
 // A new type must be compatible with every declared version of the type, not only with the first.
-func TestTypesThatGrewApart(t *testing.T) {
+func TestDivergedTypesAreRejected(t *testing.T) {
 	t.Parallel()
 	type first struct {
 		N int
@@ -364,11 +364,11 @@ func TestTypesThatGrewApart(t *testing.T) {
 		N int
 		F float64 // the first program cannot read it
 	}
-	simulated(t, 4, func(t *testing.T, net *testnet.Net) {
-		a := opened[*collections.Map[int, first]](t)(collections.NewMap[int, first](net.Node(0), "m"))
-		done[first](t)(a.Put(t.Context(), 1, first{N: 1}))
-		b := opened[*collections.Map[int, second]](t)(collections.NewMap[int, second](net.Node(1), "m"))
-		done[second](t)(b.Put(t.Context(), 2, second{N: 2, More: 2}))
+	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
+		a := mustOpen[*collections.Map[int, first]](t)(collections.NewMap[int, first](net.Node(0), "m"))
+		mustWrite[first](t)(a.Put(t.Context(), 1, first{N: 1}))
+		b := mustOpen[*collections.Map[int, second]](t)(collections.NewMap[int, second](net.Node(1), "m"))
+		mustWrite[second](t)(b.Put(t.Context(), 2, second{N: 2, More: 2}))
 		for i, open := range []opener{openMap[int, otherField], openMap[int, wider]} {
 			h, err := open(net.Node(2+i), "m", false)
 			if err != nil {
@@ -378,31 +378,31 @@ func TestTypesThatGrewApart(t *testing.T) {
 			if err := h.When().Online(t.Context()); !errors.Is(err, collections.ErrTypeMismatch) {
 				t.Errorf("type %d: Online returned %v, want ErrTypeMismatch", i, err)
 			}
-			if _, _, err := h.play(t.Context(), "clear", nil); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
+			if _, _, err := h.exec(t.Context(), "clear", nil); !errors.Is(err, collections.ErrTypeMismatch) || !errors.Is(err, collections.ErrNotApplied) {
 				t.Errorf("type %d: write returned %v, want ErrTypeMismatch", i, err)
 			}
 		}
-		same(t, b.All(), map[int]second{1: {N: 1}, 2: {N: 2, More: 2}})
+		checkEntries(t, b.All(), map[int]second{1: {N: 1}, 2: {N: 2, More: 2}})
 	})
 }
 
 // Two programs with incompatible types each bootstrap the collection. When the histories merge, the winning history
 // keeps its content, and the other program gets ErrTypeMismatch.
-func TestOtherTypesMerge(t *testing.T) {
+func TestMergeWithIncompatibleTypes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2)
 		net.Partition([]int{0}, []int{1})
 		alone := collections.WithGroup(groups.FoundAlone())
-		first := opened[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m", alone))
-		other := opened[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", alone))
+		first := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m", alone))
+		other := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", alone))
 		want := map[string]int{}
 		for i := range 9 { // the longer history wins
 			k := fmt.Sprint(i)
 			want[k] = i
-			done[int](t)(first.Put(t.Context(), k, i))
+			mustWrite[int](t)(first.Put(t.Context(), k, i))
 		}
-		done[int](t)(other.Put(t.Context(), 1, 1))
+		mustWrite[int](t)(other.Put(t.Context(), 1, 1))
 		net.Heal()
 		net.DiscoverAll(t.Context())
 		for len(first.Status().Group.Members) < 2 || first.Status().Refused == "" {
@@ -414,7 +414,7 @@ func TestOtherTypesMerge(t *testing.T) {
 		if _, err := other.Clear(t.Context()); !errors.Is(err, collections.ErrTypeMismatch) {
 			t.Errorf("Clear by the other program: %v", err)
 		}
-		same(t, first.All(), want)
+		checkEntries(t, first.All(), want)
 		if first.Len() != len(want) {
 			t.Errorf("%d entries", first.Len())
 		}
@@ -426,48 +426,48 @@ func TestOtherTypesMerge(t *testing.T) {
 
 // A JSON handle shows each value with the fields that it was written with, whether it was opened before or after a
 // field was added.
-func TestJSONOfGrownType(t *testing.T) {
+func TestJSONAfterFieldWasAdded(t *testing.T) {
 	t.Parallel()
 	type before struct{ Cents int }
 	type after struct {
 		Cents int
 		From  string
 	}
-	simulated(t, 4, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 4, func(t *testing.T, net *testnet.Net) {
 		type text = collections.JSON
-		old := opened[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
-		done[before](t)(old.Put(t.Context(), "old", before{1}))
-		early := opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(1), "m"))
-		new := opened[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(2), "m"))
-		o := done[after](t)(new.Put(t.Context(), "new", after{2, "x"}))
-		late := opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(3), "m"))
-		reach(t, o.Version, early, late)
+		old := mustOpen[*collections.Map[string, before]](t)(collections.NewMap[string, before](net.Node(0), "m"))
+		mustWrite[before](t)(old.Put(t.Context(), "old", before{1}))
+		early := mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(1), "m"))
+		new := mustOpen[*collections.Map[string, after]](t)(collections.NewMap[string, after](net.Node(2), "m"))
+		o := mustWrite[after](t)(new.Put(t.Context(), "new", after{2, "x"}))
+		late := mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(3), "m"))
+		waitVersion(t, o.Version, early, late)
 		for _, m := range []*collections.Map[text, text]{early, late} {
-			same(t, m.All(), map[text]text{`"old"`: `{"Cents":1}`, `"new"`: `{"Cents":2,"From":"x"}`})
+			checkEntries(t, m.All(), map[text]text{`"old"`: `{"Cents":1}`, `"new"`: `{"Cents":2,"From":"x"}`})
 		}
-		if o := done[text](t)(late.CompareAndSwap(t.Context(), `"old"`, `{"Cents":1}`, `{"Cents":3}`)); !o.OK {
+		if o := mustWrite[text](t)(late.CompareAndSwap(t.Context(), `"old"`, `{"Cents":1}`, `{"Cents":3}`)); !o.OK {
 			t.Errorf("a swap of an old value: %+v", o)
 		}
-		p := done[text](t)(late.Put(t.Context(), `"late"`, `{"Cents":4,"From":"y"}`)) // written with the new type
-		reach(t, p.Version, new)
-		shows(t, "new", new, map[string]after{"old": {3, ""}, "new": {2, "x"}, "late": {4, "y"}})
+		p := mustWrite[text](t)(late.Put(t.Context(), `"late"`, `{"Cents":4,"From":"y"}`)) // written with the new type
+		waitVersion(t, p.Version, new)
+		checkView(t, "new", new, map[string]after{"old": {3, ""}, "new": {2, "x"}, "late": {4, "y"}})
 	})
 }
 
 // A key is found under any equivalent JSON spelling, even after the node has installed a snapshot.
 func TestJSONKeyAfterSnapshot(t *testing.T) {
 	t.Parallel()
-	faulty(t, 3, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 3, func(t *testing.T, net *testnet.Sim) {
 		type text = collections.JSON
-		few := inBatches(100)
-		m := opened[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m", few))
-		opened[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(1), "m", few))
-		o := done[int](t)(m.Put(t.Context(), "a", -1))
-		j := opened[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(2), "m", few))
-		reach(t, o.Version, j)
+		few := shortRetention(100)
+		m := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m", few))
+		mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(1), "m", few))
+		o := mustWrite[int](t)(m.Put(t.Context(), "a", -1))
+		j := mustOpen[*collections.Map[text, text]](t)(collections.NewMap[text, text](net.Node(2), "m", few))
+		waitVersion(t, o.Version, j)
 		net.Isolate(2)
 		for i := range 50 { // more entries than the logs retain
-			o = done[int](t)(m.Put(t.Context(), "a", i))
+			o = mustWrite[int](t)(m.Put(t.Context(), "a", i))
 		}
 		time.Sleep(time.Minute) // the other members stop waiting for the isolated node
 		net.Heal()
@@ -488,14 +488,14 @@ func TestImportOfOldValues(t *testing.T) {
 		From  string
 	}
 	type after struct{ Cents int }
-	sideBySide(t, before{1, "x"}, after{2}, func(t *testing.T, _ *collections.Map[string, before], new *collections.Map[string, after]) {
+	withTwoVersions(t, before{1, "x"}, after{2}, func(t *testing.T, _ *collections.Map[string, before], new *collections.Map[string, after]) {
 		var file bytes.Buffer
 		if err := new.Export(t.Context(), &file); err != nil {
 			t.Fatal(err)
 		}
-		done[int](t)(new.Clear(t.Context()))
-		done[int](t)(new.Import(t.Context(), &file))
-		shows(t, "new", new, map[string]after{"old": {1}, "new": {2}})
+		mustWrite[int](t)(new.Clear(t.Context()))
+		mustWrite[int](t)(new.Import(t.Context(), &file))
+		checkView(t, "new", new, map[string]after{"old": {1}, "new": {2}})
 		if _, err := new.Import(t.Context(), strings.NewReader(`{"key":"a","value":{"Cents":1,"Fro":"x"}}`)); !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("a field that no version has: %v", err)
 		}
@@ -507,9 +507,9 @@ func TestImportOfLongLine(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	type flag struct{ ThisOneIsEnabled bool }
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
-		m := opened[*collections.Cell[[]flag]](t)(collections.NewCell[[]flag](net.Node(0), "m"))
-		done[[]flag](t)(m.Store(t.Context(), make([]flag, 400_000)))
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		m := mustOpen[*collections.Cell[[]flag]](t)(collections.NewCell[[]flag](net.Node(0), "m"))
+		mustWrite[[]flag](t)(m.Store(t.Context(), make([]flag, 400_000)))
 		var file bytes.Buffer
 		if err := m.Export(t.Context(), &file); err != nil {
 			t.Fatal(err)

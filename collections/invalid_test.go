@@ -24,15 +24,15 @@ func checkNotApplied(t *testing.T, what string, err error) {
 
 // A write with an invalid key or an oversized value fails and writes nothing, even if it is part of a batch. Positions
 // out of range are not errors; TestVecScripts covers them.
-func TestBadWrites(t *testing.T) {
+func TestInvalidWritesAreRejected(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx, nan := t.Context(), math.NaN()
-		m := opened[*collections.Map[float64, string]](t)(collections.NewMap[float64, string](net.Node(0), "m"))
-		s := opened[*collections.Set[float64]](t)(collections.NewSet[float64](net.Node(0), "s"))
-		v := opened[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v"))
-		q := opened[*collections.PriorityQueue[float64, int, string]](t)(collections.NewPriorityQueue[float64, int, string](net.Node(0), "q"))
-		c := opened[*collections.Cell[string]](t)(collections.NewCell[string](net.Node(0), "c"))
+		m := mustOpen[*collections.Map[float64, string]](t)(collections.NewMap[float64, string](net.Node(0), "m"))
+		s := mustOpen[*collections.Set[float64]](t)(collections.NewSet[float64](net.Node(0), "s"))
+		v := mustOpen[*collections.Vec[string]](t)(collections.NewVec[string](net.Node(0), "v"))
+		q := mustOpen[*collections.PriorityQueue[float64, int, string]](t)(collections.NewPriorityQueue[float64, int, string](net.Node(0), "q"))
+		c := mustOpen[*collections.Cell[string]](t)(collections.NewCell[string](net.Node(0), "c"))
 		huge := strings.Repeat("x", 1<<20)
 		const many = 200_000 // enough for several batches
 
@@ -101,11 +101,11 @@ func TestBadWrites(t *testing.T) {
 			t.Errorf("a range from NaN has %v", k)
 		}
 		for _, size := range []int{0, 1, 1<<20 - 100} { // these fit
-			done[string](t)(m.Put(ctx, 1, huge[:size]))
-			done[int](t)(v.Extend(ctx, huge[:size]))
+			mustWrite[string](t)(m.Put(ctx, 1, huge[:size]))
+			mustWrite[int](t)(v.Extend(ctx, huge[:size]))
 		}
-		done[string](t)(m.Put(ctx, math.Inf(-1), "")) // these are valid keys
-		done[string](t)(m.Put(ctx, math.Copysign(0, -1), ""))
+		mustWrite[string](t)(m.Put(ctx, math.Inf(-1), "")) // these are valid keys
+		mustWrite[string](t)(m.Put(ctx, math.Copysign(0, -1), ""))
 		if !m.Has(0) || m.Len() != 3 {
 			t.Error("-0 and 0 are different keys")
 		}
@@ -113,9 +113,9 @@ func TestBadWrites(t *testing.T) {
 }
 
 // Opening a collection fails for types that cannot be encoded and for invalid options.
-func TestBadTypesAndOptions(t *testing.T) {
+func TestInvalidTypesAndOptionsAreRejected(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		n := net.Node(0)
 		for what, open := range map[string]func() (any, error){
 			"a channel":      func() (any, error) { return collections.NewMap[int, chan int](n, "m") },
@@ -147,28 +147,28 @@ func TestBadTypesAndOptions(t *testing.T) {
 }
 
 // Import rejects a truncated or invalid file as a whole.
-func TestBadImport(t *testing.T) {
+func TestInvalidImportIsRejected(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		ctx := t.Context()
-		m := opened[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m"))
+		m := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m"))
 		for i := range 20 {
-			done[int](t)(m.Put(ctx, fmt.Sprint("key ", i), i))
+			mustWrite[int](t)(m.Put(ctx, fmt.Sprint("key ", i), i))
 		}
 		var file bytes.Buffer
 		if err := m.Export(ctx, &file); err != nil {
 			t.Fatal(err)
 		}
 		whole := file.String()
-		done[int](t)(m.Clear(ctx))
+		mustWrite[int](t)(m.Clear(ctx))
 		for cut := 1; cut < len(whole); cut++ { // only the final newline is optional
 			o, err := m.Import(ctx, strings.NewReader(whole[:len(whole)-cut]))
 			if first := strings.Index(whole, "\n") + 1; cut == 1 {
 				if err != nil || o.Value != 20 {
 					t.Errorf("without the final newline: %+v, %v", o, err)
 				}
-				done[int](t)(m.Clear(ctx))
+				mustWrite[int](t)(m.Clear(ctx))
 			} else if len(whole)-cut > first || err != nil {
 				checkNotApplied(t, fmt.Sprintf("truncated by %d bytes", cut), err)
 			}
@@ -205,31 +205,31 @@ func TestBadImport(t *testing.T) {
 				t.Errorf("%q: %v, want %q", text, err, want)
 			}
 		}
-		_, err := m.Import(ctx, failing{})
+		_, err := m.Import(ctx, failingReader{})
 		checkNotApplied(t, "a reader that fails", err)
 		if m.Len() != 0 {
 			t.Errorf("rejected imports left %d elements", m.Len())
 		}
-		o := done[int](t)(m.Import(ctx, strings.NewReader("\n{\"key\":\"x\",\"value\":1}\n\n{\"key\":\"y\",\"value\":2}")))
+		o := mustWrite[int](t)(m.Import(ctx, strings.NewReader("\n{\"key\":\"x\",\"value\":1}\n\n{\"key\":\"y\",\"value\":2}")))
 		if o.Value != 2 || m.Len() != 2 {
 			t.Errorf("without header and trailer: %+v", o)
 		}
-		o = done[int](t)(m.Import(ctx, strings.NewReader("\n"+strings.ReplaceAll(whole, "\n", "\r\n\r\n"))))
+		o = mustWrite[int](t)(m.Import(ctx, strings.NewReader("\n"+strings.ReplaceAll(whole, "\n", "\r\n\r\n"))))
 		if o.Value != 20 || m.Len() != 22 {
 			t.Errorf("with blank lines: %+v", o)
 		}
-		done[int](t)(m.Clear(ctx))
-		o = done[int](t)(m.Import(ctx, strings.NewReader("\ufeff"+whole)))
+		mustWrite[int](t)(m.Clear(ctx))
+		o = mustWrite[int](t)(m.Import(ctx, strings.NewReader("\ufeff"+whole)))
 		if o.Value != 20 {
 			t.Errorf("with a byte-order mark: %+v", o)
 		}
-		o = done[int](t)(m.Import(ctx, strings.NewReader(`{"key":"late","value":1,"expires":"9000-01-01T00:00:00Z"}`)))
+		o = mustWrite[int](t)(m.Import(ctx, strings.NewReader(`{"key":"late","value":1,"expires":"9000-01-01T00:00:00Z"}`)))
 		if o.Value != 1 || !m.Has("late") {
 			t.Errorf("with an expiry beyond the range of the group's clock: %+v", o)
 		}
 	})
 }
 
-type failing struct{}
+type failingReader struct{}
 
-func (failing) Read([]byte) (int, error) { return 0, errors.New("read failed") }
+func (failingReader) Read([]byte) (int, error) { return 0, errors.New("read failed") }

@@ -38,10 +38,10 @@ func TestManyReaders(t *testing.T) {
 			rs = append(rs, r)
 		}
 		for _, r := range rs {
-			online(t, r)
+			waitOnline(t, r)
 		}
-		o := done[int](t)(m.PutAll(t.Context(), pairs[int, int]([]string{"1=1", "2=2"})))
-		reach(t, o.Version, rs...)
+		o := mustWrite[int](t)(m.PutAll(t.Context(), parsePairs[int, int]([]string{"1=1", "2=2"})))
+		waitVersion(t, o.Version, rs...)
 		for i, r := range rs {
 			if r.Len() != 2 {
 				t.Errorf("reader %d has %d entries", i, r.Len())
@@ -56,20 +56,20 @@ func TestManyReaders(t *testing.T) {
 // Readers keep their replicas after the last writer has crashed, and never become voters.
 //
 // defects: 46, 47
-func TestReadersAlone(t *testing.T) {
+func TestReadersSurviveLastWriter(t *testing.T) {
 	t.Parallel()
-	faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		m := intMap(t, net.Node(0), "m")
 		rs := []*collections.MapReader[int, int]{intMapReader(t, net.Node(1), "m"), intMapReader(t, net.Node(2), "m"), intMapReader(t, net.Node(3), "m")}
-		o := done[int](t)(m.Put(t.Context(), 1, 1))
-		reach(t, o.Version, rs[0], rs[1], rs[2])
+		o := mustWrite[int](t)(m.Put(t.Context(), 1, 1))
+		waitVersion(t, o.Version, rs[0], rs[1], rs[2])
 		net.Kill(0)
 		time.Sleep(time.Minute)
 		for i, r := range rs {
 			if s := r.Status(); s.Online || s.Reason == "" || s.Group.Role.String() != "learner" {
 				t.Errorf("reader %d without the writer: online %v, %q, %v", i, s.Online, s.Reason, s.Group.Role)
 			}
-			same(t, r.All(), map[int]int{1: 1})
+			checkEntries(t, r.All(), map[int]int{1: 1})
 		}
 	})
 }
@@ -77,13 +77,13 @@ func TestReadersAlone(t *testing.T) {
 // The function passed to Update may modify its argument in place.
 func TestUpdateInPlace(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		type counts = map[string]int
-		m := opened[*collections.Map[int, counts]](t)(collections.NewMap[int, counts](net.Node(0), "m"))
-		done[counts](t)(m.Put(t.Context(), 1, counts{"a": 1}))
-		ctx, cancel := context.WithTimeout(t.Context(), writeWithin)
+		m := mustOpen[*collections.Map[int, counts]](t)(collections.NewMap[int, counts](net.Node(0), "m"))
+		mustWrite[counts](t)(m.Put(t.Context(), 1, counts{"a": 1}))
+		ctx, cancel := context.WithTimeout(t.Context(), writeTimeout)
 		defer cancel()
-		o := done[counts](t)(m.Update(ctx, 1, func(c counts, _ bool) (counts, bool) {
+		o := mustWrite[counts](t)(m.Update(ctx, 1, func(c counts, _ bool) (counts, bool) {
 			c["a"]++
 			return c, true
 		}))
@@ -96,13 +96,13 @@ func TestUpdateInPlace(t *testing.T) {
 // Concurrent updates of one key from several nodes are all applied.
 func TestUpdateContention(t *testing.T) {
 	t.Parallel()
-	simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		const tasks, each = 4, 15
 		var ms []*collections.Map[int, int]
 		var cs []*collections.Cell[int]
 		for i := range 3 {
 			ms = append(ms, intMap(t, net.Node(i), "m"))
-			cs = append(cs, opened[*collections.Cell[int]](t)(collections.NewCell[int](net.Node(i), "c")))
+			cs = append(cs, mustOpen[*collections.Cell[int]](t)(collections.NewCell[int](net.Node(i), "c")))
 		}
 		more := func(n int, ok bool) (int, bool) { return n + 1, ok || n == 0 }
 		finished := make(chan error)
@@ -137,14 +137,14 @@ func TestUpdateContention(t *testing.T) {
 }
 
 // The handles on one node share a replica, and are closed independently.
-func TestHandlesOfOneNode(t *testing.T) {
+func TestHandlesShareReplica(t *testing.T) {
 	t.Parallel()
-	simulated(t, 1, func(t *testing.T, net *testnet.Net) {
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
 		a, b := intMap(t, net.Node(0), "m"), intMap(t, net.Node(0), "m")
 		r := intMapReader(t, net.Node(0), "m")
-		done[int](t)(a.Put(t.Context(), 1, 1))
-		same(t, b.All(), map[int]int{1: 1})
-		same(t, r.All(), map[int]int{1: 1})
+		mustWrite[int](t)(a.Put(t.Context(), 1, 1))
+		checkEntries(t, b.All(), map[int]int{1: 1})
+		checkEntries(t, r.All(), map[int]int{1: 1})
 		a.Close()
 		if _, err := a.Put(t.Context(), 2, 2); !errors.Is(err, collections.ErrClosed) || !errors.Is(err, collections.ErrNotApplied) {
 			t.Errorf("a write after Close: %v", err)
@@ -152,28 +152,28 @@ func TestHandlesOfOneNode(t *testing.T) {
 		if _, ok := a.Get(1); ok || a.Len() != 0 {
 			t.Error("a read after Close returned data")
 		}
-		done[int](t)(b.Put(t.Context(), 2, 2))
-		same(t, r.All(), map[int]int{1: 1, 2: 2})
+		mustWrite[int](t)(b.Put(t.Context(), 2, 2))
+		checkEntries(t, r.All(), map[int]int{1: 1, 2: 2})
 	})
 }
 
 // After the handle or the network is closed, every method fails with ErrClosed or returns nothing.
 func TestClosed(t *testing.T) {
 	t.Parallel()
-	for _, whole := range []bool{false, true} {
+	for _, closeNetwork := range []bool{false, true} {
 		for _, k := range allKinds {
-			t.Run(fmt.Sprint(k.name, " ", whole), func(t *testing.T) {
+			t.Run(fmt.Sprint(k.name, " ", closeNetwork), func(t *testing.T) {
 				t.Parallel()
-				simulated(t, 1, func(t *testing.T, net *testnet.Net) {
-					h := opened[player](t)(k.open(net.Node(0), "x", false))
+				withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+					h := mustOpen[driver](t)(k.open(net.Node(0), "x", false))
 					play := func() error {
-						_, _, err := h.play(t.Context(), k.verb, k.args)
+						_, _, err := h.exec(t.Context(), k.verb, k.args)
 						return err
 					}
 					if err := play(); err != nil {
 						t.Fatal(err)
 					}
-					if whole {
+					if closeNetwork {
 						net.Close(0)
 					} else {
 						h.Close()
@@ -186,7 +186,7 @@ func TestClosed(t *testing.T) {
 							t.Errorf("%s: %v", what, err)
 						}
 					}
-					if _, err := h.show(); err != nil {
+					if _, err := h.dump(); err != nil {
 						t.Error(err)
 					}
 					if s := h.Status(); s.Online {
@@ -225,7 +225,7 @@ func TestJSONOfEachKind(t *testing.T) {
 	for _, k := range allKinds {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()
-			simulated(t, 3, func(t *testing.T, net *testnet.Net) {
+			withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 				j, err := k.json(net.Node(1), "x", false)
 				if err != nil {
 					t.Fatal(err)
@@ -234,26 +234,26 @@ func TestJSONOfEachKind(t *testing.T) {
 				if s := j.Status(); s.Online || s.Reason == "" {
 					t.Errorf("JSON alone: %+v", s)
 				}
-				h := opened[player](t)(k.open(net.Node(0), "x", false))
-				_, v, err := h.play(t.Context(), k.verb, k.args)
+				h := mustOpen[driver](t)(k.open(net.Node(0), "x", false))
+				_, v, err := h.exec(t.Context(), k.verb, k.args)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if got, err := h.show(); err != nil || got != k.shows {
+				if got, err := h.dump(); err != nil || got != k.shows {
 					t.Errorf("dump = %s, %v", got, err)
 				}
-				online(t, j)
-				reach(t, v, j)
-				if _, v, err = j.play(t.Context(), k.verb, k.jsonArgs); err != nil {
+				waitOnline(t, j)
+				waitVersion(t, v, j)
+				if _, v, err = j.exec(t.Context(), k.verb, k.jsonArgs); err != nil {
 					t.Fatal(err)
 				}
-				reach(t, v, h)
-				if got, err := h.show(); err != nil || got != k.both {
+				waitVersion(t, v, h)
+				if got, err := h.dump(); err != nil || got != k.both {
 					t.Errorf("dump = %s, %v", got, err)
 				}
-				late := opened[player](t)(k.json(net.Node(2), "x", true))
-				for _, h := range []player{j, late} {
-					if got, err := h.show(); err != nil || got != k.jsonShows {
+				late := mustOpen[driver](t)(k.json(net.Node(2), "x", true))
+				for _, h := range []driver{j, late} {
+					if got, err := h.dump(); err != nil || got != k.jsonShows {
 						t.Errorf("as JSON: %s, %v", got, err)
 					}
 				}
@@ -265,9 +265,9 @@ func TestJSONOfEachKind(t *testing.T) {
 // spec: collections/once/await_value
 func TestOnceWait(t *testing.T) {
 	t.Parallel()
-	simulated(t, 2, func(t *testing.T, net *testnet.Net) {
-		o := opened[*collections.Once[int]](t)(collections.NewOnce[int](net.Node(0), "o"))
-		r := opened[*collections.OnceReader[int]](t)(collections.NewOnceReader[int](net.Node(1), "o"))
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		o := mustOpen[*collections.Once[int]](t)(collections.NewOnce[int](net.Node(0), "o"))
+		r := mustOpen[*collections.OnceReader[int]](t)(collections.NewOnceReader[int](net.Node(1), "o"))
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := r.Wait(short); !errors.Is(err, context.DeadlineExceeded) {
@@ -282,41 +282,41 @@ func TestOnceWait(t *testing.T) {
 			got <- v
 		}()
 		time.Sleep(time.Second)
-		done[int](t)(o.Store(t.Context(), 42))
+		mustWrite[int](t)(o.Store(t.Context(), 42))
 		if v := <-got; v != 42 {
 			t.Errorf("the reader gets %d", v)
 		}
-		began := time.Now()
-		if v, err := o.Wait(t.Context()); v != 42 || err != nil || time.Since(began) > 100*time.Millisecond {
-			t.Errorf("the writer gets %d, %v after %v", v, err, time.Since(began))
+		start := time.Now()
+		if v, err := o.Wait(t.Context()); v != 42 || err != nil || time.Since(start) > 100*time.Millisecond {
+			t.Errorf("the writer gets %d, %v after %v", v, err, time.Since(start))
 		}
 	})
 }
 
 // Two separately bootstrapped histories merge when their nodes meet. The result has the entries of both, even if their
 // programs use different versions of the value type.
-func TestMeeting(t *testing.T) {
+func TestSeparateHistoriesMerge(t *testing.T) {
 	t.Parallel()
 	type before struct{ N int }
 	type after struct {
 		N    int
 		More string
 	}
-	faulty(t, 4, func(t *testing.T, net *testnet.Sim) {
+	withSim(t, 4, func(t *testing.T, net *testnet.Sim) {
 		net.Partition([]int{0, 1})
-		a := opened[*collections.Map[int, before]](t)(collections.NewMap[int, before](net.Node(0), "m"))
-		b := opened[*collections.Map[int, after]](t)(collections.NewMap[int, after](net.Node(2), "m"))
-		ra := opened[*collections.MapReader[int, before]](t)(collections.NewMapReader[int, before](net.Node(1), "m"))
-		rb := opened[*collections.MapReader[int, after]](t)(collections.NewMapReader[int, after](net.Node(3), "m"))
+		a := mustOpen[*collections.Map[int, before]](t)(collections.NewMap[int, before](net.Node(0), "m"))
+		b := mustOpen[*collections.Map[int, after]](t)(collections.NewMap[int, after](net.Node(2), "m"))
+		ra := mustOpen[*collections.MapReader[int, before]](t)(collections.NewMapReader[int, before](net.Node(1), "m"))
+		rb := mustOpen[*collections.MapReader[int, after]](t)(collections.NewMapReader[int, after](net.Node(3), "m"))
 		for i := range 20 {
-			done[before](t)(a.Put(t.Context(), i, before{i}))
-			done[after](t)(b.Put(t.Context(), 100+i, after{i, "x"}))
+			mustWrite[before](t)(a.Put(t.Context(), i, before{i}))
+			mustWrite[after](t)(b.Put(t.Context(), 100+i, after{i, "x"}))
 		}
 		net.Heal()
 		net.WaitFor("the histories merge", func() bool { return a.Len() == 40 && b.Len() == 40 && ra.Len() == 40 && rb.Len() == 40 })
-		done[before](t)(a.Put(t.Context(), 1000, before{7}))
-		o := done[after](t)(b.Put(t.Context(), 1001, after{8, "y"}))
-		reach(t, o.Version, a, b, ra, rb)
+		mustWrite[before](t)(a.Put(t.Context(), 1000, before{7}))
+		o := mustWrite[after](t)(b.Put(t.Context(), 1001, after{8, "y"}))
+		waitVersion(t, o.Version, a, b, ra, rb)
 		if x, y := maps.Collect(a.All()), maps.Collect(ra.All()); !maps.Equal(x, y) || len(x) != 42 || x[1001] != (before{8}) || x[105] != (before{5}) {
 			t.Errorf("the old programs have %v and %v", x, y)
 		}
