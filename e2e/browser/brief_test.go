@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// The server sends the latest events with each state, and all of them once. Times within texts are those of the reader.
+// The page combines the latest events in each state with older events that it fetches once. It shows times in messages
+// in the browser's time zone.
 func TestBriefStates(t *testing.T) {
 	browser := openBrowser(t)
 	files, network := serveMany(t, 3).Config.Handler, newMany(3)
@@ -44,7 +45,7 @@ func TestBriefStates(t *testing.T) {
 	page.wait("the time in Tokyo", "document.querySelector('main').textContent.includes('since 3 Jan 00:04:05')")
 }
 
-// Browsers allow six connections to one server, for all tabs together: those that are not seen leave theirs to others.
+// A hidden tab closes its event stream, because all tabs share a limit of six connections per server.
 func TestHiddenTab(t *testing.T) {
 	browser := openBrowser(t)
 	files := serveMany(t, 3).Config.Handler
@@ -68,7 +69,7 @@ func TestHiddenTab(t *testing.T) {
 		t.Helper()
 		for end := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(end) {
-				t.Fatalf("not within %v: %s; %d follow, %d have asked", patience, what, follow.Load(), asked.Load())
+				t.Fatalf("not within %v: %s; %d subscribers, %d polls", patience, what, follow.Load(), asked.Load())
 			}
 		}
 	}
@@ -76,15 +77,15 @@ func TestHiddenTab(t *testing.T) {
 		page.eval(fmt.Sprintf("Object.defineProperty(document, 'hidden', { value: %v, configurable: true }); document.dispatchEvent(new Event('visibilitychange', { bubbles: true })); 0", hidden), nil)
 	}
 	page.wait("the nodes", "document.querySelectorAll('.tile').length === 3")
-	await("the page follows the state", func() bool { return follow.Load() == 1 })
+	await("the page subscribes to the status", func() bool { return follow.Load() == 1 })
 	before := asked.Load()
 	show(true)
-	await("the hidden page asks now and then", func() bool { return follow.Load() == 0 && asked.Load() > before })
+	await("the hidden page polls", func() bool { return follow.Load() == 0 && asked.Load() > before })
 	show(false)
-	await("the page follows again", func() bool { return follow.Load() == 1 })
+	await("the page subscribes again", func() bool { return follow.Load() == 1 })
 }
 
-// A proxy that ends each stream soon does not have the page ask without a pause.
+// The page backs off when a proxy closes each event stream immediately.
 func TestStreamsThatEnd(t *testing.T) {
 	browser := openBrowser(t)
 	files, network := serveMany(t, 3).Config.Handler, newMany(3)
@@ -102,7 +103,7 @@ func TestStreamsThatEnd(t *testing.T) {
 	browser.open(server.URL)
 	first := <-begun
 	<-begun
-	if took := (<-begun).Sub(first); took < 900*time.Millisecond { // two pauses of 500 ms
+	if took := (<-begun).Sub(first); took < 900*time.Millisecond { // two backoffs of 500 ms
 		t.Errorf("three streams within %v", took)
 	}
 }

@@ -22,17 +22,17 @@ import (
 
 const (
 	howto       = "../../docs/howto/"
-	usualServer = "http://127.0.0.1:7070" // of "mosaik web"
+	usualServer = "http://127.0.0.1:7070" // the default of "mosaik web"
 )
 
-// message is what examples/chat has in its list.
+// message is the element type of the list in examples/chat.
 type message struct {
 	From string
 	Text string
 	At   time.Time
 }
 
-// The programs of the pages for other languages take part in a chat with a Go program, and see what all say.
+// The programs from the how-to pages join a chat with a Go program, and each receives the messages of all others.
 func TestChat(t *testing.T) {
 	chat, err := mosaik.New(t.Context(), t.Name(), mosaik.WithName("ann"))
 	if err != nil {
@@ -103,7 +103,7 @@ func contains(messages *collections.Vec[message], text string) bool {
 	return false
 }
 
-// program returns the first program of a language in a page.
+// codeBlock returns the first code block in the given language from a how-to page.
 func program(t testing.TB, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile(howto + page)
@@ -133,14 +133,14 @@ func download(t testing.TB, url, file string) {
 	}
 }
 
-// listen serves pages of another site.
+// listen starts a server for pages with a different origin.
 func listen(t testing.TB) *httptest.Server {
 	s := httptest.NewServer(http.NewServeMux())
 	t.Cleanup(s.Close)
 	return s
 }
 
-// run runs a program until the test ends. It has the address of the server where the modules look for it.
+// run runs a program until the test finishes, with MOSAIK_WEB_URL set to server.
 func run(t testing.TB, dir, server string, args ...string) *proctest.Process {
 	t.Helper()
 	cmd := exec.Command(args[0], args[1:]...)

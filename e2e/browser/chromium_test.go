@@ -20,10 +20,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// A browser is driven through the DevTools protocol: JSON that ends with a zero byte, over two pipes. See
+// The tests drive Chromium with the DevTools protocol, as NUL-terminated JSON messages over two pipes. See
 // https://chromedevtools.github.io/devtools-protocol/.
 
-// patience bounds each command, and each wait for something on a page.
+// timeout limits each command and each wait for a condition on a page.
 const patience = 30 * time.Second
 
 // browser is a running Chromium.
@@ -49,10 +49,10 @@ type tab struct {
 	session string
 
 	mu     sync.Mutex
-	faults []string // exceptions and errors on the console
+	faults []string // uncaught exceptions and console errors
 }
 
-// openBrowser starts Chromium, which ends with the test.
+// openBrowser starts Chromium and stops it when the test finishes.
 func openBrowser(t testing.TB) *browser {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
@@ -79,7 +79,7 @@ func openBrowser(t testing.TB) *browser {
 	}
 	cmd := exec.Command(path, "--headless=new", "--remote-debugging-pipe", "--user-data-dir="+dir, "--no-sandbox", "--disable-gpu",
 		"--disable-dev-shm-usage", "--hide-scrollbars", "--force-color-profile=srgb", "--no-first-run", "--no-default-browser-check",
-		// It connects to this machine only.
+		// Allow connections only to this host.
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-default-apps", "--disable-extensions",
 		"--no-pings", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "about:blank")
 	cmd.ExtraFiles = []*os.File{in, out}
@@ -94,19 +94,19 @@ func openBrowser(t testing.TB) *browser {
 		b.read(receive)
 	}()
 	t.Cleanup(func() {
-		send.Close() // which ends it
+		send.Close() // Chromium exits when its pipe closes.
 		_ = chromium.Wait()
 		<-read
 		receive.Close()
 		os.RemoveAll(dir)
 		if t.Failed() {
-			t.Logf("Chromium said:\n%s", chromium.Output())
+			t.Logf("Chromium's output:\n%s", chromium.Output())
 		}
 	})
 	return b
 }
 
-// fontsConf has pictures look alike on machines that have the font Inter, and others use what there is.
+// fontsConf makes screenshots consistent on hosts that have the Inter font. Other hosts use a fallback font.
 const fontsConf = `<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 <fontconfig>
 <dir>/usr/share/fonts</dir>
@@ -117,14 +117,14 @@ const fontsConf = `<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 </fontconfig>
 `
 
-// read takes in what the browser says, until it ends.
+// read dispatches the browser's responses and events until the browser exits.
 func (b *browser) read(from io.Reader) {
 	r := bufio.NewReader(from)
 	for {
 		line, err := r.ReadBytes(0)
 		if err != nil {
 			b.mu.Lock()
-			b.ended = errors.New("the browser has ended")
+			b.ended = errors.New("the browser has exited")
 			for _, c := range b.replies {
 				close(c)
 			}
@@ -155,7 +155,7 @@ func (b *browser) read(from io.Reader) {
 	}
 }
 
-// note keeps what went wrong on the page.
+// recordError records a DevTools event if it reports an error on the page.
 func (t *tab) note(method string, params json.RawMessage) {
 	var p struct {
 		Type             string
@@ -183,7 +183,7 @@ func (t *tab) note(method string, params json.RawMessage) {
 	t.mu.Unlock()
 }
 
-// takeFaults returns what went wrong on the page since the last call.
+// takeErrors returns the page's errors since the last call.
 func (t *tab) takeFaults() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -192,7 +192,7 @@ func (t *tab) takeFaults() []string {
 	return all
 }
 
-// do has the browser do something, and reads its answer into result unless that is nil.
+// do sends a DevTools command and decodes its result into result, unless result is nil.
 func (b *browser) do(session, method string, params, result any) error {
 	c := make(chan reply, 1)
 	b.mu.Lock()
@@ -218,7 +218,7 @@ func (b *browser) do(session, method string, params, result any) error {
 	case r, ok := <-c:
 		switch {
 		case !ok:
-			return fmt.Errorf("%s: the browser has ended", method)
+			return fmt.Errorf("%s: the browser has exited", method)
 		case r.Error != nil:
 			return fmt.Errorf("%s: %s", method, r.Error.Message)
 		case result == nil:
@@ -226,7 +226,7 @@ func (b *browser) do(session, method string, params, result any) error {
 		}
 		return json.Unmarshal(r.Result, result)
 	case <-time.After(patience):
-		return fmt.Errorf("%s: no answer from the browser", method)
+		return fmt.Errorf("%s: no response from the browser", method)
 	}
 }
 
@@ -239,7 +239,7 @@ func (t *tab) must(method string, params object, result any) {
 	}
 }
 
-// open shows an address in a new tab.
+// open opens a URL in a new tab.
 func (b *browser) open(url string) *tab {
 	b.t.Helper()
 	var target struct{ TargetID string }
@@ -267,19 +267,19 @@ func (t *tab) navigate(url string) {
 	t.must("Page.navigate", object{"url": url}, nil)
 }
 
-// size sets how large the page is shown, in pixels of its style sheet.
+// size sets the size of the viewport in CSS pixels.
 func (t *tab) size(width, height int, phone bool) {
 	t.t.Helper()
 	t.must("Emulation.setDeviceMetricsOverride", object{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": phone}, nil)
 }
 
-// prefer sets what the page is told of the user's system.
+// prefer emulates the system's preferred color scheme.
 func (t *tab) prefer(scheme string) {
 	t.t.Helper()
 	t.must("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 
-// eval runs an expression on the page and waits for its value, which may be a promise.
+// eval evaluates an expression on the page and awaits its value if it is a promise.
 func (t *tab) eval(expression string, result any) error {
 	var r struct {
 		Result           struct{ Value json.RawMessage }
@@ -300,13 +300,13 @@ func (t *tab) eval(expression string, result any) error {
 	return json.Unmarshal(r.Result.Value, result)
 }
 
-// text returns the text that is shown.
+// text returns the visible text of the page.
 func (t *tab) text() (s string) {
 	t.eval("document.body.innerText", &s)
 	return s
 }
 
-// wait returns when an expression is true on the page.
+// wait waits until an expression is true on the page.
 func (t *tab) wait(what, expression string) {
 	t.t.Helper()
 	ctx, cancel := context.WithTimeout(t.t.Context(), patience)
@@ -320,7 +320,7 @@ func (t *tab) wait(what, expression string) {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			t.t.Fatalf("the page does not show %s (%v); it shows\n%.1500s\nfaults: %s", what, err, t.text(), strings.Join(t.takeFaults(), "\n"))
+			t.t.Fatalf("the page does not show %s (%v); it shows\n%.1500s\nerrors: %s", what, err, t.text(), strings.Join(t.takeFaults(), "\n"))
 		}
 	}
 }
@@ -341,7 +341,7 @@ func (t *tab) press(keys ...string) {
 	}
 }
 
-// picture returns what is shown, as png or webp.
+// screenshot captures the viewport in the format "png" or "webp".
 func (t *tab) picture(format string) []byte {
 	t.t.Helper()
 	var r struct{ Data string }

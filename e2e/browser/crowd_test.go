@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// many is what a network of many nodes says, without the nodes: three in each group, all serve a function, a stream goes
-// from the first to all of its group. Some do not answer.
+// fakeNetwork generates the status of a large network without running nodes. Each group has three members and a stream
+// from its first member to the others. Every node serves a function, and some nodes do not respond.
 type many struct {
 	mu    sync.Mutex // guards the following fields
 	core  monitor.Core
@@ -42,7 +42,7 @@ func newMany(n int) *many {
 	return m
 }
 
-// join adds the group that the nodes from first to last have, and its stream.
+// join adds node i to the group and the stream of the nodes in the range [first, last).
 func (m *many) join(i, first, last int) {
 	lead := m.nodes[first].ID
 	g := status.Group{
@@ -65,7 +65,7 @@ func (m *many) join(i, first, last int) {
 	m.nodes[i].Groups, m.nodes[i].Streams = []status.Group{g}, []status.Stream{s}
 }
 
-// next returns the state a second later, in JSON. All counters have grown, and now and then a node is lost or back.
+// next returns the state one second later, as JSON. All counters grow, and occasionally a node fails or recovers.
 func (m *many) next() []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -95,11 +95,11 @@ func (m *many) next() []byte {
 	return b
 }
 
-// serveMany serves the page with a new state each second.
+// serveFakeNetwork serves the page with a new state of a fake network each second.
 func serveMany(t testing.TB, n int) *httptest.Server {
 	files := http.FileServer(http.Dir("../../web/page"))
 	m := newMany(n)
-	for range 60 { // so that charts have a past
+	for range 60 { // Fill the history of the charts.
 		m.next()
 	}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -124,13 +124,13 @@ func serveMany(t testing.TB, n int) *httptest.Server {
 		}
 	}))
 	t.Cleanup(func() {
-		s.CloseClientConnections() // browsers follow for ever
+		s.CloseClientConnections() // Browsers never close their event streams.
 		s.Close()
 	})
 	return s
 }
 
-// BenchmarkPage opens the page on 300 nodes whose state changes each second, and reports how smooth it stays.
+// BenchmarkPage measures the frame rate and CPU use of the page for 300 nodes whose state changes each second.
 func BenchmarkPage(b *testing.B) {
 	for _, view := range []string{"", "nodes", "groups"} {
 		b.Run("view="+cmp.Or(view, "overview"), func(b *testing.B) {
@@ -152,7 +152,7 @@ func BenchmarkPage(b *testing.B) {
 	}
 }
 
-// busy returns how many seconds of processor time the page's main thread has used.
+// cpuTime returns the CPU time of the page's main thread, in seconds.
 func (t *tab) busy() float64 {
 	var r struct {
 		Metrics []struct {
@@ -166,7 +166,7 @@ func (t *tab) busy() float64 {
 			return m.Value
 		}
 	}
-	t.t.Fatal("the browser does not tell how busy it is")
+	t.t.Fatal("the browser does not report TaskDuration")
 	return 0
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// openNode opens a node of a network that the test has for itself.
+// openNode opens a node in a network that is private to the test.
 func openNode(t *testing.T) *mosaik.Network {
 	t.Helper()
 	net, err := mosaik.New(t.Context(), t.Name())
@@ -20,7 +20,7 @@ func openNode(t *testing.T) *mosaik.Network {
 	return net
 }
 
-// click presses a button of a row, found by what screen readers say of it.
+// click clicks the button with the given accessible name.
 func (t *tab) click(label string) {
 	t.t.Helper()
 	button := fmt.Sprintf("[...document.querySelectorAll('button')].find((b) => (b.getAttribute('aria-label') ?? b.textContent) === %q)", label)
@@ -28,7 +28,7 @@ func (t *tab) click(label string) {
 	t.eval(button+".click()", nil)
 }
 
-// fill writes into the field of a row that is edited, and saves it.
+// fill calls String.replace with the given JavaScript arguments on the open editor's value, and saves the result.
 func (t *tab) fill(change string) {
 	t.t.Helper()
 	t.wait("the field", "document.activeElement.matches('.edit textarea')")
@@ -36,7 +36,7 @@ func (t *tab) fill(change string) {
 	t.press("Enter")
 }
 
-// What the user does not change stays as it is: lines, and numbers that JavaScript would round.
+// Editing a value preserves line breaks and integers that JavaScript would round, and detects a concurrent change.
 func TestEdit(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
@@ -78,11 +78,11 @@ func TestEdit(t *testing.T) {
 	page.click("Save")
 	page.wait("the new value", "document.querySelector('.value')?.textContent === '1\\ntwo'")
 	for _, fault := range page.takeFaults() {
-		t.Log(fault) // the browser notes each answer with an error
+		t.Log(fault) // The browser logs every error response.
 	}
 }
 
-// The second part of a list has the positions that the list has.
+// The second page of a list uses the list's positions.
 func TestLongList(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
@@ -98,9 +98,9 @@ func TestLongList(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := browser.open(servePage(t, t.Name(), "127.0.0.1:0") + "#/collections/vec/steps")
-	page.click("More →")
+	page.click("Next →")
 	page.click("Delete 120")
-	page.wait("the question", "document.querySelector('.acts .sure')")
+	page.wait("the confirmation", "document.querySelector('.acts .sure')")
 	page.click("Delete 120")
 	page.wait("that the element is gone", "document.querySelectorAll('tbody tr').length === 49")
 	if got, _ := list.Get(120); got != 1121 || list.Len() != 149 {
@@ -108,7 +108,7 @@ func TestLongList(t *testing.T) {
 	}
 }
 
-// A job that was set aside is found, and made ready again.
+// The user can filter for a failed job and retry it.
 func TestSetAside(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
@@ -117,10 +117,10 @@ func TestSetAside(t *testing.T) {
 	}
 	page := browser.open(servePage(t, t.Name(), "127.0.0.1:0") + "#/collections/queue/mails")
 	page.wait("all jobs", "document.querySelectorAll('tbody tr').length === 4")
-	page.click("Set aside")
-	page.wait("one job, and why", "document.querySelectorAll('tbody tr').length === 1 && document.querySelector('tbody').textContent.includes('set aside after 1 attempt')")
+	page.click("Failed")
+	page.wait("the failed job", "document.querySelectorAll('tbody tr').length === 1 && document.querySelector('tbody').textContent.includes('failed after 1 attempt')")
 	page.click("Retry to carl")
-	page.wait("none", "document.querySelector('main').textContent.includes('No job is set aside')")
+	page.wait("an empty list", "document.querySelector('main').textContent.includes('No failed jobs')")
 	page.click("All")
 	page.wait("that it is ready", "[...document.querySelectorAll('tbody tr')].some((r) => /to carl.*ready/.test(r.textContent))")
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// Environment variables that make this test binary a process with nodes.
+// Environment variables that make the test binary run nodes instead of tests.
 const (
 	envNetwork = "MOSAIK_PAGETEST_NETWORK"
-	envNames   = "MOSAIK_PAGETEST_NAMES" // of its nodes, with commas
+	envNames   = "MOSAIK_PAGETEST_NAMES" // comma-separated node names
 )
 
 func TestMain(m *testing.M) {
@@ -39,11 +39,11 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 
-// fleet is a network of processes on this machine.
+// fleet is a network of processes on this host.
 type fleet struct {
 	t       testing.TB
 	network string
-	running map[string]*proctest.Process // by the names of their nodes
+	running map[string]*proctest.Process // keyed by the comma-separated node names
 }
 
 func newFleet(t testing.TB, network string) *fleet {
@@ -57,7 +57,7 @@ func (f *fleet) start(names string) {
 	f.running[names].Next()
 }
 
-// kill ends a process with SIGKILL.
+// kill kills a process with SIGKILL.
 func (f *fleet) kill(names string) {
 	f.running[names].Kill()
 	delete(f.running, names)
@@ -92,7 +92,7 @@ func runNodes() error {
 	select {}
 }
 
-// work opens on a node what its name calls for, and uses it.
+// work starts the workload that the node's name selects.
 func work(ctx context.Context, net *mosaik.Network, name string) error {
 	host, role, _ := strings.Cut(name, "/")
 	n, _ := strconv.Atoi(strings.TrimLeft(host, "abcdefghijklmnopqrstuvwxyz-"))
@@ -106,10 +106,10 @@ func work(ctx context.Context, net *mosaik.Network, name string) error {
 		}()
 	}
 	switch role {
-	case "ledger": // no more than a group
+	case "ledger": // only a group
 		_, err := groups.Join(net, groups.KeyFrom("ledger"), func() *ledger { return new(ledger) }, groups.WithName("ledger"), quick)
 		return err
-	case "orders": // a group, a map, and a stream of what is sold
+	case "orders": // a group, a map and a stream
 		g, err := groups.Join(net, groups.KeyFrom("orders"), func() *ledger { return new(ledger) }, groups.WithName("orders"), quick)
 		if err != nil {
 			return err
@@ -147,9 +147,9 @@ func work(ctx context.Context, net *mosaik.Network, name string) error {
 			return "<" + what + ">", nil
 		})
 		return err
-	case "records": // has one of each kind of collection, with what is hard to show
+	case "records": // a collection of each kind, with values that are difficult to display
 		return fillRecords(ctx, net)
-	case "cell": // one of many: a group of three neighbours, and a function
+	case "cell": // for large networks: a group of three neighbors, and a function
 		if _, err := groups.Join(net, groups.KeyFrom(fmt.Sprint("cell ", n/3)), func() *ledger { return new(ledger) }, groups.WithName(fmt.Sprint("cell-", n/3)), quick); err != nil {
 			return err
 		}

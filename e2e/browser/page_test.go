@@ -15,39 +15,39 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// quickly is within how long the page shows who leads after the leader was killed.
+// maxFailoverTime is the time within which the page must show the new leader after the old leader is killed.
 const quickly = 2 * time.Second
 
-// The page shows five processes. When the one that leads is killed, it shows who leads now, and why.
+// When the leader of five processes is killed, the page shows the new leader and the reason for the change.
 func TestLeaderIsKilled(t *testing.T) {
-	browser := openBrowser(t) // or skip
+	browser := openBrowser(t) // skips the test without Chromium
 	f := newFleet(t, t.Name())
 	names := []string{"db1/ledger", "db2/ledger", "db3/ledger", "db4/ledger", "db5/ledger"}
 	for _, name := range names {
 		f.start(name)
 	}
 	page := browser.open(servePage(t, f.network, "127.0.0.1:0"))
-	page.wait("five nodes, and one that leads", "document.querySelectorAll('.tile.ok').length === 5 && document.querySelector('.pips')?.textContent === '5' && document.querySelector('.tile.leads')")
-	if text := page.text(); !strings.Contains(text, "All is well") {
+	page.wait("five nodes and a leader", "document.querySelectorAll('.tile.ok').length === 5 && document.querySelector('.pips')?.textContent === '5' && document.querySelector('.tile.leads')")
+	if text := page.text(); !strings.Contains(text, "No problems") {
 		t.Errorf("before the loss the page shows\n%s", text)
 	}
 	var leader string
 	if err := page.eval("document.querySelector('tbody td:nth-child(2)').textContent", &leader); err != nil || f.running[leader] == nil {
-		t.Fatalf("%q leads, %v", leader, err)
+		t.Fatalf("unexpected leader %q: %v", leader, err)
 	}
 	delays := watchDelays()
 	killed := time.Now()
 	f.kill(leader)
-	// The leader is in the table, and the reason among the events.
+	// The table shows the leader, and the events show the reason.
 	page.wait("another leader, with the reason", fmt.Sprintf(`(() => {
 		const now = document.querySelector('tbody td:nth-child(2)').textContent;
 		return now.includes('ledger') && now !== %[1]q && [...document.querySelectorAll('.events li')].some((e) =>
 			e.textContent.includes(now + ' leads ledger now') && e.textContent.includes(%[1]q + ', which led before, does not answer'));
 	})()`, leader))
 	took, late := time.Since(killed), delays()
-	t.Logf("the page shows the new leader after %v, in which the machine was late by %v", took, late)
+	t.Logf("the page shows the new leader after %v, including %v of scheduling delay", took, late)
 	if took-late > quickly {
-		t.Errorf("that is more than %v", quickly)
+		t.Errorf("the failover took more than %v", quickly)
 	}
 	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Start the program again')", leader+" does not answer"))
 	for _, fault := range page.takeFaults() {
@@ -55,8 +55,8 @@ func TestLeaderIsKilled(t *testing.T) {
 	}
 }
 
-// watchDelays returns a function that says by how much the machine has kept a timer waiting since: a busy one has no time
-// for elections either.
+// watchDelays returns a function that reports the total scheduling delay of a timer since the call. A busy host delays
+// leader elections in the same way.
 func watchDelays() func() time.Duration {
 	stop, late := make(chan struct{}), make(chan time.Duration)
 	go func() {
@@ -75,7 +75,7 @@ func watchDelays() func() time.Duration {
 	return func() time.Duration { close(stop); return <-late }
 }
 
-// What users have stored, and what they call things, is text on the page and never markup.
+// Names and stored values are displayed as text and never interpreted as markup.
 func TestHostileNames(t *testing.T) {
 	browser := openBrowser(t)
 	const hostile = `<img src=x onerror="document.title='owned'"><b>&amp;"'</b>`
@@ -108,7 +108,7 @@ func TestHostileNames(t *testing.T) {
 	page.wait("its four entries", "document.querySelectorAll('tbody tr').length === 4")
 	page.wait("the value as text", fmt.Sprintf("[...document.querySelectorAll('.value')].every((v) => v.textContent === %s)", quoted))
 
-	// It is changed on the page, and follows changes from elsewhere.
+	// The page can edit the map, and shows changes made elsewhere.
 	page.wait("a form", "document.querySelector('.add')")
 	page.eval(`(() => {
 		const form = document.querySelector('.add');
@@ -122,11 +122,11 @@ func TestHostileNames(t *testing.T) {
 	}
 	const remove = "[...document.querySelectorAll('tbody tr')].find((r) => r.textContent.includes('a/b?c=d#e')).querySelector('.acts button:last-child')"
 	page.eval(remove+".click()", nil)
-	page.wait("the question", remove+".matches('.sure')")
+	page.wait("the confirmation", remove+".matches('.sure')")
 	page.eval(remove+".click()", nil)
 	page.wait("that an entry is gone", "document.querySelectorAll('tbody tr').length === 4")
 	if _, ok := m.Get("a/b?c=d#e"); ok {
-		t.Error("the map has the entry that was deleted")
+		t.Error("the deleted entry is still in the map")
 	}
 	if _, err := m.Put(t.Context(), "plain", "changed"); err != nil {
 		t.Fatal(err)
@@ -138,9 +138,9 @@ func TestHostileNames(t *testing.T) {
 	}
 
 	page.navigate(servePage(t, t.Name(), "127.0.0.1:0", web.ReadOnly(), web.Prefix("/ops/mosaik/")) + "ops/mosaik/#/collections")
-	page.wait("the collection, below a prefix, of a page that may only read", "document.querySelector('tbody a')")
+	page.wait("the collection on a read-only page below a prefix", "document.querySelector('tbody a')")
 	page.eval("document.querySelector('tbody a').click()", nil)
-	page.wait("no way to change it", "document.querySelector('main').textContent.includes('read only') && !document.querySelector('.add, .acts')")
+	page.wait("no editing controls", "document.querySelector('main').textContent.includes('read only') && !document.querySelector('.add, .acts')")
 	for _, fault := range page.takeFaults() {
 		if !strings.Contains(fault, "api/maps%2Fprobe") { // This path gets a 404 unless a proxy decodes it.
 			t.Error(fault)
@@ -148,7 +148,7 @@ func TestHostileNames(t *testing.T) {
 	}
 }
 
-// All is reached with the keyboard, and the page says since when it shows old data.
+// The page is usable with the keyboard alone, and reports when it lost the connection to the server.
 func TestKeyboardAndLostServer(t *testing.T) {
 	browser := openBrowser(t)
 	server := serveMany(t, 60)
@@ -165,7 +165,7 @@ func TestKeyboardAndLostServer(t *testing.T) {
 	page.press("/")
 	active("the search", "e.id === 'find'")
 	page.press(strings.Split("host-041", "")...)
-	page.wait("what was found", "document.querySelectorAll('#found li').length === 1")
+	page.wait("the search result", "document.querySelectorAll('#found li').length === 1")
 	page.press("Enter")
 	active("the title of the node", "e.tagName === 'H1' && e.textContent === 'host-041/search'")
 	page.eval("location.hash = '#/nodes'; 0", nil)
@@ -185,11 +185,11 @@ func TestKeyboardAndLostServer(t *testing.T) {
 
 	server.CloseClientConnections()
 	server.Close()
-	page.wait("since when it has no connection", "!document.getElementById('lost').hidden && /No connection since .*\\d\\d:\\d\\d:\\d\\d/.test(document.getElementById('lost').textContent)")
-	page.wait("the old data all the same", "document.querySelectorAll('tbody tr').length === 60")
+	page.wait("the time of the disconnect", "!document.getElementById('lost').hidden && /No connection since .*\\d\\d:\\d\\d:\\d\\d/.test(document.getElementById('lost').textContent)")
+	page.wait("the stale data", "document.querySelectorAll('tbody tr').length === 60")
 }
 
-// All views are in the navigation without scrolling, from a small tablet to a laptop.
+// The navigation fits without scrolling at all widths from a small tablet to a laptop.
 func TestNavigationFits(t *testing.T) {
 	browser := openBrowser(t)
 	page := browser.open(serveMany(t, 60).URL)
@@ -205,7 +205,7 @@ func TestNavigationFits(t *testing.T) {
 	}
 }
 
-// Where no streams come through, the page asks for the state again and again, also after an answer that broke off.
+// If event streams are blocked, the page polls, and it keeps polling after a truncated response.
 func TestWithoutStreams(t *testing.T) {
 	browser := openBrowser(t)
 	files, network := serveMany(t, 3).Config.Handler, newMany(3)
@@ -229,14 +229,14 @@ func TestWithoutStreams(t *testing.T) {
 	page.wait("the nodes", "document.querySelectorAll('.tile').length === 3")
 	for end := time.Now().Add(patience); asked.Load() < 4; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("the page has asked %d times", asked.Load())
+			t.Fatalf("the page has polled %d times", asked.Load())
 		}
 	}
 	page.wait("that it is connected", "document.getElementById('lost').hidden")
 }
 
-// Elements of a list are told apart by their positions. What was chosen to be deleted is not another element after the list
-// has moved.
+// List elements are identified by position, so a pending delete is canceled when another element moves into its
+// position.
 func TestListMoves(t *testing.T) {
 	browser := openBrowser(t)
 	net, err := mosaik.New(t.Context(), t.Name())
@@ -256,10 +256,10 @@ func TestListMoves(t *testing.T) {
 	page := browser.open(servePage(t, t.Name(), "127.0.0.1:0") + "#/collections/vec/steps")
 	page.wait("two elements that can be deleted", "document.querySelectorAll('.acts button:last-child').length === 2")
 	page.eval("document.querySelector('.acts button:last-child').click()", nil)
-	page.wait("the question", "document.querySelector('.acts .sure')")
+	page.wait("the confirmation", "document.querySelector('.acts .sure')")
 	if _, err := list.Insert(t.Context(), 0, "pay"); err != nil {
 		t.Fatal(err)
 	}
-	page.wait("three elements, and no question", "document.querySelectorAll('tbody tr').length === 3 && !document.querySelector('.acts .sure')")
-	page.wait("why", "document.querySelector('.refused')?.textContent.includes('has changed')")
+	page.wait("three elements and no confirmation", "document.querySelectorAll('tbody tr').length === 3 && !document.querySelector('.acts .sure')")
+	page.wait("the reason", "document.querySelector('.refused')?.textContent.includes('has changed')")
 }

@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// TestPicture makes the picture of the README: a network of seven nodes shortly after the loss of one that led.
+// TestPicture takes the screenshot for the README: a network of seven nodes shortly after a leader has failed.
 func TestPicture(t *testing.T) {
 	if *picture == "" {
 		t.Skip("this needs -browser.picture=FILE")
 	}
 	f := busy(t)
 	page := openBrowser(t).open(servePage(t, "market", "127.0.0.1:0"))
-	time.Sleep(40 * time.Second) // for the charts
+	time.Sleep(40 * time.Second) // Let the charts fill.
 	var leader string
 	if err := page.eval("document.querySelector('tbody td:nth-child(2)').textContent", &leader); err != nil || f.running[leader] == nil {
-		t.Fatalf("%q leads, %v", leader, err)
+		t.Fatalf("unexpected leader %q: %v", leader, err)
 	}
 	var leads int
 	page.eval(fmt.Sprintf("[...document.querySelectorAll('td.who')].filter((e) => e.textContent === %q).length", leader), &leads)
@@ -32,7 +32,8 @@ func TestPicture(t *testing.T) {
 	}
 }
 
-// TestPictures writes all views as people see them on a phone, a tablet, a laptop and a large screen, in light and dark colours.
+// TestPictures takes screenshots of all views for a phone, a tablet, a laptop and a large screen, in light and dark
+// colors.
 func TestPictures(t *testing.T) {
 	if *pictures == "" {
 		t.Skip("this needs -browser.pictures=DIR")
@@ -41,7 +42,7 @@ func TestPictures(t *testing.T) {
 	f.start("desk1/records")
 	page := openBrowser(t).open(servePage(t, "market", "127.0.0.1:0"))
 	page.wait("all nodes", "document.querySelectorAll('.tile, li .grain').length >= 8")
-	time.Sleep(20 * time.Second) // for the charts
+	time.Sleep(20 * time.Second) // Let the charts fill.
 	shoot := func(name string) {
 		for _, size := range []struct {
 			name          string
@@ -72,9 +73,9 @@ func TestPictures(t *testing.T) {
 	for _, fault := range page.takeFaults() {
 		t.Error(fault)
 	}
-	for _, c := range records { // one of them cannot be read, which the browser notes
+	for _, c := range records { // One collection is unreadable, so the browser logs an error from here on.
 		page.eval("location.hash = '#/collections/"+c+"'", nil)
-		page.wait(c, "document.querySelector('.refused') || document.querySelector('.panel td') || document.querySelector('.panel .nothing')?.textContent === 'It is empty.'")
+		page.wait(c, "document.querySelector('.refused') || document.querySelector('.panel td') || document.querySelector('.panel .nothing')?.textContent === 'The collection is empty.'")
 		shoot("records-" + strings.ReplaceAll(c, "/", "-"))
 	}
 	if *crowd > 0 {
@@ -84,8 +85,8 @@ func TestPictures(t *testing.T) {
 		f.kill(name)
 	}
 	page.eval("location.hash = '#/'", nil)
-	page.wait("a group that takes no commands", "document.querySelector('.problem.error')")
-	time.Sleep(10 * time.Second) // for what lasts
+	page.wait("an offline group", "document.querySelector('.problem.error')")
+	time.Sleep(10 * time.Second) // Wait for the problems that are reported only if they persist.
 	shoot("trouble")
 	for _, view := range []string{"problems", "events", "groups", "nodes"} {
 		page.eval("location.hash = '#/"+view+"'", nil)

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// records are the collections of fillRecords, as the page has their addresses.
+// records lists the collections of fillRecords as they appear in the page's URLs.
 var records = []string{"map/odd", "map/numbers", "map/secret", "queue/mails", "vec/steps", "set/tags", "cell/text", "once/owner", "lock/nightly"}
 
 type invoice struct {
@@ -19,7 +19,7 @@ type invoice struct {
 	Lines []string
 }
 
-// fillRecords opens a collection of each kind, and writes to them what is hard to show.
+// fillRecords opens a collection of each kind and writes keys and values that are difficult to display.
 func fillRecords(ctx context.Context, net *mosaik.Network) error {
 	odd, err := collections.NewMap[string, string](net, "odd")
 	if err != nil {
@@ -88,7 +88,7 @@ func fillRecords(ctx context.Context, net *mosaik.Network) error {
 	return err
 }
 
-// fillQueue has a job in each state.
+// fillQueue creates a queue with a job in each state.
 func fillQueue(ctx context.Context, net *mosaik.Network) error {
 	mails, err := collections.NewPriorityQueue[int, string, string](net, "mails", collections.MaxAttempts(1))
 	if err != nil {

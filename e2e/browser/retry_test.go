@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// The page does not append twice when the user repeats a write whose response was lost in a restart, and it does not use a
-// name that a proxy turns into another collection's.
+// The page does not append twice when the user retries a write whose response was lost in a restart. It also does not
+// send a name that a proxy would rewrite to address another collection.
 func TestPageBehindProxy(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
@@ -43,23 +43,23 @@ func TestPageBehindProxy(t *testing.T) {
 		}
 	}))
 	t.Cleanup(func() {
-		net.Close() // ends the event streams
+		net.Close() // closes the event streams
 		proxy.Close()
 	})
 	var notices []string
 	page := browser.open(proxy.URL + "/")
 	page.wait("the page", "document.querySelector('main')")
 	err = page.eval(`(async () => {
-		const { Shelf } = await import("/page/shelf.js");
+		const { CollectionClient } = await import("/page/collection-client.js");
 		const notices = [];
 		for (const [name, clicks] of [["lines", 2], ["shop/../lines", 1]]) {
-			const shelf = new Shelf("vec", name, () => {});
-			await shelf.read();
+			const client = new CollectionClient("vec", name, () => {});
+			await client.read();
 			for (let i = 0; i < clicks; i++) {
-				await shelf.add("", "second");
+				await client.add("", "second");
 			}
-			notices.push(shelf.notice ?? "");
-			shelf.close();
+			notices.push(client.notice ?? "");
+			client.close();
 		}
 		return notices;
 	})()`, &notices)
@@ -69,7 +69,7 @@ func TestPageBehindProxy(t *testing.T) {
 	if err := list.Strong(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if list.Len() != 2 || !strings.Contains(notices[0], "may have been done") || !strings.Contains(notices[1], "proxy decodes paths") {
-		t.Errorf("the list has %d elements, want 2; the page says %q", list.Len(), notices)
+	if list.Len() != 2 || !strings.Contains(notices[0], "may have been applied") || !strings.Contains(notices[1], "proxy decodes paths") {
+		t.Errorf("the list has %d elements, want 2; the page shows %q", list.Len(), notices)
 	}
 }

@@ -18,12 +18,12 @@ import (
 
 var (
 	serve    = flag.String("browser.serve", "", "serve the page of a busy network at this address, until Ctrl-C")
-	picture  = flag.String("browser.picture", "", "write the picture of the README to this file")
-	pictures = flag.String("browser.pictures", "", "write pictures of the page into this directory")
-	crowd    = flag.Int("browser.crowd", 0, "with -browser.serve or -browser.pictures: so many nodes, in one process")
+	picture  = flag.String("browser.picture", "", "write the README's screenshot to this file")
+	pictures = flag.String("browser.pictures", "", "write screenshots of the page into this directory")
+	crowd    = flag.Int("browser.crowd", 0, "with -browser.serve or -browser.pictures: number of nodes to run in one process")
 )
 
-// servePage serves the page of a network from a node that the network does not list, and returns its address.
+// servePage serves the page from an unlisted node of the network, and returns its URL.
 func servePage(t testing.TB, network, address string, opts ...web.Option) string {
 	t.Helper()
 	n, err := mosaik.New(t.Context(), network, mosaik.WithName("page"), mosaik.WithLogger(slog.New(slog.DiscardHandler)),
@@ -49,7 +49,7 @@ func servePage(t testing.TB, network, address string, opts ...web.Option) string
 	return "http://" + l.Addr().String() + "/"
 }
 
-// busy is a network of seven nodes with a group, a map, a stream and a function, or of many nodes.
+// startBusyFleet starts seven nodes with a group, a map, a stream and a function or, with -browser.crowd, many nodes.
 func busy(t testing.TB) *fleet {
 	f := newFleet(t, "market")
 	if *crowd == 0 {
@@ -60,7 +60,7 @@ func busy(t testing.TB) *fleet {
 	}
 	var names []string
 	for i := range *crowd {
-		role := "cell" // one of three that share a group
+		role := "cell" // three such nodes share a group
 		if i >= *crowd/10 {
 			role = "idle"
 		}
@@ -70,7 +70,7 @@ func busy(t testing.TB) *fleet {
 	return f
 }
 
-// TestServe is for people who want to look at the page.
+// TestServe serves the page for manual inspection.
 func TestServe(t *testing.T) {
 	if *serve == "" {
 		t.Skip("this needs -browser.serve=ADDRESS")

@@ -50,8 +50,8 @@ func eachClient(t *testing.T, test func(*testing.T, client)) {
 	}
 }
 
-// command returns a command that runs a script of testdata, given without its extension, against the server at url. Its
-// directory has copies of the script and of the client's module.
+// command returns a command that runs a script from testdata, named without its extension, against the server at url.
+// Its working directory contains copies of the script and of the client's module.
 func (c client) command(t *testing.T, url, script string, args ...string) *exec.Cmd {
 	t.Helper()
 	dir := t.TempDir()
@@ -69,7 +69,7 @@ func (c client) command(t *testing.T, url, script string, args ...string) *exec.
 	return cmd
 }
 
-// serve serves a handler on loopback until the test ends, and returns its URL.
+// serve serves a handler on loopback until the test finishes, and returns its URL.
 func serve(t *testing.T, h http.Handler) string {
 	s := httptest.NewServer(h)
 	t.Cleanup(func() {
@@ -86,7 +86,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// must fails the test on an error, and closes the value when the test ends.
+// must fails the test on an error, and closes the value when the test finishes.
 func must[T interface{ Close() error }](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()
@@ -103,7 +103,7 @@ type quote struct {
 	Cents  int64
 }
 
-// offer opens what the programs in testdata use.
+// openFixtures opens the collections, functions and streams that the scripts in testdata use.
 func offer(t *testing.T, net *mosaik.Network) (numbers *collections.Map[int, int64]) {
 	t.Helper()
 	must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net, "texts"))
@@ -131,7 +131,7 @@ func offer(t *testing.T, net *mosaik.Network) (numbers *collections.Map[int, int
 	return numbers
 }
 
-// The clients do what they document, also while the server is restarted.
+// The clients behave as documented, including across a restart of the server.
 func TestClients(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
 		nodes := testnet.Loopback(t, 2)
@@ -154,17 +154,17 @@ func TestClients(t *testing.T) {
 			}
 		}
 		script.Finish()
-		own.Close() // before the program leaves its collections, which would wait for this node
+		own.Close() // Close first, or the program would wait for this node when it leaves its collections.
 	})
 }
 
-// server is an HTTP server that can be replaced.
+// server is an HTTP server that the test can restart.
 type server struct {
 	http.Server
 	ended chan struct{}
 }
 
-// listenAt serves a new handler of a node.
+// listenAt serves a new handler for a node at address.
 func listenAt(t *testing.T, own *mosaik.Network, address string) (*server, string) {
 	t.Helper()
 	l, err := net.Listen("tcp", address)

@@ -1,2 +1,2 @@
-// Package clients runs the Python and JavaScript clients against the HTTP interface.
+// Package clients tests the Python and JavaScript clients against the HTTP API.
 package clients

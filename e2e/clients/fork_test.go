@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// A forked child uses no connection of its parent, and does not end its parent's jobs and locks.
+// A forked child does not use its parent's connections and does not release its parent's jobs and locks.
 func TestFork(t *testing.T) {
 	tier.Need(t, tier.CI, "it starts several processes")
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// leaseLab has a queue with the job "first", a lock, and a handler for both.
+// leaseFixture has a queue with the job "first", a lock, and a handler for both.
 type leaseLab struct {
 	t       *testing.T
 	jobs    *collections.PriorityQueue[int, string, string]
@@ -25,7 +25,7 @@ type leaseLab struct {
 }
 
 func newLeaseLab(t *testing.T) *leaseLab {
-	tier.Need(t, tier.CI, "it waits for leases to end")
+	tier.Need(t, tier.CI, "it waits for leases to expire")
 	own := testnet.Loopback(t, 1).Node(0)
 	lab := &leaseLab{
 		t: t, handler: web.Handler(own), lock: must[*collections.Lock](t)(collections.NewLock(own, "nightly")),
@@ -42,7 +42,7 @@ func (lab *leaseLab) push(key string) {
 	}
 }
 
-// takeOver waits until the lease of the client has ended, and takes the job or the lock.
+// takeOver waits until the client's lease has expired, and takes the job or the lock.
 func (lab *leaseLab) takeOver(what string) {
 	var err error
 	if what == "job" {
@@ -65,8 +65,8 @@ func (lab *leaseLab) delay(w http.ResponseWriter, r *http.Request, wait func()) 
 	w.Write(response.Body.Bytes())
 }
 
-// start runs the script that takes a job or the lock for a lease in seconds. intercept gets each request with the last
-// segment of its path, and reports whether it has responded.
+// start runs the script that takes a job or the lock with a lease in seconds. intercept receives each request and the
+// last segment of its path, and reports whether it has responded.
 func (lab *leaseLab) start(c client, what, lease string, intercept func(action string, w http.ResponseWriter, r *http.Request) bool) *proctest.Process {
 	url := serve(lab.t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !intercept(path.Base(r.URL.Path), w, r) {
@@ -88,7 +88,7 @@ func eachLease(t *testing.T, test func(t *testing.T, lab *leaseLab, c client, wh
 	})
 }
 
-// A client does not start work whose lease has ended while the response was in flight.
+// A client does not start work whose lease expired while the response was in flight.
 func TestResponseAfterLease(t *testing.T) {
 	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
 		var delayed atomic.Bool
@@ -108,7 +108,7 @@ func TestResponseAfterLease(t *testing.T) {
 	})
 }
 
-// A client whose renewals get no response knows of the loss by the time another worker has the job or the lock.
+// A client whose renewals get no response reports the loss before another worker has the job or the lock.
 func TestLossIsSignaledFirst(t *testing.T) {
 	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
 		var disconnected atomic.Bool
@@ -132,14 +132,14 @@ func TestLossIsSignaledFirst(t *testing.T) {
 	})
 }
 
-// While the work runs, a client renews the lease that the server has granted, also after a renewal has failed. The script
-// for Node.js has also aborted the signal of its worker.
+// While the work runs, a client keeps renewing the granted lease, even after a failed renewal. In Node.js it does so
+// even though the worker's signal was aborted.
 func TestRenewalContinues(t *testing.T) {
 	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
 		var started, failed atomic.Bool
 		renewed := make(chan struct{}, 1)
 		script := lab.start(c, what, "14400", func(action string, w http.ResponseWriter, r *http.Request) bool {
-			if query := r.URL.Query(); query.Has("lease") { // as the server shortens leases to one hour
+			if query := r.URL.Query(); query.Has("lease") { // Simulate the server's cap on leases.
 				query.Set("lease", "2s")
 				r.URL.RawQuery = query.Encode()
 			}

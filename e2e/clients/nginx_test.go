@@ -23,7 +23,7 @@ import (
 
 const token = "the-token-of-these-tests"
 
-// Locations of nginx for the server at the address in the manual.
+// nginx location blocks for the server address used in the manual.
 const (
 	manualAddress = "http://127.0.0.1:7070"
 
@@ -104,7 +104,7 @@ func request(t *testing.T, method, url, bearer, body string) (int, string) {
 	return response.StatusCode, strings.TrimSpace(string(text))
 }
 
-// A server without a token refuses requests that nginx forwards.
+// A server without a token rejects requests that nginx forwards.
 func TestNginxWithoutToken(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs nginx")
 	t.Parallel()
@@ -116,14 +116,14 @@ func TestNginxWithoutToken(t *testing.T) {
 	}
 }
 
-// Behind nginx, keys and names address what the client meant, or the request fails.
+// Behind nginx, keys and names address what the client intended, or the request fails.
 func TestNginxPaths(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs nginx")
 	t.Parallel()
 	for name, c := range map[string]struct {
 		location  string
 		names     string // what the clients report for names with slashes
-		keyInPath int    // status of a PUT with "../roles/ann" in its path; 0: the server cannot detect the change
+		keyInPath int    // status of a PUT with "../roles/ann" in its path; 0 if the change is undetectable
 	}{
 		"decoding":  {decoding, "invalid_argument", 0},
 		"reporting": {reporting, "invalid_argument", 400},

@@ -17,8 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
-// balancer routes the attempts of an add as its key says. The key lists one step for each attempt, and the last step
-// repeats. Other requests go to server a.
+// balancer routes each attempt of an add request according to its key. The key lists one step per attempt, and the last
+// step repeats. Other requests go to server a.
 //
 //	a, b    that server responds
 //	a!, b!  that server handles the request, and the response is lost

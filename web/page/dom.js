@@ -1,11 +1,11 @@
-// Builds the page from descriptions of it, and changes only what differs from the description before. All text becomes
-// text nodes: what users have stored is never read as markup.
+// A minimal virtual DOM. Rendering changes only what differs from the previous tree. All strings become text nodes, so
+// user data is never interpreted as markup.
 
 const svg = "http://www.w3.org/2000/svg";
 const svgTags = new Set(["svg", "g", "path", "rect", "circle", "line", "polyline", "polygon"]);
 
-// h describes an element. Attributes with the value null, undefined or false are left out. "key" tells children of one
-// parent apart when they change places. on… are event handlers, and style is an object of properties.
+// h returns a virtual element. Attributes that are null, undefined or false are omitted. "key" identifies a child among
+// its siblings when they are reordered. Attributes that start with "on" are event handlers, and "style" is an object.
 export function h(tag, attributes, ...children) {
 	return { tag, attributes: attributes ?? {}, key: attributes?.key, children: flat(children, []) };
 }
@@ -21,30 +21,30 @@ function flat(children, out) {
 	return out;
 }
 
-// render makes the children of an element what the descriptions say.
+// render updates the children of parent to match the given virtual elements.
 export function render(parent, ...children) {
 	const next = flat(children, []);
 	const focused = document.activeElement;
-	update(parent, parent.described ?? [], next);
-	parent.described = next;
+	update(parent, parent.vnodes ?? [], next);
+	parent.vnodes = next;
 	if (focused !== document.activeElement && focused?.isConnected) {
-		focused.focus({ preventScroll: true }); // it has another place now, and lost the focus on the way
+		focused.focus({ preventScroll: true }); // Moving an element in the DOM blurs it.
 	}
 }
 
 function update(parent, before, next) {
-	if (before.length === next.length && before.every((child, i) => alike(child, next[i]))) { // as nearly always
+	if (before.length === next.length && before.every((child, i) => sameKind(child, next[i]))) { // the common case
 		let node = parent.firstChild;
 		for (let i = 0; i < next.length; i++) {
-			const following = node.nextSibling;
-			change(node, before[i], next[i]);
-			node = following;
+			const sibling = node.nextSibling;
+			patch(node, before[i], next[i]);
+			node = sibling;
 		}
 		return;
 	}
-	const places = []; // the DOM nodes of before
+	const oldNodes = []; // the DOM nodes that correspond to before
 	for (let node = parent.firstChild; node; node = node.nextSibling) {
-		places.push(node);
+		oldNodes.push(node);
 	}
 	const keyed = new Map();
 	before.forEach((child, i) => {
@@ -53,38 +53,38 @@ function update(parent, before, next) {
 		}
 	});
 	const used = new Set();
-	const chosen = next.map((child, i) => {
+	const matches = next.map((child, i) => {
 		const at = child.key !== undefined ? keyed.get(child.key) : i;
-		if (at === undefined || at >= before.length || used.has(at) || !alike(before[at], child)) {
+		if (at === undefined || at >= before.length || used.has(at) || !sameKind(before[at], child)) {
 			return -1;
 		}
 		used.add(at);
 		return at;
 	});
-	places.forEach((node, i) => {
+	oldNodes.forEach((node, i) => {
 		if (!used.has(i)) {
 			node.remove();
 		}
 	});
-	let here = parent.firstChild;
+	let cursor = parent.firstChild;
 	next.forEach((child, i) => {
-		const at = chosen[i];
+		const at = matches[i];
 		let node;
 		if (at >= 0) {
-			node = places[at];
-			change(node, before[at], child);
+			node = oldNodes[at];
+			patch(node, before[at], child);
 		} else {
 			node = create(child);
 		}
-		if (node === here) {
-			here = here.nextSibling;
+		if (node === cursor) {
+			cursor = cursor.nextSibling;
 		} else {
-			parent.insertBefore(node, here);
+			parent.insertBefore(node, cursor);
 		}
 	});
 }
 
-function alike(a, b) {
+function sameKind(a, b) {
 	return typeof a === "string" ? typeof b === "string" : a.tag === b.tag && a.key === b.key;
 }
 
@@ -102,12 +102,12 @@ function create(child) {
 	return node;
 }
 
-function change(node, before, next) {
+function patch(node, before, next) {
 	if (before === next) {
 		return;
 	}
 	if (typeof next === "string") {
-		node.textContent = next; // of an element where the browser has translated the page
+		node.textContent = next; // After the browser has translated the page, node may be an element.
 		return;
 	}
 	for (const name in before.attributes) {

@@ -1,47 +1,47 @@
-// Gets the state of the network from the server: as a stream of events, or by asking again and again where something
-// between the two does not let streams through, and in tabs that are not seen. Browsers allow few connections to one server.
+// Fetches the state of the network as server-sent events. It falls back to polling if a proxy blocks event streams, and
+// in hidden tabs, because browsers allow only a few connections to one server.
 
 import { time } from "./format.js";
 
-const silentAfter = 5000; // ms without a state while the stream is open
-const askEvery = 1000;
-const restEvery = 10000; // in a tab that is not seen
-const retryMost = 10000;
-const eventsMost = 500; // as the server has it
+const idleTimeout = 5000; // ms without a state on an open stream
+const pollInterval = 1000;
+const hiddenPollInterval = 10000; // in a hidden tab
+const maxBackoff = 10000;
+const maxEvents = 500; // the server's limit
 
-// follow calls take with each state, and lost with the reason when there is no connection. It never returns. A stream that
-// breaks is opened again first: proxies end old ones.
-export async function follow(take, lost) {
-	let pause = 500;
+// follow calls onState with each state, and onLost with the reason whenever the connection fails. It never returns. A
+// stream that breaks is reopened before falling back to polling, because proxies close long-lived streams.
+export async function follow(onState, onLost) {
+	let backoff = 500;
 	for (;;) {
-		let got = false;
+		let received = false;
 		const hidden = document.hidden;
 		const accept = (state) => {
-			got = true;
-			pause = 500;
-			complete(state);
-			take(state);
+			received = true;
+			backoff = 500;
+			mergeEvents(state);
+			onState(state);
 		};
 		let why = hidden ? undefined : await stream(accept);
-		if (!got) {
-			why = await ask(accept);
+		if (!received) {
+			why = await poll(accept);
 		}
 		if (why) {
-			lost(why);
+			onLost(why);
 		}
-		if (got && !why && hidden !== document.hidden) {
+		if (received && !why && hidden !== document.hidden) {
 			continue;
 		}
-		await wait(pause);
-		pause = Math.min(pause * 1.5, retryMost);
+		await wait(backoff);
+		backoff = Math.min(backoff * 1.5, maxBackoff);
 	}
 }
 
-// The fields that have messages. Names and other texts of users are not changed.
+// The fields that contain messages. Names and other user data are left unchanged.
 const messages = new Set(["text", "why", "reason", "problem", "notes"]);
 
-// read parses what the server sends. Messages have times in UTC, and the reader gets those of this machine.
-function read(text) {
+// parseState parses a response and converts the UTC times in its messages to the browser's time zone.
+function parseState(text) {
 	return JSON.parse(text, text.includes(" UTC") ? (field, value) => (messages.has(field) ? localTimes(value) : value) : undefined);
 }
 
@@ -52,106 +52,107 @@ function localTimes(value) {
 	return typeof value === "string" ? value.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d) UTC/g, (_, day, clock) => time(`${day}T${clock}Z`)) : value;
 }
 
-// wait returns after a time, or when the tab is seen or not seen any more.
+// wait resolves after ms, or earlier if the tab's visibility changes.
 function wait(ms) {
 	return new Promise((resolve) => {
-		const end = () => {
+		const finish = () => {
 			clearTimeout(timer);
-			removeEventListener("visibilitychange", end);
+			removeEventListener("visibilitychange", finish);
 			resolve();
 		};
-		const timer = setTimeout(end, ms);
-		addEventListener("visibilitychange", end);
+		const timer = setTimeout(finish, ms);
+		addEventListener("visibilitychange", finish);
 	});
 }
 
-// stream ends when the stream does, with the reason if it fell silent, or when the tab is not seen any more.
+// stream resolves when the stream closes or the tab is hidden. After a timeout, it resolves with the reason.
 function stream(accept) {
 	return new Promise((resolve) => {
 		const source = new EventSource("api/follow?of=status&brief");
 		let timer;
-		const end = (why) => {
+		const finish = (why) => {
 			clearTimeout(timer);
 			removeEventListener("visibilitychange", hide);
 			source.close();
 			resolve(why);
 		};
-		const hide = () => document.hidden && end();
+		const hide = () => document.hidden && finish();
 		addEventListener("visibilitychange", hide);
 		const wait = () => {
 			clearTimeout(timer);
-			timer = setTimeout(() => end("the server sends nothing"), silentAfter);
+			timer = setTimeout(() => finish("the server has stopped sending updates"), idleTimeout);
 		};
 		wait();
 		source.onmessage = (event) => {
-			const message = read(event.data);
+			const message = parseState(event.data);
 			if (message.of === "status" && message.value) {
 				wait();
 				accept(message.value);
 			}
 		};
-		source.onerror = () => end();
+		source.onerror = () => finish();
 	});
 }
 
-// ask ends with the reason when the server does not answer, or when a tab is seen again, which gets a stream then.
-async function ask(accept) {
+// poll resolves with the reason when a request fails, or without one when a hidden tab becomes visible.
+async function poll(accept) {
 	const hidden = document.hidden;
 	for (;;) {
-		let answer, state;
+		let response, state;
 		try {
-			answer = await fetch("api/status?brief", { signal: AbortSignal.timeout(silentAfter) });
-			state = answer.ok && !answer.redirected && read(await answer.text());
+			response = await fetch("api/status?brief", { signal: AbortSignal.timeout(idleTimeout) });
+			state = response.ok && !response.redirected && parseState(await response.text());
 		} catch {
-			return "the server does not answer";
+			return "the server does not respond";
 		}
-		if (answer.status === 401 || answer.status === 403 || answer.redirected) {
-			return "the server wants a login: open this page again";
+		if (response.status === 401 || response.status === 403 || response.redirected) {
+			return "the server requires a login; reload this page";
 		}
-		if (answer.status === 429) {
-			return "the server has more requests than it takes";
+		if (response.status === 429) {
+			return "the server is rate limiting requests";
 		}
-		if (!answer.ok) {
-			return `the server answers with status ${answer.status}`;
+		if (!response.ok) {
+			return `the server responded with status ${response.status}`;
 		}
 		accept(state);
-		await wait(document.hidden ? restEvery : askEvery);
+		await wait(document.hidden ? hiddenPollInterval : pollInterval);
 		if (hidden && !document.hidden) {
 			return undefined;
 		}
 	}
 }
 
-let known = []; // events, the newest first
-let missing = false; // earlier ones
-let asking = false;
+let knownEvents = []; // newest first
+let missing = false; // older events have not been fetched
+let fetching = false;
 
-// complete gives a state all events: the server sends only the latest with each, and the others once.
-function complete(state) {
+// mergeEvents completes the events of a state. Each state includes only the latest events; older events are fetched
+// once.
+function mergeEvents(state) {
 	const oldest = state.events.at(-1);
-	const at = known.findIndex((event) => event.n === oldest?.n && event.at === oldest.at);
-	if (at < 0) { // the first state, or one of another server, or the page has missed many
-		known = [];
-		missing = oldest?.n > 1 && state.events.length < eventsMost;
+	const at = knownEvents.findIndex((event) => event.n === oldest?.n && event.at === oldest.at);
+	if (at < 0) { // This is the first state, the server has changed, or many events were missed.
+		knownEvents = [];
+		missing = oldest?.n > 1 && state.events.length < maxEvents;
 	}
-	known = [...state.events, ...known.slice(at + 1)].slice(0, eventsMost);
-	state.events = known;
-	if (missing && !asking) {
-		asking = true;
-		earlier().finally(() => {
-			asking = false;
+	knownEvents = [...state.events, ...knownEvents.slice(at + 1)].slice(0, maxEvents);
+	state.events = knownEvents;
+	if (missing && !fetching) {
+		fetching = true;
+		fetchOlderEvents().finally(() => {
+			fetching = false;
 		});
 	}
 }
 
-async function earlier() {
+async function fetchOlderEvents() {
 	try {
-		const answer = await fetch("api/status");
-		if (answer.ok) {
-			known = read(await answer.text()).events;
+		const response = await fetch("api/status");
+		if (response.ok) {
+			knownEvents = parseState(await response.text()).events;
 			missing = false;
 		}
 	} catch {
-		// The next state asks again.
+		// The next state triggers a retry.
 	}
 }

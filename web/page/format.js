@@ -1,4 +1,4 @@
-// Numbers and times as people read them.
+// Formatting of numbers, durations and times.
 
 const whole = new Intl.NumberFormat("en");
 const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
@@ -19,7 +19,7 @@ export function short(n) {
 	return number(n);
 }
 
-// rate shows something per second.
+// rate formats a per-second rate.
 export function rate(n) {
 	if (!n) {
 		return "0";
@@ -34,7 +34,7 @@ export function count(n, noun) {
 	return `${number(n)} ${noun}`;
 }
 
-// span shows a time in milliseconds with its two largest units.
+// span formats a duration in milliseconds with its two largest units.
 export function span(ms) {
 	let seconds = Math.max(0, Math.round(ms / 1000));
 	const parts = [];
@@ -49,7 +49,7 @@ export function span(ms) {
 	return parts.slice(0, 2).join(" ");
 }
 
-// latency shows milliseconds with two digits or more.
+// latency formats a latency in milliseconds.
 export function latency(ms) {
 	if (!ms) {
 		return "–";
@@ -60,10 +60,10 @@ export function latency(ms) {
 	return (ms < 10 ? Math.max(ms, 0.1).toFixed(1) : Math.round(ms)) + " ms";
 }
 
-const times = new Map(); // what time returned, as that takes long
-let timesOf; // the day of these
+const times = new Map(); // caches the results of time, because formatting is slow
+let timesOf; // the day for which the cache is valid
 
-// time shows when something was, with the day unless that is today.
+// time formats a timestamp, and includes the date unless it is today.
 export function time(text) {
 	const today = new Date().toDateString();
 	if (timesOf !== today || times.size > 2000) {
@@ -79,7 +79,7 @@ export function time(text) {
 	return shown;
 }
 
-// isSet reports whether a time of the server is one: Go writes the first of January of the year 1 for none.
+// isSet reports whether a timestamp is set. Go encodes the zero time as January 1 of the year 1.
 export function isSet(text) {
 	return Boolean(text) && !text.startsWith("0001-");
 }

@@ -1,9 +1,9 @@
-// Groups: who leads, who lags, who is offline and why.
+// The group views: leaders, replication lag, and the reasons why members are offline.
 
 import { h } from "./dom.js";
 import { count, latency, number, rate, short } from "./format.js";
 import { nameOf, viewOf } from "./model.js";
-import { chart, concerning, facts, history, mark, nodeLink, panel, since, table, title, to } from "./parts.js";
+import { chart, eventsPanel, facts, link, mark, nodeLink, panel, problemsPanel, since, table, title } from "./parts.js";
 
 export function levelOf(model, group) {
 	if (group.replaced) {
@@ -13,15 +13,15 @@ export function levelOf(model, group) {
 	return group.online || level !== "ok" ? level : "unknown";
 }
 
-// state says in a word how a member takes part.
+// state returns a member's state as one word, which is also a CSS class.
 function state(member) {
 	if (!member.answered) {
-		return "away";
+		return "unreachable";
 	}
 	return member.online ? member.role : member.role === "failed" ? "failed" : "offline";
 }
 
-// pips shows each member as a sign: the leader, those that follow, and those that are away.
+// pips draws a symbol for each member's state, followed by the number of online members.
 function pips(model, group) {
 	const words = group.members.map((member) => `${model.byNode.get(member.id)?.label ?? member.name ?? member.id.slice(0, 10)}: ${state(member)}`);
 	const here = group.members.filter((member) => member.online).length;
@@ -37,10 +37,10 @@ function lag(group) {
 
 export function groupTable(model, groups, refresh) {
 	return table("groups", [
-		{ title: "Group", cell: (g) => [mark(levelOf(model, g), g.online ? "takes commands" : "takes no commands"), to(`groups/${g.id}`, nameOf(g))], sort: nameOf },
+		{ title: "Group", cell: (g) => [mark(levelOf(model, g), g.online ? "online" : "offline"), link(`groups/${g.id}`, nameOf(g))], sort: nameOf },
 		{ title: "Leader", class: "who", cell: (g) => (g.leader ? nodeLink(model, g.leader) : h("span", { class: "faint" }, g.replaced ? "replaced" : "none")), sort: (g) => model.label(g.leader) },
 		{ title: "Members", class: refresh ? "" : "wide", cell: (g) => pips(model, g), sort: (g) => g.members.length, down: true },
-		{ title: "Behind", class: "num wide", cell: (g) => short(lag(g)), sort: lag, down: true },
+		{ title: "Lag", class: "num wide", cell: (g) => short(lag(g)), sort: lag, down: true },
 		{ title: "Commands / s", class: refresh ? "num trend wide" : "num trend", cell: (g) => [chart(`groups/${g.id}`), h("span", null, rate(g.rate))], sort: (g) => g.rate, down: true },
 	], groups.map((g) => ({ ...g, key: g.id + g.history })), refresh);
 }
@@ -54,39 +54,39 @@ export function group(model, id) {
 	if (all.length === 0) {
 		return null;
 	}
-	return all.map((g) => h("div", { key: g.history }, one(model, g)));
+	return all.map((g) => h("div", { key: g.history }, detail(model, g)));
 }
 
-function one(model, g) {
-	const thing = `groups/${g.id}`;
-	const lead = model.byNode.get(g.leader);
-	const trip = new Map((lead?.connections ?? []).map((c) => [c.peer, c.rtt_ms]));
+function detail(model, g) {
+	const resource = `groups/${g.id}`;
+	const leader = model.byNode.get(g.leader);
+	const rtt = new Map((leader?.connections ?? []).map((c) => [c.peer, c.rtt_ms]));
 	return [
-		title(levelOf(model, g), nameOf(g), g.replaced ? "replaced group" : g.online ? "group" : "group that takes no commands", g.id),
-		concerning(model, thing),
+		title(levelOf(model, g), nameOf(g), g.replaced ? "replaced group" : g.online ? "group" : "offline group", g.id),
+		problemsPanel(model, resource),
 		h("div", { class: "columns two" },
 			h("div", { class: "column" },
 				panel("Members", table("members", [
 					{ title: "Member", cell: (m) => [mark(memberLevel(g, m), state(m)), nodeLink(model, m.id)] },
-					{ title: "Role", cell: (m) => (m.id === g.leader && m.answered ? h("b", null, "leader") : m.answered ? m.role : m.voter ? "voter" : "no vote") },
-					{ title: "Behind", class: "num", cell: (m) => (m.answered ? number(m.behind) : "–") },
-					{ title: "To the leader", class: "num wide", cell: (m) => (m.id === g.leader ? "–" : latency(trip.get(m.id))) },
+					{ title: "Role", cell: (m) => (m.id === g.leader && m.answered ? h("b", null, "leader") : m.answered ? m.role : m.voter ? "voter" : "non-voter") },
+					{ title: "Lag", class: "num", cell: (m) => (m.answered ? number(m.behind) : "–") },
+					{ title: "RTT to leader", class: "num wide", cell: (m) => (m.id === g.leader ? "–" : latency(rtt.get(m.id))) },
 					{ title: "Storage", class: "wide", cell: (m) => (m.durable ? "disk" : "memory") },
-					{ title: "State", cell: (m) => whyOf(model, m) },
+					{ title: "State", cell: (m) => memberState(model, m) },
 				], g.members.map((m) => ({ ...m, key: m.id }))))),
 			h("div", { class: "column" },
 				panel("About", facts([
 					["Leader", g.leader ? nodeLink(model, g.leader) : "none"],
-					["Commands", [number(g.applied), " ", chart(thing), ` ${rate(g.rate)} / s`]],
-					["Can lose", g.online && (spare(g) > 0 ? count(spare(g), "more voter") : "no voter: one more loss stops it")],
+					["Commands", [number(g.applied), " ", chart(resource), ` ${rate(g.rate)} / s`]],
+					["Fault tolerance", g.online && (faultTolerance(g) > 0 ? count(faultTolerance(g), "more voter") : "none: losing one more voter loses the quorum")],
 					[g.online ? "Online for" : "Offline for", since(model, g.since)],
-					["Keeps", g.collection && to(viewOf(g), `${g.collection.kind} ${g.collection.name}`)],
+					["Collection", g.collection && link(viewOf(g), `${g.collection.kind} ${g.collection.name}`)],
 					["Term", number(g.term)],
-					["History", g.history && [h("code", null, g.history), g.lineage.map((a) => h("p", { class: "why" }, `continues ${a.history} of ${count(a.commands, "command")}: ${a.how}${a.lossy ? "; acknowledged commands may be missing" : ""}`))]],
+					["History", g.history && [h("code", null, g.history), g.lineage.map((a) => h("p", { class: "why" }, `continues ${a.history} after ${count(a.commands, "command")}: ${a.how}${a.lossy ? "; acknowledged commands may be missing" : ""}`))]],
 					["Command type", g.type && !g.collection && h("code", { class: "type" }, g.type)],
-					["Id", h("code", { class: "full" }, g.id)],
+					["ID", h("code", { class: "full" }, g.id)],
 				])),
-				history(model, thing))),
+				eventsPanel(model, resource))),
 	];
 }
 
@@ -97,16 +97,16 @@ function memberLevel(g, m) {
 	return m.role === "failed" || !g.online ? "error" : "warn";
 }
 
-function whyOf(model, m) {
+function memberState(model, m) {
 	if (m.answered) {
 		return m.online ? "online" : m.reason;
 	}
 	const node = model.byNode.get(m.id);
-	return node ? (node.up ? "has not joined since its start" : node.problem) : "is not in the network";
+	return node ? (node.up ? "has not joined since it started" : node.problem) : "is not in the network";
 }
 
-// spare returns how many voters can fail before the group stops.
-function spare(g) {
+// faultTolerance returns how many more voters can fail without loss of quorum.
+function faultTolerance(g) {
 	const here = g.members.filter((m) => m.voter && (m.answered ? m.online : m.reachable)).length;
 	return Math.max(0, here - Math.floor(g.voters / 2) - 1);
 }

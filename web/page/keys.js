@@ -1,4 +1,4 @@
-// Arrow keys go from one element of a list to the next: of tables to the next row, of tiles to the neighbours.
+// Keyboard navigation: the arrow keys move between the rows of a table and between neighboring tiles.
 
 const items = "li > a, tr > td:first-child a";
 
@@ -19,7 +19,7 @@ export function arrows(within) {
 		const list = event.target.closest?.("[data-list]");
 		if (event.target.getAttribute("tabindex") === "-1" && list && event.target.matches(items)) {
 			list.querySelectorAll("a[tabindex='0']").forEach((other) => other.setAttribute("tabindex", "-1"));
-			event.target.setAttribute("tabindex", "0"); // Tab comes back to it
+			event.target.setAttribute("tabindex", "0"); // Tab returns to this item.
 		}
 	});
 }
@@ -37,23 +37,23 @@ function choose(all, from, key) {
 			return all[i - 1];
 		case "ArrowDown":
 		case "ArrowUp":
-			return beside(all, from, key === "ArrowDown" ? 1 : -1);
+			return nearestInLine(all, from, key === "ArrowDown" ? 1 : -1);
 	}
 	return undefined;
 }
 
-// beside returns the element in the next line, or the line before, that is closest.
-function beside(all, from, direction) {
-	const own = from.getBoundingClientRect();
+// nearestInLine returns the nearest element in the next line (direction 1) or the previous line (direction -1).
+function nearestInLine(all, from, direction) {
+	const origin = from.getBoundingClientRect();
 	let best;
-	let least = Infinity;
+	let minDistance = Infinity;
 	for (const other of all) {
-		const place = other.getBoundingClientRect();
-		const down = (place.top - own.top) * direction;
+		const rect = other.getBoundingClientRect();
+		const down = (rect.top - origin.top) * direction;
 		if (down > 2) {
-			const distance = down * 10000 + Math.abs(place.left - own.left);
-			if (distance < least) {
-				[best, least] = [other, distance];
+			const distance = down * 10000 + Math.abs(rect.left - origin.left);
+			if (distance < minDistance) {
+				[best, minDistance] = [other, distance];
 			}
 		}
 	}

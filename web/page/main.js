@@ -1,4 +1,4 @@
-// Shows the view that the address names, again with each state of the network.
+// The entry point. It renders the view that the URL selects whenever a new state of the network arrives.
 
 import * as collections from "./collections.js";
 import { h, render } from "./dom.js";
@@ -10,22 +10,22 @@ import { arrows } from "./keys.js";
 import { Model } from "./model.js";
 import { node, nodeList } from "./nodes.js";
 import { overview } from "./overview.js";
-import { events, nothing, problems } from "./parts.js";
+import { emptyState, events, problems } from "./parts.js";
 import { search } from "./search.js";
 import { stream, streamList } from "./streams.js";
 
 const at = (id) => document.getElementById(id);
 let model;
-let lost; // since when the server does not answer, and why
+let lost; // { since, why } while the server is unreachable
 let route = [];
-const filters = new Map(); // what was typed above each list
+const filters = new Map(); // the filter input of each list
 
-const lists = { // by their names in the model
-	nodes: { title: "Nodes", show: nodeList, one: node },
-	groups: { title: "Groups", show: groupList, one: group },
-	streams: { title: "Streams", show: streamList, one: stream },
-	functions: { title: "Functions", show: functionList, one: fn },
-	collections: { title: "Collections", show: collections.list, one: collections.one },
+const lists = { // keyed by the name of the model's field
+	nodes: { title: "Nodes", show: nodeList, detail: node },
+	groups: { title: "Groups", show: groupList, detail: group },
+	streams: { title: "Streams", show: streamList, detail: stream },
+	functions: { title: "Functions", show: functionList, detail: fn },
+	collections: { title: "Collections", show: collections.list, detail: collections.detail },
 };
 
 function view() {
@@ -37,18 +37,18 @@ function view() {
 		return eventList();
 	}
 	if (kind === "problems") {
-		return [heading("Problems", model.problems.length), model.problems.length > 0 ? problems(model, model.problems, true) : nothing("All is well.")];
+		return [heading("Problems", model.problems.length), model.problems.length > 0 ? problems(model, model.problems, true) : emptyState("No problems.")];
 	}
 	const list = lists[kind];
 	if (!list) {
-		return [heading("There is no such view"), nothing(h("a", { href: "#/" }, "To the overview"))];
+		return [heading("Page not found"), emptyState(h("a", { href: "#/" }, "Go to the overview"))];
 	}
 	if (rest.length > 0) {
-		return list.one(model, ...rest, refresh) ?? [heading("It is not there"), nothing(["It has left the network, or the address is wrong. ", h("a", { href: `#/${kind}` }, `All ${kind}`)])];
+		return list.detail(model, ...rest, refresh) ?? [heading("Not found"), emptyState(["It has left the network, or the address is wrong. ", h("a", { href: `#/${kind}` }, `All ${kind}`)])];
 	}
 	const all = model[kind];
 	return [heading(list.title, all.length, all.length > 8 && filterBox(kind)),
-		all.length > 0 ? list.show(model, filterBy(kind), refresh) : nothing(`There are no ${kind} in this network.`)];
+		all.length > 0 ? list.show(model, filterBy(kind), refresh) : emptyState(`There are no ${kind} in this network.`)];
 }
 
 function heading(title, count, ...more) {
@@ -65,7 +65,7 @@ function filterBox(kind) {
 	});
 }
 
-// filterBy returns a function that keeps what has all the words that were typed.
+// filterBy returns a function that keeps the rows that contain all words of the filter.
 function filterBy(kind) {
 	const words = (filters.get(kind) ?? "").toLowerCase().split(/\s+/).filter(Boolean);
 	return (list, text) => (words.length === 0 ? list : list.filter((x) => words.every((word) => text(x).toLowerCase().includes(word))));
@@ -81,11 +81,11 @@ function eventList() {
 		},
 	}, text);
 	const shown = model.events.filter((event) => !urgent || event.level !== "info");
-	return [heading("Events", shown.length, h("div", { class: "choice", role: "group", "aria-label": "Which events" }, choice(false, "All"), choice(true, "Warnings and problems"))),
+	return [heading("Events", shown.length, h("div", { class: "choice", role: "group", "aria-label": "Event level" }, choice(false, "All"), choice(true, "Warnings and problems"))),
 		events(model, shown, true)];
 }
 
-// refresh shows what is known now: in a tab that is not seen only how many problems there are.
+// refresh renders the current state. In a hidden tab it updates only the problem count in the title.
 function refresh() {
 	if (!model) {
 		return;
@@ -99,7 +99,7 @@ function refresh() {
 	const tabs = [["", "Overview"], ...Object.entries(lists).map(([kind, list]) => [kind, list.title, model[kind].length]), ["events", "Events"]];
 	render(at("nav"), tabs.map(([kind, title, count]) => h("a", { key: kind, href: `#/${kind}`, "aria-current": (route[0] ?? "") === kind ? "page" : null },
 		title, count !== undefined && h("span", { class: "count" }, number(count)))));
-	render(at("pulse"), lost ? "" : [h("i", { class: "dot", "aria-hidden": "true" }), h("time", { datetime: model.state.at, title: `The state of ${time(model.state.at)}` }, time(model.state.at))]);
+	render(at("pulse"), lost ? "" : [h("i", { class: "dot", "aria-hidden": "true" }), h("time", { datetime: model.state.at, title: `Updated at ${time(model.state.at)}` }, time(model.state.at))]);
 	render(at("main"), view());
 }
 
@@ -107,16 +107,16 @@ function showLost() {
 	const banner = at("lost");
 	banner.hidden = !lost;
 	document.body.classList.toggle("stale", Boolean(lost));
-	const text = lost ? `No connection since ${time(lost.since)}: ${lost.why}. ${model ? `This is the state of ${time(model.state.at)}. ` : ""}Trying again.` : "";
+	const text = lost ? `No connection since ${time(lost.since)}: ${lost.why}. ${model ? `Showing the state from ${time(model.state.at)}. ` : ""}Reconnecting.` : "";
 	if (banner.textContent !== text) {
-		banner.textContent = text; // which is read out
+		banner.textContent = text; // Screen readers announce every assignment.
 	}
 }
 
-let told; // number of the latest event that was read out
-function readOut() {
-	const news = model.events.filter((event) => event.n > (told ?? Infinity) && (event.level !== "info" || event.kind === "leader"));
-	told = model.events[0]?.n ?? told ?? 0;
+let lastAnnounced; // number of the latest event announced to screen readers
+function announce() {
+	const news = model.events.filter((event) => event.n > (lastAnnounced ?? Infinity) && (event.level !== "info" || event.kind === "leader"));
+	lastAnnounced = model.events[0]?.n ?? lastAnnounced ?? 0;
 	if (news.length > 0) {
 		at("news").textContent = news.slice(0, 3).map((event) => event.text).join(". ");
 	}
@@ -129,12 +129,12 @@ function icon() {
 		return;
 	}
 	shownLevel = level;
-	const colour = { ok: "%231d8a6b", warn: "%23d08700", error: "%23d03a30" }[level];
+	const color = { ok: "%231d8a6b", warn: "%23d08700", error: "%23d03a30" }[level];
 	const tile = (x, y, fill) => `<rect x="${x}" y="${y}" width="8" height="8" rx="1.5" fill="${fill}"/>`;
-	document.querySelector("link[rel=icon]").href = `data:image/svg+xml,<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 20 20">${tile(1, 1, "%231d8a6b")}${tile(11, 1, colour)}${tile(1, 11, "%235fb49c")}${tile(11, 11, "%231d8a6b")}</svg>`;
+	document.querySelector("link[rel=icon]").href = `data:image/svg+xml,<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 20 20">${tile(1, 1, "%231d8a6b")}${tile(11, 1, color)}${tile(1, 11, "%235fb49c")}${tile(11, 11, "%231d8a6b")}</svg>`;
 }
 
-function go() {
+function navigate() {
 	const before = route.join("/");
 	route = location.hash.replace(/^#\/?/, "").split("/").filter(Boolean).map((part) => {
 		try {
@@ -152,7 +152,7 @@ function go() {
 	}
 }
 
-// showTab has the link to the view in sight, where not all fit side by side.
+// showTab scrolls the current view's link into view if the navigation overflows.
 function showTab() {
 	at("nav").querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
 }
@@ -163,7 +163,7 @@ function theme() {
 	const button = at("theme");
 	const label = () => {
 		const other = dark() ? "light" : "dark";
-		button.title = `Use ${other} colours`;
+		button.title = `Use ${other} colors`;
 		button.setAttribute("aria-label", button.title);
 	};
 	button.onclick = () => {
@@ -171,7 +171,7 @@ function theme() {
 		try {
 			localStorage.setItem("mosaik-theme", root.dataset.theme);
 		} catch {
-			// It holds until the page is closed.
+			// Without storage, the choice lasts until the page is closed.
 		}
 		label();
 	};
@@ -183,13 +183,13 @@ at("skip").onclick = (event) => {
 	event.preventDefault();
 	at("main").focus();
 };
-addEventListener("hashchange", go);
+addEventListener("hashchange", navigate);
 addEventListener("visibilitychange", refresh);
 addEventListener("resize", () => showTab());
 theme();
 arrows(at("main"));
 search(at("search"), () => model);
-go();
+navigate();
 follow((state) => {
 	model = new Model(state);
 	if (lost) {
@@ -197,7 +197,7 @@ follow((state) => {
 		showLost();
 	}
 	refresh();
-	readOut();
+	announce();
 	icon();
 }, (why) => {
 	lost = { since: lost?.since ?? new Date().toISOString(), why };

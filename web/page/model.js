@@ -1,20 +1,21 @@
-// Makes of each state what the views need: things by id, streams and functions across all nodes, and how rates went.
+// Derives the data for the views from a state: indexes by ID, network-wide totals of streams and functions, and the
+// history of rates.
 
-const kept = 90; // rates of each thing, about one a second
+const maxSamples = 90; // per rate history, at about one per second
 const histories = new Map();
 let round = 0;
 
-// nameOf returns the name of a thing, or the beginning of its id.
-export function nameOf(thing) {
-	return thing.name || thing.id.slice(0, 10);
+// nameOf returns the name of a node, group, stream or function, or else a prefix of its ID.
+export function nameOf(resource) {
+	return resource.name || resource.id.slice(0, 10);
 }
 
-// viewOf returns the view of the collection that a group keeps.
+// viewOf returns the route to the view of a group's collection.
 export function viewOf({ collection }) {
 	return `collections/${collection.kind}/${encodeURIComponent(collection.name)}`;
 }
 
-// Model is the network at one moment. The lists of the state are never null.
+// Model is a snapshot of the network. The lists in state are never null.
 export class Model {
 	constructor(state) {
 		round++;
@@ -23,7 +24,7 @@ export class Model {
 		this.name = nameOf(state);
 		this.nodes = state.nodes.map((node) => new Node(node));
 		this.byNode = new Map(this.nodes.map((node) => [node.id, node]));
-		tellApart(this.nodes);
+		disambiguate(this.nodes);
 		this.groups = state.groups;
 		this.collections = state.groups.filter((group) => group.collection);
 		this.streams = streamsOf(state.streams);
@@ -32,8 +33,8 @@ export class Model {
 		this.events = state.events;
 		this.about = new Map();
 		for (const problem of state.problems) {
-			for (const thing of problem.about) {
-				this.about.set(thing, [...(this.about.get(thing) ?? []), problem]);
+			for (const resource of problem.about) {
+				this.about.set(resource, [...(this.about.get(resource) ?? []), problem]);
 			}
 		}
 		for (const group of state.groups) {
@@ -54,15 +55,15 @@ export class Model {
 		}
 	}
 
-	// sentence begins a text with a capital letter, unless it begins with a name.
+	// sentence capitalizes a message unless it starts with a name.
 	sentence(text) {
 		this.names ??= new Set([this.nodes.map((n) => n.label), ...[this.groups, this.streams, this.functions].map((all) => all.map((x) => x.name ?? ""))].flat().map((name) => name.split(" ")[0]));
 		return this.names.has(text.split(/[ ,:]/)[0]) || !/^[a-z]+[ ,:]/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
 	}
 
-	// level returns how bad things are with something: error, warn or ok.
-	level(thing) {
-		const levels = (this.about.get(thing) ?? []).map((problem) => problem.level);
+	// level returns the highest severity among the problems of a resource: "error", "warn" or "ok".
+	level(resource) {
+		const levels = (this.about.get(resource) ?? []).map((problem) => problem.level);
 		return ["error", "warn"].find((level) => levels.includes(level)) ?? "ok";
 	}
 
@@ -71,12 +72,12 @@ export class Model {
 	}
 }
 
-// Node is a node of the state with what is on it.
+// Node is a node from the state, together with its groups.
 class Node {
 	constructor(node) {
 		Object.assign(this, node);
 		this.label = nameOf(node);
-		this.mark = ""; // beginning of the id, if others have the name
+		this.mark = ""; // prefix of the ID, set if the name is not unique
 		[this.host, this.program] = split(this.label);
 		this.up = Boolean(node.answered);
 		this.asked = this.up || node.problem !== "it was not asked yet";
@@ -85,8 +86,8 @@ class Node {
 	}
 }
 
-// tellApart adds the beginning of the id to names that several nodes have, as the texts of problems and events do.
-function tellApart(nodes) {
+// disambiguate appends an ID prefix to names that several nodes share, as the server does in problems and events.
+function disambiguate(nodes) {
 	const first = new Map();
 	for (const node of nodes.filter((node) => node.name)) {
 		const other = first.get(node.name) ?? node;
@@ -101,14 +102,14 @@ function tellApart(nodes) {
 	}
 }
 
-// split parts a name such as db1/shop. Other names have no host.
+// split splits a name such as db1/shop into host and program. The program is empty if the name has no slash.
 function split(name) {
 	const at = name.indexOf("/");
 	return at > 0 ? [name.slice(0, at), name.slice(at + 1)] : [name, ""];
 }
 
-// streamsOf puts together what the nodes say of each stream. What is sent from one node to another counts at the
-// producer, and what waits at both ends.
+// streamsOf aggregates the nodes' reports by stream. Rates and drops are counted at the producers, and queued items at
+// both ends.
 function streamsOf(ends) {
 	const streams = new Map();
 	for (const end of ends) {
@@ -142,7 +143,7 @@ function streamsOf(ends) {
 	return [...streams.values()].map((stream) => ({ ...stream, flows: [...stream.flows.values()] }));
 }
 
-// functionsOf puts together what the nodes say of each function. The times are those of the slowest node.
+// functionsOf aggregates the nodes' reports by function. The latencies come from the slowest node.
 function functionsOf(ends) {
 	const functions = new Map();
 	for (const end of ends) {
@@ -164,13 +165,13 @@ function functionsOf(ends) {
 	return [...functions.values()];
 }
 
-// record keeps a rate. States that follow each other at once count as one.
+// record appends a sample to a rate history. A sample that closely follows the previous sample replaces it.
 function record(key, value, at) {
 	let history = histories.get(key);
 	if (!history) {
 		history = { values: [], at: 0 };
 		histories.set(key, history);
-		if (value === 0) { // a rate takes two readings: this may be the first
+		if (value === 0) { // A rate needs two readings, and this may be the first.
 			history.round = round;
 			return;
 		}
@@ -182,12 +183,12 @@ function record(key, value, at) {
 		history.at = at;
 	}
 	history.values.push(value);
-	if (history.values.length > kept) {
+	if (history.values.length > maxSamples) {
 		history.values.shift();
 	}
 }
 
-// historyOf returns the latest rates of a thing, the oldest first.
+// historyOf returns the samples of a rate history, oldest first.
 export function historyOf(key) {
 	return histories.get(key)?.values ?? [];
 }

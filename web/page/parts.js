@@ -1,12 +1,12 @@
-// What several views show: marks, links, tables, problems, events and small charts.
+// Components that several views share: status icons, links, tables, problems, events and sparklines.
 
 import { h } from "./dom.js";
 import { isSet, number, span, time } from "./format.js";
 import { historyOf } from "./model.js";
 
-const words = { ok: "fine", info: "note", warn: "warning", error: "problem", unknown: "not known yet" };
+const words = { ok: "healthy", info: "note", warn: "warning", error: "problem", unknown: "unknown" };
 
-// mark shows how something is, by shape, colour and a word for those who see neither.
+// mark returns a status icon. The level is conveyed by shape, by color and by a label for screen readers.
 export function mark(level, label = words[level]) {
 	const shape = {
 		ok: [h("circle", { cx: 8, cy: 8, r: 5 })],
@@ -18,49 +18,49 @@ export function mark(level, label = words[level]) {
 	return h("span", { class: `mark ${level}` }, h("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, shape), h("span", { class: "unseen" }, label));
 }
 
-// to links to a view of this page.
-export function to(thing, text, attributes) {
-	return h("a", { href: `#/${thing}`, ...attributes }, text);
+// link returns a link to a view of this page.
+export function link(resource, text, attributes) {
+	return h("a", { href: `#/${resource}`, ...attributes }, text);
 }
 
 export function nodeLink(model, id) {
 	const node = model.byNode.get(id);
-	return node ? to(`nodes/${id}`, node.label) : h("span", { class: "faint" }, model.label(id));
+	return node ? link(`nodes/${id}`, node.label) : h("span", { class: "faint" }, model.label(id));
 }
 
 export function panel(title, ...content) {
 	return h("section", { class: "panel", "aria-label": title }, h("header", null, h("h2", null, title)), content);
 }
 
-// more is a panel whose title leads to all of its kind.
-export function more(title, thing, note, ...content) {
+// linkedPanel returns a panel whose title links to the full list.
+export function linkedPanel(title, resource, note, ...content) {
 	return h("section", { class: "panel", "aria-label": title },
-		h("header", null, h("h2", null, to(thing, title)), h("span", { class: "faint" }, note)), content);
+		h("header", null, h("h2", null, link(resource, title)), h("span", { class: "faint" }, note)), content);
 }
 
-export function nothing(text) {
+export function emptyState(text) {
 	return h("p", { class: "nothing" }, text);
 }
 
 const sorts = new Map(); // by table: { column, down }
 
-// table shows rows of things. Each column has a title, a cell, and perhaps a sort that returns what to sort by. Columns of
-// the class "wide" are left out on small screens.
+// table returns a table of rows. Each column has a title, a cell function and optionally a sort function that returns
+// the sort key. Columns with the class "wide" are hidden on small screens.
 export function table(name, columns, rows, refresh) {
 	const sort = sorts.get(name);
 	const by = sort && columns.find((column) => column.title === sort.column)?.sort;
 	if (by) {
-		const turn = sort.down ? -1 : 1;
-		rows = [...rows].sort((a, b) => turn * compare(by(a), by(b)));
+		const direction = sort.down ? -1 : 1;
+		rows = [...rows].sort((a, b) => direction * compare(by(a), by(b)));
 	}
 	const head = columns.map((column) => {
 		const own = by && sort.column === column.title;
-		const press = () => {
+		const onSort = () => {
 			sorts.set(name, { column: column.title, down: own ? !sort.down : Boolean(column.down) });
 			refresh();
 		};
 		return h("th", { scope: "col", class: column.class, "aria-sort": own ? (sort.down ? "descending" : "ascending") : null },
-			refresh && column.sort ? h("button", { type: "button", onclick: press }, column.title) : column.title);
+			refresh && column.sort ? h("button", { type: "button", onclick: onSort }, column.title) : column.title);
 	});
 	return h("div", { class: "scroll" }, h("table", null,
 		h("thead", null, h("tr", null, head)),
@@ -72,27 +72,27 @@ function compare(a, b) {
 	return typeof a === "string" ? a.localeCompare(b, "en", { numeric: true }) : a - b;
 }
 
-// chart draws the latest rates of a thing.
-export function chart(thing) {
-	const values = historyOf(thing);
-	const most = Math.max(...values, 1e-9);
-	const [width, height, room] = [84, 18, Math.max(values.length, 30)];
-	const points = values.map((value, i) => `${(((room - values.length + i) * width) / (room - 1)).toFixed(1)},${(height - 1 - (value / most) * (height - 3)).toFixed(1)}`);
+// chart draws the rate history of a resource as a sparkline.
+export function chart(resource) {
+	const values = historyOf(resource);
+	const max = Math.max(...values, 1e-9);
+	const [width, height, slots] = [84, 18, Math.max(values.length, 30)];
+	const points = values.map((value, i) => `${(((slots - values.length + i) * width) / (slots - 1)).toFixed(1)},${(height - 1 - (value / max) * (height - 3)).toFixed(1)}`);
 	return h("svg", { class: "chart", viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" },
 		points.length > 1 && h("polyline", { points: points.join(" ") }));
 }
 
-// things links to what a problem or an event is about.
-function things(model, about) {
-	const named = about.slice(0, 6).map((thing) => {
-		const [kind, id] = thing.split("/");
+// resourceLinks links to the resources that a problem or an event concerns.
+function resourceLinks(model, about) {
+	const named = about.slice(0, 6).map((resource) => {
+		const [kind, id] = resource.split("/");
 		const name = {
 			nodes: () => model.byNode.get(id)?.label,
 			groups: () => model.groups.find((group) => group.id === id)?.name,
 			streams: () => model.streams.find((stream) => stream.id === id)?.name,
 			functions: () => model.functions.find((fn) => fn.id === id)?.name,
 		}[kind]?.();
-		return name && to(thing, name, { key: thing, class: "thing" });
+		return name && link(resource, name, { key: resource, class: "thing" });
 	});
 	return h("p", { class: "things" }, named, about.length > 6 && h("span", { class: "faint" }, `and ${number(about.length - 6)} more`));
 }
@@ -101,9 +101,9 @@ function problem(model, p, whole) {
 	return h("li", { key: p.kind + p.about[0] + p.text.split(" ")[0], class: `problem ${p.level}` },
 		mark(p.level),
 		h("div", null,
-			h("h3", null, p.about.length > 0 ? to(p.about[0], model.sentence(p.text)) : model.sentence(p.text)),
+			h("h3", null, p.about.length > 0 ? link(p.about[0], model.sentence(p.text)) : model.sentence(p.text)),
 			p.why && h("p", { class: "why" }, `${model.sentence(p.why)}${/[.!?]$/.test(p.why) ? "" : "."}`),
-			whole && p.about.length > 1 && things(model, p.about)),
+			whole && p.about.length > 1 && resourceLinks(model, p.about)),
 		h("p", { class: "todo" }, h("b", null, "What to do"), h("span", null, p.todo)),
 		h("time", { datetime: p.since, title: `since ${time(p.since)}` }, span(model.at - Date.parse(p.since))));
 }
@@ -116,17 +116,17 @@ const diamond = h("span", { class: "mark leader" }, h("svg", { viewBox: "0 0 16 
 
 export function events(model, list, whole) {
 	if (list.length === 0) {
-		return nothing("Nothing has happened since this page’s server began to watch.");
+		return emptyState("No events since the server started monitoring.");
 	}
 	return h("ol", { class: whole ? "events whole" : "events" }, list.map((event) => h("li", { key: event.n, class: event.level },
 		h("time", { datetime: event.at }, time(event.at)),
 		event.kind === "leader" ? diamond : mark(event.level),
 		h("div", null, h("p", { class: "what" }, model.sentence(event.text)), event.why && h("p", { class: "why" }, model.sentence(event.why)),
 			whole && event.todo && h("p", { class: "todo" }, h("b", null, "What to do"), h("span", null, event.todo)),
-			whole && event.about.length > 0 && things(model, event.about)))));
+			whole && event.about.length > 0 && resourceLinks(model, event.about)))));
 }
 
-// facts shows names with values.
+// facts returns a description list of [name, value] pairs, and omits empty values.
 export function facts(list) {
 	return h("dl", { class: "facts" }, list.filter(([, value]) => value || value === 0).map(([name, value]) =>
 		h("div", { key: name }, h("dt", null, name), h("dd", null, value))));
@@ -136,19 +136,19 @@ export function since(model, text) {
 	return isSet(text) ? span(model.at - Date.parse(text)) : "–";
 }
 
-// title heads a view of one thing.
+// title returns the heading of a detail view.
 export function title(level, name, kind, id) {
 	return h("div", { class: "title" }, mark(level), h("h1", { tabindex: -1 }, name), h("span", { class: "kind" }, kind),
 		id && h("code", { class: "id", title: id }, id.slice(0, 10)));
 }
 
-// concerning shows the problems and events of one thing.
-export function concerning(model, thing) {
-	const own = model.about.get(thing) ?? [];
+// problemsPanel shows the problems of one resource.
+export function problemsPanel(model, resource) {
+	const own = model.about.get(resource) ?? [];
 	return own.length > 0 && h("section", { class: "panel bare", "aria-label": "Problems" }, problems(model, own, true));
 }
 
-export function history(model, thing) {
-	const own = model.events.filter((event) => event.about.includes(thing)).slice(0, 30);
-	return panel("Events", own.length > 0 ? events(model, own) : nothing("None."));
+export function eventsPanel(model, resource) {
+	const own = model.events.filter((event) => event.about.includes(resource)).slice(0, 30);
+	return panel("Events", own.length > 0 ? events(model, own) : emptyState("None."));
 }

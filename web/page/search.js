@@ -1,53 +1,53 @@
-// Finds nodes, groups, streams, functions and collections by name, address or id.
+// The search box, which finds nodes, groups, streams, functions and collections by name, address or ID.
 
 import { h, render } from "./dom.js";
 import { nameOf, viewOf } from "./model.js";
 
-const shown = 12;
+const maxResults = 12;
 
-export function search(place, model) {
-	let chosen = 0;
+export function search(container, model) {
+	let selected = 0;
 	let found = [];
 	const open = () => found.length > 0;
 
 	const draw = () => {
-		render(place,
+		render(container,
 			h("input", {
 				type: "search", id: "find", role: "combobox", placeholder: "Search", "aria-label": "Search the network, key /", autocomplete: "off",
-				"aria-expanded": String(open()), "aria-controls": "found", "aria-activedescendant": open() ? `found-${chosen}` : null, oninput: look, onkeydown: press, onblur: close, onfocus: look,
+				"aria-expanded": String(open()), "aria-controls": "found", "aria-activedescendant": open() ? `found-${selected}` : null, oninput: update, onkeydown: onKeyDown, onblur: close, onfocus: update,
 			}),
 			h("kbd", { "aria-hidden": "true" }, "/"),
-			h("ul", { id: "found", role: "listbox", "aria-label": "Found", hidden: !open() }, found.map((x, i) =>
-				h("li", { key: x.to, id: `found-${i}`, role: "option", "aria-selected": String(i === chosen), onmousedown: (event) => take(event, x) },
+			h("ul", { id: "found", role: "listbox", "aria-label": "Results", hidden: !open() }, found.map((x, i) =>
+				h("li", { key: x.to, id: `found-${i}`, role: "option", "aria-selected": String(i === selected), onmousedown: (event) => select(event, x) },
 					h("span", null, x.name), h("span", { class: "faint" }, x.kind)))));
 	};
-	const input = () => place.querySelector("input");
+	const input = () => container.querySelector("input");
 
-	function look() {
+	function update() {
 		const words = input().value.toLowerCase().split(/\s+/).filter(Boolean);
-		chosen = 0;
-		found = words.length === 0 || !model() ? [] : candidates(model()).filter((x) => words.every((word) => x.text.toLowerCase().includes(word))).slice(0, shown);
+		selected = 0;
+		found = words.length === 0 || !model() ? [] : candidates(model()).filter((x) => words.every((word) => x.text.toLowerCase().includes(word))).slice(0, maxResults);
 		draw();
 	}
 	function close() {
 		found = [];
 		draw();
 	}
-	function take(event, x) {
+	function select(event, x) {
 		event.preventDefault();
 		input().value = "";
 		input().blur();
 		location.hash = `#/${x.to}`;
 	}
-	function press(event) {
+	function onKeyDown(event) {
 		if (event.key === "Escape") {
 			input().value = "";
 			close();
 		} else if (event.key === "Enter" && open()) {
-			take(event, found[chosen]);
+			select(event, found[selected]);
 		} else if ((event.key === "ArrowDown" || event.key === "ArrowUp") && open()) {
 			event.preventDefault();
-			chosen = (chosen + (event.key === "ArrowDown" ? 1 : found.length - 1)) % found.length;
+			selected = (selected + (event.key === "ArrowDown" ? 1 : found.length - 1)) % found.length;
 			draw();
 		}
 	}

@@ -1,10 +1,10 @@
-// Sets the colours that the user has chosen here before anything is drawn. Without a choice the system decides.
+// Applies the user's color scheme before the first paint. Without a stored choice, the system setting applies.
 (() => {
 	let theme;
 	try {
 		theme = localStorage.getItem("mosaik-theme");
 	} catch {
-		return; // the browser keeps nothing
+		return; // Storage is disabled.
 	}
 	if (theme === "dark" || theme === "light") {
 		document.documentElement.dataset.theme = theme;

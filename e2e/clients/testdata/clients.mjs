@@ -1,4 +1,4 @@
-// Uses everything that mosaik.mjs has, against the network of TestClients.
+// Exercises the whole API of mosaik.mjs against the network of TestClients.
 import assert from "node:assert/strict";
 import { connect } from "./mosaik.mjs";
 
@@ -93,19 +93,19 @@ equal(await all(jobs.items()), []);
 const token = await net.lock(
   "nightly",
   async (held) => {
-    await fails("aborted", "none", "", () => net.lock("nightly", () => assert.fail("there are two"), { wait: 0 }));
+    await fails("aborted", "none", "", () => net.lock("nightly", () => assert.fail("the lock has two holders"), { wait: 0 }));
     return held.token;
   },
   { wait: 5000, lease: 20_000 },
 );
 assert((await net.lock("nightly", (held) => held.token, { wait: 5000 })) > token);
 
-// A lock that was lost throws at the end of its function, unless that has thrown.
+// A lost lock throws after its function returns, unless the function itself has thrown.
 const spy = connect(),
   ask = spy._ask.bind(spy);
-let answer;
-spy._ask = async (...request) => (answer = await ask(...request));
-const release = () => ask("POST", `locks/nightly/leases/${answer.id}/release`);
+let response;
+spy._ask = async (...request) => (response = await ask(...request));
+const release = () => ask("POST", `locks/nightly/leases/${response.id}/release`);
 await fails("aborted", "unknown", "", () => spy.lock("nightly", release));
 await assert.rejects(
   spy.lock("nightly", () => release().then(() => Promise.reject(new RangeError()))),
@@ -133,5 +133,5 @@ equal(
   seen,
   Array.from({ length: seen.length }, (_, i) => seen[0] + i),
 );
-equal(await numbers.add(3), 21); // nothing was under way when the server ended
-console.log("all is well");
+equal(await numbers.add(3), 21); // No write was in flight when the server stopped.
+console.log("ok");

@@ -1,4 +1,4 @@
-"""Uses everything that mosaik.py has, against the network of TestClients."""
+"""Exercises the whole API of mosaik.py against the network of TestClients."""
 
 import threading
 
@@ -95,7 +95,7 @@ with net.lock("nightly", wait=5, lease=20) as held:
 with net.lock("nightly", wait=5) as later:
     equal(later.token > held.token, True)
 
-# A lock that was lost raises at the end of its block, unless another exception is under way.
+# A lock that was lost raises at the end of its block, unless the block itself has raised.
 def lose(error: object = None) -> None:
     with net.lock("nightly", wait=5) as lock:
         net._ask("POST", lock._path + "/release")
@@ -117,5 +117,5 @@ for event in numbers.follow():
         if event.new == 20:
             break
 equal(seen, list(range(seen[0], 21)))
-equal(numbers.add(3), 21)  # nothing was under way when the server ended
-print("all is well", flush=True)
+equal(numbers.add(3), 21)  # No write was in flight when the server stopped.
+print("ok", flush=True)

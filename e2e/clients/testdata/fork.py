@@ -28,7 +28,7 @@ if not (child := os.fork()):
 wait_for(child)
 assert local_ports() == ports
 
-# Both processes get all events of a subscription that began before the fork.
+# Both processes get all events of a subscription that started before the fork.
 events = texts.follow()
 while next(events).kind != "ready":
     pass

@@ -1,4 +1,4 @@
-// Takes a job or a lock: lease.mjs job|lock SECONDS. While it has that, it reports its state for each line of input.
+// Takes a job or a lock: lease.mjs job|lock SECONDS. It then prints "held" or "lost" for each line of input.
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 import { connect } from "./mosaik.mjs";
@@ -9,7 +9,7 @@ const net = connect(),
 
 /** @param {string} name @param {AbortSignal} signal */
 async function work(name, signal) {
-  stop.abort(); // A worker that is told to stop keeps the job that it has.
+  stop.abort(); // A stopped worker keeps its current job.
   console.log("started", name);
   for await (const _ of createInterface({ input: process.stdin })) {
     await setTimeout(1); // Timers that are due run first.

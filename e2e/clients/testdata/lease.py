@@ -1,4 +1,4 @@
-"""Takes a job or a lock: lease.py job|lock SECONDS. While it has that, it reports its state for each line of input."""
+"""Takes a job or a lock: lease.py job|lock SECONDS. It then prints "held" or "lost" for each line of input."""
 
 import sys
 import threading
