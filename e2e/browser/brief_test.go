@@ -13,9 +13,9 @@ import (
 
 // The page combines the latest events in each state with older events that it fetches once. It shows times in messages
 // in the browser's time zone.
-func TestBriefStates(t *testing.T) {
+func TestBriefStatesAreMerged(t *testing.T) {
 	browser := openBrowser(t)
-	files, network := serveMany(t, 3).Config.Handler, newMany(3)
+	files, network := serveFakeNetwork(t, 3).Config.Handler, newFakeNetwork(3)
 	for range 200 {
 		network.next()
 	}
@@ -46,17 +46,17 @@ func TestBriefStates(t *testing.T) {
 }
 
 // A hidden tab closes its event stream, because all tabs share a limit of six connections per server.
-func TestHiddenTab(t *testing.T) {
+func TestHiddenTabPolls(t *testing.T) {
 	browser := openBrowser(t)
-	files := serveMany(t, 3).Config.Handler
-	var follow, asked atomic.Int32
+	files := serveFakeNetwork(t, 3).Config.Handler
+	var subscribers, polls atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/api/follow":
-			follow.Add(1)
-			defer follow.Add(-1)
+			subscribers.Add(1)
+			defer subscribers.Add(-1)
 		case "/api/status":
-			asked.Add(1)
+			polls.Add(1)
 		}
 		files.ServeHTTP(w, r)
 	}))
@@ -67,9 +67,9 @@ func TestHiddenTab(t *testing.T) {
 	page := browser.open(server.URL)
 	await := func(what string, ok func() bool) {
 		t.Helper()
-		for end := time.Now().Add(patience); !ok(); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("not within %v: %s; %d subscribers, %d polls", patience, what, follow.Load(), asked.Load())
+		for deadline := time.Now().Add(timeout); !ok(); time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("not within %v: %s; %d subscribers, %d polls", timeout, what, subscribers.Load(), polls.Load())
 			}
 		}
 	}
@@ -77,33 +77,33 @@ func TestHiddenTab(t *testing.T) {
 		page.eval(fmt.Sprintf("Object.defineProperty(document, 'hidden', { value: %v, configurable: true }); document.dispatchEvent(new Event('visibilitychange', { bubbles: true })); 0", hidden), nil)
 	}
 	page.wait("the nodes", "document.querySelectorAll('.tile').length === 3")
-	await("the page subscribes to the status", func() bool { return follow.Load() == 1 })
-	before := asked.Load()
+	await("the page subscribes to the status", func() bool { return subscribers.Load() == 1 })
+	before := polls.Load()
 	show(true)
-	await("the hidden page polls", func() bool { return follow.Load() == 0 && asked.Load() > before })
+	await("the hidden page polls", func() bool { return subscribers.Load() == 0 && polls.Load() > before })
 	show(false)
-	await("the page subscribes again", func() bool { return follow.Load() == 1 })
+	await("the page subscribes again", func() bool { return subscribers.Load() == 1 })
 }
 
 // The page backs off when a proxy closes each event stream immediately.
-func TestStreamsThatEnd(t *testing.T) {
+func TestReconnectBacksOff(t *testing.T) {
 	browser := openBrowser(t)
-	files, network := serveMany(t, 3).Config.Handler, newMany(3)
-	begun := make(chan time.Time, 1000)
+	files, network := serveFakeNetwork(t, 3).Config.Handler, newFakeNetwork(3)
+	started := make(chan time.Time, 1000)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/follow" {
 			files.ServeHTTP(w, r)
 			return
 		}
-		begun <- time.Now()
+		started <- time.Now()
 		w.Header().Set("Content-Type", "text/event-stream")
 		fmt.Fprintf(w, "data: {\"of\":\"status\",\"kind\":\"status\",\"value\":%s}\n\n", network.next())
 	}))
 	t.Cleanup(server.Close)
 	browser.open(server.URL)
-	first := <-begun
-	<-begun
-	if took := (<-begun).Sub(first); took < 900*time.Millisecond { // two backoffs of 500 ms
+	first := <-started
+	<-started
+	if took := (<-started).Sub(first); took < 900*time.Millisecond { // two backoffs of 500 ms
 		t.Errorf("three streams within %v", took)
 	}
 }

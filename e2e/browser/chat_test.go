@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	howto       = "../../docs/howto/"
-	usualServer = "http://127.0.0.1:7070" // the default of "mosaik web"
+	howto         = "../../docs/howto/"
+	defaultServer = "http://127.0.0.1:7070" // the default of "mosaik web"
 )
 
 // message is the element type of the list in examples/chat.
@@ -50,7 +50,7 @@ func TestChat(t *testing.T) {
 	server := servePage(t, t.Name(), "127.0.0.1:0", web.Origins(pages.URL))
 	address := strings.TrimSuffix(server, "/")
 
-	screens := make(map[string]*proctest.Process)
+	programs := make(map[string]*proctest.Process)
 	dir := t.TempDir()
 	for _, p := range []struct{ name, page, language, file, program, module string }{
 		{"python", "python.md", "python", "chat.py", "python3", "mosaik.py"},
@@ -61,33 +61,33 @@ func TestChat(t *testing.T) {
 		if p.module != "" {
 			download(t, server+p.module, filepath.Join(dir, p.module))
 		}
-		text := strings.ReplaceAll(program(t, p.page, p.language), usualServer, address)
+		text := strings.ReplaceAll(codeBlock(t, p.page, p.language), defaultServer, address)
 		if err := os.WriteFile(filepath.Join(dir, p.file), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		screens[p.name] = run(t, dir, address, p.program, p.file)
+		programs[p.name] = run(t, dir, address, p.program, p.file)
 	}
-	page := strings.ReplaceAll(program(t, "browser.md", "html"), usualServer, address)
+	page := strings.ReplaceAll(codeBlock(t, "browser.md", "html"), defaultServer, address)
 	pages.Config.Handler.(*http.ServeMux).HandleFunc("/chat.html", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page) })
-	said := []string{"hello from Go"}
-	for name := range screens {
-		said = append(said, map[string]string{"python": "hello from Python", "node": "hello from Node", "curl": "hello from curl"}[name])
+	sent := []string{"hello from Go"}
+	for name := range programs {
+		sent = append(sent, map[string]string{"python": "hello from Python", "node": "hello from Node", "curl": "hello from curl"}[name])
 	}
 	tab := openBrowser(t).open(pages.URL + "/chat.html")
 	tab.wait("the chat", "document.querySelector('ul').textContent.includes('hello from Go')")
 	if err := tab.eval(`document.querySelector("input").value = "hello from <b>a browser</b>"; document.querySelector("button").click()`, nil); err != nil {
 		t.Fatal(err)
 	}
-	said = append(said, "hello from <b>a browser</b>")
-	for _, line := range said {
+	sent = append(sent, "hello from <b>a browser</b>")
+	for _, line := range sent {
 		tab.wait(line, fmt.Sprintf("document.querySelector('ul').textContent.includes(%q)", line))
 	}
-	for _, s := range screens {
-		for _, line := range said {
-			s.Find(patience, regexp.QuoteMeta(line))
+	for _, s := range programs {
+		for _, line := range sent {
+			s.Find(timeout, regexp.QuoteMeta(line))
 		}
 	}
-	for i, line := range said {
+	for i, line := range sent {
 		if i > 0 && !contains(messages, line) {
 			t.Errorf("the Go program does not see %q", line)
 		}
@@ -104,7 +104,7 @@ func contains(messages *collections.Vec[message], text string) bool {
 }
 
 // codeBlock returns the first code block in the given language from a how-to page.
-func program(t testing.TB, page, language string) string {
+func codeBlock(t testing.TB, page, language string) string {
 	t.Helper()
 	text, err := os.ReadFile(howto + page)
 	if err != nil {
@@ -119,14 +119,14 @@ func program(t testing.TB, page, language string) string {
 
 func download(t testing.TB, url, file string) {
 	t.Helper()
-	answer, err := http.Get(url)
+	res, err := http.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
-	if err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s, %v", url, answer.Status, err)
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s, %v", url, res.Status, err)
 	}
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ import (
 // https://chromedevtools.github.io/devtools-protocol/.
 
 // timeout limits each command and each wait for a condition on a page.
-const patience = 30 * time.Second
+const timeout = 30 * time.Second
 
 // browser is a running Chromium.
 type browser struct {
@@ -35,7 +35,7 @@ type browser struct {
 	next    int
 	replies map[int]chan reply
 	tabs    map[string]*tab // by session
-	ended   error
+	exitErr error
 }
 
 type reply struct {
@@ -48,8 +48,8 @@ type tab struct {
 	*browser
 	session string
 
-	mu     sync.Mutex
-	faults []string // uncaught exceptions and console errors
+	mu         sync.Mutex
+	pageErrors []string // uncaught exceptions and console errors
 }
 
 // openBrowser starts Chromium and stops it when the test finishes.
@@ -124,7 +124,7 @@ func (b *browser) read(from io.Reader) {
 		line, err := r.ReadBytes(0)
 		if err != nil {
 			b.mu.Lock()
-			b.ended = errors.New("the browser has exited")
+			b.exitErr = errors.New("the browser has exited")
 			for _, c := range b.replies {
 				close(c)
 			}
@@ -150,13 +150,13 @@ func (b *browser) read(from io.Reader) {
 		tab := b.tabs[m.SessionID]
 		b.mu.Unlock()
 		if tab != nil {
-			tab.note(m.Method, m.Params)
+			tab.recordError(m.Method, m.Params)
 		}
 	}
 }
 
 // recordError records a DevTools event if it reports an error on the page.
-func (t *tab) note(method string, params json.RawMessage) {
+func (t *tab) recordError(method string, params json.RawMessage) {
 	var p struct {
 		Type             string
 		Args             []struct{ Value, Description any }
@@ -179,16 +179,16 @@ func (t *tab) note(method string, params json.RawMessage) {
 		return
 	}
 	t.mu.Lock()
-	t.faults = append(t.faults, text)
+	t.pageErrors = append(t.pageErrors, text)
 	t.mu.Unlock()
 }
 
 // takeErrors returns the page's errors since the last call.
-func (t *tab) takeFaults() []string {
+func (t *tab) takeErrors() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := t.faults
-	t.faults = nil
+	all := t.pageErrors
+	t.pageErrors = nil
 	return all
 }
 
@@ -196,9 +196,9 @@ func (t *tab) takeFaults() []string {
 func (b *browser) do(session, method string, params, result any) error {
 	c := make(chan reply, 1)
 	b.mu.Lock()
-	if b.ended != nil {
+	if b.exitErr != nil {
 		b.mu.Unlock()
-		return b.ended
+		return b.exitErr
 	}
 	b.next++
 	b.replies[b.next] = c
@@ -225,7 +225,7 @@ func (b *browser) do(session, method string, params, result any) error {
 			return nil
 		}
 		return json.Unmarshal(r.Result, result)
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		return fmt.Errorf("%s: no response from the browser", method)
 	}
 }
@@ -309,7 +309,7 @@ func (t *tab) text() (s string) {
 // wait waits until an expression is true on the page.
 func (t *tab) wait(what, expression string) {
 	t.t.Helper()
-	ctx, cancel := context.WithTimeout(t.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.t.Context(), timeout)
 	defer cancel()
 	for {
 		var ok bool
@@ -320,7 +320,7 @@ func (t *tab) wait(what, expression string) {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			t.t.Fatalf("the page does not show %s (%v); it shows\n%.1500s\nerrors: %s", what, err, t.text(), strings.Join(t.takeFaults(), "\n"))
+			t.t.Fatalf("the page does not show %s (%v); it shows\n%.1500s\nerrors: %s", what, err, t.text(), strings.Join(t.takeErrors(), "\n"))
 		}
 	}
 }
@@ -342,7 +342,7 @@ func (t *tab) press(keys ...string) {
 }
 
 // screenshot captures the viewport in the format "png" or "webp".
-func (t *tab) picture(format string) []byte {
+func (t *tab) screenshot(format string) []byte {
 	t.t.Helper()
 	var r struct{ Data string }
 	t.must("Page.captureScreenshot", object{"format": format, "quality": 88}, &r)

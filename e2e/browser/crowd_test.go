@@ -18,15 +18,15 @@ import (
 
 // fakeNetwork generates the status of a large network without running nodes. Each group has three members and a stream
 // from its first member to the others. Every node serves a function, and some nodes do not respond.
-type many struct {
+type fakeNetwork struct {
 	mu    sync.Mutex // guards the following fields
 	core  monitor.Core
 	nodes []status.Node
 	at    time.Time
 }
 
-func newMany(n int) *many {
-	m := &many{at: time.Now()}
+func newFakeNetwork(n int) *fakeNetwork {
+	m := &fakeNetwork{at: time.Now()}
 	for i := range n {
 		host := fmt.Sprintf("host-%03d", i)
 		program := []string{"orders", "render", "shop", "search", "mail"}[i*5/n]
@@ -43,10 +43,10 @@ func newMany(n int) *many {
 }
 
 // join adds node i to the group and the stream of the nodes in the range [first, last).
-func (m *many) join(i, first, last int) {
-	lead := m.nodes[first].ID
+func (m *fakeNetwork) join(i, first, last int) {
+	leader := m.nodes[first].ID
 	g := status.Group{
-		ID: id.Of(fmt.Sprint("group ", first)), Name: fmt.Sprintf("shard-%02d", first/3), History: "a1b2c3d4e5", Role: "follower", Online: true, Leader: lead,
+		ID: id.Of(fmt.Sprint("group ", first)), Name: fmt.Sprintf("shard-%02d", first/3), History: "a1b2c3d4e5", Role: "follower", Online: true, Leader: leader,
 		Term: 3, Voters: last - first, Since: m.at.Add(-time.Hour), Notes: []string{}, Lineage: []status.Ancestor{},
 	}
 	s := status.Stream{ID: id.Of(fmt.Sprint("stream ", first)), Name: fmt.Sprintf("changes-%02d", first/3), Node: m.nodes[i].ID, Online: true, Refused: []string{}}
@@ -66,7 +66,7 @@ func (m *many) join(i, first, last int) {
 }
 
 // next returns the state one second later, as JSON. All counters grow, and occasionally a node fails or recovers.
-func (m *many) next() []byte {
+func (m *fakeNetwork) next() []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.at = m.at.Add(time.Second)
@@ -80,13 +80,13 @@ func (m *many) next() []byte {
 			continue
 		}
 		r.Nodes = append(r.Nodes, peer)
-		answer := *n
-		answer.Groups, answer.Streams, answer.Functions = []status.Group{n.Groups[0]}, []status.Stream{n.Streams[0]}, []status.Function{n.Functions[0]}
+		report := *n
+		report.Groups, report.Streams, report.Functions = []status.Group{n.Groups[0]}, []status.Stream{n.Streams[0]}, []status.Function{n.Functions[0]}
 		second := uint64(m.at.Unix() % 1e6)
-		answer.Groups[0].Applied = second*uint64(100+i/3) + second%7*20
-		answer.Streams[0].Items = second * 300
-		answer.Functions[0].Calls = second*uint64(40+i%9) + second%5*8
-		r.Answers = append(r.Answers, monitor.Answer{Node: answer, At: m.at})
+		report.Groups[0].Applied = second*uint64(100+i/3) + second%7*20
+		report.Streams[0].Items = second * 300
+		report.Functions[0].Calls = second*uint64(40+i%9) + second%5*8
+		r.Answers = append(r.Answers, monitor.Answer{Node: report, At: m.at})
 	}
 	b, err := json.Marshal(m.core.Update(r))
 	if err != nil {
@@ -96,9 +96,9 @@ func (m *many) next() []byte {
 }
 
 // serveFakeNetwork serves the page with a new state of a fake network each second.
-func serveMany(t testing.TB, n int) *httptest.Server {
+func serveFakeNetwork(t testing.TB, n int) *httptest.Server {
 	files := http.FileServer(http.Dir("../../web/page"))
-	m := newMany(n)
+	m := newFakeNetwork(n)
 	for range 60 { // Fill the history of the charts.
 		m.next()
 	}
@@ -134,26 +134,26 @@ func serveMany(t testing.TB, n int) *httptest.Server {
 func BenchmarkPage(b *testing.B) {
 	for _, view := range []string{"", "nodes", "groups"} {
 		b.Run("view="+cmp.Or(view, "overview"), func(b *testing.B) {
-			page := openBrowser(b).open(serveMany(b, 300).URL + "/#/" + view)
+			page := openBrowser(b).open(serveFakeNetwork(b, 300).URL + "/#/" + view)
 			page.wait("all nodes", "document.querySelectorAll('li .grain, tbody tr').length >= 100")
 			page.must("Performance.enable", object{"timeDomain": "threadTicks"}, nil)
 			for b.Loop() {
 				var r struct{ Frames, Longest, Half float64 }
-				busy := page.busy()
+				busy := page.cpuTime()
 				if err := page.eval(measure, &r); err != nil {
 					b.Fatal(err)
 				}
 				b.ReportMetric(r.Frames, "frames/s")
 				b.ReportMetric(r.Half, "ms-between-frames")
 				b.ReportMetric(r.Longest, "ms-longest")
-				b.ReportMetric(100*(page.busy()-busy)/10, "%cpu")
+				b.ReportMetric(100*(page.cpuTime()-busy)/10, "%cpu")
 			}
 		})
 	}
 }
 
 // cpuTime returns the CPU time of the page's main thread, in seconds.
-func (t *tab) busy() float64 {
+func (t *tab) cpuTime() float64 {
 	var r struct {
 		Metrics []struct {
 			Name  string

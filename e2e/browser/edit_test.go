@@ -37,7 +37,7 @@ func (t *tab) fill(change string) {
 }
 
 // Editing a value preserves line breaks and integers that JavaScript would round, and detects a concurrent change.
-func TestEdit(t *testing.T) {
+func TestEditPreservesValue(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
 	invoices, err := collections.NewMap[uint64, invoice](net, "invoices")
@@ -77,13 +77,13 @@ func TestEdit(t *testing.T) {
 	}
 	page.click("Save")
 	page.wait("the new value", "document.querySelector('.value')?.textContent === '1\\ntwo'")
-	for _, fault := range page.takeFaults() {
-		t.Log(fault) // The browser logs every error response.
+	for _, pageErr := range page.takeErrors() {
+		t.Log(pageErr) // The browser logs every error response.
 	}
 }
 
 // The second page of a list uses the list's positions.
-func TestLongList(t *testing.T) {
+func TestDeleteOnSecondPage(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
 	list, err := collections.NewVec[int](net, "steps")
@@ -109,7 +109,7 @@ func TestLongList(t *testing.T) {
 }
 
 // The user can filter for a failed job and retry it.
-func TestSetAside(t *testing.T) {
+func TestRetryFailedJob(t *testing.T) {
 	browser := openBrowser(t)
 	net := openNode(t)
 	if err := fillQueue(t.Context(), net); err != nil {

@@ -97,10 +97,10 @@ func work(ctx context.Context, net *mosaik.Network, name string) error {
 	host, role, _ := strings.Cut(name, "/")
 	n, _ := strconv.Atoi(strings.TrimLeft(host, "abcdefghijklmnopqrstuvwxyz-"))
 	quick := groups.WithConsensus(groups.Consensus{Heartbeat: 100 * time.Millisecond, ElectionTimeout: 400 * time.Millisecond, BootstrapDelay: 500 * time.Millisecond})
-	often := func(pause time.Duration, do func()) {
+	repeat := func(interval time.Duration, do func()) {
 		go func() {
 			for {
-				time.Sleep(time.Duration((0.5 + rand.Float64()) * float64(pause)))
+				time.Sleep(time.Duration((0.5 + rand.Float64()) * float64(interval)))
 				do()
 			}
 		}()
@@ -114,25 +114,25 @@ func work(ctx context.Context, net *mosaik.Network, name string) error {
 		if err != nil {
 			return err
 		}
-		often(15*time.Millisecond, func() { g.Execute(ctx, 1) })
+		repeat(15*time.Millisecond, func() { g.Execute(ctx, 1) })
 		stock, err := collections.NewMap[string, int](net, "stock")
 		if err != nil {
 			return err
 		}
-		often(100*time.Millisecond, func() { stock.Add(ctx, fmt.Sprintf("article-%03d", rand.IntN(120)), 1) })
+		repeat(100*time.Millisecond, func() { stock.Add(ctx, fmt.Sprintf("article-%03d", rand.IntN(120)), 1) })
 		if n == 1 {
 			p, err := streams.Produce[quote](net, streams.Named("prices"), streams.OnLag(streams.DropOldest), streams.BufferSize(64))
 			if err != nil {
 				return err
 			}
-			often(4*time.Millisecond, func() { p.Send(ctx, quote{"ETH", 183400 + rand.Int64N(100)}) })
+			repeat(4*time.Millisecond, func() { p.Send(ctx, quote{"ETH", 183400 + rand.Int64N(100)}) })
 		}
 	case "shop": // calls functions and consumes the stream
 		c, err := functions.NewCaller[string, string](net, "render")
 		if err != nil {
 			return err
 		}
-		often(20*time.Millisecond, func() { c.Call(ctx, "page") })
+		repeat(20*time.Millisecond, func() { c.Call(ctx, "page") })
 		feed, err := streams.Consume[quote](net, streams.Named("prices"))
 		if err != nil {
 			return err

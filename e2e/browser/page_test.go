@@ -16,10 +16,10 @@ import (
 )
 
 // maxFailoverTime is the time within which the page must show the new leader after the old leader is killed.
-const quickly = 2 * time.Second
+const maxFailoverTime = 2 * time.Second
 
 // When the leader of five processes is killed, the page shows the new leader and the reason for the change.
-func TestLeaderIsKilled(t *testing.T) {
+func TestPageShowsNewLeader(t *testing.T) {
 	browser := openBrowser(t) // skips the test without Chromium
 	f := newFleet(t, t.Name())
 	names := []string{"db1/ledger", "db2/ledger", "db3/ledger", "db4/ledger", "db5/ledger"}
@@ -46,12 +46,12 @@ func TestLeaderIsKilled(t *testing.T) {
 	})()`, leader))
 	took, late := time.Since(killed), delays()
 	t.Logf("the page shows the new leader after %v, including %v of scheduling delay", took, late)
-	if took-late > quickly {
-		t.Errorf("the failover took more than %v", quickly)
+	if took-late > maxFailoverTime {
+		t.Errorf("the failover took more than %v", maxFailoverTime)
 	}
 	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Start the program again')", leader+" does not answer"))
-	for _, fault := range page.takeFaults() {
-		t.Error(fault)
+	for _, pageErr := range page.takeErrors() {
+		t.Error(pageErr)
 	}
 }
 
@@ -60,12 +60,12 @@ func TestLeaderIsKilled(t *testing.T) {
 func watchDelays() func() time.Duration {
 	stop, late := make(chan struct{}), make(chan time.Duration)
 	go func() {
-		const pause = 10 * time.Millisecond
+		const interval = 10 * time.Millisecond
 		var sum time.Duration
-		for begin := time.Now(); ; begin = time.Now() {
+		for start := time.Now(); ; start = time.Now() {
 			select {
-			case <-time.After(pause):
-				sum += time.Since(begin) - pause
+			case <-time.After(interval):
+				sum += time.Since(start) - interval
 			case <-stop:
 				late <- sum
 				return
@@ -76,7 +76,7 @@ func watchDelays() func() time.Duration {
 }
 
 // Names and stored values are displayed as text and never interpreted as markup.
-func TestHostileNames(t *testing.T) {
+func TestNamesAreEscaped(t *testing.T) {
 	browser := openBrowser(t)
 	const hostile = `<img src=x onerror="document.title='owned'"><b>&amp;"'</b>`
 	net, err := mosaik.New(t.Context(), t.Name(), mosaik.WithName(hostile), mosaik.WithTags(hostile))
@@ -132,8 +132,8 @@ func TestHostileNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	page.wait("a change from elsewhere", "[...document.querySelectorAll('.value')].some((v) => v.textContent === 'changed') && document.querySelector('.change')")
-	var hurt bool
-	if err := page.eval("document.title.includes('owned') || document.querySelectorAll('main img, main b b').length > 0", &hurt); err != nil || hurt {
+	var injected bool
+	if err := page.eval("document.title.includes('owned') || document.querySelectorAll('main img, main b b').length > 0", &injected); err != nil || injected {
 		t.Errorf("a name became markup: %v", err)
 	}
 
@@ -141,9 +141,9 @@ func TestHostileNames(t *testing.T) {
 	page.wait("the collection on a read-only page below a prefix", "document.querySelector('tbody a')")
 	page.eval("document.querySelector('tbody a').click()", nil)
 	page.wait("no editing controls", "document.querySelector('main').textContent.includes('read only') && !document.querySelector('.add, .acts')")
-	for _, fault := range page.takeFaults() {
-		if !strings.Contains(fault, "api/maps%2Fprobe") { // This path gets a 404 unless a proxy decodes it.
-			t.Error(fault)
+	for _, pageErr := range page.takeErrors() {
+		if !strings.Contains(pageErr, "api/maps%2Fprobe") { // This path gets a 404 unless a proxy decodes it.
+			t.Error(pageErr)
 		}
 	}
 }
@@ -151,7 +151,7 @@ func TestHostileNames(t *testing.T) {
 // The page is usable with the keyboard alone, and reports when it lost the connection to the server.
 func TestKeyboardAndLostServer(t *testing.T) {
 	browser := openBrowser(t)
-	server := serveMany(t, 60)
+	server := serveFakeNetwork(t, 60)
 	page := browser.open(server.URL)
 	page.wait("all nodes", "document.querySelectorAll('li .grain').length === 60")
 	active := func(what, expression string) {
@@ -179,8 +179,8 @@ func TestKeyboardAndLostServer(t *testing.T) {
 	page.eval("document.querySelector('tbody tr:last-child a').focus()", nil)
 	page.wait("another order of the rows", "document.querySelector('tbody tr:last-child a') !== document.activeElement")
 	active("the row that was the last", "e.matches('tbody a')")
-	if faults := page.takeFaults(); len(faults) > 0 {
-		t.Error(faults)
+	if pageErrs := page.takeErrors(); len(pageErrs) > 0 {
+		t.Error(pageErrs)
 	}
 
 	server.CloseClientConnections()
@@ -192,7 +192,7 @@ func TestKeyboardAndLostServer(t *testing.T) {
 // The navigation fits without scrolling at all widths from a small tablet to a laptop.
 func TestNavigationFits(t *testing.T) {
 	browser := openBrowser(t)
-	page := browser.open(serveMany(t, 60).URL)
+	page := browser.open(serveFakeNetwork(t, 60).URL)
 	page.wait("all nodes", "document.querySelectorAll('li .grain').length === 60")
 	page.eval("document.getElementById('network').firstChild.data = 'a-network-with-a-very-long-name'", nil)
 	for _, width := range []int{720, 768, 820, 1024, 1100, 1260, 1280} {
@@ -206,17 +206,17 @@ func TestNavigationFits(t *testing.T) {
 }
 
 // If event streams are blocked, the page polls, and it keeps polling after a truncated response.
-func TestWithoutStreams(t *testing.T) {
+func TestPollingFallback(t *testing.T) {
 	browser := openBrowser(t)
-	files, network := serveMany(t, 3).Config.Handler, newMany(3)
-	var asked atomic.Int32
+	files, network := serveFakeNetwork(t, 3).Config.Handler, newFakeNetwork(3)
+	var polls atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/api/follow":
 			w.WriteHeader(http.StatusBadGateway)
 		case "/api/status":
 			state := network.next()
-			if asked.Add(1) == 2 {
+			if polls.Add(1) == 2 {
 				state = state[:len(state)/2]
 			}
 			w.Write(state)
@@ -227,9 +227,9 @@ func TestWithoutStreams(t *testing.T) {
 	t.Cleanup(server.Close)
 	page := browser.open(server.URL)
 	page.wait("the nodes", "document.querySelectorAll('.tile').length === 3")
-	for end := time.Now().Add(patience); asked.Load() < 4; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("the page has polled %d times", asked.Load())
+	for deadline := time.Now().Add(timeout); polls.Load() < 4; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("the page has polled %d times", polls.Load())
 		}
 	}
 	page.wait("that it is connected", "document.getElementById('lost').hidden")
@@ -237,7 +237,7 @@ func TestWithoutStreams(t *testing.T) {
 
 // List elements are identified by position, so a pending delete is canceled when another element moves into its
 // position.
-func TestListMoves(t *testing.T) {
+func TestListChangeCancelsDelete(t *testing.T) {
 	browser := openBrowser(t)
 	net, err := mosaik.New(t.Context(), t.Name())
 	if err != nil {

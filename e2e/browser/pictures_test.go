@@ -14,7 +14,7 @@ func TestPicture(t *testing.T) {
 	if *picture == "" {
 		t.Skip("this needs -browser.picture=FILE")
 	}
-	f := busy(t)
+	f := startBusyFleet(t)
 	page := openBrowser(t).open(servePage(t, "market", "127.0.0.1:0"))
 	time.Sleep(40 * time.Second) // Let the charts fill.
 	var leader string
@@ -27,7 +27,7 @@ func TestPicture(t *testing.T) {
 	page.wait("the problem", "document.querySelector('.problem')")
 	page.wait("other leaders", fmt.Sprintf("[...document.querySelectorAll('.events li')].filter((e) => e.textContent.includes('which led before')).length >= %d", leads))
 	time.Sleep(3 * time.Second)
-	if err := os.WriteFile(*picture, page.picture("webp"), 0o644); err != nil {
+	if err := os.WriteFile(*picture, page.screenshot("webp"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -38,7 +38,7 @@ func TestPictures(t *testing.T) {
 	if *pictures == "" {
 		t.Skip("this needs -browser.pictures=DIR")
 	}
-	f := busy(t)
+	f := startBusyFleet(t)
 	f.start("desk1/records")
 	page := openBrowser(t).open(servePage(t, "market", "127.0.0.1:0"))
 	page.wait("all nodes", "document.querySelectorAll('.tile, li .grain').length >= 8")
@@ -52,7 +52,7 @@ func TestPictures(t *testing.T) {
 			for _, scheme := range []string{"light", "dark"} {
 				page.prefer(scheme)
 				page.eval("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))", nil)
-				if err := os.WriteFile(filepath.Join(*pictures, name+"-"+size.name+"-"+scheme+".png"), page.picture("png"), 0o644); err != nil {
+				if err := os.WriteFile(filepath.Join(*pictures, name+"-"+size.name+"-"+scheme+".png"), page.screenshot("png"), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -70,8 +70,8 @@ func TestPictures(t *testing.T) {
 		page.wait("one of "+view, "location.hash.split('/').length > 2")
 		shoot(view + "-one")
 	}
-	for _, fault := range page.takeFaults() {
-		t.Error(fault)
+	for _, pageErr := range page.takeErrors() {
+		t.Error(pageErr)
 	}
 	for _, c := range records { // One collection is unreadable, so the browser logs an error from here on.
 		page.eval("location.hash = '#/collections/"+c+"'", nil)

@@ -35,7 +35,7 @@ func servePage(t testing.TB, network, address string, opts ...web.Option) string
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &http.Server{Handler: web.Handler(n, opts...), ReadHeaderTimeout: patience}
+	s := &http.Server{Handler: web.Handler(n, opts...), ReadHeaderTimeout: timeout}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -50,7 +50,7 @@ func servePage(t testing.TB, network, address string, opts ...web.Option) string
 }
 
 // startBusyFleet starts seven nodes with a group, a map, a stream and a function or, with -browser.crowd, many nodes.
-func busy(t testing.TB) *fleet {
+func startBusyFleet(t testing.TB) *fleet {
 	f := newFleet(t, "market")
 	if *crowd == 0 {
 		for _, names := range []string{"db1/orders", "db2/orders", "db3/orders", "web1/shop", "web2/shop", "app1/render", "app2/render"} {
@@ -75,7 +75,7 @@ func TestServe(t *testing.T) {
 	if *serve == "" {
 		t.Skip("this needs -browser.serve=ADDRESS")
 	}
-	busy(t)
+	startBusyFleet(t)
 	fmt.Println("the page is at", servePage(t, "market", *serve))
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, os.Interrupt)

@@ -104,7 +104,7 @@ type quote struct {
 }
 
 // openFixtures opens the collections, functions and streams that the scripts in testdata use.
-func offer(t *testing.T, net *mosaik.Network) (numbers *collections.Map[int, int64]) {
+func openFixtures(t *testing.T, net *mosaik.Network) (numbers *collections.Map[int, int64]) {
 	t.Helper()
 	must[*collections.Map[string, string]](t)(collections.NewMap[string, string](net, "texts"))
 	numbers = must[*collections.Map[int, int64]](t)(collections.NewMap[int, int64](net, "numbers"))
@@ -136,44 +136,44 @@ func TestClients(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
 		nodes := testnet.Loopback(t, 2)
 		nodes.DiscoverAll(t.Context())
-		program, own := nodes.Node(0), nodes.Node(1)
-		numbers := offer(t, program)
-		server, address := listenAt(t, own, "127.0.0.1:0")
+		program, gateway := nodes.Node(0), nodes.Node(1)
+		numbers := openFixtures(t, program)
+		server, address := listenAt(t, gateway, "127.0.0.1:0")
 		script := proctest.Start(t, c.command(t, "http://"+address, "clients"))
 		script.Expect("^restart$")
 		for n := range 20 {
 			if n == 7 {
 				server.Close()
-				<-server.ended
+				<-server.stopped
 			}
 			if n == 14 {
-				server, _ = listenAt(t, own, address)
+				server, _ = listenAt(t, gateway, address)
 			}
 			if _, err := numbers.Add(t.Context(), 3, 1); err != nil {
 				t.Fatal(err)
 			}
 		}
 		script.Finish()
-		own.Close() // Close first, or the program would wait for this node when it leaves its collections.
+		gateway.Close() // Close first, or the program would wait for this node when it leaves its collections.
 	})
 }
 
 // server is an HTTP server that the test can restart.
 type server struct {
 	http.Server
-	ended chan struct{}
+	stopped chan struct{}
 }
 
 // listenAt serves a new handler for a node at address.
-func listenAt(t *testing.T, own *mosaik.Network, address string) (*server, string) {
+func listenAt(t *testing.T, gateway *mosaik.Network, address string) (*server, string) {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &server{Server: http.Server{Handler: web.Handler(own), ReadHeaderTimeout: time.Minute}, ended: make(chan struct{})}
+	s := &server{Server: http.Server{Handler: web.Handler(gateway), ReadHeaderTimeout: time.Minute}, stopped: make(chan struct{})}
 	go func() {
-		defer close(s.ended)
+		defer close(s.stopped)
 		s.Serve(l)
 	}()
 	t.Cleanup(func() { s.Close() })

@@ -21,9 +21,9 @@ import (
 func TestFork(t *testing.T) {
 	tier.Need(t, tier.CI, "it starts several processes")
 	t.Parallel()
-	own := testnet.Loopback(t, 1).Node(0)
-	offer(t, own)
-	proctest.Start(t, python.command(t, serve(t, web.Handler(own)), "fork")).Finish()
+	gateway := testnet.Loopback(t, 1).Node(0)
+	openFixtures(t, gateway)
+	proctest.Start(t, python.command(t, serve(t, web.Handler(gateway)), "fork")).Finish()
 }
 
 // The workers of gunicorn --preload inherit a client that was already used, and each request gets its own user's data.
@@ -31,14 +31,14 @@ func TestGunicornPreload(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs gunicorn")
 	t.Parallel()
 	gunicorn := tier.Tool(t, "gunicorn")
-	own := testnet.Loopback(t, 1).Node(0)
-	users := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](own, "users"))
+	gateway := testnet.Loopback(t, 1).Node(0)
+	users := must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, "users"))
 	const workers = 4
 	for i := range workers {
 		_, err := users.Put(t.Context(), fmt.Sprint("user", i), fmt.Sprint("data of user", i))
 		check(t, err)
 	}
-	script := python.command(t, serve(t, web.Handler(own)), "wsgi")
+	script := python.command(t, serve(t, web.Handler(gateway)), "wsgi")
 	cmd := exec.Command(gunicorn, "--preload", "--workers", fmt.Sprint(workers), "--bind", "127.0.0.1:0", "wsgi:application")
 	cmd.Dir, cmd.Env = script.Dir, script.Env
 	server := proctest.Start(t, cmd, proctest.MergeStderr())

@@ -17,48 +17,48 @@ import (
 )
 
 // leaseFixture has a queue with the job "first", a lock, and a handler for both.
-type leaseLab struct {
+type leaseFixture struct {
 	t       *testing.T
 	jobs    *collections.PriorityQueue[int, string, string]
 	lock    *collections.Lock
 	handler http.Handler
 }
 
-func newLeaseLab(t *testing.T) *leaseLab {
+func newLeaseFixture(t *testing.T) *leaseFixture {
 	tier.Need(t, tier.CI, "it waits for leases to expire")
-	own := testnet.Loopback(t, 1).Node(0)
-	lab := &leaseLab{
-		t: t, handler: web.Handler(own), lock: must[*collections.Lock](t)(collections.NewLock(own, "nightly")),
-		jobs: must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](own, "jobs")),
+	gateway := testnet.Loopback(t, 1).Node(0)
+	f := &leaseFixture{
+		t: t, handler: web.Handler(gateway), lock: must[*collections.Lock](t)(collections.NewLock(gateway, "nightly")),
+		jobs: must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](gateway, "jobs")),
 	}
-	lab.push("first")
-	check(t, lab.lock.When().Online(t.Context()))
-	return lab
+	f.push("first")
+	check(t, f.lock.When().Online(t.Context()))
+	return f
 }
 
-func (lab *leaseLab) push(key string) {
-	if _, err := lab.jobs.Push(lab.t.Context(), 0, key, ""); err != nil {
-		lab.t.Error(err)
+func (f *leaseFixture) push(key string) {
+	if _, err := f.jobs.Push(f.t.Context(), 0, key, ""); err != nil {
+		f.t.Error(err)
 	}
 }
 
 // takeOver waits until the client's lease has expired, and takes the job or the lock.
-func (lab *leaseLab) takeOver(what string) {
+func (f *leaseFixture) takeOver(what string) {
 	var err error
 	if what == "job" {
-		_, err = lab.jobs.Take(lab.t.Context(), time.Hour)
+		_, err = f.jobs.Take(f.t.Context(), time.Hour)
 	} else {
-		_, err = lab.lock.Acquire(lab.t.Context())
+		_, err = f.lock.Acquire(f.t.Context())
 	}
 	if err != nil {
-		lab.t.Error(err)
+		f.t.Error(err)
 	}
 }
 
 // delay handles a request, and sends the response after wait has returned.
-func (lab *leaseLab) delay(w http.ResponseWriter, r *http.Request, wait func()) {
+func (f *leaseFixture) delay(w http.ResponseWriter, r *http.Request, wait func()) {
 	response := httptest.NewRecorder()
-	lab.handler.ServeHTTP(response, r)
+	f.handler.ServeHTTP(response, r)
 	wait()
 	maps.Copy(w.Header(), response.Header())
 	w.WriteHeader(response.Code)
@@ -67,38 +67,38 @@ func (lab *leaseLab) delay(w http.ResponseWriter, r *http.Request, wait func()) 
 
 // start runs the script that takes a job or the lock with a lease in seconds. intercept receives each request and the
 // last segment of its path, and reports whether it has responded.
-func (lab *leaseLab) start(c client, what, lease string, intercept func(action string, w http.ResponseWriter, r *http.Request) bool) *proctest.Process {
-	url := serve(lab.t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func (f *leaseFixture) start(c client, what, lease string, intercept func(action string, w http.ResponseWriter, r *http.Request) bool) *proctest.Process {
+	url := serve(f.t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !intercept(path.Base(r.URL.Path), w, r) {
-			lab.handler.ServeHTTP(w, r)
+			f.handler.ServeHTTP(w, r)
 		}
 	}))
-	return proctest.Start(lab.t, c.command(lab.t, url, "lease", what, lease))
+	return proctest.Start(f.t, c.command(f.t, url, "lease", what, lease))
 }
 
 // eachLease runs a test for jobs and locks of both clients.
-func eachLease(t *testing.T, test func(t *testing.T, lab *leaseLab, c client, what string)) {
+func eachLease(t *testing.T, test func(t *testing.T, f *leaseFixture, c client, what string)) {
 	eachClient(t, func(t *testing.T, c client) {
 		for _, what := range []string{"job", "lock"} {
 			t.Run(what, func(t *testing.T) {
 				t.Parallel()
-				test(t, newLeaseLab(t), c, what)
+				test(t, newLeaseFixture(t), c, what)
 			})
 		}
 	})
 }
 
 // A client does not start work whose lease expired while the response was in flight.
-func TestResponseAfterLease(t *testing.T) {
-	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
+func TestExpiredLeaseDoesNotStartWork(t *testing.T) {
+	eachLease(t, func(t *testing.T, f *leaseFixture, c client, what string) {
 		var delayed atomic.Bool
-		script := lab.start(c, what, "1", func(action string, w http.ResponseWriter, r *http.Request) bool {
+		script := f.start(c, what, "1", func(action string, w http.ResponseWriter, r *http.Request) bool {
 			if action != "take" && action != "acquire" || delayed.Swap(true) {
 				return false
 			}
-			lab.delay(w, r, func() {
-				lab.takeOver(what)
-				lab.push("second")
+			f.delay(w, r, func() {
+				f.takeOver(what)
+				f.push("second")
 			})
 			return true
 		})
@@ -110,12 +110,12 @@ func TestResponseAfterLease(t *testing.T) {
 
 // A client whose renewals get no response reports the loss before another worker has the job or the lock.
 func TestLossIsSignaledFirst(t *testing.T) {
-	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
+	eachLease(t, func(t *testing.T, f *leaseFixture, c client, what string) {
 		var disconnected atomic.Bool
-		script := lab.start(c, what, "2", func(action string, w http.ResponseWriter, r *http.Request) bool {
+		script := f.start(c, what, "2", func(action string, w http.ResponseWriter, r *http.Request) bool {
 			switch {
 			case action == "take" || action == "acquire":
-				lab.delay(w, r, func() { time.Sleep(400 * time.Millisecond) }) // the latency of the response
+				f.delay(w, r, func() { time.Sleep(400 * time.Millisecond) }) // the latency of the response
 			case action == "extend" && disconnected.Load():
 				<-r.Context().Done()
 			default:
@@ -125,7 +125,7 @@ func TestLossIsSignaledFirst(t *testing.T) {
 		})
 		script.Expect("^started")
 		disconnected.Store(true)
-		lab.takeOver(what)
+		f.takeOver(what)
 		if got := script.Ask("state"); got != "lost" {
 			t.Errorf("another worker has the %s, and the client reports %q", what, got)
 		}
@@ -135,10 +135,10 @@ func TestLossIsSignaledFirst(t *testing.T) {
 // While the work runs, a client keeps renewing the granted lease, even after a failed renewal. In Node.js it does so
 // even though the worker's signal was aborted.
 func TestRenewalContinues(t *testing.T) {
-	eachLease(t, func(t *testing.T, lab *leaseLab, c client, what string) {
+	eachLease(t, func(t *testing.T, f *leaseFixture, c client, what string) {
 		var started, failed atomic.Bool
 		renewed := make(chan struct{}, 1)
-		script := lab.start(c, what, "14400", func(action string, w http.ResponseWriter, r *http.Request) bool {
+		script := f.start(c, what, "14400", func(action string, w http.ResponseWriter, r *http.Request) bool {
 			if query := r.URL.Query(); query.Has("lease") { // Simulate the server's cap on leases.
 				query.Set("lease", "2s")
 				r.URL.RawQuery = query.Encode()

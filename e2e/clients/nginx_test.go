@@ -131,14 +131,14 @@ func TestNginxPaths(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			own := testnet.Loopback(t, 1).Node(0)
+			gateway := testnet.Loopback(t, 1).Node(0)
 			open := func(name string) *collections.Map[string, string] {
-				return must[*collections.Map[string, string]](t)(collections.NewMap[string, string](own, name))
+				return must[*collections.Map[string, string]](t)(collections.NewMap[string, string](gateway, name))
 			}
 			users, roles := open("users"), open("roles")
 			open("shop/users")
 			open("shop/../roles")
-			proxy := startNginx(t, c.location, serve(t, web.Handler(own, web.Token(token))))
+			proxy := startNginx(t, c.location, serve(t, web.Handler(gateway, web.Token(token))))
 
 			keys := []string{"plain", "a b+c", "50%", "a?b#c&d", "é😀", "2026/12/25", "https://shop.example/a", "..", "../roles/ann"}
 			for _, client := range []client{python, node} {

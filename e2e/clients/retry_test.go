@@ -75,9 +75,9 @@ func TestWriteAppliedAtMostOnce(t *testing.T) {
 		"busy denied": {"none", 0},
 	}
 	eachClient(t, func(t *testing.T, c client) {
-		own := testnet.Loopback(t, 1).Node(0)
-		counts := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](own, "counts"))
-		url := serve(t, &balancer{servers: map[string]http.Handler{"a": web.Handler(own), "b": web.Handler(own)}, attempts: make(map[string]int)})
+		gateway := testnet.Loopback(t, 1).Node(0)
+		counts := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](gateway, "counts"))
+		url := serve(t, &balancer{servers: map[string]http.Handler{"a": web.Handler(gateway), "b": web.Handler(gateway)}, attempts: make(map[string]int)})
 		keys := slices.Sorted(maps.Keys(cases))
 		script := proctest.Start(t, c.command(t, url, "retry", keys...))
 		for _, key := range keys {
