@@ -45,7 +45,7 @@ func TestSilentBootstrapPeerBlocksBootstrap(t *testing.T) {
 		g := join(t, net.Node(1), key)
 		time.Sleep(time.Hour)
 		wantBootstrapBlocked(t, g.Status(), "bootstrap peer "+first.ID().Short()+" has not responded")
-		if n := len(log.lines(t, "bootstrap blocked")); n != 1 {
+		if n := len(log.lines(t, "no group founded")); n != 1 {
 			t.Errorf("%d warnings, want one", n)
 		}
 
@@ -92,7 +92,7 @@ func TestUnreachableMemberBlocksBootstrap(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		g := join(t, net.Node(1), key)
 		time.Sleep(time.Minute)
-		wantBootstrapBlocked(t, g.Status(), "member node-0 ("+lost.Short()+") cannot be reached", "it is forgotten at ")
+		wantBootstrapBlocked(t, g.Status(), "member node-0 ("+lost.Short()+") cannot be reached", "its peer entry expires at ")
 		within(t, 6*time.Minute, "online", g.When().Online)
 	})
 }

@@ -39,15 +39,15 @@ func TestSettingsDiffer(t *testing.T) {
 				t.Errorf("member %d notes %q", i, note)
 			}
 		}
-		const asked = "this member was started with ExpectMembers(3), MaxVoters 7, MergeSurface, and the group has ExpectMembers(1), MaxVoters 3, MergeRepropose"
+		const asked = "this member was started with ExpectMembers(3), MaxVoters 7, MergeSurface, but the group's ExpectMembers(1), MaxVoters 3, MergeRepropose"
 		if note := second.Status().Note; !strings.Contains(note, asked) {
 			t.Errorf("the second member notes %q", note)
 		}
 		if n := log.count(asked); n != 1 {
 			t.Errorf("%d log lines about the settings, want 1", n)
 		}
-		const longTimeouts = "the ElectionTimeout of this member, 200ms, is too short for the leader's heartbeat interval: it uses 1s instead"
-		if note := third.Status().Note; !strings.Contains(note, longTimeouts) {
+		const adjusted = "the ElectionTimeout of this member, 200ms, is too short for the leader's heartbeat interval: it uses 1s instead"
+		if note := third.Status().Note; !strings.Contains(note, adjusted) {
 			t.Errorf("the member with the short timeout notes %q", note)
 		}
 		term := first.Status().Term

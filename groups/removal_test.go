@@ -73,7 +73,7 @@ func TestRemoveMemberWithoutQuorum(t *testing.T) {
 		net.Partition([]int{1 - leader})
 		net.WaitFor("the quorum loss is detected", func() bool { return !gs[leader].Status().Online && len(gs[leader].Bonds()) == 0 })
 		err := gs[leader].RemoveMember(t.Context(), net.Node(1-leader).ID())
-		if err == nil || !strings.Contains(err.Error(), "no majority") {
+		if err == nil || !strings.Contains(err.Error(), "no quorum") {
 			t.Fatalf("removing: %v", err)
 		}
 		wantError(t, err, groups.ErrNotApplied)

@@ -292,10 +292,10 @@ func TestLaggingMemberFetchesSnapshot(t *testing.T) {
 		net.DiscoverAll(t.Context())
 		key := groups.RandomKey()
 		// Keep the partitioned member from being removed.
-		longTimeouts := groups.WithConsensus(groups.Consensus{RemoveAfter: time.Minute})
+		slowRemoval := groups.WithConsensus(groups.Consensus{RemoveAfter: time.Minute})
 		var gs []*counterGroup
 		for i := range 3 {
-			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), longTimeouts, smallRetention(64)))
+			gs = append(gs, joinSnapCounter(t, net.Node(i), key, new(snapFaults), slowRemoval, smallRetention(64)))
 		}
 		for _, g := range gs {
 			within(t, bootstrapTimeout(), "online", g.When().Online)

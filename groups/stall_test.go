@@ -127,7 +127,7 @@ func TestHungDiskIsReported(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		_, err := gs[0].Execute(ctx, 1)
-		if wantError(t, err, groups.ErrStuck); !strings.Contains(err.Error(), "its disk confirms no writes") {
+		if wantError(t, err, groups.ErrStuck); !strings.Contains(err.Error(), "its disk is stalled") {
 			t.Errorf("execute on the node with the disk: %v", err)
 		}
 	})
@@ -137,7 +137,7 @@ func TestHungDiskIsReported(t *testing.T) {
 // depends on that disk. Those members go offline and report the cause. They recover when the disk resumes.
 func TestCallsFailWhenDisksHang(t *testing.T) {
 	t.Parallel()
-	const needed = "no command is committed: the disks of 1 of "
+	const needed = "commands cannot be committed: the disks of 1 of "
 	for name, c := range map[string]struct{ nodes, leader, hung int }{
 		"the only voter":       {1, 0, 0},
 		"one of two leads":     {2, 0, 0},

@@ -65,7 +65,7 @@ type stuckError struct {
 	own  error // nil if other members are the cause
 }
 
-func (e *stuckError) Error() string { return ErrStuck.Error() + ": it " + e.text }
+func (e *stuckError) Error() string { return ErrStuck.Error() + ": " + e.text }
 
 func (e *stuckError) Unwrap() []error {
 	if e.own == nil {
