@@ -12,38 +12,38 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// campaignPatience is how long a try to found a history may take, and about how long the next one waits.
+// ballotTimeout limits the duration of a bootstrap ballot. The next ballot starts after one to two times this timeout.
 const campaignPatience = time.Second
 
-// founding is the vote on the first history, so that members that expect each other found one and not several. It is a
-// ballot of Paxos, see package genesis. What a member has promised it keeps in its record, if it has a durable log. All
-// but tries is dropped when the member is in a history.
+// bootstrapper runs the vote on the first history, so that members that expect each other bootstrap only one history.
+// The vote is single-decree Paxos; see package genesis. A member with a durable log stores its promises in its record.
+// All fields except lastRound are cleared when the member enters a history.
 //
 // Example: a, b and c are new and expect three members. b has the lowest rank (testdata/example_founding.txt).
 //
-//	b -> a, c  Prepare    ballot 1 of b: who votes, and has any of you voted before?
-//	a, c -> b  Promise    no, and no more in lower ballots
-//	b -> a, c  Accept     this history, with b and c as voters: c's promise came first, and two of three are enough
-//	a, c -> b  Accepted   from now on a and c propose no other history
-//	b -> a, c  Founded    b and c begin the history, and b is elected
-//	a -> b     Join       a joins it like any later member
+//	b -> a, c  Prepare    b's ballot 1 asks for promises and earlier votes
+//	a, c -> b  Promise    no earlier votes; lower ballots will be rejected
+//	b -> a, c  Accept     a history with b and c as voters: c promised first, and two of three are a quorum
+//	a, c -> b  Accepted   a and c will propose no other history
+//	b -> a, c  Founded    b and c start the history, and b is elected
+//	a -> b     Join       a joins like any later member
 //
-// If a step is lost b begins a higher ballot after one to two seconds, unless the next in rank has. If Founded is lost,
-// c gets it again when it says hello. If b dies after Accept, the next one to try learns of the vote from the promises
-// and proposes the same history.
+// If a message is lost, b starts a higher ballot after one to two seconds, unless the next member in rank has done so.
+// If Founded is lost, b resends it in response to c's hello. If b crashes after Accept, the next proposer learns of the
+// vote from the promises and proposes the same history.
 type founding struct {
 	part
-	tries   uint64            // round of the last ballot of this member
-	ballot  genesis.Ballot    // what it has promised, and voted for
-	bound   binding           // by the vote in ballot
-	try     *genesis.Campaign // this member's ballot, nil if none is under way
-	nextTry time.Duration     // not before
+	tries   uint64            // round of this member's last ballot
+	ballot  genesis.Ballot    // this member's promise and vote
+	bound   binding           // state of the history that it voted for
+	try     *genesis.Campaign // this member's ballot in progress, or nil
+	nextTry time.Duration     // earliest time of the next ballot
 }
 
-// reset forgets all but the number of tries.
+// reset clears all state except lastRound.
 func (b *founding) reset() { *b = founding{part: b.part, tries: b.tries} }
 
-// begin begins a ballot, unless one is under way.
+// startBallot starts a ballot unless one is in progress.
 func (b *founding) begin() {
 	if b.try != nil && b.now-b.try.Began < campaignPatience || b.now < b.nextTry || b.cfg.HasSeed && !b.r.seeding.ready() {
 		return
@@ -55,7 +55,7 @@ func (b *founding) begin() {
 	b.nextTry = b.now + campaignPatience + time.Duration(b.rng.Int64N(int64(campaignPatience)))
 	m, try := &wire.Prepare{Ballot: ballot, Expect: expect, Seeded: b.cfg.HasSeed}, b.try
 	mine := b.ballot.Prepare(m, b.voter())
-	// No peer hears of the ballot before it is safe, so that no later life uses its number again.
+	// Send the ballot only once it is durable, so that its number is not reused after a restart.
 	b.pledge(try, func() {
 		if b.try == try {
 			b.askVoters(try, m)
@@ -64,8 +64,8 @@ func (b *founding) begin() {
 	})
 }
 
-// expected returns how many members a founding counts on: as many as any member expects that is here and in no history.
-// Members that were started with different numbers so found one history as long as they see each other.
+// expected returns the number of members that a bootstrap expects, which is the maximum over this member and its
+// unjoined peers. Members with different settings therefore bootstrap a single history as long as they are connected.
 func (b *founding) expected() int {
 	n := b.r.bootstrap.wanted.Expect
 	for _, p := range b.peers {
@@ -79,16 +79,16 @@ func (b *founding) expected() int {
 	return n
 }
 
-// foundingPolicy is what this member writes into the log of a history that it founds, which counts on so many members.
+// initialPolicy returns the policy for a history that this member bootstraps with the given number of expected members.
 func (b *founding) foundingPolicy(expect int) Policy {
 	p := b.r.bootstrap.wanted
 	p.Expect = expect
 	return p
 }
 
-// askVoters sends a step of a ballot to all that may vote. A founder that needs no other vote asks for none: a vote
-// binds the voter to what it voted for, and a founder that left before the voter had joined would keep it from ever
-// founding anything else.
+// sendToVoters sends a ballot message to all peers that may vote. A member that needs no other vote sends nothing. A
+// vote binds the voter, so if the proposer left before the voter had joined, the voter could never bootstrap another
+// history.
 func (b *founding) askVoters(try *genesis.Campaign, m wire.Message) {
 	if try.Alone() {
 		return
@@ -100,17 +100,17 @@ func (b *founding) askVoters(try *genesis.Campaign, m wire.Message) {
 	}
 }
 
-// mayVote reports whether this member can take part in another's founding, which counts on so many members. Where this
-// one expects more it does not: they might found another history.
+// mayVote reports whether this member may vote in another member's ballot that expects the given number of members. It
+// may not if it expects a larger quorum, because the remaining members could bootstrap a second history.
 func (b *founding) mayVote(expect int) bool {
 	return genesis.Quorum(expect) >= max(2, genesis.Quorum(b.r.bootstrap.wanted.Expect)) && b.historyID.IsZero() && b.cfg.Preference != Observer && !b.r.bootstrap.heldBack()
 }
 
-// pledge does what follows from a change of the ballot, once a durable member will remember it. try is the member's
-// own, nil if another one asked.
+// persistBallot runs do once the changed ballot state is durable. try is this member's own ballot, or nil for another
+// member's ballot.
 func (b *founding) pledge(try *genesis.Campaign, do func()) {
 	if try != nil && try.Alone() || b.cfg.Bugs.ForgetBallot {
-		do() // there is no promise to another member
+		do() // nothing was promised to another member
 		return
 	}
 	b.r.keepRecord(func() {
@@ -120,7 +120,7 @@ func (b *founding) pledge(try *genesis.Campaign, do func()) {
 	})
 }
 
-// onPrepare promises to take part in the ballot of another member, if there was no higher one.
+// onPrepare promises to take part in another member's ballot, unless a higher ballot was promised.
 func (b *founding) onPrepare(from id.PeerID, m *wire.Prepare) {
 	if b.r.leaving.asked || !b.mayVote(m.Expect) || b.cfg.HasSeed && !m.Seeded {
 		return
@@ -133,7 +133,7 @@ func (b *founding) onPrepare(from id.PeerID, m *wire.Prepare) {
 	b.pledge(nil, func() { b.send(from, promise) })
 }
 
-// onPromise counts who takes part in this member's ballot, and proposes a history once that is a majority.
+// onPromise counts the promises for this member's ballot and proposes a history once it has a quorum.
 func (b *founding) onPromise(from id.PeerID, m *wire.Promise) {
 	if !b.historyID.IsZero() || b.try == nil {
 		return
@@ -161,7 +161,7 @@ func (b *founding) onPromise(from id.PeerID, m *wire.Promise) {
 	})
 }
 
-// refused gives up a ballot in favour of a higher one.
+// onRejected abandons this member's ballot in favor of a higher ballot.
 func (b *founding) refused(mine, other wire.Ballot) {
 	if b.try != nil && b.try.Ballot == mine {
 		b.tries = max(b.tries, min(other.Round, mine.Round+roundJumpMost))
@@ -169,7 +169,7 @@ func (b *founding) refused(mine, other wire.Ballot) {
 	}
 }
 
-// roundJumpMost bounds what a member believes of another's rounds, so that none can use up all numbers.
+// maxRoundJump limits how far another member can advance the round number, so that no peer can exhaust the numbers.
 const roundJumpMost = 1 << 20
 
 // onAccept votes for the history that another member proposes.
@@ -186,7 +186,7 @@ func (b *founding) onAccept(from id.PeerID, m *wire.Accept) {
 	b.pledge(nil, func() { b.send(from, vote) })
 }
 
-// onAccepted counts the votes for this member's history, and founds it once they are a majority.
+// onAccepted counts the votes for this member's proposal and starts the history once it has a quorum.
 func (b *founding) onAccepted(from id.PeerID, m *wire.Accepted) {
 	if !b.historyID.IsZero() || b.try == nil {
 		return
@@ -210,7 +210,7 @@ func (b *founding) onAccepted(from id.PeerID, m *wire.Accepted) {
 	}
 }
 
-// onFounded begins as a founder. Others join when they hear of the history.
+// onFounded starts the history if this member is one of its initial voters. Other members join it later.
 func (b *founding) onFounded(from id.PeerID, m *wire.Founded) {
 	o := &m.Value
 	if !b.historyID.IsZero() {
@@ -232,10 +232,10 @@ func (b *founding) onFounded(from id.PeerID, m *wire.Founded) {
 	b.r.hellos.announce()
 }
 
-// validAncestry reports whether a history can begin like this.
+// validAncestry reports whether o describes a valid start of a history.
 func validAncestry(o *wire.Ancestry) bool { return o.Policy.Valid() && validFounding(o) }
 
-// validFounding is validAncestry without the policy.
+// validInitialVoters is like validAncestry but ignores the policy.
 func validFounding(o *wire.Ancestry) bool {
 	if o.HistoryID.IsZero() || len(o.Founders) == 0 {
 		return false
@@ -250,28 +250,29 @@ func validFounding(o *wire.Ancestry) bool {
 	return true
 }
 
-// A vote binds: a member that voted for a history proposes that one in each later ballot. If the lives of all of its
-// founders have ended it can never begin, and the vote is released; see package genesis for why that is sound. A life
-// has ended when its node came back in another one, without its log, when it said farewell, or when its process is
-// known to have ended. Silence proves nothing, nor does a member that merely changed its id.
+// A vote is binding: a member that voted for a history proposes that history in every later ballot. If all of its
+// initial voters are dead, the history can never start, and the vote is released; package genesis explains why that is
+// safe. An initial voter is dead if its node restarted without its log, if it sent a Farewell, or if its process is
+// known to have exited. Neither silence nor a mere change of member ID is proof.
 //
-// It is otherwise with a history that begins with a state: it has one founder, and takes no command before as many
-// members joined it as a founding takes, see seed.go. So while that many members are in no history it holds nothing
-// that others lack, and the vote for it is released when the founder is silent, or is there and does not begin it: it
-// may have lost the state when it was restarted. If the history begins after all it merges with the next one.
+// A seeded history is different. It has a single initial voter and accepts no commands until a bootstrap quorum has
+// joined it; see seed.go. While that many members are unjoined, it therefore holds no data that the others lack. The
+// vote is released if the initial voter is silent, or if it is connected but does not start the history, for example
+// because it lost the seed in a restart. If the history starts after all, it merges with the next one.
 
-// seededSilence is for how long the founder of such a history must not have been seen in it.
+// seededVoteTimeout is how long a vote for a seeded history stays binding while its initial voter is not seen in a
+// history.
 const seededSilence = 5 * time.Second
 
-// binding is what this member knows of the history that it voted for.
+// voteState tracks the history that this member voted for.
 type binding struct {
 	of   wire.HistoryID
-	at   time.Duration   // of the first vote for it
-	over map[uint64]bool // founders, by member, whose lives are over
-	seen time.Duration   // last moment at which a founder was reachable; for a history that begins with a state: in that or another one
+	at   time.Duration   // time of the first vote for it
+	over map[uint64]bool // member IDs of the initial voters that are dead
+	seen time.Duration   // last time an initial voter was reachable (and in a history, if the history is seeded)
 }
 
-// bind notes that this member has just voted.
+// recordVote records that this member has just voted.
 func (b *founding) bind() {
 	if g := b.ballot.Value.HistoryID; g != b.bound.of {
 		b.bound = binding{of: g, at: b.now}
@@ -279,7 +280,7 @@ func (b *founding) bind() {
 	b.statusChanged()
 }
 
-// founderOver notes that the life of a founder has ended.
+// markDead records that an initial voter is dead.
 func (b *founding) founderOver(member uint64) {
 	if b.bound.over == nil {
 		b.bound.over = make(map[uint64]bool)
@@ -287,7 +288,7 @@ func (b *founding) founderOver(member uint64) {
 	b.bound.over[member] = true
 }
 
-// releaseVote releases the vote if no founder is left that could begin what it is for. It reports whether it did.
+// releaseVote releases the vote if no initial voter is left to start the history. It reports whether it did.
 func (b *founding) releaseVote() bool {
 	v := &b.ballot.Value
 	if b.ballot.Voted == (wire.Ballot{}) {
@@ -306,7 +307,7 @@ func (b *founding) releaseVote() bool {
 			b.founderOver(f.ID)
 		case f.Peer == b.cfg.Self && f.Nonce != b.cfg.BootNonce:
 			b.founderOver(f.ID)
-		// The bond must be younger than the vote: an older one may be with a life before that of the founder.
+		// The bond must be newer than the vote, because an older bond may lead to an earlier run of the voter's node.
 		case p != nil && p.up && p.since > b.bound.at && p.hello != nil && p.hello.Nonce != f.Nonce:
 			b.founderOver(f.ID)
 		}
@@ -322,7 +323,7 @@ func (b *founding) releaseVote() bool {
 	return true
 }
 
-// founderFarewell hears of the end of a life while this member is in no history.
+// onFarewell handles a Farewell that arrives while this member is unjoined.
 func (b *founding) founderFarewell(from id.PeerID, m *wire.Farewell) {
 	for _, f := range b.ballot.Value.Founders {
 		if f.ID == m.Member && f.Peer == from {
@@ -331,7 +332,7 @@ func (b *founding) founderFarewell(from id.PeerID, m *wire.Farewell) {
 	}
 }
 
-// sayFarewell tells the others, when this engine ends for good, that its life has ended.
+// sendFarewell notifies all peers that this member is stopping permanently.
 func (b *founding) sayFarewell() {
 	if b.fatal != nil || !b.r.leaving.goes() || b.rn == nil && b.ballot.Promised == (wire.Ballot{}) {
 		return
@@ -341,7 +342,7 @@ func (b *founding) sayFarewell() {
 	}
 }
 
-// whyBound says which founders keep a vote from being released; empty if nothing does.
+// whyBound returns a status reason that names the initial voters that keep the vote binding, or an empty string.
 func (b *founding) whyBound() string {
 	if b.ballot.Voted == (wire.Ballot{}) {
 		return ""

@@ -2,30 +2,30 @@ package core
 
 import "github.com/mosaik-go/mosaik/groups/internal/member"
 
-// Flaws are bugs that the engine has on request, so that the simulator can show that its checks find them. All are off
-// outside of it.
+// InjectedBugs enables deliberate bugs, so that the simulator can prove that its checks detect them. All are off
+// outside of tests.
 type InjectedBugs struct {
-	UngatedReads       bool // a new leader answers reads before an entry of its own term is committed
-	UnconfirmedReads   bool // a leader answers reads without hearing from a majority
-	ApplyDuplicates    bool // a call that the log holds twice counts twice
-	AcceptDuplicates   bool // a leader takes a call again that it has already
-	AcceptGaps         bool // a leader takes calls before those that precede them
-	UnsafeRemoval      bool // a leader proposes any removal at once, whether the other voters are there or not
-	UnsafeExpel        bool // a leader takes out any member that is not wanted, even if it is there or needed
-	IgnoreStalledDisks bool // members take no notice of disks that do not confirm writes
-	BreakPromises      bool // members vote although a leader has a lease
-	KeepLease          bool // a leader that has told another member to take over keeps its lease
-	ForgetBallot       bool // a durable member that restarts does not know what it promised to founders
-	NoLeaseMargin      bool // members stand for election the moment that their promise ends: no flaw, but the hardest case for leases
-	AllVote            bool // a leader gives votes to members in memory beside those on disk, as v0.2 does
-	MergeAll           bool // members know of no conflicts between histories, as in v0.3
+	UngatedReads       bool // a new leader serves reads before it commits an entry of its term
+	UnconfirmedReads   bool // a leader serves reads without confirmation from a quorum
+	ApplyDuplicates    bool // a call that is in the log twice is applied twice
+	AcceptDuplicates   bool // a leader accepts a call that it already has
+	AcceptGaps         bool // a leader accepts calls out of order
+	UnsafeRemoval      bool // a leader proposes removals without checking that the other voters are alive
+	UnsafeExpel        bool // a leader expels a member even if it is connected or needed
+	IgnoreStalledDisks bool // members ignore disks that do not confirm writes
+	BreakPromises      bool // members vote while a leader holds a lease
+	KeepLease          bool // a leader keeps its lease during a leadership transfer
+	ForgetBallot       bool // a durable member forgets its bootstrap ballot on restart
+	NoLeaseMargin      bool // members campaign as soon as their promise expires: no bug, but the worst case for leases
+	AllVote            bool // a leader promotes volatile members alongside durable ones, as v0.2 does
+	MergeAll           bool // members do not detect history conflicts, as in v0.3
 
 	DirectWithFourVoters bool // one voter confirms a direct round although there are four
 	UngatedDirect        bool // a new leader allows direct rounds before an entry of its own term is committed
 	DirectWithoutOffset  bool // the read index of a direct round lacks the offset of the history
 }
 
-// hastyPlan takes out the first voter that is not healthy, whatever the plan was.
+// unsafeRemovalPlan overrides the plan with the removal of the first unhealthy voter.
 func hastyPlan(states []member.State, op member.Op, ok bool) (member.Op, bool) {
 	for _, m := range states {
 		if m.Voter && !m.Healthy && !m.Leader {
@@ -37,7 +37,7 @@ func hastyPlan(states []member.State, op member.Op, ok bool) (member.Op, bool) {
 	return op, ok
 }
 
-// rashPlan takes out the first member that a user wants to be taken out, whatever the plan was.
+// unsafeExpelPlan overrides the plan with the removal of the first member that a user asked to expel.
 func (c *changes) rashPlan(op member.Op, ok bool) (member.Op, bool) {
 	for _, row := range c.table.All() {
 		if c.unwanted(row.Peer) && row.ID != c.self {

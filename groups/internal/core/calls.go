@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// callsEnv is what package calls needs of a member.
+// callsEnv adapts env to the interface that package calls requires.
 type callsEnv struct{ *env }
 
 func (e callsEnv) Now() time.Duration { return e.now }
@@ -21,7 +21,7 @@ func (e callsEnv) Send(to id.PeerID, m wire.Message) { e.send(to, m) }
 
 func (e callsEnv) Out() *calls.Outcomes { return &e.out.Outcomes }
 
-// callsOf returns the surroundings of a member's calls and reads.
+// newCallsEnv returns the environment for a member's calls and reads.
 func callsOf(e *env) *calls.Env {
 	c := &e.cfg
 	return &calls.Env{Of: callsEnv{e}, Settings: calls.Settings{
@@ -31,7 +31,7 @@ func callsOf(e *env) *calls.Env {
 	}}
 }
 
-// Submit implements Engine: the call gets its number in the session of this member, and is sent with the next Flush.
+// Submit implements Engine. The call gets a sequence number in this member's session and is sent by the next Flush.
 func (r *Replica) Submit(now time.Duration, c *Call) {
 	r.advance(now)
 	if r.ended || r.fatal != nil || r.leaving.asked {
@@ -47,7 +47,7 @@ func (r *Replica) Cancel(now time.Duration, c *Call) {
 	r.session.Cancel(c)
 }
 
-// tickSession looks after the calls.
+// tickSession retries pending calls and fails those that have timed out.
 func (r *Replica) tickSession() {
 	if r.session.Idle() {
 		return
@@ -59,14 +59,15 @@ func (r *Replica) tickSession() {
 	r.session.Tick(leader, ok && !r.fledgling() && r.watching.blocked.since == 0, max(r.leaderless(), r.watching.blocked.since))
 }
 
-// checkSession begins a new session if the log does not know the present one.
+// checkSession starts a new session if the log has lost track of the current session.
 func (r *Replica) checkSession() {
 	if r.table.Get(r.self) != nil && r.session.Lost(r.table.Sessions.Calls(r.session.ID)) {
 		r.session.Renew(r.newID())
 	}
 }
 
-// leaderless returns since when no leader can be reached. Time that slow discovery has taken does not count.
+// leaderlessSince returns the time since which no leader has been reachable, not counting delays caused by slow
+// discovery.
 func (r *Replica) leaderless() time.Duration { return max(r.leaderLostAt(), r.bootstrap.delayedTo) }
 
 func (r *Replica) leaderLostAt() time.Duration {
@@ -82,7 +83,7 @@ func (r *Replica) leaderLostAt() time.Duration {
 	return r.leadAt
 }
 
-// Read implements Engine: the leader is asked for an index with the next Flush.
+// Read implements Engine. The next Flush requests a read index from the leader.
 func (r *Replica) Read(now time.Duration, x *Read) {
 	r.advance(now)
 	if r.ended || r.fatal != nil {
@@ -90,13 +91,14 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 		return
 	}
 	if x.Unanswered {
-		r.confirming.compare = 0 // another voter may be quicker
+		r.confirming.compare = 0 // another voter may be faster
 	}
 	r.reads.Add(x)
 }
 
-// startReadRound begins a round for all that wait, unless one is under way, the leader does not know yet what its
-// predecessors committed, or others may still found another history with the state that this one began with.
+// startReadRound starts one read round for all pending reads. It does nothing while a round is in flight, before the
+// leader has committed an entry of its term, or while other members may still bootstrap a second history from the same
+// seed.
 func (r *Replica) startReadRound() {
 	q := &r.reads
 	if !q.Asked() || !r.isLeader() || r.fledgling() {

@@ -11,40 +11,42 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// compactEvery is how often a member checks whether its log can be compacted. A log above MaxLogBytes is checked at every
-// tick.
+// compactInterval is how often a member checks whether its log can be compacted. A log above MaxLogBytes is checked at
+// every tick.
 const compactEvery = time.Second
 
-// compacting cuts the log, see logShape.
+// compactor compacts the log. See logStats for the rules.
 type compacting struct {
 	part
-	at    time.Duration // the log was last looked at
-	shown uint64        // raft index of its end when its length was last put into the status
+	at    time.Duration // time of the last check
+	shown uint64        // last log index at the time of the last status update
 }
 
-// A log can be cut behind what is applied, provided that a member that lacks what is cut can have the state instead.
-// Sending entries is cheaper than sending state, so a log keeps some for members that fall behind: all that a reachable
-// member still lacks, and a fixed number more, unless that grows beyond a limit. While members fetch the state of a
-// marker, what follows the marker is kept as well, since they need it next.
+// logStats is the input for a compaction decision.
+//
+// Applied entries can be compacted as long as a member that lacks them can fetch a snapshot instead. Sending entries is
+// cheaper than sending a snapshot, so the log keeps the entries that a reachable member still lacks, and at least the
+// last KeepEntries, unless that exceeds its limits. While members fetch a snapshot, the log also keeps the entries
+// after its marker, because those members need them next.
 type logShape struct {
-	first, last uint64 // entries in the log; last may be first-1
+	first, last uint64 // range of the log; last is first-1 if it is empty
 	bytes       int64
 	excess      uint64 // the entries after this index fit into MaxLogBytes; zero if all do
-	applied     uint64 // by the state machine and in the library's eyes
-	held        uint64 // entries beyond this one are needed by a member that is there
-	marked      uint64 // oldest marker whose state is being fetched, zero if none
-	snapshot    uint64 // for logs that outlive the process: newest snapshot that does too
+	applied     uint64 // last index that both the state machine and raft consider applied
+	held        uint64 // a reachable member still needs the entries after this index
+	marked      uint64 // oldest marker whose snapshot is being fetched, or zero
+	snapshot    uint64 // index of the newest durable snapshot, if persistent is set
 	lasting     bool
-	few         bool // fewer voters than make copies of the log safe to cut: a merge may want all of it
+	few         bool // fewer than minVotersToCompact voters, so a merge may need the whole log
 }
 
-// pinFactor is how far beyond its limits a log may grow for members that fetch state.
+// pinFactor is the factor by which a log may exceed its limits while members are fetching a snapshot.
 const pinFactor = 4
 
-// votersEnough is how many voters make the loss of a member's own log harmless to a merge of histories.
+// minVotersToCompact is the number of voters from which compaction does not endanger a later merge of histories.
 const votersEnough = 3
 
-// tick cuts the log from time to time.
+// tick compacts the log periodically.
 func (c *compacting) tick() {
 	if c.rn == nil || c.now-c.at < compactEvery && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes) {
 		return
@@ -62,7 +64,7 @@ func (c *compacting) tick() {
 		c.shown = last
 		c.r.describing.positionChanged()
 	}
-	if !c.cfg.Snapshots || c.mergeState.Phase != genesis.Active { // what is frozen is about to be needed whole
+	if !c.cfg.Snapshots || c.mergeState.Phase != genesis.Active { // the merge of a frozen history needs the whole log
 		return
 	}
 	s := logShape{
@@ -92,7 +94,7 @@ func (c *compacting) tick() {
 	}
 }
 
-// cut returns the index up to which the log can be given up, zero if it should not be touched.
+// compactionIndex returns the index up to which the log should be compacted, or zero to leave it alone.
 func (c *Config) cut(s logShape) uint64 {
 	most := s.applied
 	if s.lasting {
@@ -106,13 +108,13 @@ func (c *Config) cut(s logShape) uint64 {
 	if keep := uint64(c.KeepEntries); !s.few && s.last > keep {
 		upTo = min(s.last-keep, s.held)
 	}
-	// Beyond the limits those who are behind have to fetch the state.
+	// Beyond the limits, lagging members have to fetch a snapshot.
 	if limit := uint64(c.MaxLogEntries); count > limit {
 		upTo = max(upTo, s.last-limit)
 	}
 	upTo = min(max(upTo, s.excess), most)
 	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes {
-		return 0 // too little to be worth it
+		return 0 // too few entries to be worth it
 	}
 	return upTo
 }

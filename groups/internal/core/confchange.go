@@ -10,23 +10,23 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// changes is who is a member and who votes. The leader decides: it takes in those that ask, and changes one member at a
-// time as the policy plans (package member), from what it sees of the others. The fields are zero while this member
-// does not lead. join.go and leave.go have examples.
+// confChanger makes configuration changes on the leader. It adds the members that ask to join and otherwise makes one
+// change at a time, as package member plans from the health of the members. Its fields are zero while this member is
+// not the leader. See join.go and leave.go for examples.
 type changes struct {
 	part
-	look     bool                        // at the members, with the next Flush
-	looked   time.Duration               // when the leader last did
-	calm     bool                        // there was nothing to do, nor to wait for
-	pending  bool                        // a change is in the log and not applied
-	at       uint64                      // its raft index
-	joins    []joiner                    // requests to join, oldest first
-	quitting map[uint64]bool             // members that asked to be taken out
-	expelled map[id.PeerID]time.Duration // peers that a user wants to be taken out, and when that was last said
-	silenced map[id.PeerID]time.Duration // peers that were taken out because they were silent, and when
+	look     bool                        // run plan in the next Flush
+	looked   time.Duration               // time of the last plan
+	calm     bool                        // the last plan found nothing to do or to wait for
+	pending  bool                        // a change is in the log but not applied
+	at       uint64                      // raft index of that change
+	joins    []joiner                    // join requests, oldest first
+	quitting map[uint64]bool             // members that asked to be removed
+	expelled map[id.PeerID]time.Duration // peers that a user asked to remove, with the time of the last request
+	silenced map[id.PeerID]time.Duration // peers that were removed for silence, with the time of removal
 
-	intent member.Op     // a change that waits for the members to show that they are there; the zero value: none does
-	asked  time.Duration // when they were asked to
+	intent member.Op     // change that is waiting for the members to respond; zero if none
+	asked  time.Duration // time at which the members were probed
 }
 
 type joiner struct {
@@ -34,14 +34,14 @@ type joiner struct {
 	m    *wire.Join
 }
 
-const joinsMost = 1024 // bounds the requests to join that a leader holds
+const joinsMost = 1024 // limits the join requests that a leader queues
 
 const (
-	planEvery    = 200 * time.Millisecond // the leader looks at the members while something may be due
-	planCalm     = 1 * time.Second        // and while nothing is
-	expelledFor  = time.Second            // a leader heeds the wish that a peer is taken out
-	silentLately = 60 * time.Second       // a peer that was taken out for its silence is on probation for this long:
-	stableFor    = 5 * time.Second        // it becomes a voter again only after this long a bond
+	planEvery    = 200 * time.Millisecond // between plans while a change may be due
+	planCalm     = 1 * time.Second        // between plans while the membership is stable
+	expelledFor  = time.Second            // how long a request to expel a peer stays valid
+	silentLately = 60 * time.Second       // how long a peer that was removed for silence is on probation
+	stableFor    = 5 * time.Second        // uptime of its bond before such a peer may vote again
 )
 
 func newChanges(p part) changes {
@@ -50,10 +50,10 @@ func newChanges(p part) changes {
 	}
 }
 
-// due has the leader look at the members with the next Flush.
+// schedulePlan makes the next Flush run plan.
 func (c *changes) due() { c.look = true }
 
-// join notes that a peer wants to be a member. Its latest request counts.
+// queueJoin queues a peer's join request, replacing any earlier request from that peer.
 func (c *changes) join(from id.PeerID, m *wire.Join) {
 	if i := slices.IndexFunc(c.joins, func(j joiner) bool { return j.peer == from }); i >= 0 {
 		c.joins[i].m = m
@@ -63,7 +63,7 @@ func (c *changes) join(from id.PeerID, m *wire.Join) {
 	c.due()
 }
 
-// next returns the oldest request to join that fits, and removes it and those before it.
+// nextJoin returns the oldest matching join request, and removes it and all older requests.
 func (c *changes) next(fits func(*wire.Join) bool) (joiner, bool) {
 	for len(c.joins) > 0 {
 		j := c.joins[0]
@@ -75,7 +75,7 @@ func (c *changes) next(fits func(*wire.Join) bool) (joiner, bool) {
 	return joiner{}, false
 }
 
-// leave notes that a member wants to be taken out, or wants that no longer.
+// setLeaving records whether a member wants to be removed.
 func (c *changes) leave(m uint64, wants bool) {
 	if wants {
 		c.quitting[m] = true
@@ -85,26 +85,26 @@ func (c *changes) leave(m uint64, wants bool) {
 	}
 }
 
-// expel notes that a peer that is not connected is to be taken out. The member that wants it repeats the request.
+// expel records a request to remove a disconnected peer. The requester repeats it.
 func (c *changes) expel(who id.PeerID) {
 	c.expelled[who] = c.now
 	c.due()
 }
 
-// unwanted reports whether a user wants a peer to be taken out.
+// isExpelled reports whether a user has recently asked to remove the peer.
 func (c *changes) unwanted(who id.PeerID) bool {
 	at, is := c.expelled[who]
 	return is && c.now-at < expelledFor
 }
 
-// silence notes that a peer is taken out because it is silent.
+// startProbation records that a peer is being removed for silence.
 func (c *changes) silence(who id.PeerID) {
 	maps.DeleteFunc(c.silenced, func(_ id.PeerID, at time.Duration) bool { return c.now-at >= silentLately })
 	c.silenced[who] = c.now
 }
 
-// onProbation reports whether a peer was taken out for its silence and has not been back for long enough: one that
-// comes and goes does more harm as a voter than as a learner.
+// onProbation reports whether a peer was removed for silence and has not been back for long enough. A flapping member
+// does more harm as a voter than as a learner.
 func (c *changes) onProbation(who id.PeerID) bool {
 	at, was := c.silenced[who]
 	if !was || c.now-at >= silentLately {
@@ -114,10 +114,10 @@ func (c *changes) onProbation(who id.PeerID) bool {
 	return p == nil || !p.up || c.now-p.since < stableFor
 }
 
-// logged notes that the log has a change at a raft index.
+// onAppended records that the log has a configuration change at index.
 func (c *changes) logged(index uint64) { c.pending, c.at = true, index }
 
-// made notes that the changes up to a raft index are made.
+// onApplied records that the change op at index has been applied.
 func (c *changes) made(index uint64, op member.Op) {
 	if index >= c.at {
 		c.pending = false
@@ -128,7 +128,7 @@ func (c *changes) made(index uint64, op member.Op) {
 	}
 }
 
-// ignored notes that the library has put an empty entry in the place of a change, if there is one at that raft index.
+// onDropped handles an empty entry at index. It reports whether raft put that entry in place of the pending change.
 func (c *changes) ignored(index uint64) (is bool) {
 	is = c.pending && index == c.at
 	c.pending = c.pending && !is
@@ -146,12 +146,12 @@ func (c *changes) tick() {
 	}
 }
 
-// policyChanged has the leader look at the members soon: the policy says how many may vote.
+// policyChanged makes the leader plan soon, because the policy determines the number of voters.
 func (c *changes) policyChanged() { c.calm = false }
 
 func (c *changes) idle() bool { return !c.look && c.calm && !c.pending && len(c.joins) == 0 }
 
-// onJoin takes in a new member, as a learner at first.
+// onJoin handles a join request. New members start as learners.
 func (c *changes) onJoin(from id.PeerID, m *wire.Join) {
 	if !c.isLeader() || !validMember(m.Member) {
 		return
@@ -171,23 +171,23 @@ func (c *changes) onJoin(from id.PeerID, m *wire.Join) {
 	}
 }
 
-// sayRemoved tells a member that it was taken out, unless this one may still forget that: who hears it goes for good.
-// It will be told when it asks again, or by the leader.
+// sendRemoved notifies a member of its removal, unless the removal may not be durable here yet, because the recipient
+// leaves permanently. The member is then notified on its next request, or by the leader.
 func (c *changes) sayRemoved(to id.PeerID, member uint64) {
 	if c.r.disk.pledge() == nil {
 		c.send(to, &wire.Removed{HistoryID: c.historyID, Member: member})
 	}
 }
 
-// admit tells a member that it is in the log, and how the history began.
+// admit notifies a member that it has been added, and sends it the ancestry of the history.
 func (c *changes) admit(row *member.Row) {
 	c.send(row.Peer, &wire.Admitted{Ancestry: c.ancestry, Member: row.ID})
 }
 
-// onLeave notes that a member wants to go.
+// onLeave handles a member's request to be removed.
 func (c *changes) onLeave(from id.PeerID, m *wire.Leave) {
 	if c.table.WasRemoved(m.Member) {
-		if c.r.disk.pledge() == nil { // as in sayRemoved
+		if c.r.disk.pledge() == nil { // see sendRemoved
 			c.send(from, &wire.Left{HistoryID: c.historyID, Member: m.Member})
 		}
 		return
@@ -197,26 +197,27 @@ func (c *changes) onLeave(from id.PeerID, m *wire.Leave) {
 	}
 }
 
-// onLeft notes that a member is gone for good, or, if it is this one, that it may go.
+// onLeft handles a Left message, which either confirms this member's removal or reports that the sender has left
+// permanently.
 func (c *changes) onLeft(from id.PeerID, m *wire.Left) {
 	if m.Member == c.self {
 		c.r.leaving.agreed()
 		return
 	}
 	if row := c.table.Get(m.Member); row != nil && row.Peer == from {
-		c.leavers[m.Member] = true // the next leader takes it out, if there is another one by then
+		c.leavers[m.Member] = true // kept across terms, so that any later leader removes it
 		c.due()
 	}
 }
 
-// plan makes the next change of members, if one is due and none is under way.
+// plan proposes the next configuration change, if one is due and none is pending.
 func (c *changes) plan() {
 	l := &c.r.leading
 	if !c.look || !c.isLeader() || l.Fresh || c.r.rounds.paused() || !c.r.leading.ownTermCommitted() {
 		return
 	}
 	if c.pending || c.applied < l.begin || c.applied < c.at {
-		return // the library takes one at a time, and only once the one before is applied
+		return // raft accepts a change only after the previous change is applied
 	}
 	c.look, c.looked = false, c.now
 	if j, ok := c.next(func(m *wire.Join) bool { return c.table.Get(m.Member) == nil && !c.table.WasRemoved(m.Member) }); ok {
@@ -248,9 +249,9 @@ func (c *changes) plan() {
 	c.propose(op)
 }
 
-// confirmed reports whether a change is still right when only members count that were heard from since it was first
-// considered. Silence is noticed late, and a change of voters must not be built on members that are gone already: with
-// the next loss the majority would be lost for good.
+// confirmed reports whether op is still the right change if only the members that have responded since it was first
+// planned count as healthy. Failures are detected late, and a change of voters that relies on dead members could make
+// the next failure a permanent quorum loss.
 func (c *changes) confirmed(op member.Op) bool {
 	if op.Kind == member.Remove && !c.table.Get(op.Member.ID).Voter {
 		return true
@@ -271,8 +272,8 @@ func (c *changes) confirmed(op member.Op) bool {
 	return false
 }
 
-// tellRemoved tells peers that believe to be members that they were taken out, in case they have not heard. Only those
-// are meant whose end is in the log: that this leader does not know a member may also mean that it leads no more.
+// notifyRemoved notifies removed peers that still consider themselves members. It covers only removals that are in the
+// log, because an unknown member may also mean that this leader has been deposed.
 func (c *changes) tellRemoved() {
 	for _, who := range c.bondedIf(func(p *peer) bool {
 		return p.hello != nil && p.hello.HistoryID == c.historyID && c.table.WasRemoved(p.hello.Member)
@@ -281,14 +282,14 @@ func (c *changes) tellRemoved() {
 	}
 }
 
-// onExpel has a leader take a peer that is not connected for dead, for a moment.
+// onExpel makes the leader treat a disconnected peer as dead for expelTTL.
 func (c *changes) onExpel(m *wire.Expel) {
 	if c.isLeader() && c.table.Has(m.Peer) {
 		c.expel(m.Peer)
 	}
 }
 
-// propose puts a change of members into the log. The leader looks again once it is applied.
+// propose appends a configuration change to the log. The leader plans again once it is applied.
 func (c *changes) propose(op member.Op) {
 	if last, err := c.log.LastIndex(); err == nil && c.rn.ProposeConfChange(encodeChange(op)) {
 		c.logged(last + 1)
@@ -296,7 +297,7 @@ func (c *changes) propose(op member.Op) {
 	c.due()
 }
 
-// committed follows up on a change of members that was just handed out.
+// onCommitted handles a configuration change that is being delivered.
 func (c *changes) committed(index uint64, op member.Op) {
 	c.r.membersChanged()
 	if !c.isLeader() {

@@ -8,30 +8,30 @@ import (
 )
 
 const (
-	confirmPatience = time.Millisecond       // for those that a read round asks first
-	confirmCompare  = 100 * time.Millisecond // between rounds that find out who is quick
+	confirmPatience = time.Millisecond       // how long a read round waits for the preferred voters
+	confirmCompare  = 100 * time.Millisecond // interval between rounds that go to all voters
 )
 
-// confirming has a read round ask no more members than it needs. The library sends the heartbeat of a round to all
-// members, and counts the answers: those of a majority confirm that this member still leads. Here the heartbeat goes to
-// just enough voters for a majority, and to the others only if the round is not confirmed within confirmPatience. So it
-// is the same majority that confirms a read, and one member that pauses delays reads by confirmPatience at most.
+// readConfirmer limits a read round to the voters that it needs. Raft sends the round's heartbeat to all members and
+// confirms its leadership once a quorum has responded. readConfirmer sends the heartbeat to just enough voters for a
+// quorum, and to the other voters only if the round is still unconfirmed after confirmTimeout. A read therefore needs
+// the same quorum as before, and a slow member delays it by at most confirmTimeout.
 //
-// The voters that are asked first are those that answered first when all were asked at once. That happens every
-// confirmCompare, and in the round after one that had to ask the others.
+// The preferred voters are those that responded first in the last full round, which goes to all voters. A full round
+// runs every fullRoundInterval, and after any round that timed out.
 type confirming struct {
 	part
-	opens   bool              // the heartbeats that the library sends now are those of a new round
-	first   []uint64          // voters that are asked at once
-	later   []*raftpb.Message // heartbeats for the other voters
-	due     time.Duration     // when those are sent; zero: all were asked
-	quick   []uint64          // members in the order in which they answered the last round that asked all
-	compare time.Duration     // the next round that begins then or later asks all
-	asked   time.Duration     // when the last round that asks all began
-	took    time.Duration     // from then until the first answer
+	opens   bool              // the heartbeats that raft is sending now belong to a new round
+	first   []uint64          // voters that get the heartbeat immediately
+	later   []*raftpb.Message // heartbeats held back for the other voters
+	due     time.Duration     // when to send the deferred heartbeats; zero if all were sent
+	quick   []uint64          // members in the order of their responses to the last full round
+	compare time.Duration     // the first round at or after this time is a full round
+	asked   time.Duration     // start of the last full round
+	took    time.Duration     // time from that start to the first response
 }
 
-// begin chooses the voters that the round that begins now asks first.
+// startRound chooses the preferred voters for a new round.
 func (c *confirming) begin() {
 	c.opens, c.due = true, 0
 	c.first, c.later = c.first[:0], emptied(c.later)
@@ -55,19 +55,19 @@ func (c *confirming) begin() {
 	}
 }
 
-// canAsk reports whether a member is another voter to which there is a bond.
+// canAsk reports whether member is another voter with a bond to this member.
 func (c *confirming) canAsk(member uint64) bool {
 	peer, ok := c.peerOf(member)
 	return ok && member != c.self && slices.Contains(c.conf.Voters, member) && c.bondedWith(peer)
 }
 
-// holds reports whether a heartbeat of the library is not to be sent, at least not now.
+// intercept reports whether an outgoing raft message is a heartbeat that must be deferred or dropped.
 func (c *confirming) holds(m *raftpb.Message) bool {
 	if !c.opens || m.GetType() != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
 	}
 	if !slices.Contains(c.conf.Voters, m.GetTo()) && !slices.Contains(c.conf.VotersOutgoing, m.GetTo()) {
-		return true // its answer would not count
+		return true // a learner's response would not count
 	}
 	if c.due == 0 || slices.Contains(c.first, m.GetTo()) {
 		return false
@@ -76,8 +76,8 @@ func (c *confirming) holds(m *raftpb.Message) bool {
 	return true
 }
 
-// follow asks the other voters if the round has waited long enough. It returns when it will have, zero if there is
-// nothing to wait for.
+// sendDeferred sends the deferred heartbeats if the round has timed out. Otherwise it returns the round's deadline, or
+// zero if there is nothing to wait for.
 func (c *confirming) follow() (again time.Duration) {
 	c.opens = false
 	switch {
@@ -98,7 +98,7 @@ func (c *confirming) follow() (again time.Duration) {
 	return 0
 }
 
-// heard notes in which order members answer a round that has asked all.
+// recordResponse records the order in which members respond to a full round.
 func (c *confirming) heard(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgHeartbeatResp && c.due == 0 && c.r.reads.Running() && contextValue(m.Context) == c.r.reads.Rounds &&
 		!slices.Contains(c.quick, m.GetFrom()) {

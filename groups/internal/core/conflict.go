@@ -19,36 +19,38 @@ const (
 	orderTTL   = 2 * time.Second        // and expires after this time
 )
 
-// conflicts keeps two installations that use the same group id from merging.
+// conflictDetector keeps two installations that use the same group ID from merging.
 //
 // A history is protected if it is on disk and expects more than one member. A quorum bootstraps such a group only once,
 // so two protected histories without a common ancestor belong to different installations: they are in conflict. Neither
-// leader freezes its history for the other one or agrees to absorb it. Nothing is stored for this: the ancestry, the
-// policy and the members, which every release stores, determine it.
+// leader freezes its history for the other or agrees to absorb it. This needs no extra state, because it follows from
+// the ancestry, the policy and the members, which every release stores.
 //
 // Example: a leads one history and c the other. An operator asks b, a follower of a, to merge them.
 //
-//	a <-> c    Hello       each says that its history is protected, so both report a conflict
-//	b -> a, c  MergeOrder  repeated until the histories have merged, or the operator gives up
+//	a <-> c    Hello       each reports a protected history, so both detect the conflict
+//	b -> a, c  MergeOrder  repeated until the histories have merged or the operator cancels
 //	a <-> c    the protocol in merge.go
 //
-// Releases up to v0.3 merge all histories, and do not say whether theirs is on disk. Their history counts as protected
-// if they expect more than one member. Their leader does not freeze for a history that is frozen, so hellos to them say
-// that this one is. Two leaders of such releases cannot be stopped from merging.
+// Releases up to v0.3 merge all histories and do not report whether theirs is on disk. Their history counts as
+// protected if they expect more than one member. Their leader does not freeze for a history that is itself frozen, so
+// hellos to them report this history as frozen. Two leaders that both run such a release cannot be stopped from
+// merging.
 type conflicts struct {
 	part
-	ordered map[wire.HistoryID]time.Duration // other histories that an operator wants to merge with, and the time of the last order
+	// ordered maps each history that an operator wants to merge with to the time of the last order.
+	ordered map[wire.HistoryID]time.Duration
 }
 
 // Conflict is a history that does not merge with another one unless an operator orders it.
 type Conflict struct {
 	HistoryID HistoryID
-	Peers     []id.PeerID // its members that are connected, by peer id
+	Peers     []id.PeerID // its connected members, sorted by peer ID
 }
 
-// protected reports whether this member's history is protected. One that began with a state is not protected before a
-// quorum has joined it, because the other members may bootstrap another one until then.
-// The member's own setting counts too, so that the protection survives a merge into a history without it.
+// protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
+// joined it, because the other members may still bootstrap another history. The member's own Expect setting counts too,
+// so that the protection survives a merge into a history without that setting.
 func (c *conflicts) protected() bool {
 	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.bootstrap.wanted.Expect)
 	return c.rn != nil && expect > 1 && c.table.Durable() && !c.fledgling()
@@ -87,7 +89,7 @@ func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bo
 	return slices.ContainsFunc(e.lineage(h.HistoryID, h.Parents), func(x wire.HistoryID) bool { return slices.Contains(other, x) })
 }
 
-// with reports whether the history of a peer is in conflict with this member's. h may be nil.
+// conflictsWith reports whether the history of a peer conflicts with this member's history. h may be nil.
 func (c *conflicts) with(h *wire.Hello) bool {
 	return c.peerProtected(h) && !c.related(h, c.historyID, c.ancestry.Parents) && c.protected()
 }
@@ -101,8 +103,8 @@ func (c *conflicts) blocks(h *wire.Hello) bool {
 	return !ordered || c.now-at >= orderTTL
 }
 
-// mayMergeInto reports whether this history may merge into that of a peer. During a conflict it does not merge into an
-// unrelated third history either, because the other side of the conflict could do the same.
+// mayMergeInto reports whether this history may merge into a peer's history. During a conflict it does not merge into
+// an unrelated third history either, because the other side of the conflict could do the same.
 func (c *conflicts) mayMergeInto(h *wire.Hello) bool {
 	if c.with(h) {
 		return !c.blocks(h)
@@ -110,7 +112,8 @@ func (c *conflicts) mayMergeInto(h *wire.Hello) bool {
 	return c.related(h, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
 }
 
-// describeTo adds to a hello what its receiver needs to detect a conflict. theirs is the receiver's last hello, or nil.
+// annotateHello adds the fields that the receiver of m needs to detect a conflict. theirs is the receiver's last hello,
+// or nil.
 func (c *conflicts) describeTo(m, theirs *wire.Hello) {
 	if c.cfg.Bugs.MergeAll {
 		return
@@ -124,14 +127,14 @@ func (c *conflicts) describeTo(m, theirs *wire.Hello) {
 	}
 }
 
-// refuse rejects a request to absorb a conflicting history. The verdict is that of a frozen history with the lowest
-// possible key, for which leaders of all releases thaw theirs at once.
+// rejectAbsorb rejects a request to absorb a conflicting history. It responds like a frozen history with the lowest
+// possible key, which makes leaders of all releases thaw their history immediately.
 func (c *conflicts) refuse(from id.PeerID, m *wire.Absorb) {
 	c.send(from, &wire.Verdict{HistoryID: m.From, Of: c.historyID, Attempt: m.Attempt, Verdict: wire.Busy, Forced: math.MaxUint64})
 }
 
-// list returns the histories that are in conflict with this member's. For a member in no history it returns those that
-// it cannot choose between.
+// list returns the histories that conflict with this member's history. For an unjoined member it returns the histories
+// that the member cannot choose between.
 func (c *conflicts) list() (out []Conflict) {
 	fits := c.with
 	if c.rn == nil {
@@ -150,9 +153,9 @@ func (c *conflicts) list() (out []Conflict) {
 	return out
 }
 
-// joinable decides which histories a member in no history may join. Without a conflict among its peers it may join any.
-// Otherwise it prefers the history that it was a member of, and then those of its bootstrap peers. If conflicting
-// histories remain that have leaders, it joins none, and tied lists them.
+// joinable decides which histories an unjoined member may join. If there is no conflict among its peers, it may join
+// any. Otherwise it prefers its previous history, and then the histories of its bootstrap peers. If several conflicting
+// histories with leaders remain, it joins none, and tied lists them.
 func (c *conflicts) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryID) {
 	who := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) })
 	if len(c.unrelated(who)) == 0 {
@@ -173,7 +176,7 @@ func (c *conflicts) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryI
 	return func(h *wire.Hello) bool { return len(tied) == 0 && c.related(h, chosen.HistoryID, chosen.Parents) }, tied
 }
 
-// unrelated returns the histories of some peers if they do not all have a common ancestor, and nil otherwise.
+// unrelated returns the histories of the given peers if they do not all have a common ancestor, and nil otherwise.
 func (c *conflicts) unrelated(who []id.PeerID) (all []wire.HistoryID) {
 	conflict := false
 	for _, p := range who {
@@ -189,7 +192,7 @@ func (c *conflicts) unrelated(who []id.PeerID) (all []wire.HistoryID) {
 	return all
 }
 
-// onOrder notes that an operator wants this history to merge with another one.
+// onOrder records that an operator wants this history to merge with another.
 func (c *conflicts) onOrder(m *wire.MergeOrder) {
 	other := m.Other
 	if other == c.historyID {
@@ -207,7 +210,7 @@ func (c *conflicts) onOrder(m *wire.MergeOrder) {
 	c.ordered[other] = c.now
 }
 
-// pursue repeats the order of a question of the kind RequestMerge until the two histories have merged.
+// process repeats the order for a RequestMerge until the two histories have merged.
 func (c *conflicts) pursue(q *Request) (a Response, done bool) {
 	fail := func(outcome Failure, why string) (Response, bool) {
 		return Response{Request: q, Outcome: q.outcome(outcome), Failure: why}, true
@@ -241,7 +244,7 @@ func (c *conflicts) pursue(q *Request) (a Response, done bool) {
 	return a, false
 }
 
-// conflictsText explains conflicts to an operator. joined says whether this member is in a history.
+// conflictsText explains conflicts to an operator. joined reports whether this member is in a history.
 func (e *env) conflictsText(all []Conflict, joined bool) string {
 	texts := make([]string, len(all))
 	for i, x := range all {

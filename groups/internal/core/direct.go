@@ -11,36 +11,36 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A direct round is a read round that the driver of a leader runs without the engine. It asks one voter, with a heartbeat
-// whose context is marked, and the answer of that voter makes a majority with the leader itself. So it is for groups of
-// two or three voters. Answers come from the [Beats] of the voter, or from its engine.
+// A direct round is a read round that the leader's driver runs without the engine. The driver sends one voter a
+// heartbeat with a flagged context. That voter and the leader form a quorum, so direct rounds work only with two or
+// three voters. The response comes from the voter's [HeartbeatState] or from its engine.
 //
-//	caller -> driver of the leader    Ask        a heartbeat for one voter, and the index for the read
-//	          driver of the voter     Take       the answer: it follows this leader
-//	          driver of the leader    Confirms   the read is served once the index is applied
+//	leader's driver  StartRound  returns a heartbeat for one voter, and the read index
+//	voter's driver   Handle      responds that it follows this leader
+//	leader's driver  Confirms    the read is served once the index is applied
 //
-// Safety. The driver takes over the Beats of a Flush before it sends what that Flush gave out, or applies it. So when the
-// read begins, no member has heard of a commit beyond the index, and no vote of the leader for a later one has left it. The
-// voter answers after the read has begun, and has given away no such vote either, see [Beats]. A later leader needs one
-// of these two votes, since majorities of configurations one change apart overlap. So it is elected after the read has
-// begun, and the read may miss what it commits.
+// Safety: the driver installs the HeartbeatState of a Flush before it sends or applies the output of that Flush. So
+// when the read starts, no member knows of a commit beyond the read index, and the leader has not sent a vote for a
+// later term. The voter responds after the read has started and has not sent such a vote either; see [HeartbeatState].
+// A later leader needs one of these two votes, because the quorums of configurations that differ by one change overlap.
+// It is therefore elected after the read started, and the read need not reflect its commits.
 //
-// The engine chooses the voter: the one that answered first when the engine last asked all, see confirming. It
-// does so again every confirmCompare, and then gets a read for it.
+// The engine chooses the voter that responded first in the last full round; see readConfirmer. Every fullRoundInterval,
+// the driver passes a read to the engine so that it can choose again.
 
-// directRound marks the contexts of direct rounds. The library counts its own rounds from one.
+// directRound is the flag in the context of a direct round. Raft numbers its own rounds from one.
 const directRound = 1 << 63
 
-// direct is what direct rounds need. The zero value allows none.
+// directState holds the parameters of direct rounds. The zero value disables them.
 type direct struct {
-	voter uint64        // that is asked
-	peer  id.PeerID     // of that member
-	index uint64        // raft index, with offset, for reads that begin now
-	took  time.Duration // the voter's last answer to a round that asked all
-	until time.Duration // by the engine's clock: the engine runs the next round then
+	voter uint64        // member that receives the heartbeat
+	peer  id.PeerID     // that member's node
+	index uint64        // read index for new reads, including the offset
+	took  time.Duration // the voter's response time in the last full round
+	until time.Duration // engine time at which the next full round is due
 }
 
-// direct returns what the driver may use until the next Flush.
+// directState returns the parameters that the driver may use until the next Flush.
 func (c *confirming) direct() direct {
 	maxVoters, offset := 3, c.r.offset
 	if c.cfg.Bugs.DirectWithFourVoters {
@@ -57,23 +57,25 @@ func (c *confirming) direct() direct {
 	return direct{voter: c.quick[0], peer: peer, index: offset + c.r.commits, took: c.took, until: c.compare}
 }
 
-// Asks returns the peer that direct rounds ask, zero if there can be none.
+// DirectPeer returns the peer that direct rounds go to, or zero if they are disabled.
 func (b *HeartbeatState) DirectPeer() id.PeerID { return b.direct.peer }
 
-// Ask begins the direct round with a number, for reads that have begun. It returns the question, and the raft index up to
-// which the state must be applied when the answer is there. The question is nil if the engine has to see the read, as
-// when the answer may take longer than patience.
+// StartRound starts the direct round with the given number, for reads that have already started. It returns the
+// heartbeat to send and the raft index that must be applied before those reads are served. The heartbeat is nil if the
+// engine has to handle the reads, for example because the response may take longer than timeout.
 func (b *HeartbeatState) StartRound(now, patience time.Duration, round uint64) (question *wire.Raft, index uint64) {
 	if d := &b.direct; d.voter == 0 || now >= d.until || d.took > patience/2 {
 		return nil, 0
 	}
-	typ, self, voter, term := raftpb.MsgHeartbeat, b.self, b.direct.voter, b.term // copies: b may be replaced before the question is encoded
+	// copy, because b may be replaced before the heartbeat is encoded
+	typ, self, voter, term := raftpb.MsgHeartbeat, b.self, b.direct.voter, b.term
 	return &wire.Raft{HistoryID: b.historyID, Msg: &raftpb.Message{
 		Type: &typ, From: &self, To: &voter, Term: &term, Context: binary.LittleEndian.AppendUint64(nil, directRound|round),
 	}}, b.direct.index
 }
 
-// Confirms reports whether an answer confirms the round of a question, on the leader that has asked it.
+// Confirms reports whether response confirms the round of request. It must be called on the leader that started the
+// round.
 func (b *HeartbeatState) Confirms(question, answer *wire.Raft) bool {
 	q, a := question.Msg, answer.Msg
 	return b.leader == b.self && b.term == q.GetTerm() && b.historyID == question.HistoryID &&
@@ -81,12 +83,12 @@ func (b *HeartbeatState) Confirms(question, answer *wire.Raft) bool {
 		bytes.Equal(a.Context, q.Context)
 }
 
-// IsDirectResponse reports whether a message is the answer to a direct round, of which the engine need not hear.
+// IsDirectResponse reports whether m is the response to a direct round. The engine does not need such messages.
 func IsDirectResponse(m *wire.Raft) bool {
 	return m.Msg.GetType() == raftpb.MsgHeartbeatResp && isDirect(m.Msg)
 }
 
-// isDirect reports whether a heartbeat, or the response to one, is of a direct round.
+// isDirect reports whether a heartbeat or heartbeat response belongs to a direct round.
 func isDirect(m *raftpb.Message) bool {
 	return len(m.Context) == 8 && contextValue(m.Context)&directRound != 0
 }

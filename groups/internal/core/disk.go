@@ -9,38 +9,39 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// A log may say that a batch is safe only some time after it took it. Until then nothing that follows from the batch is
-// told to other members: neither that entries are here nor for which member this one voted. See the library's
-// AsyncStorageWrites.
+// Log writes are asynchronous (see AsyncStorageWrites in raft). Until a batch is durable, the member sends no message
+// that depends on it: it neither acknowledges the entries nor reveals its vote.
 //
-// What the library applies is safe here, but the commit index for it may not be: the log takes it along with the
-// next batch that matters. So a member that restarts may know less to be committed than it had applied, and may begin
-// with an older configuration. That does no harm, because the engine makes a change of members only after the one
-// before it was applied, and the batch that holds an entry holds the commit index of that moment: a log with a change
-// in it has the one before it committed. So a member is at most one change behind what its log can be counted for, and
-// majorities of configurations one change apart overlap. Only a member that forgets that a voter was taken out may lack
-// that one's vote for ever: that change is synced at once, see commitChange, and others say in their hellos that
-// it is committed.
+// The entries that raft applies are durable locally, but the commit index may not be, because the log writes it with
+// the next batch that needs a sync. A restarted member may therefore have a commit index below what it had applied, and
+// may start with an older configuration. This is safe. The engine proposes a configuration change only after the
+// previous change is applied, and the batch that holds an entry also holds the commit index of that moment. So a log
+// that contains a change records the previous change as committed, a member is at most one change behind its log, and
+// the quorums of configurations that differ by one change overlap.
+//
+// One liveness problem remains: a member that forgets the removal of a voter may wait forever for that voter. Such a
+// change is therefore synced immediately (see commitChange), and other members report their commit index in their
+// hellos.
 
-// disk is what the log of this member has not confirmed yet, and what waits for that.
+// disk tracks the log writes that are not durable yet and the work that is waiting for them.
 type disk struct {
 	*env
-	stall            // of this member's own disk
-	last    uint64   // seq of the last batch that has to be confirmed, zero before the first
+	stall            // lack of progress of the local disk
+	last    uint64   // sequence number of the last batch that needs confirmation, or zero
 	waiting []synced // oldest first
 }
 
-// synced is what follows once all batches of the log up to seq are safe.
+// syncWaiter is the work to do once all log batches up to seq are durable.
 type synced struct {
 	seq       uint64
 	do        []func()
-	responses []*raftpb.Message // of the library
-	late      []*raftpb.Message // the same, of later batches that did not have to be written
-	drop      []uint64          // snapshots that the log needed until then
+	responses []*raftpb.Message // raft's responses to the batch
+	late      []*raftpb.Message // raft's responses to later batches that needed no write
+	drop      []uint64          // snapshots that the log needs until then
 }
 
-// submit gives a batch to the log. seq is what it can be waited for with, zero if it is safe. ok is false if the engine
-// cannot continue.
+// submit writes a batch to the log. It returns the sequence number to wait for, or zero if the batch is already
+// durable. ok is false if the engine cannot continue.
 func (d *disk) submit(b logstore.Batch) (seq uint64, ok bool) {
 	seq, safe, err := d.log.Submit(b)
 	switch {
@@ -57,7 +58,8 @@ func (d *disk) submit(b logstore.Batch) (seq uint64, ok bool) {
 	return seq, true
 }
 
-// then does something once a batch is safe, at once if it is, unless the member leaves its history before.
+// afterSync runs do once batch seq is durable, or immediately if seq is zero. The callback is dropped if the member
+// leaves its history first.
 func (d *disk) then(seq uint64, do func()) {
 	if seq == 0 {
 		do()
@@ -66,7 +68,7 @@ func (d *disk) then(seq uint64, do func()) {
 	d.waiting = append(d.waiting, synced{seq: seq, do: []func(){do}})
 }
 
-// latest returns the latest of what waits that fits, nil if there is none.
+// lastWaiter returns the newest waiter that matches, or nil.
 func (d *disk) latest(fits func(*synced) bool) *synced {
 	for i := len(d.waiting) - 1; i >= 0; i-- {
 		if fits(&d.waiting[i]) {
@@ -76,11 +78,11 @@ func (d *disk) latest(fits func(*synced) bool) *synced {
 	return nil
 }
 
-// pledge returns the latest thing to do that waits, nil if there is none.
+// pendingCallback returns the newest waiter that has callbacks, or nil.
 func (d *disk) pledge() *synced { return d.latest(func(x *synced) bool { return len(x.do) > 0 }) }
 
-// hold keeps responses of the library until a batch is safe. If it is, they are returned to be given at once, or kept
-// behind those of earlier batches.
+// holdResponses holds raft's responses until batch seq is durable. If it already is, they are queued behind the
+// responses to earlier batches, or returned for immediate delivery if there are none.
 func (d *disk) hold(seq uint64, responses []*raftpb.Message) (now []*raftpb.Message) {
 	if len(responses) == 0 {
 		return nil
@@ -94,20 +96,20 @@ func (d *disk) hold(seq uint64, responses []*raftpb.Message) (now []*raftpb.Mess
 		return responses
 	}
 	if d.stalled() {
-		x.late = nil // they would pile up, and the newest say all that still counts
+		x.late = nil // they would accumulate, and the newest responses supersede them
 	}
 	x.late = append(x.late, responses...)
 	return nil
 }
 
-// leave forgets what waits because of the history that the member is part of.
+// leaveHistory drops the callbacks and responses that belong to the current history.
 func (d *disk) leave() {
 	for i := range d.waiting {
 		d.waiting[i] = synced{seq: d.waiting[i].seq, drop: d.waiting[i].drop}
 	}
 }
 
-// confirmed follows up on all batches up to seq. give takes responses of the library.
+// onSynced runs the waiters of all batches up to seq. It passes raft's responses to respond.
 func (d *disk) confirmed(seq uint64, give func([]*raftpb.Message)) {
 	n := 0
 	for ; n < len(d.waiting) && d.waiting[n].seq <= seq; n++ {
@@ -117,7 +119,7 @@ func (d *disk) confirmed(seq uint64, give func([]*raftpb.Message)) {
 		for _, do := range todo {
 			do()
 		}
-		give(d.waiting[n].responses) // none if the member has just left its history
+		give(d.waiting[n].responses) // empty if a callback has left the history
 		give(d.waiting[n].late)
 	}
 	rest := copy(d.waiting, d.waiting[n:])
@@ -127,10 +129,10 @@ func (d *disk) confirmed(seq uint64, give func([]*raftpb.Message)) {
 
 func (d *disk) idle() bool { return d.since == 0 && len(d.waiting) == 0 }
 
-// stalled reports whether this member's disk has confirmed no write for so long that the others must do without it.
+// stalled reports whether the local disk has confirmed no write for so long that the group must proceed without it.
 func (d *disk) stalled() bool { return d.is(&d.cfg) && !d.cfg.Bugs.IgnoreStalledDisks }
 
-// tick counts the time for which the disk has confirmed nothing.
+// tick counts the ticks for which the disk has confirmed no write.
 func (d *disk) tick() {
 	if d.since == 0 {
 		return
@@ -141,7 +143,7 @@ func (d *disk) tick() {
 	}
 }
 
-// Persisted gives the responses that waited for the log.
+// Persisted implements Engine. It releases the responses and callbacks that were waiting for the log.
 func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	r.advance(now)
 	if r.fatal != nil || r.ended {

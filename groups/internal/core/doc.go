@@ -1,59 +1,66 @@
-// Package core is the engine of a group's member: raft, and around it what a group without a coordinator needs. It
-// founds histories, takes members in and lets them go, runs calls exactly once, answers strong reads, cuts the log and
-// brings up members that lack what was cut, merges histories that were founded apart, and lets survivors of a lost
-// majority continue.
+// Package core implements the consensus engine of a group member. It wraps etcd/raft and adds what a group without a
+// coordinator needs: bootstrap, membership changes, exactly-once calls, linearizable reads, log compaction and
+// snapshots, merging of histories that were bootstrapped separately, and recovery from quorum loss.
 //
-// All of it is a pure state machine: events and the time go in through the methods of [Engine], and Flush says what
-// there is to be done. There is no I/O but to the log, no goroutine, no clock and no lock, so package sim runs the very
-// code that package host drives on real nodes. Nothing that a peer sends can make it panic or allocate without bound.
+// The engine is a pure state machine. A driver passes events and the current time to the methods of [Engine], and Flush
+// returns the work to do. The engine does no I/O except on its log and has no goroutines, clocks or locks, so package
+// sim runs the same code that package host runs on real nodes. No message from a peer can make it panic or allocate
+// without bound.
 //
-// # How it is made
+// # Terms
 //
-// A [Replica] takes in events, and has one part for each protocol: a type with its own fields, in the file of its name.
-// All parts read the settings, the time, the peers and the output (env.go), and the member's place in its history: who
-// leads, who is a member, what is committed (membership.go). What another part has they reach through their field r, as
-// in v.r.hellos.announce(), so each step out of a protocol shows in the text. What belongs to one history is dropped
-// whole when the member leaves that (history.go).
+// An entry is delivered when Flush has passed it to the driver, and applied when the driver has confirmed that with
+// Applied. A raft index counts log entries, and a user index counts commands. A member is unjoined while it is not part
+// of any history. A volatile member keeps its log in memory.
 //
-// The comment at the type of a protocol says what it is for and has an example: who sends what, what is in the log, and
-// what happens if a step is lost. The scripts testdata/example_*.txt play them.
+// # Structure
 //
-// # The way of a command
+// A [Replica] has one component for each protocol. All components share the configuration, the time, the peers and the
+// output (env.go), and the state of the current history: the leader, the members and the commit index (membership.go).
+// A component reaches other components only through its field r, as in c.r.hellos.announce(), so dependencies between
+// protocols are easy to find. All state that belongs to a history is dropped when the member leaves that history
+// (history.go).
 //
-// From a call on member a over the leader b until member c applies it, with the files of package host at both ends:
+// The comment on each component explains its protocol, usually with an example that shows the messages, the log entries
+// and the handling of lost messages. The scripts in testdata/example_*.txt run these examples.
 //
-//	a   host/calls.go, mailbox.go, loop.go   the call waits in the mailbox, and comes to Submit
-//	    calls.go                             Submit gives it a number in the session of a, see package calls
-//	    replica.go                           Flush sends it to the leader, as wire.Forward
-//	b   host/loop.go, replica.go             Receive dispatches the message
-//	    leader.go                            onForward puts it in line, proposeWaiting all that waits into one entry
-//	    raft.go, disk.go                     the entry is written here, and sent to the voters, as wire.Raft
-//	c   gate.go                              onRaft checks the message and gives it to the raft library
-//	    raft.go, disk.go                     the entry is written; once that is safe it is acknowledged
-//	    log.go                               when b says that it is committed, commit hands its commands to the driver
-//	    host/applier.go                      applies them
+// # Path of a command
 //
-// On a the same entry comes back in the same way, and ends the call.
+// Member a submits a call, b is the leader, and c is a follower:
 //
-// # Where to read
+//	a   package host       queues the call in the mailbox and passes it to Submit
+//	    calls.go           Submit assigns a sequence number in a's session; see package calls
+//	    replica.go         Flush sends the call to the leader in a wire.Forward
+//	b   replica.go         Receive dispatches the message
+//	    leader.go          onForward queues the call; proposeQueued batches the queue into one entry
+//	    raft.go, disk.go   the entry is written locally and sent to the other members in a wire.Raft
+//	c   filter.go          onRaft validates the message and passes it to raft
+//	    raft.go, disk.go   the entry is written, and acknowledged once it is durable
+//	    log.go             once b reports the entry as committed, commit delivers its commands
+//	    package host       applies them
 //
-//	replica.go                           the member: its parts, the order of work, which message goes where
-//	env.go, membership.go, view.go       what all parts share: surroundings, place in the history, other members
-//	hello.go                             what members tell each other
-//	join.go, found.go, seed.go           into a first history
-//	history.go                           from one history to the next, and how any of them begins
-//	raft.go, gate.go, disk.go, log.go    messages and entries, on their way in and out
-//	calls.go, time.go                    calls and reads come in; the group's time
-//	elect.go, leader.go, lease.go        who leads, and what a leader does
-//	members.go, watch.go, leave.go       who is a member, and who votes
-//	policy.go, types.go, fence.go        common settings, types of commands, the end of all commands
-//	snapshots.go                         how a member gets what others have cut from their logs. The steps are in
-//	                                     marker.go, send.go, fetch.go, compact.go
-//	merge.go, merges.go                  two histories become one, and the calls that are taken over
-//	conflict.go                          two histories that must stay apart
-//	recover.go, round.go, fork.go        what is left when a majority is gone
-//	state.go, resume.go, offline.go      what is kept: snapshots, logs, and logs of stopped nodes
-//	rest.go, direct.go                   what the driver does without the engine
-//	ask.go, status.go                    what users ask and see
-//	api.go, flaws.go                     types of the driver; bugs on request, for the simulator
+// The entry reaches a in the same way and completes the call.
+//
+// # Files
+//
+//	replica.go                              components, order of work, message dispatch
+//	env.go, membership.go, view.go          state that all components share
+//	hello.go                                state that members announce to each other
+//	join.go, bootstrap.go, seed.go          joining or bootstrapping the first history
+//	history.go                              entering and leaving histories
+//	raft.go, filter.go, disk.go, log.go     raft messages and log entries
+//	calls.go, time.go                       calls, reads and group time
+//	election.go, leader.go                  leader election and leader state
+//	confirm.go, lease.go                    read rounds and leader leases
+//	confchange.go, health.go, leave.go      membership changes and failure detection
+//	policy.go, types.go, fence.go           replicated settings, command types, fencing
+//	snapshots.go                            snapshot protocol; the steps are in marker.go,
+//	                                        snapshot_send.go, fetch.go and compact.go
+//	merge.go, merge_tracker.go              merging two histories
+//	conflict.go                             histories that must not merge
+//	recover.go, recovery_round.go, fork.go  recovery from quorum loss
+//	state.go, resume.go, offline.go         persistent state, restarts, logs of stopped nodes
+//	quiesce.go, direct.go                   work that the driver does without the engine
+//	request.go, status.go                   administrative requests and status
+//	api.go, bugs.go                         driver interface; injected bugs for the simulator
 package core

@@ -13,34 +13,39 @@ import (
 )
 
 const (
-	campaignSteps   = 10 // turns that fit into an election timeout, see takeTurns
-	reluctantFactor = 3  // a member that would rather not lead holds back for so many times as long
+	campaignSteps   = 10 // turns per election timeout; see scheduleCampaigns
+	reluctantFactor = 3  // multiplies the delays of a member that prefers not to lead
 )
 
-// electing is how voters choose a leader. The raft library counts votes; this part says when a member stands.
+// election decides when this member campaigns. Raft counts the votes.
 //
-// Example: b leads a, c and d, and its process dies.
+// Example: b leads a, c and d, and its process crashes.
 //
-//	a, c, d    see the connection close, and forget b; else they would wait for an election timeout
-//	a -> c, d  MsgPreVote  a has the lowest id, so it is first; c is next, a tenth of the election timeout later
+//	a, c, d    see the connection close and forget b without waiting for an election timeout
+//	a -> c, d  MsgPreVote  a has the lowest ID and goes first; c follows a tenth of the election timeout later
 //	c, d -> a  MsgPreVoteResp
 //	a -> c, d  MsgVote     in the next term
 //	c, d -> a  MsgVoteResp
-//	a          log         the first entry of its term; with that all before it is committed
+//	a          log         the first entry of its term, which also commits all earlier entries
 //
-// If a lacks an entry that c and d have, they refuse, and c stands when it is its turn. The turns go on for one
-// election timeout. After that a voter stands when it has heard no leader for one to two election timeouts, drawn at
-// random.
+// If a lacks an entry that c and d have, they reject it, and c campaigns in its turn. The turns continue for one
+// election timeout. After that, raft's randomized timeout applies: a voter campaigns after one to two election timeouts
+// without a leader.
 type electing struct {
 	part
-	campaign campaigning              // the turns of this member, the zero value if it has none
-	hearing  hearing                  // of the leader; the driver keeps it while the group rests
-	losers   map[uint64]time.Duration // voters that have lost the leader, and when they last asked for votes, see lostLeader
-	able     bool                     // there is a leader, or the voters that are here can elect one; see tickAble
-	owed     time.Duration            // ticks that the library has yet to get, see tickLibrary
+	// schedule holds this member's planned campaigns, or the zero value if there are none.
+	campaign campaigning
+	// contact tracks messages from the leader. The driver maintains it while the group is quiescent.
+	hearing hearing
+	// candidates maps the voters that have lost the leader to the time of their last vote request. See onVoteRequest.
+	losers map[uint64]time.Duration
+	// electable reports whether there is a leader or the connected voters can elect one. See tickElectable.
+	able bool
+	// tickCredit accumulates time toward the next raft tick. See tickRaft.
+	owed time.Duration
 }
 
-// tick advances the library's clock.
+// tick checks the election timers and advances raft's clock.
 func (e *electing) tick() {
 	if e.r.rounds.paused() {
 		return
@@ -48,8 +53,7 @@ func (e *electing) tick() {
 	e.tickSilence()
 	e.tickAble()
 	e.tickCampaign()
-	// The library has no election timeout for those who do not vote, so they would believe in their last leader for
-	// ever.
+	// Raft has no election timeout for learners, so they would keep their last leader forever.
 	if e.lead != 0 && !e.isVoter() && e.now-max(e.heardLead, e.r.leadAt) >= 2*e.leaderTimeout() {
 		e.rn.ForgetLeader()
 	}
@@ -57,8 +61,8 @@ func (e *electing) tick() {
 	e.tickLibrary()
 }
 
-// tickLibrary advances the library's clock. The library counts up to the member's own election timeout; where the
-// leader needs a longer one its ticks are fewer.
+// tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if
+// the leader's heartbeat interval requires a longer timeout.
 func (e *electing) tickLibrary() {
 	if need := e.leaderTimeout(); need > e.cfg.ElectionTimeout {
 		if e.owed += e.cfg.ElectionTimeout; e.owed < need {
@@ -71,38 +75,39 @@ func (e *electing) tickLibrary() {
 	e.rn.Tick()
 }
 
-// The library stands for election after a silence of one to two election timeouts, drawn at random. That is for the
-// case that no member knows better. The voters that are left take turns instead, a moment apart, so that they do not
-// stand in each other's way, when
+// Raft campaigns after a random timeout of one to two election timeouts. That is only the fallback. In the following
+// cases the remaining voters campaign in turns, a short time apart, to avoid split votes:
 //
-//   - the leader's connection was seen to close;
-//   - the leader is silent for longer than its link explains, see tickSilence;
-//   - there is no leader, and voters are a majority again, see tickAble;
-//   - one that has asked for votes lacks entries, see lostLeader;
+//   - the connection to the leader was closed;
+//   - the leader has been silent for longer than its link explains (see tickSilence);
+//   - there is no leader and the voters have regained a quorum (see tickElectable);
+//   - a candidate lacks entries (see onVoteRequest);
 //   - an election has just failed.
 
-// campaigning is a series of candidacies.
+// campaignSchedule is a series of planned campaigns.
 type campaigning struct {
-	at    time.Duration // of the next, zero if there is none
-	every time.Duration // from one to the next
-	end   time.Duration // none after that
+	at    time.Duration // time of the next campaign; zero if there is none
+	every time.Duration // interval between campaigns
+	end   time.Duration // no campaign starts after this time
 }
 
 func (c *campaigning) idle() bool { return c.at == 0 }
 
-// leaderGone reacts to the leader's connection closing: that is no proof, but there is no point in waiting. Members
-// that still hear the leader refuse their votes, and then nothing has changed.
+// onLeaderLost forgets the leader and schedules campaigns, for example after the leader's connection closed. That does
+// not prove that the leader is down, but campaigning is harmless: members that still hear from the leader reject the
+// pre-vote.
 func (e *electing) leaderGone() {
 	gone := e.lead
 	e.rn.ForgetLeader()
 	e.takeTurns(gone, 0)
 }
 
-// turn returns how long a turn takes. Turns within one tick would be no turns.
+// turnLength returns the duration of a turn. It is at least one tick, because turns within a tick would coincide.
 func (e *electing) turn() time.Duration { return max(e.cfg.ElectionTimeout/campaignSteps, e.cfg.Tick) }
 
-// takeTurns plans candidacies for one election timeout after a pause of so many turns, this member's first when those
-// before it had theirs. They are repeated since others may have noticed later that the leader is gone.
+// scheduleCampaigns plans this member's campaigns for one election timeout, starting after delay turns and after the
+// turns of the voters that precede it. Campaigns are repeated because other voters may notice the loss of the leader
+// later.
 func (e *electing) takeTurns(gone uint64, pause int) {
 	if !e.isVoter() {
 		return
@@ -130,7 +135,7 @@ func (e *electing) takeTurns(gone uint64, pause int) {
 	if e.r.leases.promised() {
 		begin = e.r.leases.promise.until
 		if !e.cfg.Bugs.NoLeaseMargin {
-			begin += e.cfg.Tick // the others are bound for about as long
+			begin += e.cfg.Tick // the promises of the other voters expire at about the same time
 		}
 	}
 	e.campaign = campaigning{
@@ -140,8 +145,8 @@ func (e *electing) takeTurns(gone uint64, pause int) {
 	}
 }
 
-// tickAble has voters take turns that were no majority for some time, or have restarted, and are one now. If there is a
-// leader after all, it makes itself heard within a heartbeat, for which they wait.
+// tickElectable schedules campaigns when the voters regain a quorum after a partition or a restart. They first wait for
+// one heartbeat interval, in case there is a leader after all.
 func (e *electing) tickAble() {
 	before := e.able
 	e.able = e.lead != 0 || e.view().Able()
@@ -150,7 +155,7 @@ func (e *electing) tickAble() {
 	}
 }
 
-// tickCampaign stands for election if it is this member's turn.
+// tickCampaign campaigns if it is this member's turn.
 func (e *electing) tickCampaign() {
 	c := &e.campaign
 	if c.at == 0 || e.now < c.at {
@@ -164,14 +169,15 @@ func (e *electing) tickCampaign() {
 	}
 }
 
-// holdBack reports whether a member keeps its candidacy to itself: one whose disk is stalled, and, for some time, one
-// that would rather not lead. That goes for an observer as well: one that votes has saved the group, and may be the
-// only one with the whole log.
+// suppressCampaign reports whether this member must not send pre-vote requests. That is the case while its disk is
+// stalled and, for a limited time, if it prefers not to lead. The time limit also applies to an observer, which votes
+// only if it has recovered the group and may then be the only member with the whole log.
 func (e *electing) holdBack() bool {
 	return e.r.disk.stalled() || e.cfg.Preference != Normal && e.now < e.r.leadAt+reluctantFactor*e.cfg.ElectionTimeout
 }
 
-// leadAlone saves a group whose only voter has restarted the wait for a leader that cannot be.
+// campaignIfSoleVoter lets a restarted sole voter campaign immediately instead of waiting for a leader that cannot
+// exist.
 func (e *electing) leadAlone() {
 	if !e.resumed {
 		return
@@ -186,8 +192,8 @@ func (e *electing) leadAlone() {
 	}
 }
 
-// tickEnded gives up a leader whose process has ended. It may seem to lead again for a moment, while what it had sent
-// before arrives.
+// tickExitedLeader gives up on a leader whose process has exited. The check repeats because messages still in flight
+// can briefly make that member look like the leader again.
 func (e *electing) tickEnded() {
 	if len(e.over) == 0 || e.rn == nil || !e.follows() {
 		return
@@ -197,32 +203,32 @@ func (e *electing) tickEnded() {
 	}
 }
 
-// A follower gives up a silent leader after the election timeout at the latest, see tickCampaign. That is long enough
-// for a slow link and a busy machine. Where the driver knows the link, see Config.RTT, the follower waits for the sum
-// of these, if that is less:
+// A follower gives up on a silent leader after the election timeout at the latest, which is long enough for a slow link
+// and a busy host. If the driver knows the round-trip time (see Config.RTT), the follower instead waits for the sum of
+// the following, if that is shorter:
 //
-//   - one second, or two heartbeats if that is longer;
-//   - twice the time by which the leader was late lately: a busy machine or link is late again;
-//   - four round trips: a packet that is lost is sent again after one, and once more after two.
+//   - one second, or two heartbeat intervals if that is longer;
+//   - twice the leader's recent lateness, because a busy host or link tends to be late again;
+//   - four round trips, because a lost packet is retransmitted after one round trip and again after two more.
 //
-// Silence is counted in the member's own ticks. A member that was paused takes what came meanwhile before its next
-// tick.
+// Silence is counted in the member's own ticks. A member whose process was paused handles its queued messages before
+// its next tick.
 //
-// Safety depends on none of this. A follower that is wrong asks for votes before it changes its term, and the others
-// refuse while they hear the leader. It takes a majority that is wrong to replace a leader that is there.
+// Safety does not depend on any of this. A mistaken follower runs a pre-vote before it changes its term, and the other
+// voters reject that while they hear from the leader. Replacing a live leader takes a mistaken quorum.
 
 const (
 	silenceLeast = time.Second
 	silenceTrips = 4
-	lateHalf     = 300 // ticks after which half of the lateness is forgotten
+	lateHalf     = 300 // half-life of the recorded lateness, in ticks
 )
 
-// hearing is what a follower knows of when its leader is heard. Times are in ticks.
+// leaderContact tracks when a follower hears from its leader. Durations are in ticks.
 type hearing struct {
-	leader, term uint64 // heard last
-	ticks        int    // since then
-	late         int    // by how much the longest silence lately was longer than a heartbeat
-	age          int    // since late changed
+	leader, term uint64 // sender and term of the last message
+	ticks        int    // time since that message
+	late         int    // how far the longest recent gap exceeded the heartbeat interval
+	age          int    // time since lateness last changed
 }
 
 func (h *hearing) tick() {
@@ -232,7 +238,7 @@ func (h *hearing) tick() {
 	}
 }
 
-// heard notes a message of a leader that makes itself heard every beat ticks.
+// record records a message from a leader whose heartbeat interval is beat ticks.
 func (h *hearing) heard(leader, term uint64, beat int) {
 	late := h.ticks - beat - 1 // a tick may fall between any two heartbeats
 	if late > h.late && leader == h.leader && term == h.term {
@@ -241,7 +247,7 @@ func (h *hearing) heard(leader, term uint64, beat int) {
 	h.leader, h.term, h.ticks = leader, term, 0
 }
 
-// hearLeader notes a message that only the leader of a term sends.
+// onLeaderMessage records m if it is a message that only a leader sends.
 func (e *electing) hearLeader(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
@@ -251,10 +257,10 @@ func (e *electing) hearLeader(m *raftpb.Message) {
 	}
 }
 
-// silent returns for how long the leader has not been heard.
+// silence returns the time since the last message from the leader.
 func (e *electing) silent() time.Duration { return time.Duration(e.hearing.ticks) * e.cfg.Tick }
 
-// tickSilence gives the leader up if it is silent for too long.
+// tickSilence gives up on the leader if it has been silent for too long.
 func (e *electing) tickSilence() {
 	if e.isLeader() {
 		return
@@ -269,18 +275,18 @@ func (e *electing) tickSilence() {
 		return
 	}
 	e.leaderGone()
-	e.campaign.at += e.cfg.Tick // the others count the same silence, and their ticks come up to one later
+	e.campaign.at += e.cfg.Tick // the other voters measure the same silence, but may tick up to one tick later
 }
 
-// A member that hears the leader refuses its vote to others, which protects the leader from those that do not. It must
-// not protect one that is cut off from a majority: the leader itself sees that only after an election timeout or two.
-// So a voter that asks for votes counts as one that has lost the leader. If those that are left may be no majority,
-// this member forgets the leader and judges the candidate by its log alone. If it is wrong, the members that it did not
-// count still refuse, or one change of leader was too many.
+// A member that hears from the leader rejects vote requests, which protects the leader from disconnected members. This
+// must not protect a leader that has lost its quorum, because the leader itself notices the loss only after one or two
+// election timeouts. So a voter that requests votes is assumed to have lost the leader. If the remaining voters may not
+// be a quorum, this member forgets the leader and considers only the candidate's log. If the assumption is wrong, the
+// other members still reject the candidate, or at worst there is one unnecessary change of leader.
 
-// lostLeader notes who asks for votes, and forgets a leader that may have no majority if the candidate could take over.
-// If the candidate lacks entries that this member has, and this member does not hear a leader either, it stands itself
-// when it is its turn: no other member may have them.
+// onVoteRequest records a vote request. It forgets a leader that may have lost its quorum if the candidate's log is up
+// to date. If the candidate lacks entries and this member has no live leader either, this member schedules its own
+// campaign, because it may be the only member with those entries.
 func (e *electing) lostLeader(m *raftpb.Message) {
 	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || m.GetTerm() <= e.term || e.isLeader() {
 		return
@@ -301,7 +307,7 @@ func (e *electing) lostLeader(m *raftpb.Message) {
 	}
 }
 
-// doubtsLeader reports whether the leader may have no majority, as far as this member sees.
+// doubtsLeader reports whether the leader may have lost its quorum, from this member's point of view.
 func (e *electing) doubtsLeader() bool {
 	maps.DeleteFunc(e.losers, func(_ uint64, at time.Duration) bool { return e.now-at >= e.leaderTimeout() })
 	if len(e.losers) == 0 {
@@ -317,7 +323,7 @@ func (e *electing) doubtsLeader() bool {
 	return with <= len(e.conf.Voters)/2
 }
 
-// holdsNoMoreThan reports whether the log of a candidate has all that this member's has.
+// candidateUpToDate reports whether the candidate's log is at least as up to date as this member's log.
 func (e *electing) holdsNoMoreThan(m *raftpb.Message) bool {
 	last, err := e.log.LastIndex()
 	if err != nil {

@@ -13,60 +13,60 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// env is what the parts of a member share, whether it is in a history or not. The parts read it; who writes is said
-// here. Times are readings of the driver's clock unless they are said to be others, and zero if there is none.
+// env is the state that all components share, whether or not the member is in a history. Components only read it,
+// except where noted. Times are readings of the driver's clock, and zero means never.
 type env struct {
-	cfg       Config              // as given to New; a change of the policy may bring another Resolve
-	log       logstore.Log        // written through disk.submit only
-	rng       *rand.Rand          // for ids, histories, and pauses between attempts
-	now       time.Duration       // of the event at hand; never falls
-	clocks    clock.Reading       // of the node, as the driver has told last
-	clock     clock.Clock         // the group's time, see time.go
-	peers     map[id.PeerID]*peer // that are connected, or members of the history
-	over      map[uint64]bool     // nonces of engines that have ended with their processes, as the driver says
-	gone      []wire.Gone         // histories that are over, the latest last; written by addGone
-	historyID wire.HistoryID      // of the history that the member is part of, zero while it is in none; written by enter
-	self      uint64              // member id in that history; while in none, the one to join with
-	mute      bool                // a fork is not safe yet, so that nothing is sent; written with forking.news
+	cfg       Config              // as passed to New; requests may change Resolve and Preference
+	log       logstore.Log        // written only through disk.submit
+	rng       *rand.Rand          // for IDs and for jitter
+	now       time.Duration       // time of the current event; never decreases
+	clocks    clock.Reading       // latest reading of the node's clocks
+	clock     clock.Clock         // group time; see time.go
+	peers     map[id.PeerID]*peer // connected peers and members of the history
+	over      map[uint64]bool     // boot nonces reported by ProcessExited
+	gone      []wire.Gone         // merged or forked histories, oldest first; written by addEnded
+	historyID wire.HistoryID      // current history, or zero if unjoined; written by enter
+	self      uint64              // member ID in the current history, or the ID to join with
+	mute      bool                // set while a fork is not durable yet; suppresses all messages
 
-	// Any part adds to these.
-	out   Output // of the next Flush
-	dirty bool   // something that Status shows changed
-	fatal error  // why the engine ended, nil while it has not
+	// Any component may write the following fields.
+	out   Output // output of the next Flush
+	dirty bool   // the status may have changed
+	fatal error  // why the engine failed, or nil
 }
 
-// peer is what the engine knows of another node. A new bond resets all but commands and condition.
+// peer is the engine's state for another node. A new bond resets all fields except condition and preference.
 type peer struct {
-	up    bool          // there is a bond
-	bond  uint64        // number of the present or last bond
-	since time.Duration // of up
-	seen  time.Duration // last message, or the end of the bond
-	hello *wire.Hello   // the latest, nil before the first
-	heard uint64        // version of this member's hello that the peer has
+	up    bool          // the bond is up
+	bond  uint64        // sequence number of the current bond
+	since time.Duration // time at which the bond came up
+	seen  time.Duration // time of the last message, or at which the bond went down
+	hello *wire.Hello   // latest hello, or nil
+	heard uint64        // version of this member's hello that the peer acknowledged
 
-	commands  string         // type of the commands of its program
-	condition wire.Condition // as it said last; zero: never, or its program does not tell
-	wish      wish           // likewise
-	stalled   time.Duration  // since when its disk confirms no writes, as it says; zero if it does
-	types     wire.Types     // of its history, when it last told them
+	commands  string         // the peer's Config.Type
+	condition wire.Condition // from its last hello; zero if unknown or its release sends none
+	wish      wish           // from its last hello
+	stalled   time.Duration  // time since which its disk has been stalled, or zero
+	types     wire.Types     // command types of its history, as last reported
 
-	shortfall *shortfall // what the peer's history lacks, as it has told this member while that has none
+	shortfall *shortfall // reported by the peer while this member is unjoined, or nil
 
-	// For forking only.
-	began *wire.Ancestry // how the peer's history began, if it was forked off from this member's, and that was told
-	urged bool           // the peer was asked for it
+	// The following fields are used only by forker.
+	began *wire.Ancestry // ancestry of the peer's history, if it is a fork of this member's history
+	urged bool           // this member has requested forkAncestry
 }
 
-// statusChanged says that something changed that Status shows.
+// statusChanged marks the status as possibly changed.
 func (e *env) statusChanged() { e.dirty = true }
 
-// abort ends the engine, since an invariant is broken or the log fails.
+// abort stops the engine because of a broken invariant or a log failure.
 func (e *env) abort(why error) {
 	e.fatal = why
 	e.statusChanged()
 }
 
-// send queues a message for a peer. It is lost if there is no bond.
+// send queues a message for a peer. It drops the message if there is no bond.
 func (e *env) send(to id.PeerID, m wire.Message) {
 	if e.bondedWith(to) && !e.mute {
 		e.out.Send = append(e.out.Send, Envelope{To: to, Message: m})
@@ -79,12 +79,12 @@ func (e *env) bondedWith(who id.PeerID) bool {
 	return p != nil && p.up
 }
 
-// bonded returns the peers that are up, in a fixed order.
+// bonded returns the peers that are up, sorted by ID.
 func (e *env) bonded() []id.PeerID {
 	return e.bondedIf(func(*peer) bool { return true })
 }
 
-// bondedIf returns the peers that are up and fit, in a fixed order.
+// bondedIf returns the peers that are up and match, sorted by ID.
 func (e *env) bondedIf(fits func(*peer) bool) []id.PeerID {
 	var out []id.PeerID
 	for who, p := range e.peers {
@@ -96,7 +96,7 @@ func (e *env) bondedIf(fits func(*peer) bool) []id.PeerID {
 	return out
 }
 
-// newID returns a random member id.
+// newID returns a random member ID.
 func (e *env) newID() uint64 {
 	for {
 		if v := e.rng.Uint64(); validMember(v) {
@@ -105,7 +105,7 @@ func (e *env) newID() uint64 {
 	}
 }
 
-// validMember reports whether a member can have that id: not zero, nor one that the library keeps for itself.
+// validMember reports whether v is a valid member ID: neither zero nor reserved by raft.
 func validMember(v uint64) bool {
 	return v != 0 && v < raft.LocalApplyThread && v < raft.LocalAppendThread
 }
@@ -117,10 +117,10 @@ func (e *env) newHistoryID() (g wire.HistoryID) {
 	return g
 }
 
-// newRound returns what a recovery is known by, which is never zero.
+// newRoundID returns a random nonzero ID for a recovery round.
 func (e *env) newRound() uint64 { return max(1, e.rng.Uint64()) }
 
-// voter is as which this member would begin a history.
+// selfMember describes this member as it would appear in a new history.
 func (e *env) voter() wire.Member {
 	return wire.Member{
 		ID: e.self, Peer: e.cfg.Self, Nonce: e.cfg.BootNonce, Preference: uint8(e.cfg.Preference), Durable: e.cfg.Durable,

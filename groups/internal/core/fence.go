@@ -7,21 +7,21 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// A history can be fenced: an entry of its log says that no command follows. The state at that entry is final, and
-// another group can begin with it. Calls that the log does not have by then have no effect; they fail, and so do later
-// ones. Elections, strong reads and joining members are not affected.
+// A fence is a log entry after which a history accepts no commands. The state at that entry is final, so it can seed
+// another group. Calls that are not in the log by then have no effect and fail, as do all later calls. Elections,
+// strong reads and joins are not affected.
 
 const (
-	fenceEvery  = 500 * time.Millisecond // the leader is asked
-	fenceSettle = 2 * time.Second        // a leader leads before it proposes the fence
+	fenceEvery  = 500 * time.Millisecond // interval between requests to the leader
+	fenceSettle = 2 * time.Second        // how long a new leader waits before it proposes the fence
 )
 
-// fencing is the wish of this member that its group takes no more commands.
+// fencer requests a fence on behalf of this member.
 type fencing struct {
 	part
 	wanted bool          // Fence was called
-	done   bool          // the history is fenced, as of the last tick
-	at     time.Duration // the leader was last asked
+	done   bool          // the history was fenced at the last tick
+	at     time.Duration // time of the last request to the leader
 }
 
 func (f *fencing) idle() bool { return !f.wanted || f.done }
@@ -32,7 +32,7 @@ func (r *Replica) Fence(now time.Duration) {
 	r.fence.wanted = true
 }
 
-// tick asks for the fence until it is committed.
+// tick requests the fence until it is committed.
 func (f *fencing) tick() {
 	f.done = f.fenced()
 	if f.idle() || f.rn == nil || f.now-f.at < fenceEvery {
@@ -46,16 +46,16 @@ func (f *fencing) tick() {
 	}
 }
 
-// propose puts the fence into the log, unless it is there or the history is about to merge: then the member asks
-// again. Commands that were fed to the leader before, and that died with it, are sent to the next one by the members
-// that they came from. So a new leader leaves time for that.
+// propose appends the fence to the log, unless it is already there or the history is about to merge; the requester
+// retries. A new leader first waits for fenceDelay, so that members can resend commands that the previous leader
+// accepted but did not commit.
 func (f *fencing) propose() {
 	if l := &f.r.leading; f.isLeader() && !l.Fresh && l.end.mergeState.Phase == genesis.Active && f.r.leading.ownTermCommitted() && f.now-l.since >= fenceSettle && !f.fledgling() {
 		f.r.leading.proposeControl(controlFence, nil)
 	}
 }
 
-// refuse ends the calls that a history takes no more.
+// failCalls fails the pending calls if the history is fenced.
 func (f *fencing) refuse() {
 	if !f.r.session.Idle() && f.fenced() {
 		f.r.session.End(FailedFenced, FailedFenced)

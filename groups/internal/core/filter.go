@@ -13,15 +13,14 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// gate is what a message of the raft library has to pass. The library trusts its peers and panics on messages that
-// cannot be; what is refused here is what it would not survive. A refused message is as one that was lost.
+// raftFilter validates messages before they reach raft. Raft trusts its peers and panics on impossible messages, so the
+// filter drops those, as if the network had lost them.
 type gate struct {
 	part
-	conflict conflict // with the leader's log
+	conflict conflict // last mismatch with the leader's log
 }
 
-// onRaft checks a message of the library and hands it over. The library trusts its peers and panics on messages that
-// cannot be; what is refused here is what it would not survive.
+// onRaft validates a raft message and passes it to raft.
 func (g *gate) onRaft(from id.PeerID, m *wire.Raft) {
 	msg := m.Msg
 	if msg.GetTo() != g.self || g.r.rounds.paused() {
@@ -30,14 +29,14 @@ func (g *gate) onRaft(from id.PeerID, m *wire.Raft) {
 	sender := msg.GetFrom()
 	if row := g.table.Get(sender); row != nil {
 		if row.Peer != from || sender == g.self {
-			return // a peer speaks for another member
+			return // the peer is impersonating another member
 		}
 	} else {
 		if g.table.WasRemoved(sender) {
 			g.r.changes.sayRemoved(from, sender)
 			return
 		}
-		// This member may not have come to the entry that takes the sender in. It is believed what it says of itself.
+		// This member may not have reached the entry that adds the sender, so rely on the sender's hello.
 		if h := g.peers[from].hello; h == nil || h.HistoryID != g.historyID || h.Member != sender || !validMember(sender) {
 			return
 		}
@@ -61,7 +60,7 @@ func (g *gate) onRaft(from id.PeerID, m *wire.Raft) {
 	g.rn.Step(msg)
 }
 
-// acceptable reports whether the library can take the message.
+// acceptable reports whether m is safe to pass to raft.
 func (g *gate) acceptable(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp:
@@ -76,7 +75,7 @@ func (g *gate) acceptable(m *raftpb.Message) bool {
 			return false
 		}
 		if g.target == 0 && isDirect(m) {
-			return false // it does not name what is committed, so noteCommit would take this member to be up to date
+			return false // it has no commit index, so observeCommit would consider this member caught up
 		}
 		if g.holds(m.GetCommit()) {
 			return true
@@ -84,11 +83,11 @@ func (g *gate) acceptable(m *raftpb.Message) bool {
 		g.noteLoss(m)
 		return false
 	case raftpb.MsgHeartbeatResp:
-		// The context acknowledges a number of read rounds; there were no more than were started.
+		// The context is the number of a read round, which must have been started.
 		return len(m.Entries) == 0 && contextOK(m.Context) && contextValue(m.Context) <= g.r.reads.Rounds
 	case raftpb.MsgAppResp:
 		if m.GetReject() && (m.GetRejectHint() < firstIndex || m.GetRejectHint() > m.GetIndex()) {
-			return false // all logs agree on where they begin
+			return false // all logs match at the first index
 		}
 		return len(m.Entries) == 0 && g.holds(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
@@ -98,11 +97,11 @@ func (g *gate) acceptable(m *raftpb.Message) bool {
 	}
 }
 
-// holds reports whether the log reaches the index.
+// hasIndex reports whether the log reaches index.
 func (g *gate) holds(index uint64) bool {
 	last, err := g.log.LastIndex()
 	if index > last && g.rn.stirred {
-		if !g.r.upToDate() { // what came just before may not be in the log yet
+		if !g.r.upToDate() { // entries that just arrived may not be in the log yet
 			return false
 		}
 		last, err = g.log.LastIndex()
@@ -110,10 +109,10 @@ func (g *gate) holds(index uint64) bool {
 	return err == nil && index <= last
 }
 
-// noteCommit remembers what the leader had committed when this member first heard of it: once that is applied here, the
-// member is online. A heartbeat does not say that, since it names no more than the member is known to have. But the
-// answer to it makes the leader send what is missing, so if the next heartbeat comes without anything before it,
-// nothing was.
+// observeCommit records the leader's commit index at first contact. The member is online once it has applied that
+// index. A heartbeat is not enough, because its commit index is capped at the follower's match index. However, the
+// response to a heartbeat makes the leader send any missing entries, so if a second heartbeat arrives with no append in
+// between, nothing was missing.
 func (g *gate) noteCommit(m *raftpb.Message) {
 	g.told = max(g.told, m.GetCommit())
 	known := m.GetFrom() == g.lead && m.GetTerm() == g.term
@@ -130,15 +129,14 @@ func (g *gate) noteCommit(m *raftpb.Message) {
 	}
 }
 
-// noteLoss ends a durable member whose leader says that it had acknowledged more than its log holds:
-// the end of what was synced is gone. Nothing that such a member says of itself can be counted on, and the leader would
-// wait forever for it to hold what it had acknowledged.
+// abortOnLostEntries stops a durable member if the leader's heartbeat shows that it acknowledged more entries than its
+// log holds. Synced data has been lost, so the member cannot be trusted, and the leader would wait for it forever.
 func (g *gate) noteLoss(m *raftpb.Message) {
 	last, err := g.log.LastIndex()
 	if err != nil || g.rn == nil || g.fatal != nil || !g.cfg.Durable || m.GetTerm() < g.term {
 		return
 	}
-	g.abort(fmt.Errorf("core: this member had acknowledged entries up to %d, and its log ends at %d: %w", m.GetCommit(), last, logstore.ErrCorrupt))
+	g.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(), last, logstore.ErrCorrupt))
 }
 
 // entriesOK reports whether an append is well-formed.
@@ -156,8 +154,8 @@ func (g *gate) entriesOK(m *raftpb.Message) bool {
 	return true
 }
 
-// entryOK reports whether an entry can be read. One that cannot would end every member that applies it, so it must not
-// come to be committed.
+// entryOK reports whether an entry can be decoded. A malformed entry would stop every member that applies it, so it
+// must never be committed.
 func entryOK(e *raftpb.Entry) bool {
 	switch e.GetType() {
 	case raftpb.EntryNormal:
@@ -173,8 +171,9 @@ func entryOK(e *raftpb.Entry) bool {
 	}
 }
 
-// contradicted reports whether a leader's log differs from this one in an entry that is committed here. That cannot
-// come about in one history, unless a log was lost or replaced by an old copy. The library would wait for ever.
+// checkMismatch reports whether the leader's log differs from the local log in a committed entry, and records the
+// result. Within one history that happens only if a log was lost or replaced with an old copy. Raft would retry
+// forever.
 func (g *gate) contradicted(m *raftpb.Message) bool {
 	if m.GetTerm() < g.term || m.GetTerm() == g.term && m.GetFrom() != g.lead {
 		return false
@@ -202,18 +201,18 @@ func (g *gate) contradicted(m *raftpb.Message) bool {
 	return at != 0
 }
 
-// conflict is an entry that is committed here and another one in the leader's log. The zero value is none.
+// logMismatch is a locally committed entry that differs in the leader's log. The zero value means no mismatch.
 type conflict struct {
 	index uint64
-	seen  time.Duration // the leader repeats its append with each heartbeat
+	seen  time.Duration // when it was last detected; the leader repeats its append after each heartbeat
 }
 
-// contradicts reports whether the leader's log is another one than this.
+// hasMismatch reports whether a mismatch with the leader's log was detected recently.
 func (g *gate) contradicts() bool {
 	return g.conflict.index != 0 && g.now-g.conflict.seen < 2*silentBeats*g.leaderBeat()
 }
 
-// A heartbeat's context is the library's count of read rounds.
+// contextOK reports whether c is a valid heartbeat context: empty, or the 8-byte number of a read round.
 func contextOK(c []byte) bool { return len(c) == 0 || len(c) == 8 }
 
 func contextValue(c []byte) uint64 {

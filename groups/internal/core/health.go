@@ -11,59 +11,59 @@ import (
 )
 
 // A disk can accept writes and never confirm them. Its member still sends and answers heartbeats, but its log does not
-// advance: it cannot acknowledge entries or give a vote, and as a leader it cannot apply what the others have
-// committed. Each member watches its own disk, and a leader watches the logs of the others. A stalled leader hands
-// over, a stalled member does not stand for election, and the policy (package member) gives its vote to a spare.
+// advance: it cannot acknowledge entries or vote, and as a leader it cannot apply committed entries. Each member
+// monitors its own disk, and the leader monitors the logs of the others. A stalled leader transfers leadership, a
+// stalled member does not campaign, and package member moves its vote to a spare.
 //
-// Stalls are counted in ticks, not by the clock: a process that was paused gets none, and neither its disk nor the
-// other members can be blamed for that time.
+// Stalls are measured in ticks instead of clock time. A paused process gets no ticks, so the pause is not blamed on its
+// disk or on other members.
 
-// silentBeats is after how many heartbeats without an answer a member is not healthy.
+// maxMissedHeartbeats is the number of heartbeat intervals without a response after which a member is unhealthy.
 const silentBeats = 3
 
-// stallLeast is the shortest time without progress that counts as a stall. Disks that work may take a second or two for
-// a sync under load.
+// minStall is the shortest time without progress that counts as a stall. A healthy disk may take a second or two to
+// sync under load.
 const stallLeast = 3 * time.Second
 
-// watching is what this member sees of the disks and logs of the others, and, while it leads, how it judges them. What
-// all members see is in view.go.
+// healthMonitor tracks stalled disks and, on the leader, the health of the members. The view that every member has is
+// in view.go.
 type watching struct {
 	part
-	blocked   blocked             // by stalled disks
-	lagging   map[uint64]progress // members that have not acknowledged the whole log; nil while this member does not lead
-	yieldedAt time.Duration       // last try to hand over since this member's own disk is stalled
+	blocked   blocked             // whether stalled disks prevent commits
+	lagging   map[uint64]progress // members that have not acknowledged the whole log; nil on a follower
+	yieldedAt time.Duration       // time of the last leadership transfer caused by a stalled local disk
 }
 
-// stall is a time without progress while there is something to do. The zero value is no stall.
+// stall measures a period without progress while work is pending. The zero value means that no work is pending.
 type stall struct {
-	since time.Duration // clock of the last progress, zero if there is nothing to do
-	ticks int           // since then
+	since time.Duration // time of the last progress; zero if no work is pending
+	ticks int           // ticks since then
 }
 
 func (s *stall) begin(now time.Duration) { *s = stall{since: max(now, 1)} }
 
-// lasted returns how long the stall has lasted.
+// duration returns how long the stall has lasted.
 func (s *stall) lasted(cfg *Config) time.Duration { return time.Duration(s.ticks) * cfg.Tick }
 
-// is reports whether it counts.
+// exceeded reports whether the stall has reached stallLimit.
 func (s *stall) is(cfg *Config) bool { return s.lasted(cfg) >= stallLimit(cfg) }
 
 func stallLimit(cfg *Config) time.Duration { return max(stallLeast, 3*cfg.ElectionTimeout/2) }
 
-// progress is how far a member's log is, as its leader sees it.
+// progress is the leader's view of a lagging member's log.
 type progress struct {
 	stall
 	match uint64
 }
 
-// blocked is what a member knows of voters that are connected and whose disks are stalled, as they say in their hellos.
+// stalledQuorum describes the connected voters whose disks are stalled, according to their hellos.
 type blocked struct {
-	since time.Duration // the other voters are no majority, so that nothing is committed; zero if they are one
-	disks int           // that are stalled
+	since time.Duration // time since which the remaining voters have been less than a quorum, or zero
+	disks int           // number of stalled disks, if they prevent a quorum
 }
 
-// states is what the leader knows of the members. Those that were not heard from since the given time are not
-// healthy.
+// states returns the leader's view of all members. Members that have sent no message since the given time count as
+// unhealthy.
 func (w *watching) states(since time.Duration) []member.State {
 	l := &w.r.leading
 	logs := make(map[uint64]tracker.Progress)
@@ -95,7 +95,7 @@ func (w *watching) states(since time.Duration) []member.State {
 	return out
 }
 
-// health judges a member: whether it is there, and whether it is gone for good.
+// health reports whether a member is healthy, and whether it should be treated as dead.
 func (w *watching) health(row *member.Row) (healthy, dead bool) {
 	p := w.peers[row.Peer]
 	if w.provenDead(row) != "" {
@@ -107,7 +107,7 @@ func (w *watching) health(row *member.Row) (healthy, dead bool) {
 		case h == nil:
 			return false, false
 		case h.HistoryID != w.historyID:
-			return false, false // about to begin
+			return false, false // about to enter the history
 		case w.stalledSince(row) != 0:
 			return false, w.r.changes.unwanted(row.Peer)
 		default:
@@ -121,7 +121,7 @@ func (w *watching) health(row *member.Row) (healthy, dead bool) {
 	return false, w.leavers[row.ID] || w.silence(row) >= limit || w.r.changes.unwanted(row.Peer)
 }
 
-// silence returns for how long the leader has not heard from a member.
+// silence returns the time since the leader last heard from a member.
 func (w *watching) silence(row *member.Row) time.Duration {
 	seen := w.r.leading.since
 	if p := w.peers[row.Peer]; p != nil {
@@ -130,14 +130,15 @@ func (w *watching) silence(row *member.Row) time.Duration {
 	return w.now - seen
 }
 
-// away reports whether a member was silent, or its log stalled, for so long that a spare may take its vote. That is the
-// time after which a member without a durable log is taken out. One with a durable log stays a member for longer.
+// away reports whether a member has been silent or stalled for so long that a spare may take its vote. The limit is
+// VolatileRemoval, even for a durable member, which keeps its membership for longer.
 func (w *watching) away(row *member.Row) bool {
 	x := w.lagging[row.ID]
 	return w.silence(row) >= w.cfg.VolatileRemoval || w.logStalled(row.ID) && x.lasted(&w.cfg) >= w.cfg.VolatileRemoval
 }
 
-// heardLately reports whether a member answers heartbeats. If it does not, that says nothing about its disk.
+// responsive reports whether a member responds to heartbeats. If it does not, its lag is not evidence of a stalled
+// disk.
 func (w *watching) heardLately(m uint64) bool {
 	row := w.table.Get(m)
 	if row == nil {
@@ -147,7 +148,7 @@ func (w *watching) heardLately(m uint64) bool {
 	return p != nil && p.up && w.now-p.seen < 2*w.cfg.Heartbeat
 }
 
-// tickLogs watches the logs of the other members, and hands leadership over if this member's own does not advance.
+// tickLogs monitors the logs of the other members, and transfers leadership if the local disk is stalled.
 func (w *watching) tickLogs() {
 	last, err := w.log.LastIndex()
 	if err != nil {
@@ -160,7 +161,8 @@ func (w *watching) tickLogs() {
 		x, behind := w.lagging[m]
 		was := x.is(&w.cfg)
 		switch {
-		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot: // a learner may take its time for the state
+		// a learner's snapshot fetch is not a stall
+		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot:
 			x = progress{}
 			delete(w.lagging, m)
 		case !behind || p.Match > x.match:
@@ -181,17 +183,16 @@ func (w *watching) tickLogs() {
 	}
 }
 
-// forget drops what is known of the log of a member that was taken out.
+// forget drops the state of a removed member.
 func (w *watching) forget(m uint64) { delete(w.lagging, m) }
 
-// logStalled reports whether a member has acknowledged no entry for long though it lacks some.
+// logStalled reports whether a lagging member has acknowledged no entry for stallLimit.
 func (w *watching) logStalled(m uint64) bool {
 	x := w.lagging[m]
 	return x.is(&w.cfg) && !w.cfg.Bugs.IgnoreStalledDisks
 }
 
-// tickDisks tells the others when this member's disk stalls and when it works again, and notes whether enough disks
-// work.
+// tickDisks announces when the local disk stalls or recovers, and checks whether a quorum of disks is working.
 func (w *watching) tickDisks() {
 	if w.r.disk.tick(); w.r.hellos.condition() != w.r.hellos.said {
 		w.r.hellos.announce()
@@ -225,8 +226,8 @@ func (w *watching) tickDisks() {
 	w.statusChanged()
 }
 
-// stalledSince returns since when the disk of another member has confirmed no writes though the member is connected,
-// zero if it does. A program of v0.2 does not say it; then its leader goes by its log.
+// stalledSince returns the time since which the disk of another connected member has been stalled, or zero. Members
+// that run v0.2 do not report stalls, so the leader infers them from the progress of their logs.
 func (w *watching) stalledSince(row *member.Row) time.Duration {
 	switch p := w.peers[row.Peer]; {
 	case row.ID == w.self || p == nil || !p.up || p.hello == nil:

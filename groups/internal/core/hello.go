@@ -12,24 +12,24 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// helloEvery is how often hellos are repeated to peers that have not heard the latest, and requests to join.
+// helloInterval is the retry interval for unacknowledged hellos and for join requests.
 const helloEvery = 500 * time.Millisecond
 
-// hellos is what peers tell each other: who they are, of which history they are part, and how far they know its log.
+// hellos exchanges Hello messages, in which members announce their identity, their history and their commit index.
 //
-// Example: c leaves, which a and b should know.
+// Example: c announces its departure to a and b.
 //
-//	c -> a, b  Hello 7    version 7 of what c says: it leaves
-//	a -> c     Hello 4    a has heard 7
-//	b -> c     Hello 2    so has b
+//	c -> a, b  Hello 7    version 7 of c's state: it is leaving
+//	a -> c     Hello 4    a acknowledges version 7
+//	b -> c     Hello 2    b acknowledges version 7
 //
-// If the Hello to b is lost, b has not said that it heard 7, and c repeats it every half second. One that is overtaken
-// by a later version is ignored.
+// If the Hello to b is lost, c resends it every half second until b acknowledges it. A hello that arrives after a later
+// version is ignored.
 type hellos struct {
 	part
-	version  uint64         // of this member's hello; grows with each change that others act on; never zero
-	said     wire.Condition // in that version
-	repeated time.Duration  // hellos were last repeated
+	version  uint64         // version of this member's hello; never zero; incremented by announce
+	said     wire.Condition // condition announced in that version
+	repeated time.Duration  // time of the last retry
 }
 
 // PeerUp implements Engine.
@@ -51,12 +51,12 @@ func (r *Replica) PeerUp(now time.Duration, who id.PeerID, commands string) {
 		return
 	}
 	r.recovering.returned(who)
-	// What was under way to the member is lost, and it may be in a new life that has to hear what is committed: an
-	// append tells it, a heartbeat does not.
+	// Messages in flight to the member are lost, and it may have restarted. It needs the commit index, which an append
+	// carries and a heartbeat does not.
 	r.leading.probe(who)
 	if r.isLeader() && r.fatal == nil {
 		for _, row := range r.table.ByPeer(who) {
-			r.rn.SnapshotFailed(row.ID) // it is sent one again, and continues what it fetches
+			r.rn.SnapshotFailed(row.ID) // resend the snapshot; the member resumes its fetch
 		}
 	}
 }
@@ -82,14 +82,14 @@ func (r *Replica) PeerDown(now time.Duration, who id.PeerID, closed bool) {
 	}
 }
 
-// Listed implements Engine.
+// SetListedPeers implements Engine.
 func (r *Replica) SetListedPeers(now time.Duration, peers []id.PeerID) {
 	r.advance(now)
 	r.bootstrap.listed = append(r.bootstrap.listed[:0], peers...)
 	maps.DeleteFunc(r.bootstrap.lives, func(who id.PeerID, _ uint64) bool { return !slices.Contains(r.bootstrap.listed, who) })
 }
 
-// announce says hello to all peers, since something changed that others act on.
+// announce sends a new version of the hello to all peers, after a change that they must act on.
 func (h *hellos) announce() {
 	h.version++
 	h.said = h.condition()
@@ -98,8 +98,8 @@ func (h *hellos) announce() {
 	}
 }
 
-// tell tells a peer about this member, and which version of the peer's own hello came here. It asks for an answer
-// if told to, or as long as the peer is not known to have heard.
+// sendHello sends a hello that also acknowledges the peer's latest hello. It requests a reply if ask is set or if the
+// peer has not acknowledged the current version.
 func (h *hellos) tell(who id.PeerID, ask bool) {
 	p := h.peers[who]
 	m := &wire.Hello{
@@ -125,7 +125,7 @@ func (h *hellos) tell(who id.PeerID, ask bool) {
 	h.r.recovering.tellShortfall(who)
 }
 
-// condition returns what this member tells the others of itself.
+// condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
 	c := wire.Told
 	if h.cfg.VoteInMemory {
@@ -140,8 +140,8 @@ func (h *hellos) condition() wire.Condition {
 	return c
 }
 
-// tick repeats the hello to peers that may not have heard it, and asks those in other histories for news. Without a
-// leader for long it asks all.
+// tick resends unacknowledged hellos and polls the peers outside this history. After an election timeout without a
+// leader it polls all peers.
 func (h *hellos) tick() {
 	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leadAt >= h.cfg.ElectionTimeout
 	due := h.bondedIf(func(p *peer) bool { return lost || p.heard != h.version || h.outsider(p) })
@@ -150,7 +150,7 @@ func (h *hellos) tick() {
 	}
 }
 
-// tellOutsiders tells peers that may look for the leader, to join, who it is now, once that has changed.
+// announceLeader notifies the peers outside this history of a new leader, because they may want to join.
 func (h *hellos) tellOutsiders() {
 	if !h.leaderChanged {
 		return
@@ -163,11 +163,11 @@ func (h *hellos) tellOutsiders() {
 	}
 }
 
-// onHello notes what a peer says of itself, and follows up on what that means to this member.
+// onHello records a peer's hello and acts on it.
 func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	p := h.peers[from]
 	if p.hello != nil && m.Seq < p.hello.Seq {
-		return // an earlier one that was overtaken
+		return // stale
 	}
 	p.hello, p.condition, p.wish = m, m.Condition, wish{m.Member, m.Preference}
 	switch {
@@ -197,7 +197,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		}
 	case m.HistoryID.IsZero():
 		if slices.ContainsFunc(h.ancestry.Founders, func(f wire.Member) bool { return f.ID == m.Member && f.Peer == from }) {
-			h.send(from, &wire.Founded{Value: h.ancestry}) // the first may have been lost
+			h.send(from, &wire.Founded{Value: h.ancestry}) // the original may have been lost
 		}
 	case m.HistoryID == h.historyID:
 		if h.table.WasRemoved(m.Member) {
@@ -210,16 +210,16 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	}
 }
 
-// A member may hold a change of voters and not know that it is committed, as after a crash, see disk.go. Then it can
-// be that no other member tells it: the voter that the change took out is gone, and without it there is no majority of
-// those before, so no leader. But all others may know, even those that never vote. So each hello says how far its
-// sender knows the log to be committed, and a member without a leader takes that over.
+// After a crash, a member may hold a configuration change without knowing that it is committed; see disk.go. If that
+// change removed a voter, the old configuration may lack a quorum, and then there is no leader to send the commit
+// index. Other members may still know it, including learners. Each hello therefore carries the sender's commit index,
+// and a member without a leader adopts it.
 //
-// What is committed stays so, whichever member says it. In one history no two logs differ up to an entry of the same
-// index and term: a member that has that entry has all that was committed with it.
+// This is safe because a committed entry stays committed, whichever member reports it. By the Log Matching Property, a
+// member that has an entry with the same index and term also has all entries before it.
 
-// learnCommitted takes over what a member of the same history knows to be committed, if this one holds it. A member
-// that is paused by the recovery round of another one does not.
+// learnCommitted adopts the commit index from the hello of a member of the same history, if the local log has that
+// entry. It does nothing while another member's recovery round has paused this member.
 func (h *hellos) learnCommitted(m *wire.Hello) {
 	index, term := m.Committed, m.CommittedTerm
 	if h.rn == nil || h.lead != 0 || h.isLeader() || index <= h.commits {
@@ -229,13 +229,13 @@ func (h *hellos) learnCommitted(m *wire.Hello) {
 		return
 	}
 	if h.r.rounds.own != nil && !h.r.rounds.own.peek {
-		h.r.rounds.abort("more is committed than this member knew")
+		h.r.rounds.abort("the commit index advanced during the recovery")
 	}
 	if h.r.rounds.paused() {
 		return
 	}
-	// An append without entries is how the library is told. It takes the sender for the leader, which it forgets before
-	// another part sees it.
+	// Pass the commit index to raft in an empty append. Raft then treats the sender as the leader, so make it forget
+	// that leader before any other component notices.
 	self, now := h.self, h.rn.BasicStatus().GetTerm()
 	h.rn.Step(&raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: &self, To: &self, Term: &now, Index: &index, LogTerm: &term, Commit: &index,

@@ -14,13 +14,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Raft index and term at which a history begins.
+// Raft index and term at which a history starts.
 const (
 	firstIndex = 1
 	firstTerm  = 1
 )
 
-// start begins a history: the log stands at the founders' configuration, and everything else comes as entries.
+// start enters a history with an empty log and the initial configuration. All later state arrives as entries.
 func (r *Replica) start(o wire.Ancestry) {
 	index, term := uint64(firstIndex), uint64(firstTerm)
 	begin := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: firstConf(o.Founders)}
@@ -46,10 +46,10 @@ func firstConf(founders []wire.Member) *raftpb.ConfState {
 	return s
 }
 
-// enter notes of which history the member is part.
+// enter sets the current history.
 func (r *Replica) enter(o wire.Ancestry) { r.historyID, r.ancestry, r.origin = o.HistoryID, o, nil }
 
-// run starts the raft library on the log, from what was handed out.
+// startRaft starts raft on the log, from the last delivered entry.
 func (r *Replica) run(conf *raftpb.ConfState) {
 	rn, err := raft.NewRawNode(&raft.Config{
 		ID:                        r.self,
@@ -84,8 +84,8 @@ func (r *Replica) run(conf *raftpb.ConfState) {
 	r.statusChanged()
 }
 
-// beginAnew gives up a history that has taken this member out, most likely because it was silent for too long. It joins
-// again as a new member, with a fresh state machine.
+// rejoin abandons a history that has removed this member, usually after a long silence. The member joins again under a
+// new ID, with an empty state machine.
 func (r *Replica) beginAnew() {
 	r.bootstrap.former = true
 	r.startAnew()
@@ -95,14 +95,14 @@ func (r *Replica) beginAnew() {
 	r.bootstrap.askToJoin()
 }
 
-// startAnew sets the driver's state machine back to its beginning. What was decided before is applied before; reads
-// that wait for it are asked again.
+// resetStateMachine tells the driver to reset the state machine after it has applied the entries delivered so far.
+// Reads that are waiting for those entries are restarted.
 func (r *Replica) startAnew() {
 	r.out.Reset, r.out.ResetAfter = true, len(r.out.Apply)
 	r.reads.TakeBack()
 }
 
-// leaveHistory leaves the history. Calls wait for the next one.
+// leaveHistory leaves the current history. Pending calls wait for the next history.
 func (r *Replica) leaveHistory() {
 	r.offset += r.handed
 	r.bootstrap.last = r.historyID
@@ -127,7 +127,7 @@ func (r *Replica) leaveHistory() {
 	r.statusChanged()
 }
 
-// forgetHistory makes a member that has left its history remember just that.
+// forgetHistory erases a durable log and keeps only the record that this member has left a history.
 func (r *Replica) forgetHistory() {
 	if !r.cfg.Durable {
 		return
@@ -136,14 +136,14 @@ func (r *Replica) forgetHistory() {
 	b := logstore.Forget()
 	b.Record = r.record()
 	if seq, _ := r.disk.submit(b); seq != 0 {
-		// Until the log is forgotten for good it may need its snapshots.
+		// The log may need its snapshots until the erasure is durable.
 		r.disk.waiting = append(r.disk.waiting, synced{seq: seq, drop: r.out.Drop})
 		r.out.Drop = nil
 	}
 }
 
-// continueIn goes over to a history that was forked off from the present one, as the given member. The log stays, and
-// so does the state machine; state is what the library begins with. Nothing is sent before all of that is safe.
+// enterFork moves to a fork of the current history under the member ID self. The log and the state machine are kept,
+// and raft restarts with the given hard state. No message is sent until the change is durable.
 func (r *Replica) continueIn(to *wire.Ancestry, self, round uint64, entries []*raftpb.Entry, state *raftpb.HardState, news *Event) {
 	first, err := r.log.FirstIndex()
 	if err != nil {
@@ -161,8 +161,8 @@ func (r *Replica) continueIn(to *wire.Ancestry, self, round uint64, entries []*r
 	r.enter(*to)
 	r.snapshots.handDown(old, begin.ConfState)
 	r.addGone(wire.Gone{From: old, Into: to.HistoryID, Round: round})
-	// One batch, so that a crash leaves the one history or the other. Others hear of the new one only when it is safe,
-	// since they then leave the old one.
+	// Write a single batch, so that a crash leaves either the old history or the new one. Peers leave the old history
+	// when they learn of the new one, so it is announced only once it is durable.
 	seq, ok := r.disk.submit(logstore.Batch{Begin: begin, State: state, Entries: entries, Record: r.record()})
 	if !ok {
 		return
@@ -187,8 +187,8 @@ func (r *Replica) continueIn(to *wire.Ancestry, self, round uint64, entries []*r
 	}
 }
 
-// moveTo leaves a history that has ended for another one. final says that this member has followed the old one to its
-// last entry, so that it knows which of its calls that took in.
+// moveTo leaves a history that has ended and joins its successor. final means that this member has applied the old
+// history to its last entry, so it knows which of its calls were committed there.
 func (r *Replica) moveTo(x wire.Gone, final bool) {
 	news := Event{Kind: EventMerged, From: x.From, Into: x.Into, Commands: r.index, Lossy: x.Lost}
 	if x.Round != 0 {
@@ -214,23 +214,24 @@ func (r *Replica) moveTo(x wire.Gone, final bool) {
 	r.bootstrap.askToJoin()
 }
 
-// goneMost bounds the histories that a member remembers to be over.
+// maxEndedHistories limits how many ended histories a member remembers.
 const goneMost = 16
 
-// isGone reports whether this member knows the history to be over. One that was merely left for a fork may live on.
+// hasEnded reports whether history g is known to have merged into another. A history that was only forked may still be
+// alive.
 func (e *env) isGone(g wire.HistoryID) bool {
 	return slices.ContainsFunc(e.gone, func(x wire.Gone) bool { return x.From == g && x.Round == 0 })
 }
 
-// noteGone remembers that a history has ended. Forks are remembered by those who took part in them only: to others the
-// history that was left may be as good as the one that was begun.
+// recordEnded durably records that a history has ended. Only the participants of a fork record it, because to other
+// members the parent may be as valid as the fork.
 func (r *Replica) noteGone(x wire.Gone) {
 	if r.addGone(x) {
 		r.keepRecord(func() {})
 	}
 }
 
-// addGone does the same, but for the durable record. It reports whether that changes.
+// addEnded adds x to endedHistories without writing the record. It reports whether the list changed.
 func (e *env) addGone(x wire.Gone) bool {
 	if x.From.IsZero() || x.Into.IsZero() || x.From == x.Into {
 		return false
@@ -240,7 +241,7 @@ func (e *env) addGone(x wire.Gone) bool {
 	if i >= 0 && (e.gone[i].Lost || !x.Lost) {
 		return false
 	}
-	e.gone = slices.DeleteFunc(slices.Clone(e.gone), same) // hellos that were sent hold the old ones
+	e.gone = slices.DeleteFunc(slices.Clone(e.gone), same) // queued hellos share the old slice
 	if len(e.gone) >= goneMost {
 		e.gone = e.gone[1:]
 	}
@@ -248,7 +249,8 @@ func (e *env) addGone(x wire.Gone) bool {
 	return true
 }
 
-// onGone follows news of histories that are over. It reports whether this member's was among them.
+// onEndedHistories handles the ended histories in a hello. It reports whether this member has left its history as a
+// result.
 func (r *Replica) onGone(from id.PeerID, m *wire.Hello) bool {
 	for _, x := range m.Gone {
 		mine := !r.historyID.IsZero() && x.From == r.historyID
@@ -265,7 +267,7 @@ func (r *Replica) onGone(from id.PeerID, m *wire.Hello) bool {
 	return false
 }
 
-// mergedInto returns the history that one is part of now, as far as this member knows.
+// mergedInto returns the history that g is now part of, as far as this member knows.
 func (e *env) mergedInto(g wire.HistoryID) wire.HistoryID {
 	for range goneMost {
 		i := slices.IndexFunc(e.gone, func(x wire.Gone) bool { return x.From == g && x.Round == 0 })
@@ -277,36 +279,38 @@ func (e *env) mergedInto(g wire.HistoryID) wire.HistoryID {
 	return g
 }
 
-// EventKind tells news apart.
+// EventKind is the type of an Event.
 type EventKind uint8
 
 const (
-	// EventAbsorbed: this member's history has taken in From, with Commands commands.
+	// EventAbsorbed reports that this member's history has absorbed history From, which had Commands commands.
 	EventAbsorbed EventKind = iota + 1
-	// EventMerged: this member's history From, with Commands commands, has ended; the member joins Into, with a fresh
-	// state machine.
+	// EventMerged reports that this member's history From, which had Commands commands, has ended. The member joins
+	// Into with an empty state machine.
 	EventMerged
-	// EventDivergence: Items, which were committed in From, are not taken over into Into as they are. With State they
-	// are only the last ones; the driver must keep the state of the machine, as it is when all of From is applied and
-	// before the reset that comes with these news.
+	// EventDivergence reports that Items were committed in From but are not carried over unchanged to Into. If State is
+	// set, Items are only the most recent commands, and the driver must save the state machine after applying all of
+	// From and before the accompanying reset.
 	EventDivergence
-	// EventForked: this member has forked Into off from From, because Lost will not come back, as Reason says.
+	// EventForked reports that this member has forked Into from From because the voters in Lost will not return. Reason
+	// explains the decision.
 	EventForked
-	// EventFollowed: this member leaves From for Into, which another survivor has forked off.
+	// EventFollowed reports that this member is leaving From for Into, which another survivor has forked.
 	EventFollowed
-	// EventQuorumLost: the voters Lost are missing, so there is no majority. EventQuorumRestored: there is one again.
+	// EventQuorumLost reports that there is no quorum because the voters in Lost are missing.
 	EventQuorumLost
+	// EventQuorumRestored reports that there is a quorum again.
 	EventQuorumRestored
 )
 
-// News is something about the group's history that its users may want to know.
+// Event is a change to the group's history that is reported to users.
 type Event struct {
 	Kind       EventKind
 	From, Into HistoryID
 	Commands   Index
 	Items      []Item
 	Lost       []id.PeerID
-	Lossy      bool // acknowledged commands may be missing, or, of a merge, were not taken over
+	Lossy      bool // acknowledged commands may be missing or, in a merge, were not carried over
 	State      bool
 	Reason     string
 }

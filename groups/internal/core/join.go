@@ -13,53 +13,54 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// foundStep is how much longer a founder of the next rank waits.
+// rankDelay is the additional bootstrap delay per rank.
 const foundStep = 500 * time.Millisecond
 
-// bootstrap is how a member that is in no history gets into one. If it has a bond to a peer with a history it asks to
-// join that; otherwise, after a delay in which peers can show up, the unjoined peer with the lowest rank founds one,
-// see found.go. Every further rank waits half a second longer, so that a founder that dies is replaced. With one member
-// expected, two peers that cannot see each other in time found two histories, which merge when they meet, see merge.go.
+// joiner brings an unjoined member into a history. If a bonded peer has a history, the member asks to join it.
+// Otherwise, after a delay for discovering peers, the unjoined member with the lowest rank bootstraps a history; see
+// bootstrap.go. Each further rank waits half a second longer, so that it takes over if that member crashes. If only one
+// member is expected, two peers that do not find each other in time bootstrap two histories, which merge when they
+// meet; see merge.go.
 //
-// Example: d joins the history of a, b and c, which b leads (testdata/example_joining.txt).
+// Example: d joins the history of a, b and c, and b is the leader (testdata/example_joining.txt).
 //
-//	d -> b     Join       take me in: my id, my nonce, whether my log is durable
-//	b          log        add d, as a learner
-//	b -> d     Admitted   how the history began; d starts with an empty log
-//	b -> d     MsgApp     the log, or a snapshot if it was cut, see snapshots.go
-//	b          log        promote d, if the policy wants another voter and d has the log
+//	d -> b     Join       d's member ID, its nonce, and whether its log is durable
+//	b          log        add d as a learner
+//	b -> d     Admitted   the ancestry of the history; d starts with an empty log
+//	b -> d     MsgApp     the log, or a snapshot if it was compacted; see snapshots.go
+//	b          log        promote d, if the policy calls for another voter and d has caught up
 //
-// Join is repeated every half second until d is in a history. If Admitted is lost, the next Join is answered with
-// another one. If b dies, d hears from a or c who leads now, and asks there.
+// d repeats Join every half second until it is in a history. If Admitted is lost, the leader resends it in response to
+// the next Join. If b crashes, d learns of the new leader from a or c and sends Join there.
 type bootstrap struct {
 	part
-	wanted        Policy               // what this member was started with, or what the last history had
-	former        bool                 // this engine was part of a history that took it out
-	unjoinedSince time.Duration        // when the member was last in a history, or began
-	listed        []id.PeerID          // by the catalog, as members of the group
-	lives         map[id.PeerID]uint64 // nonces of the latest engines of peers that are listed and away
-	home          wire.HistoryID       // that the last history became part of: it is joined before any other; zero: none
-	last          wire.HistoryID       // the history that this engine left last; zero: none
-	asked         request              // the latest
+	wanted        Policy               // the configured policy, or the policy of the last history
+	former        bool                 // this member was removed from a history
+	unjoinedSince time.Duration        // time at which the member started or left its last history
+	listed        []id.PeerID          // peers that the catalog lists as members of the group
+	lives         map[id.PeerID]uint64 // last known boot nonces of listed peers that disconnected
+	home          wire.HistoryID       // history that the last one merged into; preferred over all others
+	last          wire.HistoryID       // history that this member left last, or zero
+	asked         request              // target of the latest join request
 
-	obstacles  []Obstacle    // as the driver says
-	hinderedAt time.Duration // last moment at which an obstacle that is not listed kept this member from founding
-	late       bool          // a group should have been founded by now
-	held       bool          // it would have been but for the obstacles
+	obstacles  []Obstacle    // as passed to SetObstacles
+	hinderedAt time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
+	late       bool          // the bootstrap delay has expired
+	held       bool          // the bootstrap is overdue because of obstacles
 
 	// delayedTo is when the bootstrap delay would have started in order to end with the first round of discovery. The
 	// timeout of calls and reads counts from then, so that slow discovery does not make them fail.
 	delayedTo time.Duration
 }
 
-// request is one to join.
+// joinTarget identifies a join request.
 type request struct {
 	history wire.HistoryID
 	leader  id.PeerID
-	member  uint64 // the id under which this member asked
+	member  uint64 // member ID used in the request
 }
 
-// tick takes the next step towards a history.
+// tick takes the next step toward joining or bootstrapping a history.
 func (b *bootstrap) tick() {
 	if b.r.leaving.asked {
 		return
@@ -77,21 +78,21 @@ func (b *bootstrap) tick() {
 	}
 }
 
-// step is what a member that is in no history does next.
+// joinStep is the next action of an unjoined member.
 type step uint8
 
 const (
 	stepWait  step = iota
-	stepJoin       // the history of a peer
-	stepFound      // one of its own
+	stepJoin       // join the history of a peer
+	stepFound      // bootstrap a new history
 )
 
-// next returns what it is time for.
+// next returns the action that is due.
 func (b *bootstrap) next() step {
-	voters := 1 // that are in no history and see each other here
+	voters := 1 // unjoined potential voters, including this member
 	meHesitant, me := b.rank(b.cfg.Self, uint8(b.cfg.Preference))
 	rank := 0
-	silent := false // a peer has a bond since a moment ago and has not said what it is part of
+	silent := false // a newly bonded peer has not sent its hello yet
 	for _, who := range b.bonded() {
 		p := b.peers[who]
 		h := p.hello
@@ -116,15 +117,15 @@ func (b *bootstrap) next() step {
 		return stepWait
 	}
 	wait, since := b.foundDelay(), max(b.unjoinedSince, b.hinderedAt)
-	// A peer that is listed may have a history, and one that is expected should vote; wait for them, not for ever,
-	// unless this member knows that there is a history somewhere.
+	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
+	// unless this member knows that a history exists.
 	if (b.missing() || voters < b.r.founding.expected()) && (b.former && b.missing() || b.now < since+2*wait) || b.now < since+wait+time.Duration(rank)*foundStep {
 		return stepWait
 	}
 	return stepFound
 }
 
-// foundDelay is how long this member looks for a history before it founds one, if no other member outranks it.
+// bootstrapDelay returns how long this member looks for a history before it bootstraps one, if it has the lowest rank.
 func (b *bootstrap) foundDelay() time.Duration {
 	if b.cfg.Preference == Reluctant {
 		return b.cfg.BootstrapDelay * reluctantFactor
@@ -132,7 +133,7 @@ func (b *bootstrap) foundDelay() time.Duration {
 	return b.cfg.BootstrapDelay
 }
 
-// missing reports whether the catalog lists a peer without a bond, which may have a history.
+// listedPeerMissing reports whether the catalog lists a peer that has not sent a hello yet and so may have a history.
 func (b *bootstrap) missing() bool {
 	for _, who := range b.listed {
 		if p := b.peers[who]; who != b.cfg.Self && (p == nil || !p.up || p.hello == nil) {
@@ -142,8 +143,8 @@ func (b *bootstrap) missing() bool {
 	return false
 }
 
-// rank orders the members that could found a history: those that want to lead first, then by a hash that differs from
-// group to group.
+// rank returns the sort key of a member that could bootstrap a history. Members that want to lead come first, and ties
+// are broken by a hash that differs between groups.
 func (b *bootstrap) rank(p id.PeerID, preference uint8) (reluctant bool, hash id.ID) {
 	return preference != member.Normal, b.cfg.Group.Derive([]byte("founder"), p[:])
 }
@@ -158,22 +159,22 @@ func compareRank(aReluctant bool, a id.ID, bReluctant bool, b id.ID) int {
 	return cmp.Compare(a.Compare(b), 0)
 }
 
-// askToJoin asks the leader of the best of the histories that bonded peers belong to. A request is repeated until it is
-// granted.
+// joinBest sends a join request to the leader of the best history among the bonded peers. tick repeats the request
+// until it is granted.
 func (b *bootstrap) askToJoin() {
 	if best := b.best(); best != nil {
 		b.askToEnter(best.HistoryID, best.Leader)
 	}
 }
 
-// heardOfHistory asks if a peer has told of a better history, or of another leader, than that of the latest request.
+// onHistorySeen sends a join request if the best history or its leader has changed since the last request.
 func (b *bootstrap) heardOfHistory() {
 	if best := b.best(); best != nil && b.asked != (request{best.HistoryID, best.Leader, b.self}) {
 		b.askToEnter(best.HistoryID, best.Leader)
 	}
 }
 
-// best returns what a peer said of the best history that this member can ask to join now, nil if there is none.
+// best returns a peer's hello for the best history that this member can join now, or nil.
 func (b *bootstrap) best() (best *wire.Hello) {
 	if b.r.leaving.asked || b.r.disk.stalled() {
 		return nil
@@ -186,7 +187,7 @@ func (b *bootstrap) best() (best *wire.Hello) {
 			!joinable(h) {
 			continue
 		}
-		if h.HistoryID == home { // which knows the session of the calls that it took over
+		if h.HistoryID == home { // it has the session of the calls that it absorbed
 			best = h
 			break
 		}
@@ -197,31 +198,31 @@ func (b *bootstrap) best() (best *wire.Hello) {
 	return best
 }
 
-// askToEnter asks the leader of a history to take this member in.
+// sendJoin asks the leader of history g to add this member.
 func (b *bootstrap) askToEnter(g wire.HistoryID, leader id.PeerID) {
 	me := b.voter()
 	b.asked = request{g, leader, me.ID}
 	b.send(leader, &wire.Join{HistoryID: g, Member: me.ID, Nonce: me.Nonce, Preference: me.Preference, Durable: me.Durable})
 }
 
-// onAdmitted begins as a member of an existing history, with an empty log that the leader will fill.
+// onAdmitted enters an existing history with an empty log, which the leader then fills.
 func (b *bootstrap) onAdmitted(from id.PeerID, m *wire.Admitted) {
 	if !b.historyID.IsZero() || m.Member != b.self || !validAncestry(&m.Ancestry) || b.isGone(m.Ancestry.HistoryID) {
 		return
 	}
 	if slices.ContainsFunc(m.Ancestry.Founders, func(f wire.Member) bool { return f.ID == b.self }) {
-		return // a founder hears of it in another way
+		return // an initial voter enters through onFounded
 	}
 	if h := b.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
-		return // not something this peer said it was part of
+		return // the sender has not announced this history
 	}
 	b.home = wire.HistoryID{}
 	b.r.start(m.Ancestry)
 	b.r.hellos.announce()
 }
 
-// onRemoved learns that the group has taken this member out. Any member of the same history may say so: those that this
-// one knows may all be gone.
+// onRemoved handles the notice that this member was removed. Any member of the same history may send it, because all
+// members that this member knows may be gone.
 func (b *bootstrap) onRemoved(from id.PeerID, m *wire.Removed) {
 	if m.Member != b.self {
 		return
@@ -232,7 +233,7 @@ func (b *bootstrap) onRemoved(from id.PeerID, m *wire.Removed) {
 	}
 	switch {
 	case b.historyID.IsZero():
-		// Taken in, and out again before it heard of it: it has to ask under another id.
+		// This member was added and removed before it was notified, so it must retry under a new ID.
 		b.self = b.newID()
 		b.r.hellos.announce()
 		b.askToJoin()
@@ -244,35 +245,36 @@ func (b *bootstrap) onRemoved(from id.PeerID, m *wire.Removed) {
 	}
 }
 
-// Obstacle is a reason not to found a group: a peer that may be part of one and that this member is not connected to,
-// or a fault of this member that keeps the others away.
+// Obstacle is a reason not to bootstrap a group: either a disconnected peer that may already be a member, or a local
+// problem that keeps other members from connecting.
 type Obstacle struct {
-	Text string // what is wrong, and what to do
+	Text string // describes the problem and its remedy
 
 	// Code is the status code of an obstacle that needs a change of configuration. It is empty for other obstacles.
 	Code status.Code
 
-	// Refused: one side turns the other away, and the configuration has to change. Otherwise the peer is silent and may
-	// be down: then the votes of more than half of the members that are expected are enough without it.
+	// Rejected means that one side rejects the other, so the configuration has to change. Otherwise the peer is silent
+	// and may be down, and a quorum of the expected members can bootstrap without it.
 	Rejected bool
 
-	// Listed: the peer says to be in the group. Of any other it is not known what it can tell, so that this member
-	// looks around for a while once it can be reached.
+	// Listed means that the peer advertises itself as a member of the group. Any other peer may know of further
+	// members, so the bootstrap delay restarts once that peer is reachable.
 	Listed bool
 
-	// Ticket: this member needs another ticket. Without it, a group that it founds has no other member.
+	// Ticket means that this member needs a different ticket. Without it, no other member could join a group that this
+	// member bootstraps.
 	Ticket bool
 
-	// Discovery: the first round of discovery is in progress, so members with a history may not be listed yet. This is a
-	// normal part of starting, ends by itself, and runs concurrently with the bootstrap delay.
+	// Discovery means that the first round of discovery is in progress, so members with a history may not be listed
+	// yet. This is a normal part of startup, ends by itself, and runs concurrently with the bootstrap delay.
 	Discovery bool
 }
 
-// formerText is why a member whose log was part of the group founds no other one.
+// formerText is the status reason of a removed durable member, which does not bootstrap a second history.
 const formerText = "removed from the group; waiting for another member in order to rejoin, " +
 	"because bootstrapping a second history would put the first at risk"
 
-// Obstacles implements Engine.
+// SetObstacles implements Engine.
 func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 	r.advance(now)
 	if !slices.Equal(list, r.bootstrap.obstacles) {
@@ -281,21 +283,21 @@ func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 	}
 }
 
-// hinders reports whether an obstacle keeps this member from founding a group, and from voting for one.
+// blocks reports whether an obstacle prevents this member from bootstrapping a group or voting in a bootstrap.
 func (b *bootstrap) hinders(o Obstacle) bool {
 	return !b.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(b.r.founding.expected()) == 1)
 }
 
-// heldBack reports whether anything does.
+// bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
 func (b *bootstrap) heldBack() bool {
 	return b.hasLeft() || slices.ContainsFunc(b.obstacles, b.hinders)
 }
 
-// hasLeft reports whether this member's log was part of the group, so that it founds no other one.
+// wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
+// history.
 func (b *bootstrap) hasLeft() bool { return b.former && b.cfg.Durable && !b.cfg.FoundAlone }
 
-// tickObstacles notes since when an unjoined member is free to found a group, and for the status whether it could have
-// founded one by now, and would have.
+// tickObstacles records when obstacles last blocked the bootstrap. It also updates overdue and blocked for the status.
 func (b *bootstrap) tickObstacles() {
 	if slices.ContainsFunc(b.obstacles, func(o Obstacle) bool { return b.hinders(o) && !o.Listed && !o.Discovery }) {
 		b.hinderedAt = b.now
@@ -311,7 +313,7 @@ func (b *bootstrap) tickObstacles() {
 	b.setHeld(late, late && (b.hasLeft() || slices.ContainsFunc(b.obstacles, lasting)))
 }
 
-// discovering says what discovery is waiting for, if that keeps this member from bootstrapping the group.
+// pendingDiscovery describes what discovery is waiting for, if that keeps this member from bootstrapping the group.
 func (b *bootstrap) discovering() string {
 	for _, o := range b.obstacles {
 		if o.Discovery && b.hinders(o) {
@@ -328,11 +330,11 @@ func (b *bootstrap) setHeld(late, held bool) {
 	}
 }
 
-// whyHeld names the obstacles, each after a semicolon.
+// whyBlocked lists the obstacles for a status reason, each preceded by a semicolon.
 func (b *bootstrap) whyHeld() string {
 	var out strings.Builder
 	for _, o := range b.obstacles {
-		if b.held || b.late && !o.Rejected { // else the driver names those that are refused
+		if b.held || b.late && !o.Rejected { // otherwise the driver lists the rejected peers
 			out.WriteString("; " + o.Text)
 		}
 	}

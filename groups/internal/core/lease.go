@@ -13,86 +13,87 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A leader with a lease answers strong reads by itself: a majority has promised to vote for no other leader for some
-// time, so there is none, and the leader knows all that is committed (Gray and Cheriton 1989; Ongaro, Consensus:
-// Bridging Theory and Practice, §6.4.1). The promise is a rule of its own and not the election timeout, which members
-// cut short when they see that a leader is gone. Members keep it whether they were started with leases or not.
+// A leader with a lease serves strong reads locally. A quorum has promised not to vote for another leader for some
+// time, so no other leader exists, and the leader knows all committed entries (Gray and Cheriton 1989; Ongaro,
+// Consensus: Bridging Theory and Practice, §6.4.1). The promise is independent of the election timeout, which members
+// shorten when they detect a failed leader. Members keep their promises whether or not they have leases enabled
+// themselves.
 //
-// Safety. The leader asks at a, by its own clock. A member promises at b, which is later, and casts no vote before its
-// own clock has passed b + leaseTime. The leader uses the lease before a + leaseTime - LeaseError. So as long as the
-// two clocks differ by no more than LeaseError in how long leaseTime is, the lease is over when the member may vote.
-// Another leader needs such a member's vote, since majorities of configurations one change apart overlap. Three cases
-// need more than that:
+// Safety: the leader sends its request at time a on its own clock. A member promises at a later time b and casts no
+// vote until its own clock passes b + leaseDuration. The leader uses the lease only before a + leaseDuration -
+// LeaseError. As long as the two clocks drift by at most LeaseError over leaseDuration, the lease has expired by the
+// time the member may vote. Another leader needs the vote of such a member, because the quorums of configurations that
+// differ by one change overlap. Three cases need extra care:
 //
-//   - Leadership that is handed over: the successor is elected at once, with the leader's consent, for which members
-//     break the promise. The leader uses no lease from the moment on at which it consents until the end of its term, as
-//     the successor may act on that late.
-//   - Restarts: a member with a durable log keeps its vote, so it must keep its promise. It writes down that it makes
-//     promises before the first, and when it starts again casts no vote for leaseTime. Other members come back without
-//     a vote.
-//   - Suspended machines: the leader's clock runs on meanwhile. The clock of a member may stop; then it keeps the
-//     promise for longer.
+//   - Leadership transfer: the successor is elected immediately, and members drop their promise because the leader has
+//     consented. The leader uses no lease from its consent until the end of its term, because the successor may act on
+//     the consent late.
+//   - Restart: a member with a durable log remains a voter, so it must keep its promise. Before its first promise it
+//     records that it makes promises, and after a restart it casts no vote for leaseDuration. A volatile member comes
+//     back without a vote.
+//   - Suspended host: the leader's lease clock keeps running. A member's clock may stop, which only extends its
+//     promise.
 
 const (
 	leaseTime  = 500 * time.Millisecond
-	leaseEvery = 100 * time.Millisecond // the leader asks for the next one
+	leaseEvery = 100 * time.Millisecond // interval between the leader's renewals
 )
 
-// MinLeaseError is the least Config.LeaseError that holds while a time service corrects the clocks. chronyd lets them
-// run up to a twelfth too fast or too slow, and Linux a tenth.
+// MinLeaseError is the smallest Config.LeaseError that is safe while a time service slews the clocks. chronyd changes
+// their rate by up to a twelfth, and Linux allows a tenth.
 const MinLeaseError = leaseTime / 5
 
-// Lease lets the driver of a leader answer strong reads without the engine: a read that begins before Until, by
-// Config.LeaseClock, is served once Index is applied. The driver reads the clock after the read has begun. The zero
-// value is no lease.
+// Lease lets the leader's driver serve strong reads without the engine. A read that starts before Until on
+// Config.LeaseClock is served once Index is applied. The driver must read the clock after the read has started. The
+// zero value means no lease.
 type Lease struct {
 	Until time.Duration
-	Index uint64 // raft index, with offset
+	Index uint64 // raft index, including the offset
 }
 
-// leases is what members promise their leader, and what a leader makes of it.
+// leases implements both sides of the lease protocol.
 //
 // Example: b leads a and c (testdata/example_leases.txt).
 //
-//	b -> a, c  Lease    at 10.0 s by b's clock: vote for no other leader for half a second
-//	a -> b     Leased   promised, as of 10.0 s; with b itself that is a majority
-//	b          answers strong reads by itself until 10.5 s, less LeaseError
+//	b -> a, c  Lease    at 10.0 s on b's clock: do not vote for another leader for half a second
+//	a -> b     Leased   promised as of 10.0 s; a and b are a quorum
+//	b          serves strong reads locally until 10.5 s minus LeaseError
 //	b -> a, c  Lease    at 10.1 s, and so on
 //
-// If the answers are lost the lease ends, and reads take a round of heartbeats again. If b dies, a votes for no other
-// leader before its half second is over.
+// If the responses are lost, the lease expires and reads need a round of heartbeats again. If b crashes, a does not
+// vote for another leader until its half second has passed.
 type leases struct {
 	part
-	promise promise // of this member
-	held    held    // by this member while it leads, else the zero value
+	promise promise // this member's promise to the leader
+	held    held    // zero unless this member is the leader
 }
 
-// held is what a leader knows of its lease.
+// leaderLease is the leader's side of the lease.
 type held struct {
-	asked   time.Duration            // when the leader last asked
-	at      time.Duration            // the same, by Config.LeaseClock
-	got     map[uint64]time.Duration // when each member that has promised was asked, by Config.LeaseClock
-	consent bool                     // the leader has told another member to take over
+	asked   time.Duration            // time of the last request
+	at      time.Duration            // the same time on Config.LeaseClock
+	got     map[uint64]time.Duration // per member, Config.LeaseClock time of the last granted request
+	consent bool                     // the leader has sent MsgTimeoutNow in this term
 }
 
-// promise is a member's promise to vote for no other leader.
+// promise is a member's promise not to vote for another leader.
 type promise struct {
-	until    time.Duration // this member votes for no other leader
-	recorded bool          // the log says that this member makes promises, or will when it is safe
-	safe     bool          // the log has it
+	until    time.Duration // expiry of the promise
+	recorded bool          // a record stating that this member makes promises was submitted
+	safe     bool          // that record is durable
 }
 
-// resume keeps the promises of an earlier life.
+// resume honors a promise that may have been made before a restart.
 func (p *promise) resume(now time.Duration) {
 	if p.recorded {
 		p.until, p.safe = now+leaseTime, true
 	}
 }
 
-// promised reports whether this member may neither vote nor stand for election.
+// promised reports whether a promise prevents this member from voting and campaigning.
 func (s *leases) promised() bool { return s.now < s.promise.until && !s.cfg.Bugs.BreakPromises }
 
-// onLease promises what the leader asks for, unless this member has just voted for another one.
+// onLease grants the leader's request, unless this member has just voted for another candidate.
 func (s *leases) onLease(from id.PeerID, m *wire.Lease) {
 	if !s.r.upToDate() || !s.follows() || from != s.leaderPeer() || m.Term != s.term || s.r.rounds.paused() || s.r.electing.doubtsLeader() {
 		return
@@ -108,10 +109,10 @@ func (s *leases) onLease(from id.PeerID, m *wire.Lease) {
 	}
 }
 
-// transferContext is what the library puts into the requests for votes of a member that was told to take over.
+// transferContext is the context that raft sets in vote requests during a leadership transfer.
 var transferContext = []byte("CampaignTransfer")
 
-// forbidden reports whether the library must not have a message since it could make this member break its promise.
+// forbidden reports whether m must be withheld from raft because it could make this member break its promise.
 func (s *leases) forbidden(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgTimeoutNow:
@@ -121,7 +122,8 @@ func (s *leases) forbidden(m *raftpb.Message) bool {
 		return false
 	case raftpb.MsgVote:
 		if m.GetTerm() > s.term && bytes.Equal(m.Context, transferContext) {
-			s.promise.until = 0 // the leader of the term before has consented, which is the one that has the promise, or a later one
+			// the previous term's leader consented, and it is the holder of the promise or a successor
+			s.promise.until = 0
 		}
 		return s.promised()
 	case raftpb.MsgPreVote, raftpb.MsgPreVoteResp:
@@ -131,7 +133,7 @@ func (s *leases) forbidden(m *raftpb.Message) bool {
 	}
 }
 
-// ask asks all members for the next lease, if it is time.
+// renew requests a new lease from all voters if a renewal is due.
 func (s *leases) ask() {
 	h := &s.held
 	if s.cfg.LeaseClock == nil || h.consent || len(s.conf.Voters) < 2 || h.asked > 0 && s.now-h.asked < leaseEvery {
@@ -145,7 +147,7 @@ func (s *leases) ask() {
 	}
 }
 
-// onLeased notes the promise of a member.
+// onLeased records a member's promise.
 func (s *leases) onLeased(from id.PeerID, m *wire.Leased) {
 	h := &s.held
 	if !s.isLeader() || m.Term != s.term || m.At > uint64(h.at) {
@@ -159,7 +161,7 @@ func (s *leases) onLeased(from id.PeerID, m *wire.Leased) {
 	}
 }
 
-// current returns the current that this member has as the leader.
+// current returns the leader's lease, or the zero value if it has none.
 func (s *leases) current() Lease {
 	h := &s.held
 	if len(h.got) == 0 || !s.isLeader() || h.consent || s.fatal != nil || s.r.ended || s.mute || s.r.rounds.paused() || s.fledgling() || !s.r.leading.ownTermCommitted() {
@@ -172,8 +174,8 @@ func (s *leases) current() Lease {
 	return Lease{Until: at + leaseTime - s.cfg.LeaseError, Index: s.r.offset + s.commits}
 }
 
-// majority returns the latest time such that a majority of the voters has promised what it was asked for then or later.
-// It is zero if no majority has, and the maximum if there are no voters.
+// quorumTime returns the latest time t such that a quorum of voters has granted a request sent at or after t. It
+// returns zero if there is no such quorum, and the maximum duration if voters is empty.
 func (h *held) majority(self uint64, voters []uint64) time.Duration {
 	if len(voters) == 0 {
 		return math.MaxInt64

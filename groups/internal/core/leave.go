@@ -13,71 +13,73 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Limits of a departure that ends whatever the others say.
+// Timeouts and intervals of a departure.
 const (
-	leaveEvery  = 300 * time.Millisecond // between two requests
-	leaveDrain  = 1 * time.Second        // own calls under way are waited for before a departure
+	leaveEvery  = 300 * time.Millisecond // between two leave requests
+	leaveDrain  = 1 * time.Second        // for this member's calls in flight to finish
 	leaveGiveUp = 3 * time.Second        // without progress
-	heirGiveUp  = 10 * time.Second       // without progress, while a member that stays could take over
-	leaveMost   = 10 * time.Minute       // in all
-	absentFor   = 10 * time.Minute       // a member that was removed for its silence may come back for its state
+	heirGiveUp  = 10 * time.Second       // without progress, while a successor is catching up
+	leaveMost   = 10 * time.Minute       // for the whole departure
+	absentFor   = 10 * time.Minute       // for a member that was removed for silence to return for the state
 )
 
-// leaving is a departure. A leader first hands over, since a leader that removes itself leaves the others
-// without one for an election timeout, or for good if there are only two; then it is removed by its successor like any
-// other member, and stays until it hears that it was. One that is alone takes in first who is about to join, and waits
-// until one of them has the state: what it had acknowledged would be lost.
+// departure removes this member from the group or shuts it down gracefully.
 //
-// Example: b leads and leaves, then a does (testdata/example_leaving.txt).
+// A leader first transfers leadership, because a leader that removes itself leaves the group leaderless for an election
+// timeout, or permanently if there are only two members. Its successor then removes it like any other member, and it
+// keeps running until it is notified. A sole member first admits the peers that are about to join and waits until one
+// of them has the state, because its acknowledged commands would otherwise be lost.
 //
-//	b -> c     MsgTimeoutNow  take over
-//	c -> a, b  MsgVote        c is elected; b has said in its hello that it leaves
+// Example: the leader b leaves, and then a leaves (testdata/example_leaving.txt).
+//
+//	b -> c     MsgTimeoutNow  transfers leadership
+//	c -> a, b  MsgVote        c is elected; b has announced its departure in a hello
 //	c          log            remove b
-//	c -> b     Left           the driver of b may stop it
-//	a -> c     Leave          a does not lead: it asks
+//	c -> b     Left           b's driver may stop it
+//	a -> c     Leave          a is a follower, so it asks the leader
 //	c          log            remove a
 //	c -> a     Left
 //
-// Leave is repeated every 0.3 s. If Left is lost, the next Leave is answered with another one. A member that hears
-// nothing for three seconds gives up and ends without consent, unless it resigns: then it asks until it has that.
+// Leave is repeated every 0.3 s. If Left is lost, the leader resends it in response to the next Leave. A member that
+// gets no response for three seconds leaves without confirmation, unless the departure was started by RequestLeave.
 type leaving struct {
 	part
-	asked   bool          // a departure is under way, or has ended
-	keep    bool          // the membership stays: only the calls and the leadership end
-	patient bool          // Resign: it goes only with the consent of the others
-	done    bool          // the others have agreed
-	told    bool          // Output.Left was set
-	since   time.Duration // the departure began
-	last    time.Duration // step taken
-	own     uint64        // raft index that was committed once this member's own calls had ended, zero before
+	asked   bool          // a departure is in progress or complete
+	keep    bool          // started by Shutdown: finish calls and transfer leadership only
+	patient bool          // started by RequestLeave: never give up
+	done    bool          // the group has confirmed the removal
+	told    bool          // Output.Left has been set
+	since   time.Duration // start of the departure
+	last    time.Duration // time of the last attempt
+	own     uint64        // commit index at which this member's calls had finished, or zero
 
-	progress uint64        // of the members that stay, in entries and bytes, see heirs; only compared with itself
-	moved    time.Duration // last progress
+	progress uint64        // last value from successorProgress; meaningful only for comparison
+	moved    time.Duration // time at which progress last increased
 
-	absent map[id.PeerID]time.Duration // peers that were removed while they were away without having left, and when
+	absent map[id.PeerID]time.Duration // peers that were removed for silence, with the time of removal
 }
 
-// leaveStep is what a departure needs next.
+// leaveStep is the next action of a departure.
 type leaveStep uint8
 
 const (
 	leaveWait    leaveStep = iota
-	leaveAsk               // hand leadership over, or ask to be taken out
-	leaveEnd               // it is over
-	leaveAbandon           // it is over without the consent of the others
+	leaveAsk               // transfer leadership or ask to be removed
+	leaveEnd               // finish the departure
+	leaveAbandon           // finish the departure without confirmation
 )
 
-// situation is what the next step of a departure depends on.
+// departureState is the input from which the next leaveStep is computed.
 type situation struct {
-	member   bool   // of a history
-	alone    bool   // no other member is left, is about to join, or may come back
-	deserted bool   // no other member is left, and no peer is connected
-	drained  bool   // none of this member's calls is under way
-	replaced bool   // handing over would gain nothing
-	passes   bool   // a spare is about to have this member's vote
-	heir     bool   // a member that stays is there, and none has all that this one has
-	progress uint64 // of such members, see heirs
-	reads    bool   // one of them is reading the state in
+	member   bool   // this member is in a history
+	alone    bool   // no other member exists, is about to join, or may return
+	deserted bool   // no other member exists, and no peer is connected
+	drained  bool   // this member has no calls in flight
+	replaced bool   // no leadership transfer is needed or possible
+	passes   bool   // a spare is about to take over this member's vote
+	heir     bool   // a remaining member is connected, but none has caught up
+	progress uint64 // see successorProgress
+	reads    bool   // a remaining member is restoring a snapshot
 }
 
 // Leave implements Engine.
@@ -86,19 +88,19 @@ func (r *Replica) Leave(now time.Duration) {
 	r.leaving.start(false, false)
 }
 
-// Retire implements Engine.
+// Shutdown implements Engine.
 func (r *Replica) Shutdown(now time.Duration) {
 	r.advance(now)
 	r.leaving.start(true, false)
 }
 
-// Resign implements Engine.
+// RequestLeave implements Engine.
 func (r *Replica) RequestLeave(now time.Duration) {
 	r.advance(now)
 	r.leaving.start(false, true)
 }
 
-// Stay implements Engine.
+// CancelLeave implements Engine.
 func (r *Replica) CancelLeave(now time.Duration) {
 	r.advance(now)
 	if r.ended || r.fatal != nil || !r.leaving.stay() {
@@ -108,7 +110,7 @@ func (r *Replica) CancelLeave(now time.Duration) {
 	r.guard(r.hellos.announce)
 }
 
-// start begins a departure and tells all peers.
+// start starts a departure and announces it to all peers.
 func (v *leaving) start(keep, patient bool) {
 	if !v.begin(keep, patient) {
 		return
@@ -120,7 +122,7 @@ func (v *leaving) start(keep, patient bool) {
 	})
 }
 
-// begin starts a departure. It returns false if one is under way.
+// activate initializes a departure. It returns false if a departure is already active.
 func (v *leaving) begin(keep, patient bool) bool {
 	if v.asked {
 		return false
@@ -130,7 +132,7 @@ func (v *leaving) begin(keep, patient bool) bool {
 	return true
 }
 
-// stay takes the wish to leave back. It returns false if that is too late, or the departure does not wait for consent.
+// cancel cancels the departure. It returns false if the departure is complete or was not started by RequestLeave.
 func (v *leaving) stay() bool {
 	if v.asked && !v.patient || v.told {
 		return false
@@ -143,16 +145,16 @@ func (v *leaving) stay() bool {
 
 func (v *leaving) idle() bool { return !v.asked }
 
-// goes reports whether the member gives up its membership.
+// isLeaving reports whether this member is giving up its membership.
 func (v *leaving) goes() bool { return v.asked && !v.keep }
 
-// closes reports whether the member keeps its membership, and its process ends.
+// isShuttingDown reports whether this member is shutting down and keeping its membership.
 func (v *leaving) closes() bool { return v.asked && v.keep }
 
-// agreed notes that the others have taken this member out, or that it need not wait for that.
+// confirm records that the group has removed this member.
 func (v *leaving) agreed() { v.done = v.asked }
 
-// end reports the end of the departure. The member keeps answering until it is stopped.
+// finish reports to the driver that the departure is complete. The member keeps responding until it is stopped.
 func (v *leaving) end() { v.told, v.out.Left = true, true }
 
 // next returns the next step.
@@ -171,7 +173,7 @@ func (v *leaving) next(s *situation) leaveStep {
 	case !v.keep && !v.patient && v.givesUp(s):
 		return leaveAbandon
 	case !s.drained && v.now-v.since < leaveDrain:
-		return leaveWait // a session ends with its member, and what it has not brought into the log by then
+		return leaveWait // calls that are not in the log when the member is removed are lost
 	case v.now-v.last < leaveEvery:
 		return leaveWait
 	}
@@ -179,7 +181,7 @@ func (v *leaving) next(s *situation) leaveStep {
 	return leaveAsk
 }
 
-// givesUp reports whether the member has waited long enough for the consent of the others.
+// timedOut reports whether the member has waited long enough for confirmation.
 func (v *leaving) givesUp(s *situation) bool {
 	limit := leaveGiveUp
 	if s.heir {
@@ -216,7 +218,7 @@ func (v *leaving) tick() {
 	}
 }
 
-// situation says what the next step depends on.
+// state returns the input for next.
 func (v *leaving) situation() (s situation) {
 	if v.rn == nil {
 		return s
@@ -234,13 +236,14 @@ func (v *leaving) situation() (s situation) {
 	return s
 }
 
-// stayers reports whether a peer is there that does not leave. If all leave, the end of the group is what is wanted.
+// anyPeerStaying reports whether a connected peer is not leaving. If all members leave, the end of the group is
+// intended.
 func (v *leaving) stayers() bool {
 	return len(v.bondedIf(func(p *peer) bool { return p.hello == nil || !p.hello.Leaving })) > 0
 }
 
-// heirs reports whether a leader sees members that stay and could take over, how far all of them have got, and whether
-// one of them has all of the state and is reading it in.
+// successorProgress reports whether the leader has remaining members that could succeed it, their combined progress in
+// entries and bytes, and whether any of them is restoring a fetched snapshot.
 func (v *leaving) heirs() (there bool, progress uint64, restoring bool) {
 	if !v.isLeader() {
 		return false, 0, false
@@ -260,9 +263,9 @@ func (v *leaving) heirs() (there bool, progress uint64, restoring bool) {
 	return there || v.expecting(), progress, restoring
 }
 
-// heldElsewhere reports whether a member that is there, and stays, has all commands that this one has. What others send
-// to a leader that leaves they have themselves when they hear that it is done, so it does not matter if they lag behind
-// that.
+// replicatedElsewhere reports whether a connected, remaining member has all commands that this member has. A departing
+// leader ignores the entries that were committed after its own calls finished: those calls came from other members,
+// which have the entries by the time the calls complete.
 func (v *leaving) heldElsewhere() bool {
 	if v.index == 0 {
 		return true
@@ -284,8 +287,8 @@ func (v *leaving) heldElsewhere() bool {
 	})) > 0
 }
 
-// noteAbsent remembers a member that is removed because it fell silent: it may come back for the state. What a member
-// finds in the log while it catches up is of the past.
+// recordAbsent records a member that was removed for silence, because it may return for the state. Removals that are
+// replayed while this member catches up are ignored.
 func (v *leaving) noteAbsent(row *member.Row) {
 	if !v.r.online() || row.Peer == v.cfg.Self || v.bondedWith(row.Peer) || v.departing(row) || v.provenDead(row) != "" {
 		return
@@ -296,32 +299,32 @@ func (v *leaving) noteAbsent(row *member.Row) {
 	v.absent[row.Peer] = v.now
 }
 
-// missed reports whether a member was removed for its silence a short while ago and has not been seen since.
+// awaitsAbsent reports whether a member was recently removed for silence and has not reconnected.
 func (v *leaving) missed() bool {
 	maps.DeleteFunc(v.absent, func(who id.PeerID, at time.Duration) bool { return v.bondedWith(who) || v.now-at >= absentFor })
 	return len(v.absent) > 0 && v.index > 0
 }
 
-// expecting reports whether a peer is there that has no history yet, and so is about to ask for this one.
+// expectsJoin reports whether a connected peer is unjoined and so is about to join this history.
 func (v *leaving) expecting() bool {
 	return len(v.bondedIf(func(p *peer) bool {
 		return p.hello == nil || p.hello.HistoryID.IsZero() && !p.hello.Leaving
 	})) > 0
 }
 
-// replaced reports whether handing over would gain nothing: this member does not lead, or no other voter is there that
-// stays.
+// transferDone reports whether no leadership transfer is needed or possible: this member is not the leader, or no other
+// voter remains.
 func (v *leaving) replaced() bool { return !v.isLeader() || !v.voterStays() }
 
-// voterStays reports whether another voter is there that does not close.
+// anyVoterStaying reports whether another connected voter is not shutting down.
 func (v *leaving) voterStays() bool {
 	return slices.ContainsFunc(v.table.All(), func(row *member.Row) bool {
 		return row.Voter && row.ID != v.self && v.bondedWith(row.Peer) && !v.closing(row)
 	})
 }
 
-// passesVote reports whether this member, which closes, waits until a spare has its vote. The leader sees to that, if
-// its program knows of members that close.
+// awaitsSpare reports whether this member, which is shutting down, must wait until a spare has taken over its vote. The
+// leader makes that change if its release supports the Closing condition.
 func (v *leaving) passesVote() bool {
 	if !v.closes() || !v.isVoter() {
 		return false
@@ -332,14 +335,14 @@ func (v *leaving) passesVote() bool {
 			return false
 		}
 		if n := len(v.conf.Voters); n > member.Target(n, v.policy.MaxVoters) {
-			return v.voterStays() // a spare has a vote, and this member is to lose its own
+			return v.voterStays() // a spare was promoted, and this member is about to be demoted
 		}
 	}
 	return slices.ContainsFunc(v.table.All(), v.spare)
 }
 
-// spare reports whether a member can take the vote of this one, which closes. That it has yet to join counts only once
-// it has heard of that: what it said before may be long past.
+// isSpare reports whether a member can take over this member's vote. Its Joining flag counts only once it has
+// acknowledged the hello that announced the shutdown, because an earlier flag may be stale.
 func (v *leaving) spare(row *member.Row) bool {
 	p := v.peers[row.Peer]
 	if row.Voter || v.preference(row) == member.Observer || v.cfg.Durable && !row.Durable || p == nil || !p.up || p.hello == nil {
@@ -349,9 +352,8 @@ func (v *leaving) spare(row *member.Row) bool {
 	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 && !(h.Joining && p.heard == v.r.hellos.version)
 }
 
-// handOver makes the best other voter the leader. If there is none a learner is made a voter first, which the plan does
-// since it no longer counts this member. The library gives up by itself when the successor does not take over within an
-// election timeout.
+// transferLeadership transfers leadership to the best other voter. If there is none, it triggers a membership plan,
+// which promotes a learner because it no longer counts this member. Raft aborts the transfer after an election timeout.
 func (v *leaving) handOver() {
 	best, _ := member.Successor(v.r.watching.states(0))
 	if best == 0 {
@@ -361,8 +363,8 @@ func (v *leaving) handOver() {
 	v.rn.TransferLeader(best)
 }
 
-// departing reports whether a member wants to be taken out, or has stopped waiting for that. As long as it is there all
-// the same, it counts.
+// departing reports whether a member has asked to be removed or has left without confirmation. It still counts toward
+// the quorum while it is connected.
 func (v *leaving) departing(row *member.Row) bool {
 	if row.ID == v.self {
 		return v.goes()

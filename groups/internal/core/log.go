@@ -16,8 +16,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// commit hands out committed entries. Everything that depends on the log alone is decided here, in log order: which
-// commands count, which indices they get, who is a member. The driver only applies commands.
+// commit delivers committed entries to the driver. All decisions that depend only on the log are made here, in log
+// order: which calls are duplicates, which user indices the commands get, and who is a member. The driver only applies
+// commands.
 func (r *Replica) commit(m *raftpb.Message) {
 	var out Apply
 	flush := func() {
@@ -40,7 +41,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			r.leading.emptyEntry(e.GetIndex())
 		case isControl(e.Data):
 			if out.Items != nil {
-				flush() // what it brings may come between
+				flush() // the entry may cause output that must follow these items
 				out.Term = e.GetTerm()
 			}
 			err = r.commitControl(e, &out)
@@ -53,7 +54,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			return
 		}
 		if r.rn == nil {
-			return // that was the end of the history
+			return // the entry ended the history
 		}
 		r.handed = e.GetIndex()
 		out.RaftIndex = r.offset + r.handed
@@ -66,7 +67,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 	r.applying = append(r.applying, m.Responses...)
 }
 
-// handOut has the driver apply a run of the present history.
+// deliver queues a batch of the current history for the driver to apply.
 func (r *Replica) handOut(run Apply) {
 	if r.origin == nil {
 		o := r.ancestry
@@ -76,8 +77,8 @@ func (r *Replica) handOut(run Apply) {
 	r.out.Apply = append(r.out.Apply, run)
 }
 
-// commitItems hands out the calls of an entry, except those that do not follow on their session's calls before: what
-// comes twice counts once. In a history that is frozen none count.
+// commitItems delivers the calls of an entry. It skips calls that are not next in their session, so duplicates are
+// applied only once. A frozen history skips all calls.
 func (r *Replica) commitItems(data []byte, out *Apply) error {
 	if at, _ := calls.StampOf(data); at > r.time {
 		r.time = at
@@ -98,7 +99,7 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 			}
 			if have := r.table.Sessions.Calls(session); !r.table.Sessions.Take(session, number) {
 				if !r.cfg.Bugs.ApplyDuplicates && (number <= have || !r.cfg.Bugs.AcceptGaps) {
-					return // there already
+					return // duplicate or out of order
 				}
 				calls.TakeAnyway(r.table.Sessions, session, number)
 			}
@@ -112,7 +113,7 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 		})
 }
 
-// commitChange follows a change of members that is committed.
+// commitChange applies a committed configuration change.
 func (r *Replica) commitChange(e *raftpb.Entry) error {
 	op, err := changeOf(e)
 	if err != nil {
@@ -127,8 +128,8 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()
 	}
-	if fewer && (!r.resumed || r.lead != 0) { // else it is of the past
-		r.keepRecord(func() {}) // so that the commit index is synced along: a voter fewer may be one that is missed
+	if fewer && (!r.resumed || r.lead != 0) { // otherwise the entry is being replayed
+		r.keepRecord(func() {}) // sync the commit index, so that a restart does not wait for the removed voter
 	}
 	if op.Kind == member.Remove && row != nil {
 		r.removed(row)
@@ -136,7 +137,7 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 	return nil
 }
 
-// removed follows up on the end of a member.
+// onMemberRemoved cleans up after the removal of a member.
 func (r *Replica) removed(row *member.Row) {
 	r.leaving.noteAbsent(row)
 	delete(r.deadMembers, row.ID)
@@ -146,7 +147,7 @@ func (r *Replica) removed(row *member.Row) {
 	}
 	switch {
 	case row.ID == r.self && r.leaving.asked:
-		if !row.Voter || r.table.Voters() > 1 { // the last voter that is left says when it will remember
+		if !row.Voter || r.table.Voters() > 1 { // a last remaining voter confirms only once the removal is durable
 			r.leaving.agreed()
 		}
 	case row.ID == r.self:
@@ -156,7 +157,7 @@ func (r *Replica) removed(row *member.Row) {
 	}
 }
 
-// commitControl follows a control entry that is committed. out is the run that it ends.
+// commitControl applies a committed control entry. out is the batch that the entry ends.
 func (r *Replica) commitControl(e *raftpb.Entry, out *Apply) error {
 	kind, payload, err := splitControl(e.Data)
 	if err != nil {
@@ -179,30 +180,30 @@ func (r *Replica) commitControl(e *raftpb.Entry, out *Apply) error {
 	}
 }
 
-// A control entry is a normal entry of the log that carries no commands and counts no user index: a zero, where a run
-// has its session, the kind, and what the kind needs.
+// A control entry is a normal log entry that carries no commands and does not advance the user index. It consists of a
+// zero byte in place of the session ID, a kind byte, and a payload that depends on the kind.
 
 // Kinds of control entries. The numbers are part of the protocol.
 const (
-	controlMarker   byte = 1 // about snapshots
+	controlMarker   byte = 1 // snapshot marker or root
 	controlFreeze        = genesis.Freeze
 	controlDissolve      = genesis.Dissolve
 	controlPolicy   byte = 6
 	controlFence    byte = 7
 )
 
-// errControl reports a control entry that this version does not know. It cannot be skipped: replicas would differ.
+// errControl reports a control entry that this version does not know. Skipping it would make replicas diverge.
 var errControl = errors.New("core: unknown control entry in the log, written by a newer version of this program")
 
 func isControl(data []byte) bool { return len(data) > 0 && data[0] == 0 && !calls.Stamped(data) }
 
-// control returns the data of a control entry.
+// control encodes a control entry.
 func control(kind byte, payload []byte) []byte {
 	return append([]byte{0, kind}, payload...)
 }
 
-// controlOK reports whether a control entry can be read. One of a kind that this program does not know can: it ends
-// this member, and not those that run a newer program.
+// controlOK reports whether a control entry is well-formed. An unknown kind is accepted: it stops this member when it
+// is committed, but not the members that run a newer version.
 func controlOK(data []byte) bool {
 	kind, payload, err := splitControl(data)
 	switch {
@@ -230,17 +231,16 @@ func splitControl(data []byte) (kind byte, payload []byte, err error) {
 	return data[1], data[2:], nil
 }
 
-var errChange = errors.New("core: malformed change of members in the log")
+var errChange = errors.New("core: malformed configuration change in the log")
 
-// encodeChange puts a change of members into the form that the library knows as one. Only the operation in its context
-// counts.
+// encodeChange encodes op as a raft configuration change. Only the op in its context is read back.
 func encodeChange(op member.Op) *raftpb.ConfChangeV2 {
 	c := raftChange(op)
 	c.Context = member.Encode(op)
 	return c
 }
 
-// raftChange is what an operation means to the library.
+// raftChange converts op to the equivalent raft configuration change.
 func raftChange(op member.Op) *raftpb.ConfChangeV2 {
 	var t raftpb.ConfChangeType
 	switch op.Kind {
@@ -254,7 +254,7 @@ func raftChange(op member.Op) *raftpb.ConfChangeV2 {
 	return &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: &t, NodeId: &op.Member.ID}}}
 }
 
-// changeOf reads a change of members from the log.
+// changeOf decodes the configuration change in a log entry.
 func changeOf(e *raftpb.Entry) (member.Op, error) {
 	change := new(raftpb.ConfChangeV2)
 	if err := proto.Unmarshal(e.Data, change); err != nil {
@@ -270,31 +270,31 @@ func changeOf(e *raftpb.Entry) (member.Op, error) {
 	return op, nil
 }
 
-// tail follows a log from a state on and says which of its calls count, as [Replica.commit] will when they are
-// committed.
+// logScanner scans log entries from a given state and determines which calls take effect, using the same rules as
+// [Replica.commit].
 type tail struct {
 	governed
 	calls *member.Sessions
-	end   Index // user index
+	end   Index // user index of the last command scanned
 	time  clock.Time
 
-	// partial is set where the log before is gone, and with it the numbers of the sessions: then a call counts if its
-	// number is higher than those that came before it.
+	// lastSeq is not nil if the earlier log, and with it the sessions' sequence numbers, has been compacted. A call
+	// then takes effect if its number is higher than all numbers seen for its session.
 	partial map[uint64]uint64
 }
 
-// governed is what control entries change.
+// controlState is the state that control entries modify.
 type governed struct {
 	mergeState genesis.MergeState
-	policy     Policy // in force, for those who read payloads
+	policy     Policy // current policy, which is needed to decode payloads
 }
 
-// tail follows the log behind what was handed out.
+// newScanner returns a scanner positioned after the last delivered entry.
 func (r *membership) tail() tail {
 	return tail{governed: governed{r.mergeState.Clone(), r.policy}, calls: r.table.Sessions.Clone(), end: r.index, time: r.time}
 }
 
-// follow reads a normal entry. take is called with each call that counts; it may be nil.
+// scan processes a normal entry. If visit is not nil, it is called for each call that takes effect.
 func (t *tail) follow(e *raftpb.Entry, take func(session, number uint64, it Item)) error {
 	if isControl(e.Data) {
 		return t.followControl(e.Data)
@@ -325,7 +325,7 @@ func (t *tail) counts(session, number uint64) bool {
 	return true
 }
 
-// followControl reads a control entry.
+// applyControl applies a control entry.
 func (t *governed) followControl(data []byte) error {
 	kind, payload, err := splitControl(data)
 	if err != nil {
@@ -355,7 +355,7 @@ func (t *governed) followControl(data []byte) error {
 	}
 }
 
-// spareItems has lists of items that were applied, as *[]Item.
+// itemPool holds item slices for reuse, as *[]Item.
 var spareItems sync.Pool
 
 func freeItems() []Item {
@@ -365,8 +365,7 @@ func freeItems() []Item {
 	return nil
 }
 
-// Release lets the engine use the memory of the items again. The driver may call it when it needs none of them any
-// more.
+// Release returns the items to the engine for reuse. The driver may call it once it no longer needs them.
 func (a *Apply) Release() {
 	if a.Items != nil {
 		clear(a.Items)

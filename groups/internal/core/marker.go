@@ -11,45 +11,44 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/calls"
 )
 
-// The payload of a control entry about snapshots begins with what it is.
+// The first payload byte of a controlMarker entry is its subtype.
 const (
-	markerTake byte = 1 // take a view here: bytes of a chunk
-	markerRoot byte = 2 // the root at a marker: raft index of the marker, root
+	markerTake byte = 1 // take a snapshot here; followed by the chunk size
+	markerRoot byte = 2 // agreed root of a marker; followed by the marker's raft index and the root
 )
 
 const (
 	markerEvery = time.Second
-	wantedFor   = 5 * time.Second // after the library last asked
-	forceAfter  = 2 * time.Second // what is not committed by then waits for a member that needs a snapshot
-	chunkMost   = 4 << 20         // bounds the chunks of snapshots, in bytes, since they travel in one piece
+	wantedFor   = 5 * time.Second // how long raft's request for a snapshot stays valid
+	forceAfter  = 2 * time.Second // time without a commit after which the leader forces a requested snapshot
+	chunkMost   = 4 << 20         // limits the chunk size, because each chunk is sent as one message
 )
 
-// markers is what a member knows of markers in the log: entries at which all members write a snapshot. See
-// snapshots.go.
+// markers handles snapshot markers, the log entries at which all members write a snapshot. See snapshots.go.
 type markers struct {
 	part
-	latest     uint64        // raft index of the latest one, or of what was installed, or where the history began here
-	wanted     bool          // the library asked for a snapshot, and got none
-	wantedAt   time.Duration // when it last did
-	proposed   uint64        // term in which this member proposed one that is not handed out yet, zero if there is none
-	proposedAt time.Duration // when it last proposed one, zero: never
+	latest     uint64        // raft index of the latest marker, installed snapshot or fork
+	wanted     bool          // raft requested a snapshot, and none was available
+	wantedAt   time.Duration // time of the last such request
+	proposed   uint64        // term in which this member proposed an undelivered marker, or zero
+	proposedAt time.Duration // time of the last proposal, or zero
 }
 
 func (s *markers) want(now time.Duration) { s.wanted, s.wantedAt = true, now }
 
-// begin notes that the log begins behind a snapshot.
+// startAt records that the log starts after a snapshot at index.
 func (s *markers) begin(index uint64) { s.latest = index }
 
 func (s *markers) idle() bool { return !s.wanted && s.proposed == 0 }
 
-// newcomer takes a marker for a member that has just been added, if it will need one, without waiting to be asked.
+// onMemberAdded requests a marker in advance if a new member will need a snapshot.
 func (s *markers) newcomer() {
 	if first, err := s.log.FirstIndex(); err == nil && first > firstIndex+1 && s.cfg.Snapshots {
 		s.want(s.now)
 	}
 }
 
-// plan proposes markers and roots if some are due.
+// proposeDue proposes the markers and roots that are due.
 func (s *markers) plan() {
 	l := &s.r.leading
 	if !s.isLeader() || l.Fresh {
@@ -62,7 +61,7 @@ func (s *markers) plan() {
 	if !s.r.leading.ownTermCommitted() || s.handed < l.begin {
 		return
 	}
-	busy := false // the newest snapshot may still become one to offer
+	busy := false // the newest snapshot may still become available to offer
 	for _, sn := range s.r.snapshots.all {
 		if sn.forced || !sn.of.IsZero() {
 			continue
@@ -82,15 +81,14 @@ func (s *markers) plan() {
 		return
 	}
 	if len(s.r.snapshots.all) >= snapshotsMost && s.awaited(s.r.snapshots.all[0]) && !s.outgrown() {
-		return // a member works with the one that would have to go
+		return // a member is using the snapshot that would be dropped
 	}
 	if s.rn.Propose(control(controlMarker, binary.AppendUvarint([]byte{markerTake}, uint64(s.cfg.ChunkBytes)))) {
 		s.proposed, s.proposedAt = s.term, s.now
 	}
 }
 
-// due reports whether a log that outlives the process, this member's or another's, has grown enough to be
-// replaced by a snapshot.
+// due reports whether a persistent log, on this member or another, has grown enough to need a new snapshot.
 func (s *markers) due() bool {
 	if !s.cfg.Snapshots {
 		return false
@@ -109,8 +107,9 @@ func (s *markers) due() bool {
 	return s.exceeds(s.handed-min(since, s.handed), logged)
 }
 
-// exceeds reports whether the entries after a marker call for the next one. entries is their number, and logged is
-// snapshots.logged at that marker. The limit is half of MaxLogBytes, so that the snapshot is written before the log is full.
+// exceeds reports whether the entries after a marker call for the next marker. entries is their number, and logged is
+// snapshots.loggedBytes at that marker. The limit is half of MaxLogBytes, so that the snapshot is written before the
+// log is full.
 func (s *markers) exceeds(entries uint64, logged int64) bool {
 	return entries > uint64(s.cfg.MaxLogEntries) || s.r.snapshots.logged-logged > s.cfg.MaxLogBytes/2
 }
@@ -129,7 +128,7 @@ func (s *markers) outgrown() bool {
 	return err == nil && s.r.snapshots.lasting && s.due() && !s.cfg.mayPin(s.handed+1-first, s.log.Size())
 }
 
-// awaited reports whether a member was sent a snapshot, or said lately that it works with it, and is not through with it.
+// inUse reports whether a member has been sent the snapshot, or recently reported fetching it, and has not finished.
 func (s *markers) awaited(sn *snapshot) (yes bool) {
 	if sn.fetched != 0 && s.now-sn.fetched < 3*tellEvery {
 		return true
@@ -140,7 +139,7 @@ func (s *markers) awaited(sn *snapshot) (yes bool) {
 	return yes
 }
 
-// force takes a snapshot that is not at a marker, unless there is one already.
+// force takes a snapshot without a marker, unless a suitable snapshot exists.
 func (s *markers) force() {
 	first, err := s.log.FirstIndex()
 	if err != nil {
@@ -148,7 +147,7 @@ func (s *markers) force() {
 	}
 	for _, sn := range s.r.snapshots.all {
 		if !sn.useless && sn.of.IsZero() && covers(sn.conf, s.conf) && sn.index+1 >= first {
-			sn.forced = true // as good as any
+			sn.forced = true // an existing snapshot works just as well
 			return
 		}
 	}
@@ -161,17 +160,17 @@ func (s *markers) force() {
 	s.r.handOut(run)
 }
 
-// take asks the driver for a snapshot of the state at a position.
+// take returns a request for the driver to take a snapshot at the given position.
 func (s *markers) take(index, term uint64, chunk int, forced bool) *Marker {
 	sn := s.r.snapshots.add(snapshot{index: index, term: term, user: s.index, conf: s.conf, forced: forced})
 	return &Marker{ID: sn.id, Index: index, Chunk: chunk, State: s.stateAt(index, term).Encode()}
 }
 
-// markerEntry is what a control entry about snapshots says.
+// markerEntry is a decoded controlMarker entry.
 type markerEntry struct {
 	take  bool
-	chunk int    // for a view to be taken
-	index uint64 // of the marker whose root this is
+	chunk int    // chunk size, if take is set
+	index uint64 // marker that root belongs to, if take is not set
 	root  Root
 }
 
@@ -194,7 +193,7 @@ func decodeMarker(b []byte) (m markerEntry, err error) {
 	}
 }
 
-// commit carries out an entry about snapshots.
+// commit applies a committed controlMarker entry.
 func (s *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 	m, err := decodeMarker(payload)
 	switch {
@@ -208,7 +207,7 @@ func (s *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 	}
 }
 
-// takeMarker asks for a view at the position of e.
+// takeMarker requests a snapshot at the position of e.
 func (s *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
 	s.proposed, s.latest, s.r.snapshots.marked = 0, e.GetIndex(), s.r.snapshots.logged
 	if s.cfg.Snapshots && !s.r.snapshots.starved() {
@@ -216,7 +215,7 @@ func (s *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
 	}
 }
 
-// agree notes the root that the group gives the marker at a raft index.
+// agree records the agreed root for the marker at index.
 func (s *markers) agree(index uint64, root Root) error {
 	if !s.r.fetching.agree(index, root) {
 		return errInstalled

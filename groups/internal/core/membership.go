@@ -16,70 +16,68 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// membership is a member's place in one history: what its log says, and how far this member knows it. All parts read
-// it. A member that leaves a history drops it at once, and then has one that is part of none: rn is nil, and all else
-// zero. Its methods need nothing else of the member.
+// membership is a member's state in one history: the state derived from the log, and the member's position in that log.
+// All components read it. It is reset when the member leaves the history; rn is then nil and the other fields are zero.
+// Its methods do not depend on any component.
 type membership struct {
 	*env
-	rn       *library       // nil while the member is in no history; set by run
-	ancestry wire.Ancestry  // how the history began
-	origin   *wire.Ancestry // a copy of it for the driver, nil before the first run
+	rn       *library       // nil while the member is unjoined; set by startRaft
+	ancestry wire.Ancestry  // origin of the history
+	origin   *wire.Ancestry // copy for the driver; nil before the first delivery
 
-	// What the log says, up to the entry at handed. Only entries change it, see log.go, and snapshots that are
-	// installed.
-	mergeState genesis.MergeState // whether the history takes commands, and which others it has taken in
-	policy     Policy             // in force
-	untyped    bool               // commands were applied before the log named a type
-	typedAt    uint64             // raft index of the entry that did, if so
-	table      *member.Table      // the members, and how far the log has each one's calls
-	conf       *raftpb.ConfState  // as the library has it; has the members of table, with the same votes
-	index      Index              // user index: commands so far
-	time       clock.Time         // of the latest command, zero if none has one
+	// State derived from the log up to the delivered index. Only committed entries (see log.go) and installed snapshots
+	// change it.
+	mergeState genesis.MergeState // whether the history accepts commands, and which histories it absorbed
+	policy     Policy             // current policy
+	untyped    bool               // commands were applied before the log declared a type
+	typedAt    uint64             // if untyped is set, raft index of the entry that declared a type
+	table      *member.Table      // the members, and the last call of each session
+	conf       *raftpb.ConfState  // raft's configuration; matches the members and voters of table
+	index      Index              // number of commands so far
+	time       clock.Time         // time of the latest command; zero if none has a time
 
-	// Positions in the log, as raft indices: between two events applied <= handed <= commits, and the log reaches
-	// commits at least.
-	applied uint64 // by the driver, as it says with Applied
-	handed  uint64 // to the driver, to be applied; written by commit
-	commits uint64 // as the library knows it; written by persist
-	told    uint64 // committed as a leader said, which may be beyond the end of this log
-	target  uint64 // to be handed out before this member is online under the present leader, zero if that is not known yet
-	floor   uint64 // to be applied before this member is online in this history, and after it was given a state
-	common  uint64 // the log up to here is that of the history that takes this one in as well; zero before that is known
+	// Raft indices. Between events, applied <= delivered <= commitIndex <= the last index of the log.
+	applied uint64 // last index that the driver reported with Applied
+	handed  uint64 // last index delivered to the driver; written by commit
+	commits uint64 // raft's commit index; written by persist
+	told    uint64 // highest commit index reported by a leader; may exceed the local log
+	target  uint64 // must be delivered to be online under the current leader; zero if unknown
+	floor   uint64 // must be applied to be online after entering the history or installing a snapshot
+	common  uint64 // end of the prefix shared with the absorbing history; zero if unknown
 
-	// Who leads, as the library says; written by noticeSoft.
+	// Raft's soft state and term; written by updateSoftState.
 	role          raft.StateType
 	term          uint64
-	lead          uint64 // member id of the leader, zero if unknown
-	leaderChanged bool   // or its term, and hellos have yet to say so to peers outside the history
+	lead          uint64 // member ID of the leader; zero if unknown
+	leaderChanged bool   // the leader or term changed; cleared by hellos.announceLeader
 
-	heardLead time.Duration // last message from the leader
-	resumed   bool          // of an earlier life, and has not had a leader in this one
+	heardLead time.Duration // time of the last message from the leader
+	resumed   bool          // the member has restarted and has not had a leader since
 
-	deadMembers map[uint64]string // members of this history that will never act again, and how that is known
-	leavers     map[uint64]bool   // members that said that they go
-	evicted     bool              // this member was taken out, as it has just found in the log
+	deadMembers map[uint64]string // members that will never act again, with the proof
+	leavers     map[uint64]bool   // members that reported having left
+	evicted     bool              // this member has just found its own removal in the log
 
-	applying []*raftpb.Message // responses to give to the library once the driver has applied, oldest first
+	applying []*raftpb.Message // responses for raft once the driver has applied their entries, oldest first
 }
 
 func (r *membership) isLeader() bool { return r.rn != nil && r.role == raft.StateLeader }
 
 func (r *membership) isVoter() bool { return r.conf != nil && slices.Contains(r.conf.Voters, r.self) }
 
-// follows reports whether this member hears another one that leads. That one knows the voters at least as well, and
-// stands down when it hears no majority of them.
+// following reports whether another member is the leader. That leader knows the voters at least as well as this member,
+// and steps down if it loses its quorum.
 func (r *membership) follows() bool { return r.lead != 0 && r.lead != r.self }
 
-// joining reports whether this member has not come as far in the log as to find itself there. That goes for a voter,
-// too, that is replaying its log after a restart.
+// joining reports whether this member has not reached its own addition in the log. That includes a voter that is
+// replaying its log after a restart.
 func (r *membership) joining() bool { return r.rn != nil && r.table.Get(r.self) == nil }
 
-// replaying reports whether this member has yet to go through entries of which it knows that they are committed, as
-// after a restart. Until then the voters that it knows are those of the past: that they are gone for good proves
-// nothing.
+// replaying reports whether there are committed entries that have not been delivered, as after a restart. Until they
+// are, the known voters may be outdated, so their death proves nothing.
 func (r *membership) replaying() bool { return r.rn != nil && r.handed < r.commits }
 
-// caughtUp reports whether all of the log is committed and applied, and known to be.
+// caughtUp reports whether the whole log is committed and applied.
 func (r *membership) caughtUp() bool {
 	last, err := r.log.LastIndex()
 	return err == nil && r.handed == last && r.commits == last && r.applied == last && len(r.applying) == 0 && !r.resumed
@@ -87,20 +85,20 @@ func (r *membership) caughtUp() bool {
 
 func (r *membership) fenced() bool { return r.rn != nil && r.mergeState.Phase == genesis.Fenced }
 
-// peerOf returns where a member is. The table may not have it yet; then it is where a hello has it.
+// peerOf returns the node of a member. If the member is not in the table yet, it searches the peers' hellos.
 func (r *membership) peerOf(member uint64) (id.PeerID, bool) {
 	if row := r.table.Get(member); row != nil {
 		return row.Peer, true
 	}
 	for who, p := range r.peers {
 		if h := p.hello; h != nil && h.Member == member && h.HistoryID == r.historyID {
-			return who, true // ids are random: no two peers have the same
+			return who, true // member IDs are random, so only one peer matches
 		}
 	}
 	return id.PeerID{}, false
 }
 
-// leaderPeer returns the leader's node, zero if unknown.
+// leaderPeer returns the leader's node, or zero if it is unknown.
 func (r *membership) leaderPeer() id.PeerID {
 	if r.lead == 0 {
 		return id.PeerID{}
@@ -112,7 +110,7 @@ func (r *membership) leaderPeer() id.PeerID {
 	return p
 }
 
-// reachableLeader returns the leader's node, if there is one that can be sent to.
+// reachableLeader returns the leader's node if it is this node or a bonded peer.
 func (r *membership) reachableLeader() (id.PeerID, bool) {
 	if r.rn == nil || r.lead == 0 {
 		return id.PeerID{}, false
@@ -127,7 +125,7 @@ func (r *membership) reachableLeader() (id.PeerID, bool) {
 	return who, true
 }
 
-// pathTo returns the present path to the leader's node.
+// pathTo returns the current path to the leader's node.
 func (r *membership) pathTo(leader id.PeerID) calls.Path {
 	at := calls.Path{Member: r.self, Leader: r.lead, Term: r.term}
 	if p := r.peers[leader]; p != nil {
@@ -136,10 +134,10 @@ func (r *membership) pathTo(leader id.PeerID) calls.Path {
 	return at
 }
 
-// A leader makes itself heard at the interval that it was started with. A member that expects to hear it more often
-// would stand for election again and again; it waits for two heartbeats at least.
+// Each leader sends heartbeats at its own configured interval. A follower that expected a shorter interval would
+// campaign repeatedly, so it always waits for at least two of the leader's intervals.
 
-// leaderBeat returns the heartbeat of the leader.
+// leaderHeartbeat returns the longer of the leader's heartbeat interval and this member's.
 func (r *membership) leaderBeat() time.Duration {
 	if p := r.peers[r.leaderPeer()]; r.lead != 0 && r.lead != r.self && p != nil && p.hello != nil {
 		return max(r.cfg.Heartbeat, p.hello.Heartbeat)
@@ -147,13 +145,13 @@ func (r *membership) leaderBeat() time.Duration {
 	return r.cfg.Heartbeat
 }
 
-// leaderTimeout returns after how long this member gives up a silent leader: its ElectionTimeout, or two heartbeats of
-// the leader if they take longer.
+// leaderTimeout returns the effective election timeout: ElectionTimeout, or two of the leader's heartbeat intervals if
+// that is longer.
 func (r *membership) leaderTimeout() time.Duration {
 	return max(r.cfg.ElectionTimeout, 2*r.leaderBeat())
 }
 
-// committed returns the index and term of the last entry known to be committed here, zeros if there is none.
+// lastCommitted returns the index and term of the last committed entry, or zeros if there is none.
 func (r *membership) committed() (index, term uint64) {
 	if r.rn == nil {
 		return 0, 0
@@ -165,7 +163,7 @@ func (r *membership) committed() (index, term uint64) {
 	return r.commits, term
 }
 
-// cut returns the raft index up to which the log was given up.
+// compactedIndex returns the raft index up to which the log has been compacted.
 func (r *membership) cut() uint64 {
 	if r.rn == nil {
 		return 0

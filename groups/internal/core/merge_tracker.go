@@ -12,44 +12,44 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Bounds of one message of calls that are proposed again.
+// Limits of one Repropose message.
 const (
 	againBytes = 256 << 10
 	againMost  = 512
 )
 
-// merges is what a leader knows of the merges that its history takes part in. A new leader begins without, and loses
-// nothing but time.
+// mergeTracker holds the leader's state for the merges that its history takes part in. A new leader starts with an
+// empty tracker, which only delays those merges.
 type merges struct {
 	*env
-	merger   genesis.Merger                    // of this history into another one
-	outgoing outgoingMerge                     // its calls, the zero value before they are needed
-	incoming map[wire.HistoryID]*incomingMerge // by the history that is taken in; nil before the first
+	merger   genesis.Merger                    // merge of this history into another
+	outgoing outgoingMerge                     // calls for that merge; zero until they are needed
+	incoming map[wire.HistoryID]*incomingMerge // keyed by the absorbed history; allocated lazily
 }
 
-// incomingMerge is calls of another history that are in the queue here, until they are committed.
+// incomingMerge tracks queued calls from another history until they are committed.
 type incomingMerge struct {
 	peer    id.PeerID
 	attempt uint64
-	at      uint64            // to acknowledge
-	need    map[uint64]uint64 // by session: the number of the last call; nil once they are committed
-	ask     *wire.Absorb      // to answer once what it needs is committed
+	at      uint64            // position to acknowledge
+	need    map[uint64]uint64 // last sequence number per session; nil once all are committed
+	ask     *wire.Absorb      // request to respond to once its entry is committed
 }
 
-// outgoingMerge is the calls of this history that another one is to take in.
+// outgoingMerge holds the calls that this history sends to the absorbing history.
 type outgoingMerge struct {
 	attempt uint64
-	ready   bool // calls are those of the attempt
+	ready   bool // calls has been computed for this attempt
 	calls   []logged
 }
 
-// logged is a call in the log.
+// loggedCall is a call that was read from the log.
 type logged struct {
 	wire.Again
-	index Index // of its first command
+	index Index // user index of its first command
 }
 
-// from returns the merge of another history into this one, which its leader asks for in a numbered attempt.
+// incomingFrom returns the state of the given attempt to merge history g into this history, creating it if needed.
 func (m *merges) from(g wire.HistoryID, peer id.PeerID, attempt uint64) *incomingMerge {
 	if m.incoming == nil {
 		m.incoming = make(map[wire.HistoryID]*incomingMerge)
@@ -63,7 +63,7 @@ func (m *merges) from(g wire.HistoryID, peer id.PeerID, attempt uint64) *incomin
 	return x
 }
 
-// takesIn reports whether calls of another history wait to be committed.
+// hasIncomingCalls reports whether calls from another history are waiting to be committed.
 func (m *merges) takesIn() bool {
 	for _, x := range m.incoming {
 		if x.need != nil {
@@ -73,7 +73,7 @@ func (m *merges) takesIn() bool {
 	return false
 }
 
-// take puts calls of another history in the queue, those that follow on what it and the log hold.
+// enqueue queues the calls in msg that continue their sessions, and skips duplicates and calls after a gap.
 func (m *merges) take(from id.PeerID, msg *wire.Repropose, q *calls.Queue) {
 	g := m.from(msg.From, from, msg.Attempt)
 	g.at, g.need = msg.At+uint64(len(msg.Items)), make(map[uint64]uint64)
@@ -100,8 +100,8 @@ func (m *merges) take(from id.PeerID, msg *wire.Repropose, q *calls.Queue) {
 	flush()
 }
 
-// answer acknowledges to the other histories what is committed by now. ancestry, state and sessions are those of the
-// log as of what was handed out; busy says that it has a control entry beyond that.
+// sendAcks acknowledges committed requests and calls to the other histories. ancestry, state and sessions reflect the
+// delivered entries, and busy means that the log has an undelivered control entry.
 func (m *merges) answer(ancestry *wire.Ancestry, state *genesis.MergeState, sessions *member.Sessions, busy bool) {
 	if len(m.incoming) == 0 {
 		return
@@ -129,20 +129,20 @@ func (m *merges) answer(ancestry *wire.Ancestry, state *genesis.MergeState, sess
 	}
 }
 
-// prepared reports whether the calls of an attempt are here.
+// prepared reports whether the outgoing calls have been computed for an attempt.
 func (m *merges) prepared(attempt uint64) bool {
 	return m.outgoing.ready && m.outgoing.attempt == attempt
 }
 
-// prepare takes the calls that another history is to take in.
+// prepare stores the outgoing calls for an attempt.
 func (m *merges) prepare(attempt uint64, calls []logged) {
 	m.outgoing = outgoingMerge{attempt: attempt, ready: true, calls: calls}
 }
 
-// thawed forgets them, since the attempt was given up.
+// onThaw drops the outgoing calls of an abandoned attempt.
 func (m *merges) thawed() { m.outgoing = outgoingMerge{} }
 
-// piece returns the message with the calls from a position on, nil if there are none.
+// chunk returns the message with the calls from position act.At onward, or nil if there are none.
 func (m *merges) piece(act genesis.Action) *wire.Repropose {
 	calls := m.outgoing.calls
 	if act.At >= uint64(len(calls)) {
@@ -160,7 +160,7 @@ func (m *merges) piece(act genesis.Action) *wire.Repropose {
 	return msg
 }
 
-// reproposed notes that the other history has committed calls of this one.
+// onReproposed records that the other history has committed calls of this history.
 func (m *merges) reproposed(state *genesis.MergeState, msg *wire.Reproposed) {
 	if m.prepared(msg.Attempt) {
 		all := uint64(len(m.outgoing.calls))

@@ -13,30 +13,29 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Offline is the engine of a member whose node is stopped: it says what the member's log holds, and can fork the
-// history.
+// Offline is the engine of a member whose node is stopped. It describes the member's log and can fork the history.
 type Offline struct {
 	r      *Replica
 	log    *offlineLog
 	status OfflineStatus
 }
 
-// Stored is what the log of a stopped member holds.
+// OfflineStatus describes the log of a stopped member.
 type OfflineStatus struct {
-	HistoryID HistoryID // zero: the member is part of no history
+	HistoryID HistoryID // zero if the member is unjoined
 	Ancestry  wire.Ancestry
 	Absorbed  []genesis.Absorption
 	Self      id.PeerID
-	Members   []Member // as of what is known to be committed
-	Term      uint64   // of the last entry
-	Last      uint64   // raft index of that entry
-	Committed Index    // commands that are known to be committed
-	Commands  Index    // commands in all of the log
-	Plan      *Plan    // what a recovery would do; nil where there can be none
-	Reason    string   // why there can be none
+	Members   []Member // as of the commit index
+	Term      uint64   // term of the last entry
+	Last      uint64   // raft index of the last entry
+	Committed Index    // number of commands that are known to be committed
+	Commands  Index    // number of commands in the whole log
+	Plan      *Plan    // what a recovery would do; nil if recovery is impossible
+	Reason    string   // why recovery is impossible or unnecessary
 }
 
-// offlineLog is a log that takes what belongs to the begin of a life, and a fork, and nothing else.
+// offlineLog discards all writes except while writable is set, which is during startup and during a fork.
 type offlineLog struct {
 	logstore.Log
 	open bool
@@ -53,8 +52,8 @@ func (l *offlineLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error)
 
 func (l *offlineLog) Compact(uint64) error { return nil }
 
-// OpenOffline reads the log of a stopped member. seed is of the randomness of a fork. take, if it is not nil, is given
-// what a state machine would be, first what is known to be committed, then the rest of the log.
+// OpenOffline reads the log of a stopped member. seed seeds the random IDs of a fork. If apply is not nil, it receives
+// the batches that a state machine would: first the committed entries, then the rest of the log.
 func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, take func(*Apply) error) (*Offline, error) {
 	l := &offlineLog{Log: log, open: true}
 	const tick = 100 * time.Millisecond
@@ -69,7 +68,7 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, take func
 	o := &Offline{r: r, log: l}
 	l.open = false
 	if r.rn == nil {
-		o.status.Reason = "the member is part of no history"
+		o.status.Reason = "the member is not part of any history"
 		return o, nil
 	}
 	history := r.historyID
@@ -86,7 +85,7 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, take func
 	return o, o.rest(take)
 }
 
-// replay hands out all that is committed, as to a state machine.
+// replay delivers all committed entries to apply.
 func (o *Offline) replay(take func(*Apply) error) error {
 	var out Output
 	for {
@@ -110,10 +109,10 @@ func (o *Offline) replay(take func(*Apply) error) error {
 	}
 }
 
-// restPiece is how many bytes of the log are read at once.
+// maxReadBytes limits how much of the log is read at once.
 const restPiece = 1 << 20
 
-// rest hands out what is behind the entries that are known to be committed.
+// replayUncommitted delivers the entries after the commit index to apply.
 func (o *Offline) rest(take func(*Apply) error) error {
 	r := o.r
 	last, err := r.log.LastIndex()
@@ -143,7 +142,7 @@ func (o *Offline) rest(take func(*Apply) error) error {
 	return nil
 }
 
-// describe fills the status in.
+// describe fills in the status.
 func (o *Offline) describe() error {
 	r, s := o.r, &o.status
 	_, end, err := r.forking.inherit(r.handed + 1)
@@ -161,16 +160,16 @@ func (o *Offline) describe() error {
 		})
 	}
 	if me == nil {
-		s.Reason = "the member was only about to join, and holds nothing that others lack"
+		s.Reason = "the member had not finished joining and has no data that other members lack"
 		return nil
 	}
 	s.Self = me.Peer
 	r.cfg.Self, r.cfg.Preference = me.Peer, Preference(me.Preference)
 	if r.fenced() {
-		s.Reason = "another group has taken over the state, for a machine with another signature"
+		s.Reason = "another group, whose state machine has a different signature, has taken over the state"
 		return nil
 	}
-	// All other members are taken for lost.
+	// Assume that all other members are lost.
 	s.Plan = r.rounds.plan([]Survivor{survivor(me.Peer, st)}, true)
 	for i := range s.Plan.Missing {
 		if m := &s.Plan.Missing[i]; !m.Dead {
@@ -178,16 +177,16 @@ func (o *Offline) describe() error {
 		}
 	}
 	if !s.Plan.Needed {
-		s.Reason = "the member is a majority by itself: start its node, and the group continues"
+		s.Reason = "the member is a quorum by itself; start its node to resume the group"
 	}
 	return nil
 }
 
-// Status returns what the log holds.
+// Status describes the log.
 func (o *Offline) Status() OfflineStatus { return o.status }
 
-// Fork has the member continue by itself when its node starts: in a history of its own that begins with all that its
-// log holds. It is one change of the log, which is safe once the log is closed without an error.
+// Fork rewrites the log so that, when its node starts, the member is the only voter of a new history that contains the
+// whole log. The change is atomic, and durable once the log has been closed without an error.
 func (o *Offline) Fork() error {
 	if o.status.Plan == nil || !o.status.Plan.Needed {
 		return errors.New("core: recover: " + o.status.Reason)

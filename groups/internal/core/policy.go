@@ -8,15 +8,15 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Settings that all members must agree on are part of the log. The founder of a history writes what it was started
-// with; others take that over, whatever they were started with. A change is a control entry with the whole new policy,
-// whose revision follows on that of the one before: so a change that is proposed twice, or that comes behind another
-// one, has no effect, and the member that wants it proposes it again on top of the other.
+// Settings that all members must agree on are stored in the log. The bootstrapping member writes its own settings, and
+// the other members adopt them regardless of their configuration. A change is a control entry with the complete new
+// policy and the next revision number. A change that is proposed twice or that loses a race therefore has no effect,
+// and the requester proposes it again on top of the winner.
 
-// Policy is the settings that the members of a history have in common.
+// Policy holds the settings that all members of a history share.
 type Policy = wire.Policy
 
-// MergePolicy says what happens to the commands of a history that merges into another one.
+// MergePolicy determines what happens to the commands of a history that merges into another.
 type MergePolicy = wire.MergePolicy
 
 const (
@@ -25,16 +25,16 @@ const (
 	MergeResolve   = wire.MergeResolve
 )
 
-// Resolved is one call that a MergeResolve proposes.
+// Resolved is a call that Config.Resolve returns for the absorbing history.
 type Resolved struct {
 	Count   int
 	Payload []byte
 }
 
-// Parts says which parts of a policy are meant.
+// Parts is a set of policy fields.
 type Parts uint8
 
-// The parts of a policy.
+// The fields of a policy that can be updated.
 const (
 	PartExpect Parts = 1 << iota
 	PartMaxVoters
@@ -42,13 +42,13 @@ const (
 	PartAvailable
 )
 
-// Wish is a policy of which only some parts are wished for.
+// PolicyUpdate sets the fields of a policy that Parts selects to their values in Policy.
 type PolicyUpdate struct {
 	Parts  Parts
 	Policy Policy
 }
 
-// On returns a policy with the wish fulfilled.
+// ApplyTo returns p with the update applied.
 func (w *PolicyUpdate) ApplyTo(p Policy) Policy {
 	if w.Parts&PartExpect != 0 {
 		p.Expect = w.Policy.Expect
@@ -65,7 +65,7 @@ func (w *PolicyUpdate) ApplyTo(p Policy) Policy {
 	return p
 }
 
-// Unmet returns the parts of the wish that a policy does not fulfil.
+// Diff returns the fields of p that the update would change.
 func (w *PolicyUpdate) Diff(p Policy) (parts Parts) {
 	for part := PartExpect; part <= PartAvailable; part <<= 1 {
 		if one := (PolicyUpdate{w.Parts & part, w.Policy}); one.ApplyTo(p) != p {
@@ -75,28 +75,27 @@ func (w *PolicyUpdate) Diff(p Policy) (parts Parts) {
 	return parts
 }
 
-// wanted is the policy that a member is started with.
+// policy returns the configured policy.
 func (c *Config) wanted() Policy {
 	return Policy{Expect: c.Expect, MaxVoters: c.MaxVoters, Merge: c.Merge, Available: c.AvailabilityFirst}
 }
 
-// settings is how the settings that all members have in common change. They are in the log, and what the log says is in
-// membership, so this part has no fields.
+// policyManager changes the replicated policy. The current policy is in membership, so it has no state.
 //
-// Example: a user of c changes MaxVoters, and b leads.
+// Example: a user changes MaxVoters on c, and b is the leader.
 //
-//	c -> b     SetPolicy  the whole policy with the change, as revision 5
+//	c -> b     SetPolicy  the complete new policy, as revision 5
 //	b          log        policy, revision 5
-//	c          answers its user when that entry is committed
+//	c          responds to the user once that entry is committed
 //
-// c repeats SetPolicy every 0.3 s. If another change has become revision 5 meanwhile, c sends its own on top of that,
-// as 6.
+// c repeats SetPolicy every 0.3 s. If another change becomes revision 5 first, c resends its change on top of that, as
+// revision 6.
 type settings struct{ part }
 
-// configureEvery is how often a change is proposed until it is in the log.
+// policyRetryInterval is how often a policy change is resent until it is committed.
 const configureEvery = 300 * time.Millisecond
 
-// pursue takes the next step of a change of the policy.
+// process takes the next step of a policy change.
 func (s *settings) pursue(q *Request) (a Response, done bool) {
 	a = Response{Request: q}
 	if s.rn != nil && s.policy.Change == q.change {
@@ -110,10 +109,10 @@ func (s *settings) pursue(q *Request) (a Response, done bool) {
 	case q.done:
 		return a, true
 	case s.fenced():
-		a.Outcome, a.Failure = FailedFenced, "the group takes no commands any more"
+		a.Outcome, a.Failure = FailedFenced, "the group no longer accepts commands"
 		return a, true
 	case q.withdrawn:
-		a.Outcome, a.Failure = q.outcome(FailedCancelled), "it was given up"
+		a.Outcome, a.Failure = q.outcome(FailedCancelled), "the request was canceled"
 		return a, true
 	case !there && s.now-max(q.since, s.r.leaderless()) >= s.cfg.Patience:
 		a.Outcome, a.Failure = q.outcome(FailedOffline), s.r.describing.why()
@@ -134,7 +133,7 @@ func (s *settings) pursue(q *Request) (a Response, done bool) {
 	return a, false
 }
 
-// outcome says how the question ended, which is not known if the change may still come to be committed.
+// outcome returns f, or FailedUnknown if the request was sent and may still take effect.
 func (q *Request) outcome(f Failure) Failure {
 	if q.sent {
 		return FailedUnknown
@@ -142,7 +141,7 @@ func (q *Request) outcome(f Failure) Failure {
 	return f
 }
 
-// onSetPolicy puts a change into the log, unless one of another kind is under way there: it is asked for again.
+// onSetPolicy appends a policy change to the log, unless another control entry is pending. The requester retries.
 func (s *settings) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
 	if l := &s.r.leading; !s.mayChange() || l.controlAt > s.handed || !m.Policy.Valid() || m.Policy.Revision != s.policy.Revision+1 || m.Policy.Types != s.policy.Types {
 		return
@@ -150,14 +149,14 @@ func (s *settings) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
 	s.r.leading.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
 }
 
-// mayChange reports whether this member leads, and its history is in a state in which the policy may change.
+// mayChange reports whether this member is the leader and its history currently allows policy changes.
 func (s *settings) mayChange() bool {
 	l := &s.r.leading
 	return s.isLeader() && !l.Fresh && s.r.leading.ownTermCommitted() && !s.r.rounds.paused() && l.end.mergeState.Phase == genesis.Active
 }
 
-// commit follows a change of the policy. From the freeze of a history to its end there is none, so that all its
-// members merge by the same.
+// commit applies a committed policy change. A frozen history ignores changes, so that all its members merge under the
+// same policy.
 func (s *settings) commit(payload []byte) error {
 	p, err := decodePolicy(payload)
 	if err != nil {
@@ -180,12 +179,12 @@ func (s *settings) commit(payload []byte) error {
 	return nil
 }
 
-// takesEffect reports whether a policy in the log follows on the one in force.
+// takesEffect reports whether the policy next is a valid successor of the current policy.
 func takesEffect(state *genesis.MergeState, now, next *Policy) bool {
 	return state.Phase == genesis.Active && next.Revision == now.Revision+1
 }
 
-// decodePolicy reads the payload of a control entry.
+// decodePolicy decodes the payload of a controlPolicy entry.
 func decodePolicy(payload []byte) (Policy, error) {
 	p, rest, err := wire.DecodePolicy(payload)
 	if err != nil || len(rest) > 0 || !p.Valid() {

@@ -10,36 +10,36 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A group without work is at rest: every member has the whole log, knows it to be committed, and has applied it; no
-// member waits for anything, and none is missing. All that is left to do then is to make sure, again and again, that
-// the leader and the others are there, and that needs no engine. The driver stops ticking it and exchanges pulses
-// instead: a pulse is a heartbeat of the library without commit index and context, and its answer is the response to
-// that. The driver can put those of all groups into one frame per peer.
+// A group without work is quiescent: all members are present, have the whole log, know that it is committed and have
+// applied it, and no member is waiting for anything. The only remaining task is failure detection, which does not need
+// the engine. The driver stops ticking the engine and exchanges pulses instead. A pulse is a raft heartbeat without a
+// commit index or context, and Pulsed is its response. The driver can coalesce the pulses of all groups into one frame
+// per peer.
 //
-// A pulse makes a follower no promise that a heartbeat would not: it says that the leader of this term is there, and
-// nothing else. A member that is not at rest takes it for such a heartbeat. So it does no harm if only one of the two
-// believes that there is no work. Commits always go through the engines, which wakes them, and so do reads on the
-// leader. The heartbeats of read rounds are pulses for a follower at rest, see [Beats].
+// A pulse carries no more information than a heartbeat: it only shows that the leader of this term is alive. A member
+// that is not quiescent handles it as a heartbeat, so it is harmless if only one side is quiescent. Commits and reads
+// on the leader always go through the engines and wake them. A quiescent follower treats the heartbeats of read rounds
+// as pulses; see [HeartbeatState].
 //
-// When anything happens, or a member is not heard for two heartbeats, the engine is woken. It makes up for the ticks
-// since it, or its members, were last heard, so that elections and the leader's stepping down come at the time at which
-// they would have come otherwise.
+// The driver wakes the engine on any event, or when a member has been silent for two heartbeat intervals. The engine
+// then replays the ticks since the last contact, so that elections and the leader's step-down happen at the same time
+// as they would without quiescence.
 
-// restAfter is how long nothing must have gone on before a member rests, or two heartbeats if that is longer. It is
-// more than the pauses between the looks that a leader takes at members and log.
+// quiesceDelay is how long a member must be idle before it quiesces, or two heartbeat intervals if that is longer. It
+// exceeds stablePlanInterval and compactInterval, so that those checks run first.
 const restAfter = 1200 * time.Millisecond
 
-// resting decides when a group rests.
+// quiescer decides when a group may quiesce.
 type resting struct {
 	part
-	busyAt time.Duration // last moment at which there was more to do than heartbeats
+	busyAt time.Duration // last time there was any work other than heartbeats
 }
 
-// idler is a part of the engine that can have something to do by itself some time, or wait for something.
+// idler is a component that can have pending work or timers.
 type idler interface{ idle() bool }
 
-// allow decides, at the end of a Flush, whether the driver may let the engine allow. busy says that there is something
-// else to be done.
+// quiescence runs at the end of a Flush. It returns the state for the driver if the engine may quiesce, and nil
+// otherwise. busy means that the Flush produced other work.
 func (s *resting) allow(busy bool) *Quiescence {
 	if busy || s.r.ended || s.fatal != nil || !s.settled() {
 		s.busyAt = s.now
@@ -59,7 +59,7 @@ func (s *resting) allow(busy bool) *Quiescence {
 	return x
 }
 
-// busy reports whether what is about to be handed out is more than heartbeats.
+// busy reports whether the output contains anything other than heartbeats and lease renewals.
 func (o *Output) busy() bool {
 	for i := range o.Send {
 		switch m := o.Send[i].Message.(type) {
@@ -76,7 +76,7 @@ func (o *Output) busy() bool {
 		len(o.Responses) > 0 || len(o.Drop) > 0 || len(o.Diverged) > 0 || o.Fetch != nil || o.Left || o.Reset || o.LeaveCanceled
 }
 
-// settled reports whether all parts are idle, and this member and its peers know all that they should.
+// settled reports whether all components are idle and this member and its peers are up to date.
 func (s *resting) settled() bool {
 	if s.rn == nil || !s.r.session.Idle() || !s.r.reads.Idle() || !s.r.online() || !s.caughtUp() {
 		return false
@@ -100,25 +100,26 @@ func (s *resting) settled() bool {
 	return s.bondedWith(s.leaderPeer()) && s.table.Get(s.self) != nil && s.r.electing.silent() < 2*s.leaderBeat()
 }
 
-// Rest is what the driver does in the place of an engine that is at rest. It is not safe for concurrent use.
+// Quiescence is the state with which the driver stands in for a quiescent engine. It is not safe for concurrent use.
 type Quiescence struct {
-	IsLeader       bool // this member sends pulses and gets answers; otherwise it is the other way round
+	IsLeader       bool // this member sends pulses; otherwise it responds to them
 	Term           uint64
-	Leader         uint64      // the leader
-	HeartbeatTicks int         // ticks from one pulse to the next
-	Peers          []id.PeerID // the other members if this one leads, else the leader
+	Leader         uint64      // member ID of the leader
+	HeartbeatTicks int         // ticks between pulses
+	Peers          []id.PeerID // on the leader, all other members; on a follower, the leader
 
 	limit   int // ticks of silence after which the engine is woken
 	hearing hearing
-	ticks   int // since the rest began
+	ticks   int // ticks since the engine quiesced
+	// lastHeard holds, for each element of Peers, the value of ticks at its last message.
 	heard   []int
-	members []uint64 // the other members, as Peers
+	members []uint64 // member IDs that correspond to Peers
 }
 
-// Tick counts a tick. It returns true if the engine must be woken since a peer is silent; then the tick is the
-// engine's.
+// Tick counts a tick. It returns true if a peer has been silent for too long. The driver must then wake the engine and
+// pass this tick to it.
 func (x *Quiescence) Tick() bool {
-	silent := x.hearing.ticks // of the leader, which may be since before the rest
+	silent := x.hearing.ticks // the leader's silence may predate the quiescence
 	if x.IsLeader {
 		silent = x.ticks - x.oldest()
 	}
@@ -138,7 +139,8 @@ func (x *Quiescence) oldest() int {
 	return oldest
 }
 
-// Pulse takes a pulse. It returns true if it is to be answered by Pulsed, and false if it is something for the engine.
+// HandlePulse handles a pulse. It returns true if the driver should respond with Pulsed, and false if the message must
+// go to the engine.
 func (x *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
 	if x.IsLeader || m.Term != x.Term || m.Member != x.Leader || from != x.Peers[0] {
 		return false
@@ -146,13 +148,12 @@ func (x *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
 	return x.MarkAlive(from)
 }
 
-// Pulsed takes an answer. It returns false if it is something for the engine.
+// HandlePulsed handles the response to a pulse. It returns false if the message must go to the engine.
 func (x *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
 	return x.IsLeader && m.Term == x.Term && x.MarkAlive(from)
 }
 
-// Hear notes a sign of life from a peer with which pulses are exchanged, under the same term. It returns false if from
-// is none.
+// MarkAlive records a message of the current term from a peer. It returns false if the peer is not in Peers.
 func (x *Quiescence) MarkAlive(from id.PeerID) bool {
 	for i, who := range x.Peers {
 		if who == from {
@@ -166,7 +167,7 @@ func (x *Quiescence) MarkAlive(from id.PeerID) bool {
 	return false
 }
 
-// Wake ends a rest: it tells the engine what it has missed. It comes before anything else is told.
+// Wake implements Engine.
 func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.advance(now)
 	if r.ended || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
@@ -175,7 +176,7 @@ func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.guard(func() { r.resting.wake(x) })
 }
 
-// wake tells the library what a rest has kept from it: who was heard, and how many ticks have passed.
+// wake replays to raft the heartbeats and ticks that it missed during quiescence.
 func (s *resting) wake(x *Quiescence) {
 	s.r.electing.hearing = x.hearing
 	oldest := x.oldest()
@@ -198,7 +199,7 @@ func (s *resting) wake(x *Quiescence) {
 	}
 }
 
-// stepBeat gives the library a heartbeat of the leader, or a member's response to one.
+// stepHeartbeat passes raft a synthetic heartbeat or heartbeat response.
 func (s *resting) stepBeat(response bool, from uint64) {
 	typ, to, term := raftpb.MsgHeartbeat, s.self, s.term
 	if response {
@@ -207,7 +208,7 @@ func (s *resting) stepBeat(response bool, from uint64) {
 	s.rn.Step(&raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term})
 }
 
-// onPulse takes a pulse while this member is not at rest.
+// onPulse handles a pulse while this member is not quiescent.
 func (s *resting) onPulse(from id.PeerID, m *wire.Pulse) {
 	if s.rn == nil {
 		return
@@ -216,7 +217,7 @@ func (s *resting) onPulse(from id.PeerID, m *wire.Pulse) {
 	s.r.gate.onRaft(from, &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
 }
 
-// onPulsed takes an answer to one while this member is not at rest.
+// onPulsed handles the response to a pulse while this member is not quiescent.
 func (s *resting) onPulsed(from id.PeerID, m *wire.Pulsed) {
 	if !s.isLeader() || m.Term != s.term {
 		return
@@ -226,33 +227,34 @@ func (s *resting) onPulsed(from id.PeerID, m *wire.Pulsed) {
 	}
 }
 
-// Beats lets the driver deal with heartbeats without the engine. A strong read is confirmed by a heartbeat that carries
-// the number of the read round, and by the responses of a majority, see [reads]. The response says one thing: the
-// member has not voted in a later term. A driver that knows the term can say so.
+// HeartbeatState lets the driver handle the heartbeats of read rounds without the engine. A strong read is confirmed by
+// a heartbeat that carries the round number and by responses from a quorum; see [calls.Reads]. A response only asserts
+// that the member has not voted in a later term, which a driver that knows the term can do itself.
 //
-// Safety: the driver replaces its Beats by those of a Flush before it sends what that Flush gave out. So when it
-// answers a heartbeat of the term, no vote, and no request for votes, of a later term has left this member. A later
-// leader needs such a vote from a member of every majority. It is elected after the answer, which is after the read
-// began, so the read may miss what that leader commits.
+// Safety: the driver installs the HeartbeatState of a Flush before it sends the messages of that Flush. So when it
+// responds to a heartbeat of the current term, this member has sent no vote or vote request for a later term. A later
+// leader needs such a vote from a member of every quorum. It is therefore elected after the response, and so after the
+// read started, and the read need not reflect its commits.
 //
-// The engine still gets the heartbeats and the responses, but later: with whatever wakes it next, at the latest the
-// next tick. It needs them to know that the other member is there. The zero value answers nothing.
+// The engine still needs the heartbeats and responses for failure detection. It receives them with the next event, or
+// with the next tick at the latest. The zero value handles no messages.
 type HeartbeatState struct {
 	historyID          wire.HistoryID
-	peer               id.PeerID // of the leader that this member follows
+	peer               id.PeerID // on a follower, the leader's node
 	self, leader, term uint64
-	confirmed          uint64 // on a leader: the last read round for which no more responses are needed
-	direct             direct // on a leader: for read rounds of the driver
+	confirmed          uint64 // on a leader, the last read round that needs no more responses
+	direct             direct // on a leader, the parameters of direct rounds
 }
 
-// answeredContext stands in heartbeats that were answered, and so in the library's response to them, which is not sent.
+// answeredContext replaces the context of a heartbeat that the driver has already responded to. Raft copies it into its
+// own response, which is then dropped.
 var answeredContext = bytes.Repeat([]byte{0xff}, 8)
 
 func isAnswered(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeatResp && bytes.Equal(m.Context, answeredContext)
 }
 
-// beats returns what the driver may do until the next Flush.
+// heartbeatState returns the state that the driver may use until the next Flush.
 func (s *resting) beats() (b HeartbeatState) {
 	if s.rn == nil || s.lead == 0 || !s.isLeader() && s.target == 0 || s.fatal != nil || s.r.ended || s.mute || s.r.rounds.paused() {
 		return b
@@ -261,7 +263,7 @@ func (s *resting) beats() (b HeartbeatState) {
 	if !s.isLeader() {
 		b.peer = s.leaderPeer()
 	} else if b.confirmed = s.r.reads.Rounds; s.r.reads.Running() && b.confirmed > 0 {
-		b.confirmed-- // there is one round at a time
+		b.confirmed-- // only one round runs at a time
 	}
 	if s.isLeader() {
 		b.direct = s.r.confirming.direct()
@@ -269,8 +271,8 @@ func (s *resting) beats() (b HeartbeatState) {
 	return b
 }
 
-// Take looks at a message from a peer, which it may change. It returns the answer if there is one, and whether the
-// engine can have the message later.
+// Handle inspects a raft message from a peer and may modify it. It returns the response to send, if any, and whether
+// delivery of the message to the engine can be deferred.
 func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (answer *wire.Raft, later bool) {
 	if b.term == 0 || m.HistoryID != b.historyID || m.Msg.GetTerm() != b.term || m.Msg.GetTo() != b.self || len(m.Msg.Context) != 8 {
 		return nil, false
@@ -280,7 +282,8 @@ func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (answer *wire.Raft
 		if from != b.peer || m.Msg.GetFrom() != b.leader {
 			return nil, false
 		}
-		typ, self, leader, term := raftpb.MsgHeartbeatResp, b.self, b.leader, b.term // copies: b may be replaced before the answer is encoded
+		// copy, because b may be replaced before the response is encoded
+		typ, self, leader, term := raftpb.MsgHeartbeatResp, b.self, b.leader, b.term
 		answer := &raftpb.Message{Type: &typ, From: &self, To: &leader, Term: &term, Context: m.Msg.Context}
 		m.Msg.Context = answeredContext
 		return &wire.Raft{HistoryID: b.historyID, Msg: answer}, true

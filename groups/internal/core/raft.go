@@ -12,30 +12,29 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Settings of the raft library.
+// Limits for the raft library.
 const (
 	raftMessageBytes   = 1 << 20
 	raftInflight       = 64
 	raftInflightBytes  = 16 << 20
 	raftCommittedBytes = 4 << 20
-	termJumpMost       = 1 << 32 // a message further ahead is not believed
-	termMost           = 1 << 62 // nor one from here on: terms are counted up one by one, and never run out
+	termJumpMost       = 1 << 32 // messages whose term is further ahead are dropped
+	termMost           = 1 << 62 // so are messages above this term, so that terms never overflow
 )
 
-// library is the raft library of a member that is part of a history. Whatever it is told may make it want something,
-// which [Replica.drainRaft] then carries out.
+// raftNode wraps raft.RawNode and tracks whether it may have a Ready, which [Replica.drainRaft] then processes.
 type library struct {
 	*raft.RawNode
-	stirred bool // it was told something since it last wanted nothing
+	stirred bool // raft has received input since HasReady last returned false
 }
 
-// told returns the library, to be told something.
+// touch sets mayBeReady and returns the RawNode.
 func (l *library) told() *raft.RawNode {
 	l.stirred = true
 	return l.RawNode
 }
 
-// These never fail on a message's way in: what cannot be done is ignored, as if the network had lost the message.
+// The following wrappers ignore errors. Input that raft rejects is dropped, like a message lost in the network.
 
 func (l *library) Step(m *raftpb.Message) { _ = l.told().Step(m) }
 
@@ -51,15 +50,15 @@ func (l *library) TransferLeader(to uint64) { l.told().TransferLeader(to) }
 
 func (l *library) ReportUnreachable(m uint64) { l.told().ReportUnreachable(m) }
 
-// SnapshotFailed lets the library try again with a member, after its next answer to a heartbeat.
+// SnapshotFailed makes raft retry the snapshot for member m after its next heartbeat response.
 func (l *library) SnapshotFailed(m uint64) { l.told().ReportSnapshot(m, raft.SnapshotFailure) }
 
 func (l *library) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
 	return l.told().ApplyConfChange(c)
 }
 
-// Propose puts an entry into the log. It reports false, and nothing has changed, if too much is uncommitted or
-// leadership is being handed over.
+// Propose appends an entry to the log. It returns false, with no effect, if too much data is uncommitted or a
+// leadership transfer is in progress.
 func (l *library) Propose(data []byte) bool { return l.took(l.RawNode.Propose(data)) }
 
 func (l *library) ProposeConfChange(c raftpb.ConfChangeI) bool {
@@ -73,8 +72,8 @@ func (l *library) took(err error) bool {
 
 func (l *library) idle() bool { return !l.stirred }
 
-// drainRaft carries out what the library wants until it wants nothing more. A fork must be safe first: the library
-// takes all of its log for committed.
+// drainRaft processes Ready structs until there are none. It does nothing until a fork is durable, because raft
+// considers the fork's whole log committed.
 func (r *Replica) drainRaft() {
 	for r.rn != nil && r.rn.stirred && r.fatal == nil && !r.mute {
 		if !r.rn.HasReady() {
@@ -107,14 +106,14 @@ func (r *Replica) drainRaft() {
 	}
 }
 
-// upToDate does the same for a step that needs to know what the log holds. It returns false if the member is in no
-// history after that: then the step ends. No step that drainRaft takes may call it.
+// syncRaft calls drainRaft for a step that needs an up-to-date log. It returns false if the member has left its history
+// or failed, and the step must then return. Code that drainRaft calls must not call syncRaft.
 func (r *Replica) upToDate() bool {
 	r.drainRaft()
 	return r.rn != nil && r.fatal == nil
 }
 
-// persist writes to the log and gives the responses that wait for it, now or when it is safe.
+// persist handles a MsgStorageAppend. It writes to the log and delivers the responses once the write is durable.
 func (r *Replica) persist(m *raftpb.Message) {
 	var b logstore.Batch
 	if m.Term != nil {
@@ -138,7 +137,7 @@ func (r *Replica) persist(m *raftpb.Message) {
 	r.respond(r.disk.hold(seq, m.Responses))
 }
 
-// respond gives the library's responses to those they are for, once what they say is safe.
+// respond delivers raft's storage responses, locally or to other members.
 func (r *Replica) respond(responses []*raftpb.Message) {
 	for _, m := range responses {
 		if m.GetTo() == r.self {
@@ -149,7 +148,7 @@ func (r *Replica) respond(responses []*raftpb.Message) {
 	}
 }
 
-// Applied implements Engine. The library hears of it when a whole message of committed entries is applied.
+// Applied implements Engine. Raft is notified once all entries of a MsgStorageApply have been applied.
 func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 	r.advance(now)
 	if r.rn == nil || r.fatal != nil || raftIndex <= r.offset {
@@ -168,7 +167,7 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 	})
 }
 
-// sendRaft sends a message of the library to the member it is for.
+// sendRaft sends a raft message to its recipient.
 func (r *Replica) sendRaft(m *raftpb.Message) {
 	if !wire.Exchanged(m.GetType()) || isAnswered(m) || r.rounds.paused() || m.GetType() == raftpb.MsgPreVote && (r.electing.holdBack() || r.leases.promised()) {
 		return
@@ -195,9 +194,9 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 	}
 }
 
-// supersede puts a message in the place of the latest one to the same peer that was not handed out yet, if it says all
-// that the other does. Under load a leader learns of a commit and appends the next entry at once, and a follower gets
-// both at once: one message each way is enough.
+// coalesce replaces the last queued message to a peer with m if m supersedes it, and reports whether it did. Under
+// load, a leader advances the commit index and appends the next entry in the same Flush, and a follower receives both
+// together, so one message in each direction is enough.
 func (r *membership) supersede(to id.PeerID, m *raftpb.Message) bool {
 	typ := m.GetType()
 	if typ != raftpb.MsgApp && typ != raftpb.MsgAppResp {
@@ -218,8 +217,8 @@ func (r *membership) supersede(to id.PeerID, m *raftpb.Message) bool {
 	return false
 }
 
-// includes reports whether a receiver of m needs no earlier message: an append that only told of a commit, or an
-// acknowledgement of less.
+// supersedes reports whether m makes an earlier message redundant. That holds for an empty append that only carried a
+// commit index, and for an acknowledgment of the same or a lower index.
 func includes(m, earlier *raftpb.Message) bool {
 	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() || earlier.GetTerm() != m.GetTerm() {
 		return false
@@ -231,7 +230,7 @@ func includes(m, earlier *raftpb.Message) bool {
 	return !earlier.GetReject() && !m.GetReject() && earlier.GetIndex() <= m.GetIndex()
 }
 
-// noticeSoft compares the library's state with what was last seen.
+// updateSoftState handles a change of role, term or leader.
 func (r *Replica) noticeSoft(rd *raft.Ready) {
 	role, term, lead := r.role, r.term, r.lead
 	if rd.SoftState != nil {
@@ -259,7 +258,7 @@ func (r *Replica) noticeSoft(rd *raft.Ready) {
 		r.electing.campaign = campaigning{}
 	}
 	if stood {
-		r.electing.takeTurns(0, 2) // should the votes be split
+		r.electing.takeTurns(0, 2) // in case of a split vote
 	}
 	if role == raft.StateLeader && !wasLeader {
 		r.takeOver()
@@ -267,7 +266,7 @@ func (r *Replica) noticeSoft(rd *raft.Ready) {
 	r.statusChanged()
 }
 
-// raftLogger gives the library's lines to ours, without its habit of panicking through the logger.
+// raftLogger adapts a RaftLogger, which may be nil, to raft.Logger.
 type raftLogger struct{ to RaftLogger }
 
 func (l raftLogger) Debug(v ...any) { l.Debugf("%s", fmt.Sprint(v...)) }
@@ -302,7 +301,7 @@ func (l raftLogger) Errorf(f string, v ...any) {
 	}
 }
 
-// The library calls these when an invariant is broken; the engine's guard catches the panic.
+// Raft calls the following methods when an invariant is broken. Replica.guard recovers from the panic.
 func (l raftLogger) Fatal(v ...any) { panic(fmt.Sprint(v...)) }
 
 func (l raftLogger) Fatalf(f string, v ...any) { panic(fmt.Sprintf(f, v...)) }

@@ -10,68 +10,67 @@ import (
 )
 
 const (
-	pauseFor      = 5 * time.Second // writes are paused after a round, unless the fork comes
-	roundPatience = 2 * time.Second // for the reports of all that were asked
-	roundEvery    = time.Second     // between rounds
-	readingMost   = time.Minute     // for a machine to read in a newer state
-	roundsMost    = 64              // at a time that a member takes part in
+	pauseFor      = 5 * time.Second // how long a round pauses writes if no fork follows
+	roundPatience = 2 * time.Second // for all log reports to arrive
+	roundEvery    = time.Second     // minimum time between a member's rounds
+	readingMost   = time.Minute     // how long recovery waits for a snapshot to be restored
+	roundsMost    = 64              // limits the concurrent rounds that a member takes part in
 )
 
-// rounds is the recovery rounds that this member takes part in. In a round one member asks all others that are
-// reachable to pause writes, so that nothing is acknowledged any more, and to report how far their logs reach. The
-// member whose log reaches farthest forks, see fork.go.
+// recoveryRounds tracks the recovery rounds that this member takes part in. In a round, a coordinator asks all
+// reachable members to pause writes, so that no further entries are acknowledged, and to report their last entry. The
+// member with the most up-to-date log then forks the history; see fork.go.
 //
-// Example: of five members c, d and e have lost their memory; a and b are left (testdata/example_two_survivors.txt).
+// Example: c, d and e have lost their logs, and a and b survive (testdata/example_two_survivors.txt).
 //
-//	b -> a     RecoveryRound  pause, and report; b pauses as well
+//	b -> a     RecoveryRound  pause and report; b pauses as well
 //	a -> b     LogReport      the term and index of a's last entry
-//	b          log            b's log reaches as far, so b forks; else it would tell a to, with Fork
-//	b -> a     Founded        how the new history began
-//	a          log            the same beginning: a keeps its log and its machine
-//	a -> b     Join           so that the new log names it
+//	b          log            b's log is as up to date, so b forks; otherwise it would send Fork to a
+//	b -> a     Founded        the ancestry of the new history
+//	a          log            a follows the fork and keeps its log and state machine
+//	a -> b     Join           adds a to the new history
 //
-// Without all reports after two seconds, or with one that refuses, b gives the round up and reports that with
-// RecoveryAbort. If that is lost too, a pauses for five seconds at most. Rounds of one member begin a second apart at
-// least.
+// If a member rejects the round or a report is still missing after two seconds, b aborts the round and sends
+// RecoveryAbort. If that message is lost too, a resumes after at most five seconds. A member starts at most one round
+// per second.
 type rounds struct {
 	part
-	own    *recoveryRound // that this member began, nil if none is under way
-	next   time.Duration  // no own round before
-	pauses []pause        // of all rounds that it takes part in, its own too; some may be over
+	own    *recoveryRound // round that this member is coordinating, or nil
+	next   time.Duration  // earliest time of this member's next round
+	pauses []pause        // one per round, including its own; some may have expired
 }
 
-// recoveryRound is a round that this member began: it asks the reachable members of its history to pause writes and
-// report their logs.
+// recoveryRound is a round that this member coordinates.
 type recoveryRound struct {
-	round    uint64 // names it
+	round    uint64 // ID of the round
 	reason   wire.Reason
-	peek     bool // it only looks: nothing is paused, and no fork follows
+	peek     bool // only collect reports; do not pause or fork
 	began    time.Duration
 	asked    []id.PeerID
-	got      map[id.PeerID]*wire.LogReport // of those that were asked
-	question *Request                      // of an operator, nil if it came about by itself
+	got      map[id.PeerID]*wire.LogReport // reports from the peers in asked
+	question *Request                      // the operator's request, or nil for an automatic recovery
 }
 
-// pause is the promise to take part in no writes or elections because of a recovery round, and to follow the fork that
-// comes of it.
+// pause is a member's promise to take no part in writes or elections during a recovery round, and to follow the
+// resulting fork.
 type pause struct {
 	round uint64
 	until time.Duration
 }
 
-// paused reports whether this member takes part in a recovery round.
+// paused reports whether this member is paused by any recovery round.
 func (v *rounds) paused() bool {
 	return slices.ContainsFunc(v.pauses, func(p pause) bool { return v.now < p.until })
 }
 
-// takesPart reports whether it takes part in the given one.
+// pausedBy reports whether this member is paused by the given round.
 func (v *rounds) takesPart(round uint64) bool {
 	return slices.ContainsFunc(v.pauses, func(p pause) bool { return p.round == round && v.now < p.until })
 }
 
 func (v *rounds) idle() bool { return v.own == nil && !v.paused() }
 
-// begin asks the reachable members to pause writes and report their last entry.
+// start asks the reachable members to pause writes and report their last entry.
 func (v *rounds) begin(reason wire.Reason, there []id.PeerID, q *Request) {
 	m := &recoveryRound{
 		round: v.newRound(), reason: reason, began: v.now, asked: there, got: make(map[id.PeerID]*wire.LogReport), question: q,
@@ -90,7 +89,7 @@ func (v *rounds) begin(reason wire.Reason, there []id.PeerID, q *Request) {
 	v.finish()
 }
 
-// pause stops the writes of this member because of a round.
+// pause pauses this member's writes for a round.
 func (v *rounds) pause(round uint64) {
 	v.pauses = slices.DeleteFunc(v.pauses, func(p pause) bool { return p.round == round || v.now >= p.until })
 	if len(v.pauses) >= roundsMost {
@@ -100,13 +99,14 @@ func (v *rounds) pause(round uint64) {
 	v.statusChanged()
 }
 
-// unpause resumes them when the round is over without a fork, unless another round counts on this member.
+// unpause removes the pause of a round that ended without a fork. Other rounds may keep the member paused.
 func (v *rounds) unpause(round uint64) {
 	v.pauses = slices.DeleteFunc(v.pauses, func(p pause) bool { return p.round == round })
 	v.statusChanged()
 }
 
-// onRecoveryRound pauses and reports the log, or refuses if this member knows better than the one that asks.
+// onRecoveryRound pauses this member and reports its log. It rejects the round if this member has more recent
+// information than the coordinator.
 func (v *rounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
 	if v.r.leaving.asked && m.Peek {
 		return
@@ -117,11 +117,11 @@ func (v *rounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
 			v.r.membersChanged()
 		}
 	}
-	if !v.r.upToDate() { // what came just before counts, too
+	if !v.r.upToDate() { // take the latest messages into account
 		return
 	}
 	s := v.logReport(m.Round)
-	led := v.lead != 0 && v.leaderPeer() != from // a leader that asks has given up
+	led := v.lead != 0 && v.leaderPeer() != from // a leader that starts a round has stepped down
 	switch lost := v.view().Lost(); {
 	case v.r.leaving.asked:
 		s.Refused = true
@@ -129,13 +129,14 @@ func (v *rounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
 		s.Refused = true
 	case m.Peek:
 	case v.r.fetching.readsIn() && v.r.fetching.index() > m.Known:
-		s.Refused = true // it soon has more to report
-	case v.joining() && !v.replaying(): // one that is only about to join has no say
+		s.Refused = true // it will soon have more to report
+	case v.joining() && !v.replaying(): // a member that is still joining cannot reject a round
 	case m.Reason == wire.Proven:
-		// Proof holds for all. But it may be about voters of the past, which one that knows later ones sees. One that
-		// knows no more than the other must not stand in its way: it may never get the proof itself. Nor must one that
-		// sees no majority without the other, which may not know that its log is committed as far as that.
-		now := !v.replaying() // knows who the voters are
+		// A proof is valid for all members, but it may concern outdated voters, which only a member with a higher
+		// commit index can notice. A member that knows no more than the coordinator must not reject the round, because
+		// it may never obtain the proof itself. Neither must a member that has no quorum without the coordinator, whose
+		// log may be committed further than it knows.
+		now := !v.replaying() // this member knows the current voters
 		s.Refused = !(now && lost) && (led || v.commits > m.Known && !(now && v.indispensable(from)))
 	case m.Reason == wire.Availability:
 		s.Refused = v.policy.Available == 0 || led
@@ -144,15 +145,15 @@ func (v *rounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
 	}
 	if !s.Refused && !m.Peek {
 		if x := v.own; x != nil && !x.peek {
-			v.abort("another member recovers the group")
+			v.abort("another member is recovering the group")
 		}
 		v.pause(m.Round)
 	}
 	v.send(from, s)
 }
 
-// indispensable reports whether the voters that this member knows have no majority without a peer, as the member that
-// it is now, so that it holds whatever they may have acknowledged.
+// indispensable reports whether every quorum of the known voters includes the peer's current member. If so, that member
+// has every acknowledged entry.
 func (v *rounds) indispensable(who id.PeerID) bool {
 	h := v.peers[who].hello
 	if h == nil || h.HistoryID != v.historyID {
@@ -162,8 +163,8 @@ func (v *rounds) indispensable(who id.PeerID) bool {
 	return row != nil && row.Voter && row.Peer == who && voters-1 < voters/2+1
 }
 
-// ahead reports whether this member's own round has priority over that of another one, so that not both lead to a fork:
-// that of the member that knows more of the log has, then that of the one with the lower id.
+// hasPriority reports whether this member's own round takes priority over another member's round, so that only one of
+// them forks. The coordinator that has delivered more entries wins, and then the lower peer ID.
 func (v *rounds) ahead(from id.PeerID, m *wire.RecoveryRound) bool {
 	x := v.own
 	if x == nil || x.peek || !slices.Contains(x.asked, from) {
@@ -172,12 +173,12 @@ func (v *rounds) ahead(from id.PeerID, m *wire.RecoveryRound) bool {
 	return v.handed > m.Known || v.handed == m.Known && v.cfg.Self.Compare(from) < 0
 }
 
-// onRecoveryAbort resumes, since the round has ended without a fork.
+// onRecoveryAbort resumes writes after a round has ended without a fork.
 func (v *rounds) onRecoveryAbort(m *wire.RecoveryAbort) {
 	v.unpause(m.Round)
 }
 
-// onLogReport takes the report of a member into this member's round.
+// onLogReport records a member's report for this member's round.
 func (v *rounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	x := v.own
 	if x == nil || m.Round != x.round || !slices.Contains(x.asked, from) {
@@ -185,14 +186,14 @@ func (v *rounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	}
 	x.got[from] = m
 	if m.Refused && !x.peek {
-		// At once: while this member is paused it hears no leader, and the other one may know of a leader.
-		v.abort("member " + v.cfg.PeerName(from) + " does not see the majority as lost, or recovers the group itself")
+		// Abort immediately. A paused member ignores leaders, and the sender may know of one.
+		v.abort("member " + v.cfg.PeerName(from) + " has not lost its quorum or is recovering the group itself")
 		return
 	}
 	v.finish()
 }
 
-// tick gives up a round in which not all have reported.
+// tick aborts a round whose reports have timed out.
 func (v *rounds) tick() {
 	m := v.own
 	if m == nil || v.now-m.began < roundPatience {
@@ -202,11 +203,10 @@ func (v *rounds) tick() {
 		v.abort("")
 		return
 	}
-	v.abort("not every survivor answered")
+	v.abort("not every survivor responded")
 }
 
-// abort ends a round without a fork. Those that were asked resume at once: the vote of one of them may
-// be what a leader lacks.
+// abort ends a round without a fork. The participants resume immediately, because a leader may need their votes.
 func (v *rounds) abort(failure string) {
 	m := v.own
 	v.own = nil
@@ -225,7 +225,7 @@ func (v *rounds) abort(failure string) {
 	}
 }
 
-// finish forks, or has another member fork, once all have reported.
+// finish forks the history, or asks the best survivor to do so, once all reports have arrived.
 func (v *rounds) finish() {
 	m := v.own
 	if len(m.got) < len(m.asked) {
@@ -247,7 +247,7 @@ func (v *rounds) finish() {
 	v.send(plan.Founder, &wire.Fork{HistoryID: v.historyID, Round: m.round, Reason: m.reason, Lossy: !plan.Lossless})
 }
 
-// endQuestion ends the round that a user has asked for, since the engine ends.
+// failRequest fails the round that a user requested, because the engine is stopping.
 func (v *rounds) endQuestion(why string) {
 	if m := v.own; m != nil && m.question != nil {
 		v.answer(Response{Request: m.question, Failure: why})
@@ -255,7 +255,7 @@ func (v *rounds) endQuestion(why string) {
 	}
 }
 
-// planOf decides from the reports of a round.
+// planOf computes the recovery plan from the reports of a round.
 func (v *rounds) planOf(m *recoveryRound) *Plan {
 	reports := []Survivor{survivor(v.cfg.Self, v.logReport(m.round))}
 	for _, who := range m.asked {
@@ -270,7 +270,7 @@ func survivor(who id.PeerID, s *wire.LogReport) Survivor {
 	return Survivor{Peer: who, Member: s.Member, Term: s.Term, Last: s.Last, Commands: s.Commands}
 }
 
-// plan decides what a recovery does. all says that every member that was asked has reported.
+// plan computes the recovery plan. all means that every member that was asked has reported.
 func (v *rounds) plan(reports []Survivor, all bool) *Plan {
 	votes, _, err := v.r.recovering.pendingChanges()
 	p := recovery.Decide(v.view(), votes, reports, all && err == nil)

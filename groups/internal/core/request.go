@@ -9,21 +9,21 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// RequestKind tells questions apart.
+// RequestKind is the type of a Request.
 type RequestKind uint8
 
 const (
-	RequestTransfer   RequestKind = iota + 1 // make Peer the leader
-	RequestPlan                              // say what a recovery would do
-	RequestRecover                           // recover, with exactly the survivors of Plan
-	RequestPolicy                            // change the policy of the group as Wish says
-	RequestCancel                            // end Of, a question of the kind RequestPolicy or RequestMerge; this one has no answer
-	RequestRemove                            // take Peer for dead for a moment if it is not connected; answered once the leader is told
-	RequestPreference                        // have this member want to lead as much as Preference says; answered at once
-	RequestMerge                             // merge with History despite a conflict; answered when the histories have merged
+	RequestTransfer   RequestKind = iota + 1 // transfer leadership to Peer
+	RequestPlan                              // report what a recovery would do
+	RequestRecover                           // recover with exactly the survivors of Plan
+	RequestPolicy                            // apply Update to the group's policy
+	RequestCancel                            // cancel Target, a policy or merge request; has no response
+	RequestRemove                            // remove Peer if it is disconnected; responds once the leader is notified
+	RequestPreference                        // set this member's Preference; responds immediately
+	RequestMerge                             // merge with History despite a conflict; responds after the merge
 )
 
-// Question is something that a user asks about leadership or recovery. The driver must not change it before its answer.
+// Request is an administrative request from a user. The driver must not modify it until it has the response.
 type Request struct {
 	Kind   RequestKind
 	Peer   id.PeerID
@@ -34,31 +34,33 @@ type Request struct {
 	Preference Preference
 	History    HistoryID
 
-	Host any // the driver's own data, returned with the answer
+	Host any // opaque driver data, returned with the response
 
-	Resolve func(items []Item) []Resolved // with a wish for MergeResolve, as in Config
+	Resolve func(items []Item) []Resolved // like Config.Resolve, for an Update that selects MergeResolve
 
+	// since is the time at which the request was made, and lastAttempt the time at which it was last sent.
 	since time.Duration
 	last  time.Duration
-	own   HistoryID // of this member when it was asked
+	// history is this member's history at the time of the request.
+	own HistoryID
 
-	// Of a change of the policy; sent and withdrawn also of a merge.
-	change    uint64 // names it in the log
-	sent      bool   // it may be in the log, or on its way there
-	revision  uint64 // with which it was sent last
-	done      bool   // it is committed
+	// The following fields track a policy change. A merge uses sent and canceled as well.
+	change    uint64 // identifies the change in the log
+	sent      bool   // the change may be in the log or in flight
+	revision  uint64 // revision of the last attempt
+	done      bool   // the change is committed
 	withdrawn bool
 }
 
-// Answer ends a Question. Failure is why it failed, as text; empty if it did not.
+// Response is the result of a Request. Failure is an error message, or empty on success.
 type Response struct {
 	Request *Request
 	Failure string
-	Outcome Failure // with a Failure of RequestPolicy or RequestMerge: whether there was an effect
+	Outcome Failure // for a failed policy or merge request, whether it may have taken effect
 	Plan    *Plan
 }
 
-// Types of package recovery that the driver sees.
+// Aliases of the types in package recovery.
 type (
 	Plan     = recovery.Plan
 	Survivor = recovery.Survivor
@@ -70,16 +72,16 @@ const (
 	transferEvery    = 300 * time.Millisecond
 )
 
-// asking is the questions of this member's users.
+// requestQueue tracks the pending requests of this member's users.
 type asking struct {
 	part
-	waiting []*Request // for an answer, oldest first
-	decided bool       // one of them can be answered now
+	waiting []*Request // requests without a response, oldest first
+	decided bool       // at least one of them can be completed now
 }
 
 func (a *asking) idle() bool { return len(a.waiting) == 0 }
 
-// Ask implements Engine.
+// HandleRequest implements Engine.
 func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	r.advance(now)
 	fail := func(why string) {
@@ -90,7 +92,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		q.Target.withdrawn, r.asking.decided = true, true
 		return
 	case r.ended || r.fatal != nil:
-		fail("the group is over on this node")
+		fail("the group is closed on this node")
 		return
 	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference:
 		fail("this member has no history yet: " + r.describing.why())
@@ -132,10 +134,10 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	})
 }
 
-// askRecovery begins the round that a question about recovery takes, or fails the question.
+// startRecovery starts the recovery round for a RequestPlan or RequestRecover, or fails the request.
 func (a *asking) askRecovery(q *Request, fail func(string)) {
 	if a.r.rounds.own != nil {
-		fail("a recovery is under way")
+		fail("a recovery is already in progress")
 		return
 	}
 	if !a.r.upToDate() {
@@ -149,17 +151,17 @@ func (a *asking) askRecovery(q *Request, fail func(string)) {
 			fail("the plan is for another history")
 			return
 		case ok || a.r.online():
-			fail("the group has a majority")
+			fail("the group has a quorum")
 			return
 		case !samePeers(q.Plan.Survivors, there, a.cfg.Self):
-			fail("the survivors are not those of the plan any more")
+			fail("the survivors have changed since the plan was made")
 			return
 		}
 	}
 	a.r.rounds.begin(wire.Ordered, there, q)
 }
 
-// samePeers reports whether the survivors of a plan are the given peers and this one.
+// samePeers reports whether the survivors in plan are exactly the given peers plus self.
 func samePeers(plan []Survivor, there []id.PeerID, self id.PeerID) bool {
 	if len(plan) != len(there)+1 {
 		return false
@@ -179,7 +181,7 @@ func samePeers(plan []Survivor, there []id.PeerID, self id.PeerID) bool {
 
 func (e *env) answer(a Response) { e.out.Responses = append(e.out.Responses, a) }
 
-// tick pursues transfers of leadership, merges and changes of the policy.
+// tick advances pending leadership transfers, merges and policy changes.
 func (a *asking) tick() {
 	kept := a.waiting[:0]
 	for _, q := range a.waiting {
@@ -193,7 +195,7 @@ func (a *asking) tick() {
 	a.waiting = kept
 }
 
-// policyChanged notes that a change of the policy is committed.
+// policyChanged records that a policy change was committed.
 func (a *asking) policyChanged(change uint64) {
 	for _, q := range a.waiting {
 		if q.Kind == RequestPolicy && q.change == change {
@@ -202,7 +204,7 @@ func (a *asking) policyChanged(change uint64) {
 	}
 }
 
-// pursue takes the next step of a question that takes time.
+// process takes the next step of a pending request.
 func (a *asking) pursue(q *Request) (answer Response, done bool) {
 	switch q.Kind {
 	case RequestPolicy:
@@ -214,10 +216,10 @@ func (a *asking) pursue(q *Request) (answer Response, done bool) {
 	return Response{Request: q, Failure: failure}, done
 }
 
-// pursueTransfer takes the next step of a transfer.
+// processTransfer takes the next step of a leadership transfer.
 func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 	if a.rn == nil {
-		return true, "the history is over"
+		return true, "this member has left its history"
 	}
 	var to *member.Row
 	for _, row := range a.table.ByPeer(q.Peer) {
@@ -227,7 +229,7 @@ func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 	}
 	switch {
 	case to == nil:
-		return true, "the peer is no member"
+		return true, "the peer is not a member"
 	case a.lead == to.ID:
 		return true, ""
 	case !to.Voter:
@@ -236,7 +238,7 @@ func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 		if why := a.r.describing.why(); a.lead == 0 {
 			return true, why
 		}
-		return true, "the peer did not take over in time: it is not reachable from the leader, or lags"
+		return true, "leadership transfer timed out: the peer is lagging or unreachable from the leader"
 	case a.now-q.last < transferEvery:
 		return false, ""
 	}
@@ -249,9 +251,9 @@ func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 	return false, ""
 }
 
-// end ends all questions.
+// failAll fails all pending requests.
 func (a *asking) end() {
-	const over = "the group is over on this node"
+	const over = "the group is closed on this node"
 	for _, q := range a.waiting {
 		a.answer(Response{Request: q, Failure: over, Outcome: q.outcome(FailedClosed)})
 	}

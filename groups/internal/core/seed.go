@@ -15,49 +15,49 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A history can begin with a state that the driver has, such as a backup. A member that is about to found one asks for
-// a snapshot of that state first. It is the only founder of the history: others get the state from it, as every member
-// that joins a history whose log was cut. With more than one member expected they vote for that history as for any
-// other.
+// A seeded history starts from a state that the driver provides, such as a backup. Before a member bootstraps such a
+// history, it asks the driver for a snapshot of that state, the seed. The member is the only initial voter, and the
+// other members fetch the seed from it as they would after log compaction. If more than one member is expected, they
+// vote on the history as usual.
 //
-// The log begins behind the snapshot, and the record that makes this member a part of the history is written in the
-// same batch. A member that restarts before that is in no history; it keeps the snapshot if it has voted for the
-// history.
+// The log starts after the seed, and the record that makes this member part of the history is written in the same
+// batch. A member that restarts before that write is unjoined, and keeps the seed only if it has voted for the history.
 //
-// The state counts as a history of its own, from which the new one was forked off. So two histories that began with one
-// state have a common past, and merge without handing anything over.
+// The seed is recorded as a parent history from which the new history was forked. Two histories with the same seed
+// therefore have a common ancestor, and merge without reproposing the seed's commands.
 
-// At first the founder alone has what such a history acknowledges. So the history takes its first command once it has
-// as many members as found any other one. Until then nothing is lost with its founder, and others may found it again.
+// At first only the bootstrapping member has the data of a seeded history. The history therefore accepts no commands
+// until a bootstrap quorum has joined it. Until then nothing is lost if that member fails, and the others may bootstrap
+// again.
 
-// Unjoined reports whether this member is part of no history.
+// Unjoined reports whether this member is not part of any history.
 func (r *Replica) Unjoined() bool { return r.historyID.IsZero() }
 
-// seedIndex is the raft index of the state: behind the first, so that the log counts as cut.
+// seedIndex is the raft index of a seed. It follows firstIndex, so that the log counts as compacted.
 const seedIndex = firstIndex + 1
 
-// Pauses before a seed that failed is asked for again.
+// Backoff between attempts to write a seed.
 const (
 	seedRetry     = time.Second
 	seedRetryMost = 30 * time.Second
 )
 
-// seeding is how a member founds a history that begins with a state that its driver has, see the comment above.
+// seeder bootstraps a seeded history.
 type seeding struct {
 	part
-	seed // dropped when the member is in a history
+	seed // cleared when the member enters a history
 }
 
-// seed is the snapshot that an unjoined member would begin a history with.
+// seed is the snapshot from which an unjoined member would bootstrap a history.
 type seed struct {
-	marker uint64        // names the snapshot, zero if there is none
-	state  *State        // the engine's part of it, nil while it is written
-	root   Root          // of the snapshot, once it is written
-	tries  int           // that failed, since the last that did not
-	next   time.Duration // not asked for before
+	marker uint64        // ID of the snapshot; zero if there is none
+	state  *State        // the engine's part of the snapshot; nil while it is being written
+	root   Root          // root of the snapshot, once it is written
+	tries  int           // number of consecutive failed attempts
+	next   time.Duration // earliest time of the next attempt
 }
 
-// ready reports whether the seed is here, and asks for it if not.
+// ready reports whether the seed has been written, and requests it from the driver if not.
 func (s *seeding) ready() bool {
 	if s.state != nil && (s.state.Ancestry.Founders[0] == s.voter() && s.state.Policy == s.r.founding.foundingPolicy(s.r.founding.expected()) || s.state.Ancestry.HistoryID == s.r.founding.ballot.Value.HistoryID) {
 		return true
@@ -71,14 +71,13 @@ func (s *seeding) ready() bool {
 	state := &State{
 		Ancestry: ancestry, Policy: ancestry.Policy, Index: seedIndex, Term: firstTerm, Conf: firstConf(ancestry.Founders), Table: member.NewTable(ancestry.Founders, member.NewSessions(0)),
 	}
-	// The name of the snapshot in the store is its own: this member may fetch another founder's state at the same
-	// index.
+	// Store the seed under a unique index, because this member may later fetch another member's seed at seedIndex.
 	s.out.Seed = &Marker{ID: s.marker, Index: ^s.marker, Chunk: s.cfg.ChunkBytes, State: state.Encode()}
 	return false
 }
 
-// SeedState returns the engine's part of the snapshot that Output.Seed asks for, given what names the state, and the
-// index and the time of the last command in it.
+// SeedState returns the engine's part of the snapshot that Output.Seed requests. source identifies the initial state,
+// and user and at are the index and time of its last command.
 func SeedState(state []byte, of id.ID, user Index, at clock.Time) ([]byte, error) {
 	s, err := DecodeState(state)
 	if err != nil {
@@ -91,12 +90,12 @@ func SeedState(state []byte, of id.ID, user Index, at clock.Time) ([]byte, error
 	return s.Encode(), nil
 }
 
-// Seeded implements Engine.
+// SeedWritten implements Engine.
 func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, root Root) {
 	r.advance(now)
 	s := &r.seeding
 	if s.marker != marker || s.state != nil || r.ended || r.fatal != nil {
-		return // it was given up
+		return // the request is obsolete
 	}
 	var err error
 	if root == (Root{}) {
@@ -113,7 +112,7 @@ func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, ro
 	s.root, s.tries = root, 0
 }
 
-// drop gives up the snapshot, if it is not part of a history.
+// drop deletes the seed unless a history has started from it.
 func (s *seeding) drop() {
 	if s.marker != 0 {
 		s.out.Drop = append(s.out.Drop, s.marker)
@@ -121,8 +120,7 @@ func (s *seeding) drop() {
 	}
 }
 
-// keep takes over the seed of the life before, if this member has voted for the history that begins with it. It
-// returns the other snapshots.
+// restore adopts the seed of a previous run if this member has voted for its history. It returns the other snapshots.
 func (s *seeding) keep(saved []SavedSnapshot) (others []SavedSnapshot) {
 	for _, sn := range saved {
 		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.founding.ballot.Value.HistoryID && o.Founders[0].ID == s.self && s.cfg.Snapshots {
@@ -134,13 +132,13 @@ func (s *seeding) keep(saved []SavedSnapshot) (others []SavedSnapshot) {
 	return others
 }
 
-// start begins a history with the state that this member was given.
+// start enters the history that starts from the seed.
 func (s *seeding) start(o wire.Ancestry) {
 	x := s.seed
 	if x.state == nil || x.state.Ancestry.HistoryID != o.HistoryID {
 		return
 	}
-	s.seed = seed{} // the snapshot is the history's now
+	s.seed = seed{} // the snapshot now belongs to the history
 	index, term := x.state.Index, x.state.Term
 	s.r.enter(o)
 	s.r.bootstrap.former = false
@@ -151,7 +149,7 @@ func (s *seeding) start(o wire.Ancestry) {
 		return
 	}
 	s.adopt(x.state)
-	s.applied, s.commits, s.term = firstIndex, index, term // the driver has yet to read the snapshot
+	s.applied, s.commits, s.term = firstIndex, index, term // the driver has not restored the snapshot yet
 	s.r.markers.begin(index)
 	s.r.snapshots.restore(snapshot{
 		id: x.marker, index: index, term: term, user: x.state.UserIndex, conf: x.state.Conf, root: x.root, written: true, used: s.now,
@@ -160,8 +158,8 @@ func (s *seeding) start(o wire.Ancestry) {
 	s.r.run(x.state.Conf)
 }
 
-// fledgling reports whether the history waits for more members before it takes its first command. It takes those of
-// another history that merges into it: the members of that come with them.
+// awaitingMembers reports whether a seeded history is still waiting for members before it accepts its first command. It
+// does accept the commands of a history that merges into it, because that history's members come with them.
 func (r *membership) fledgling() bool {
 	if r.rn == nil || !r.ancestry.Seeded() || r.index != r.ancestry.Parents[0].Commands {
 		return false
@@ -170,9 +168,9 @@ func (r *membership) fledgling() bool {
 	return have < need || r.table.Voters() < member.Target(need, r.policy.MaxVoters)
 }
 
-// founded returns how many members have joined the history that may vote, and how many found one, by the policy with
-// which it began: members in no history know of no change. To the leader a member counts once it has the state: until
-// then it may be in no history, and found another one with others that are in none.
+// seedProgress returns the number of potential voters that have joined and the size of a bootstrap quorum. It uses the
+// initial policy, because unjoined members do not know of later changes. The leader counts a member only once it has
+// the seed, because until then it may still be unjoined and bootstrap another history.
 func (r *membership) founded() (have, need int) {
 	begun := func(uint64) bool { return true }
 	if r.isLeader() {

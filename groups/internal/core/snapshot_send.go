@@ -13,39 +13,40 @@ import (
 )
 
 const (
-	guardUnheard = 5 * time.Second  // a snapshot sent to a member that reports nothing is lost
-	guardStalled = 30 * time.Second // one that makes no progress is sent again; its receiver may continue what it has
+	guardUnheard = 5 * time.Second  // resend a snapshot if its receiver never reports
+	guardStalled = 30 * time.Second // resend it if there is no progress; the receiver may resume
 )
 
-// receivers is the members that a leader has sent snapshots to and that are not through with them. See snapshots.go.
+// snapshotSender tracks the snapshots that the leader has in flight. See snapshots.go.
 type receivers struct {
 	part
-	sent map[uint64]*sentSnapshot // by member; nil before the first
+	sent map[uint64]*sentSnapshot // keyed by member ID; allocated lazily
 }
 
-// sentSnapshot is a snapshot that a leader has sent and whose receiver is not through with it.
+// sentSnapshot is a snapshot in flight to a member.
 type sentSnapshot struct {
 	index uint64        // raft index of its marker
-	heard bool          // the receiver has said something about it
-	done  uint64        // bytes that it has
-	total uint64        // of so many, zero while unknown
-	moved time.Duration // last progress, or when it was sent
+	heard bool          // the receiver has sent a report
+	done  uint64        // bytes received
+	total uint64        // total bytes; zero while unknown
+	moved time.Duration // time of the last progress, or at which it was sent
 }
 
-// raftStorage is the log as the library sees it.
+// raftStorage adapts the log to raft.Storage.
 type raftStorage struct {
 	raft.Storage // the log
 	r            *Replica
-	conf         *raftpb.ConfState // with which the library begins
+	conf         *raftpb.ConfState // raft's initial configuration
 }
 
-// InitialState is called once. The log knows with which members it began; those of a later snapshot count instead.
+// InitialState implements raft.Storage. It returns conf instead of the log's configuration, which a later snapshot may
+// have superseded.
 func (s raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	state, _, err := s.Storage.InitialState()
 	return state, s.conf, err
 }
 
-// Snapshot is called when a member needs one. The state itself is not part of it.
+// Snapshot implements raft.Storage. The result contains only a reference to the state.
 func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	r := s.r
 	var sn *snapshot
@@ -65,7 +66,8 @@ func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	}, nil
 }
 
-// The reference in a snapshot message is the root, and a byte that says whether the group agreed on it.
+// appendReference encodes the data of a MsgSnap: the root, and a byte that is 1 if the snapshot was forced and so has
+// no agreed root.
 func appendReference(root Root, forced bool) []byte {
 	flag := byte(0)
 	if forced {
@@ -81,8 +83,7 @@ func decodeReference(b []byte) (root Root, forced, ok bool) {
 	return Root(b), b[len(root)] == 1, true
 }
 
-// tick makes sure that no member waits for ever for a snapshot that was lost, since the library sends it nothing
-// else meanwhile.
+// tick reports lost snapshots to raft, which sends a member nothing else while a snapshot is pending.
 func (v *receivers) tick() {
 	pending := v.pending()
 	for _, index := range pending {
@@ -93,7 +94,7 @@ func (v *receivers) tick() {
 	}
 }
 
-// pending returns the raft indices of the snapshots that members have to answer, by member.
+// pending returns the raft index of the pending snapshot of each member.
 func (v *receivers) pending() (pending map[uint64]uint64) {
 	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.State == tracker.StateSnapshot {
@@ -106,8 +107,7 @@ func (v *receivers) pending() (pending map[uint64]uint64) {
 	return pending
 }
 
-// watch takes what the library waits for: raft indices of snapshots, by member. It returns the members whose snapshots
-// are lost, or make no progress.
+// expire updates sent from raft's pending snapshots and returns the members whose snapshots have timed out.
 func (v *receivers) watch(pending map[uint64]uint64) (lost []uint64) {
 	for m := range v.sent {
 		if pending[m] == 0 {
@@ -132,8 +132,8 @@ func (v *receivers) watch(pending map[uint64]uint64) (lost []uint64) {
 	return lost
 }
 
-// overtaken returns the members that have the snapshot that they were sent, but need another one, since the log was cut
-// behind it. The library keeps waiting.
+// outdated returns the members that have installed their snapshot but need another, because the log has been compacted
+// past it. Raft would otherwise keep waiting.
 func (v *receivers) overtaken() (out []uint64) {
 	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.State == tracker.StateSnapshot && p.Match >= p.PendingSnapshot {
@@ -143,7 +143,7 @@ func (v *receivers) overtaken() (out []uint64) {
 	return out
 }
 
-// onFetching hears from a member that was sent a snapshot.
+// onFetching handles a progress report from the receiver of a snapshot.
 func (v *receivers) onFetching(from id.PeerID, m *wire.Fetching) {
 	if !v.isLeader() {
 		return
@@ -156,13 +156,13 @@ func (v *receivers) onFetching(from id.PeerID, m *wire.Fetching) {
 		v.r.snapshots.isFetched(m.Index)
 	}
 	known := v.heard(m)
-	if m.Failed && (known || v.pending()[m.Member] == m.Index) { // it may be over before the snapshot was noticed here as sent
+	if m.Failed && (known || v.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
 		v.rn.SnapshotFailed(m.Member)
 	}
 }
 
-// heard takes what a member says of the snapshot that it was sent, or of an earlier one that it has not finished with. It
-// reports false if it was sent no such snapshot, as far as is known.
+// recordProgress records a member's report on its pending snapshot or on an earlier snapshot that it is still fetching.
+// It returns false if no such snapshot is known to be in flight.
 func (v *receivers) heard(m *wire.Fetching) bool {
 	x := v.sent[m.Member]
 	switch {

@@ -10,110 +10,111 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A member that lacks what the others have cut from their logs gets a snapshot. It comes about in these steps:
+// A member that needs compacted entries receives a snapshot, in these steps:
 //
-//  1. The library asks the leader for a snapshot, see raftStorage. If there is none that fits, the leader puts a marker
-//     into the log (markers.plan).
-//  2. Every member takes a view of its state machine at the marker (markers.take), and writes it out as a snapshot:
-//     chunks, and a manifest with their hashes and the engine's own state. The root is the hash of the manifest. The
-//     driver says with SnapshotWritten that this is done.
-//  3. The leader puts the root of its snapshot into the log (markers.plan). Members whose snapshot has another root do
-//     not serve it, and say so (snapshots.agree): their machines differ, or do not write equal states as equal bytes.
-//  4. The leader sends the snapshot, again by raftStorage: a position, a configuration, and the root for the state. It
-//     watches what becomes of it (receivers).
-//  5. The receiver holds the message back (fetching.onSnapshot) while its driver fetches chunks with that root from any
-//     members, see Output.Fetch and Fetched. Then it lets the library have the message (fetching.step). The library wants
-//     the snapshot in the log, and with that the state takes effect (fetching.install).
-//  6. In the log behind the marker it finds the root that the group agreed on, and compares (fetching.agree).
+//	1. Raft asks the leader for a snapshot (raftStorage). If none is suitable, the leader appends a
+//	   marker to the log (markers.proposeDue).
+//	2. At the marker, every member writes a snapshot of its state machine (markers.take). A snapshot
+//	   consists of chunks and a manifest with the chunk hashes and the engine's state. Its root is the
+//	   hash of the manifest. The driver reports completion with SnapshotWritten.
+//	3. The leader appends the root of its snapshot to the log (markers.proposeDue). A member with a
+//	   different root reports a divergence and does not serve its snapshot (snapshots.agree). Either
+//	   its state differs, or its state machine does not serialize deterministically.
+//	4. The leader sends a MsgSnap with the position, the configuration and the root (raftStorage), and
+//	   tracks the transfer (snapshotSender).
+//	5. The receiver withholds the message from raft (fetcher.onSnapshot) while its driver fetches the
+//	   chunks from any members (Output.Fetch, Fetched). It then passes the message to raft
+//	   (fetcher.step), and installs the state when raft persists the snapshot (fetcher.install).
+//	6. The receiver finds the agreed root in the log after the marker and verifies it
+//	   (fetcher.verifyRoot).
 //
-// Example: d joins a, b and c, which b leads and which have cut their logs (testdata/example_snapshots.txt).
+// Example: d joins a, b and c, which have compacted their logs; b is the leader (testdata/example_snapshots.txt).
 //
-//	b          log       add d, and a marker, say entry 21, since d will need a snapshot
-//	a, b, c    each writes its state as of entry 21
-//	b          log       the root of b's snapshot; a and c compare theirs
-//	b -> d     MsgSnap   entry 21, the members, the root
-//	d -> b     Fetching  how far d is, every second, while its driver fetches from a, b and c
-//	d          begins its log at 21, with the machine that was read in
-//	b -> d     MsgApp    what follows, in which d finds the root again
+//	b          log       add d, then a marker at, say, index 21, because d will need a snapshot
+//	a, b, c    each writes a snapshot at index 21
+//	b          log       the root of b's snapshot; a and c compare it with theirs
+//	b -> d     MsgSnap   index 21, the configuration and the root
+//	d -> b     Fetching  d's progress, every second, while its driver fetches from a, b and c
+//	d          installs the snapshot and starts its log at index 21
+//	b -> d     MsgApp    the following entries, which include the root
 //
-// If MsgSnap is lost b hears nothing of d for five seconds and sends it again, and so it does if the fetch makes no
-// progress for 30 s, as while a large state is read in. b sends the newest snapshot then; d continues with the one that it
-// has begun to fetch, as long as b's log was not cut behind that. The same holds if the connection breaks or b dies. If
-// the fetch fails d reports it and waits, from 1 to 30 s, before it begins another one.
+// b resends MsgSnap if d has not reported within five seconds, or if the fetch makes no progress for 30 s, which can
+// happen while a large state is restored. b then sends its newest snapshot, but d continues its current fetch as long
+// as b's log has not been compacted past it. The same applies if the connection breaks or b crashes. If the fetch
+// fails, d reports that and retries with a backoff of 1 to 30 s.
 //
-// Steps 1 to 3 are in marker.go, 1 and 4 in send.go, 5 and 6 in fetch.go. This file has the snapshots of one member.
-// The driver writes, serves and fetches them in package transfer.
+// Steps 1 to 3 are in marker.go, steps 1 and 4 in snapshot_send.go, and steps 5 and 6 in fetch.go. This file manages
+// the local snapshots. The driver writes, serves and fetches them in package transfer.
 //
-// One case needs another way: a voter that lacks what was cut may be needed for the majority that commits a marker.
-// Then the leader takes a view of its own, where it happens to be, and sends that; there is no member to agree with,
-// and no other one to fetch from.
+// There is one special case. Committing a marker may require a voter that itself needs a snapshot. The leader then
+// forces a snapshot at its current position and sends that. A forced snapshot has no agreed root, and only the leader
+// serves it.
 //
-// Snapshots are dropped some time after the last use.
+// Snapshots are deleted some time after their last use.
 
-// Root stands for the state at a marker: the hash of the manifest of its snapshot.
+// Root identifies the state at a marker. It is the hash of the snapshot's manifest.
 type Root = id.ID
 
-// Marker asks the driver for a snapshot: of a view taken right after the run that carries it, when all before is
-// applied.
+// Marker asks the driver to take a snapshot immediately after it has applied the batch that carries the Marker.
 type Marker struct {
-	ID    uint64 // names the snapshot between engine and driver
+	ID    uint64 // identifies the snapshot between engine and driver
 	Index uint64 // raft index
-	Chunk int    // bytes of each chunk but the last
-	State []byte // the engine's part, an encoded State
+	Chunk int    // size in bytes of each chunk except the last
+	State []byte // the engine's part of the snapshot, an encoded State
 }
 
-// Divergence says that this member's state at a marker has another root than the group agreed on.
+// Divergence reports that the root of this member's state at a marker differs from the agreed root.
 type Divergence struct {
 	Index        Index // user index at the marker
 	Root, Agreed Root
 }
 
 const (
-	snapshotsMost = 2                // that a member keeps
-	snapshotLease = 10 * time.Second // after its last use a snapshot is dropped
+	snapshotsMost = 2                // limits the snapshots that a member keeps
+	snapshotLease = 10 * time.Second // how long a snapshot is kept after its last use
 )
 
-// snapshot is what this member knows of the state at one marker.
+// snapshot is the engine's metadata for one local snapshot.
 type snapshot struct {
-	id       uint64            // between engine and driver, see Marker
+	id       uint64            // see Marker.ID
 	index    uint64            // raft index of the marker
-	term     uint64            // of that entry
-	user     Index             // commands that it contains
-	logged   int64             // snapshots.logged at the marker
-	conf     *raftpb.ConfState // members as of there
-	root     Root              // zero before it is written, or if it could not be
-	written  bool              // the driver has said how it went
-	useless  bool              // could not be written, or is not what the group agreed on
-	agreed   Root              // what the log says, if isAgreed
+	term     uint64            // term of the marker
+	user     Index             // number of commands in the snapshot
+	logged   int64             // snapshots.loggedBytes at the marker
+	conf     *raftpb.ConfState // configuration at the marker
+	root     Root              // zero until it is written, or if writing failed
+	written  bool              // the driver has reported success or failure
+	useless  bool              // writing failed, or root differs from agreed
+	agreed   Root              // root in the log, if isAgreed is set
 	isAgreed bool
-	proposed uint64         // term in which this member proposed its root, zero if it has not
-	forced   bool           // taken by this member alone
+	proposed uint64         // term in which this member proposed the root, or zero
+	forced   bool           // taken by this member alone, without a marker
 	replaces bool           // it displaced a snapshot that was still being written
-	of       wire.HistoryID // not zero: inherited from that history. It serves the next life of this member only
-	used     time.Duration  // last time that a member needed it
-	fetched  time.Duration  // last time that a member said it is fetching it or reading it in, zero if none has
+	of       wire.HistoryID // parent history, if inherited; then it is used only for restarts
+	used     time.Duration  // last time a member needed it
+	fetched  time.Duration  // last time a member reported fetching or restoring it, or zero
 }
 
 func (sn *snapshot) offerable() bool { return sn.written && sn.isAgreed && !sn.useless }
 
-// snapshots is the snapshots that this member has, for members that lack the state, and for the next life of a log that
-// outlives the process.
+// snapshots manages the local snapshots. They serve lagging members and, if they are persistent, this member's
+// restarts.
 type snapshots struct {
 	*env
-	lasting bool        // snapshots outlive the process; then the newest that the group agreed on stays, needed or not
+	lasting bool        // snapshots survive restarts, so the newest agreed snapshot is always kept
 	all     []*snapshot // oldest first
-	last    uint64      // id of the latest; none is used twice
+	last    uint64      // ID of the latest snapshot; IDs are never reused
 	logged  int64       // bytes of committed commands since this member started, joined, or installed a snapshot
-	marked  int64       // logged at the latest marker, even if this member has no snapshot of it
+	marked  int64       // loggedBytes at the latest marker, even if this member skipped it
 }
 
-// newID returns the id of the next snapshot.
+// newID returns the ID for the next snapshot.
 func (s *snapshots) newID() uint64 {
 	s.last++
 	return s.last
 }
 
-// add takes in a snapshot, in the place of another one if there are too many.
+// add adds a snapshot, evicting another if there are too many.
 func (s *snapshots) add(sn snapshot) *snapshot {
 	if len(s.all) >= snapshotsMost {
 		i := s.leastNeeded()
@@ -136,10 +137,10 @@ func (s *snapshots) starved() bool {
 	return !sn.written && sn.replaces
 }
 
-// restore takes in a snapshot that has its id already.
+// restore adds a snapshot that already has an ID.
 func (s *snapshots) restore(sn snapshot) { s.all = append(s.all, &sn) }
 
-// find returns the snapshot with an id, nil if there is none.
+// find returns the snapshot with the given ID, or nil.
 func (s *snapshots) find(id uint64) *snapshot {
 	for _, sn := range s.all {
 		if sn.id == id {
@@ -149,7 +150,7 @@ func (s *snapshots) find(id uint64) *snapshot {
 	return nil
 }
 
-// use notes that a member needs the snapshot of the marker at a raft index.
+// markUsed records that a member needs the snapshot at a raft index.
 func (s *snapshots) use(index uint64) {
 	for _, sn := range s.all {
 		if sn.index == index {
@@ -158,7 +159,7 @@ func (s *snapshots) use(index uint64) {
 	}
 }
 
-// isFetched notes that a member fetches the snapshot of the marker at a raft index, or reads it in.
+// markFetched records that a member is fetching or restoring the snapshot at a raft index.
 func (s *snapshots) isFetched(index uint64) {
 	s.use(index)
 	for _, sn := range s.all {
@@ -168,13 +169,13 @@ func (s *snapshots) isFetched(index uint64) {
 	}
 }
 
-// leased reports whether a snapshot is being written or was used a short while ago.
+// active reports whether a snapshot is being written or was used recently.
 func (s *snapshots) leased(sn *snapshot) bool {
 	return !sn.useless && (!sn.written || s.now-sn.used < snapshotLease)
 }
 
-// written notes the root of a snapshot, zero if it could not be written. One that was dropped before the driver came to
-// take it is dropped again.
+// onWritten records the root of a snapshot, which is zero if writing failed. If the snapshot was dropped before the
+// driver wrote it, it is dropped again.
 func (s *snapshots) written(id uint64, root Root) {
 	sn := s.find(id)
 	if sn == nil {
@@ -187,8 +188,8 @@ func (s *snapshots) written(id uint64, root Root) {
 	}
 }
 
-// agree notes the root that the group gives the marker at a raft index: the first one in the log counts. An inherited
-// snapshot is not meant: it names the history before, so its root is another one although the state is the same.
+// agree records the agreed root for the marker at index. The first root in the log wins. Inherited snapshots are
+// skipped, because they contain the parent's history ID and so have a different root for the same state.
 func (s *snapshots) agree(index uint64, root Root) {
 	for _, sn := range s.all {
 		if sn.index == index && !sn.isAgreed && !sn.forced && sn.of.IsZero() {
@@ -198,7 +199,7 @@ func (s *snapshots) agree(index uint64, root Root) {
 	}
 }
 
-// compare looks whether a snapshot is what the group agreed on. One that could not be written says nothing.
+// checkRoot reports a divergence to the driver if a successfully written snapshot differs from the agreed root.
 func (s *snapshots) compare(sn *snapshot) {
 	if sn.written && !sn.useless && sn.isAgreed && sn.root != sn.agreed {
 		sn.useless = true
@@ -206,9 +207,9 @@ func (s *snapshots) compare(sn *snapshot) {
 	}
 }
 
-// offer returns the snapshot to give to a member that needs one, nil if none fits: all members must be part of its
-// configuration, since a member ignores a snapshot that does not know it, and the log must continue where it ends.
-// alone says that this leader can reach no agreement with others, so that a snapshot of its own will do.
+// offer returns the snapshot to send to a lagging member, or nil if none is suitable. The log must continue where the
+// snapshot ends, and the snapshot's configuration must include all members, because raft ignores a snapshot that does
+// not list its receiver. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
 func (s *snapshots) offer(logFirst uint64, conf *raftpb.ConfState, alone bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
 		ready := sn.offerable() || sn.forced && sn.written && !sn.useless && alone
@@ -219,8 +220,8 @@ func (s *snapshots) offer(logFirst uint64, conf *raftpb.ConfState, alone bool) *
 	return nil
 }
 
-// pins returns the oldest marker that members may be fetching, and the newest behind which a log that outlives the
-// process can be cut, zeros if there is none.
+// pins returns the index of the oldest snapshot that members may be fetching, and the index of the newest snapshot up
+// to which a persistent log may be compacted. Each is zero if there is no such snapshot.
 func (s *snapshots) pins() (fetched, saved uint64) {
 	for _, sn := range s.all {
 		if fetched == 0 && sn.of.IsZero() && s.leased(sn) {
@@ -233,8 +234,8 @@ func (s *snapshots) pins() (fetched, saved uint64) {
 	return fetched, saved
 }
 
-// superseded reports whether there is a newer snapshot that does all that a snapshot is there for. If snapshots outlive
-// the process the log is cut only behind one that the group agreed on, so the newest of those must stay.
+// superseded reports whether a newer snapshot can replace snapshot i. A persistent log is compacted only up to an
+// agreed or forced snapshot, so the newest of those must be kept.
 func (s *snapshots) superseded(i int) bool {
 	for _, sn := range s.all[i+1:] {
 		if sn.written && !sn.useless && (sn.isAgreed || sn.forced) {
@@ -244,7 +245,7 @@ func (s *snapshots) superseded(i int) bool {
 	return false
 }
 
-// leastNeeded returns which snapshot goes when there are too many: the oldest, unless the log may be cut behind it.
+// leastNeeded returns the position of the snapshot to evict: the oldest, unless the log may depend on it.
 func (s *snapshots) leastNeeded() int {
 	if !s.lasting || s.superseded(0) {
 		return 0
@@ -257,7 +258,7 @@ func (s *snapshots) drop(i int) {
 	s.all = slices.Delete(s.all, i, i+1)
 }
 
-// leave drops all snapshots, with the history that they are of.
+// leaveHistory drops all snapshots of the current history.
 func (s *snapshots) leave() {
 	for len(s.all) > 0 {
 		s.drop(0)
@@ -280,13 +281,13 @@ func (s *snapshots) idle() bool {
 	return !slices.ContainsFunc(s.all, func(sn *snapshot) bool { return !sn.written || s.leased(sn) })
 }
 
-// SnapshotWritten says that the snapshot of a marker was written, or, with a zero root, that it could not be.
+// SnapshotWritten implements Engine.
 func (r *Replica) SnapshotWritten(now time.Duration, marker uint64, root Root) {
 	r.advance(now)
 	r.snapshots.written(marker, root)
 }
 
-// SnapshotUsed says that a member fetches from the snapshot of a marker.
+// SnapshotUsed implements Engine.
 func (r *Replica) SnapshotUsed(now time.Duration, marker uint64) {
 	r.advance(now)
 	if sn := r.snapshots.find(marker); sn != nil {
@@ -294,15 +295,15 @@ func (r *Replica) SnapshotUsed(now time.Duration, marker uint64) {
 	}
 }
 
-// inheritedSnapshot is a snapshot of a history from which the present one was forked off by this member. It stands for
-// the state of the present one at the same index, since the log up to there is the same.
+// inheritedSnapshot identifies a snapshot of a parent of the current history. It also represents the current history at
+// that index, because both have the same log up to there.
 type inheritedSnapshot struct {
 	of    wire.HistoryID
 	index uint64
 }
 
-// handDown gives up the snapshots of a history that is left for one that is forked off from it, but for the newest from
-// which the log can be resumed: that stays, as an inherited snapshot.
+// inherit prepares the snapshots for a fork of history from. It keeps the newest snapshot from which the log can
+// resume, marks it as inherited, and drops the others.
 func (s *snapshots) handDown(from wire.HistoryID, conf *raftpb.ConfState) {
 	keep := -1
 	for i, sn := range s.all {
@@ -323,7 +324,7 @@ func (s *snapshots) handDown(from wire.HistoryID, conf *raftpb.ConfState) {
 	}
 }
 
-// inherited returns the inherited snapshot, zero if there is none.
+// inherited returns the inherited snapshot, or the zero value.
 func (s *snapshots) inherited() (h inheritedSnapshot) {
 	for _, sn := range s.all {
 		if !sn.of.IsZero() {

@@ -14,21 +14,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// State is the engine's part of a snapshot: everything that it has derived from the log up to some position. It depends
-// on the log alone, so all members have the same bytes for the same position.
+// State is the engine's part of a snapshot: everything that the engine has derived from the log up to a position. It
+// depends only on the log, so its encoding at a given position is identical on all members.
 type State struct {
 	Ancestry   wire.Ancestry
 	MergeState genesis.MergeState
 	Policy     Policy
 	Index      uint64 // raft index
-	Term       uint64 // of that entry
+	Term       uint64 // term of the entry at Index
 	Conf       *raftpb.ConfState
-	UserIndex  Index         // commands up to here
-	Time       clock.Time    // of the latest command, zero if none has one
-	Table      *member.Table // with the position of each member's session
+	UserIndex  Index         // number of commands up to Index
+	Time       clock.Time    // time of the latest command; zero if none has a time
+	Table      *member.Table // members and sessions
 }
 
-// Versions of the encoding. A state without a time is written in the one that has none.
+// Versions of the encoding. A state without a time uses stateTimeless.
 const (
 	stateFormat1  = 1 // see resume.go
 	stateTimeless = 2
@@ -37,12 +37,12 @@ const (
 
 var errState = errors.New("core: malformed state in a snapshot")
 
-// Encode returns the state as bytes, as Fields describes them.
+// Encode returns the encoding that Fields defines.
 func (s *State) Encode() []byte {
 	return wirefmt.Append(make([]byte, 0, 256+64*s.Table.Len()), s)
 }
 
-// DecodeState reads what Encode wrote. In version 1 the state has no policy, see complete.
+// DecodeState decodes the result of Encode. A version 1 state has no policy; see fillPolicy.
 func DecodeState(b []byte) (*State, error) {
 	s := &State{Table: member.NewTable(nil, member.NewSessions(0))}
 	if err := wirefmt.Decode(b, s); err != nil || !validFounding(&s.Ancestry) || s.Index == 0 || s.Term == 0 || len(s.Conf.Voters) == 0 {
@@ -51,7 +51,7 @@ func DecodeState(b []byte) (*State, error) {
 	return s, nil
 }
 
-// version returns the version of the encoding that has all of the state.
+// version returns the encoding version for the state.
 func (s *State) version() byte {
 	switch {
 	case s.asFormat1():
@@ -77,7 +77,7 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 		s.Ancestry.Fields(c)
 		s.MergeState.Fields(c)
 		if s.Policy.Fields(c); !c.Writes() && !(s.Policy.Valid() && s.Ancestry.Policy.Valid()) {
-			c.Fail("a policy that cannot be")
+			c.Fail("invalid policy")
 		}
 	}
 	wirefmt.Uint(c, &s.Index)
@@ -92,15 +92,14 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 	s.Table.Fields(c)
 }
 
-// stateAt returns the state after everything that was handed out and the entry at the given position, which carries
-// nothing.
+// stateAt returns the state after all delivered entries, labeled with the position of an entry that does not change it.
 func (r *membership) stateAt(index, term uint64) *State {
 	return &State{
 		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf, UserIndex: r.index, Time: r.time, Table: r.table,
 	}
 }
 
-// inherited returns the state that a history has which was forked off behind this one.
+// inherited returns the state as it is inherited by the fork with the given ancestry.
 func (s *State) inherited(by wire.Ancestry) *State {
 	return &State{
 		Ancestry: by, MergeState: s.MergeState, Policy: s.Policy, Index: s.Index, Term: s.Term, Conf: firstConf(by.Founders), UserIndex: s.UserIndex, Time: s.Time,
@@ -108,7 +107,7 @@ func (s *State) inherited(by wire.Ancestry) *State {
 	}
 }
 
-// adopt takes over the state of a snapshot in place of what was derived from the log so far.
+// restoreState replaces the state derived from the log with the state from a snapshot.
 func (r *membership) adopt(s *State) {
 	r.ancestry, r.mergeState, r.policy = s.Ancestry, s.MergeState, s.Policy
 	r.table, r.conf, r.index, r.time, r.handed = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
@@ -119,7 +118,7 @@ func (r *membership) adopt(s *State) {
 	r.statusChanged()
 }
 
-// fits reports whether the table and the configuration have the same members with the same votes.
+// consistent reports whether the table and the configuration have the same members and voters.
 func (s *State) fits() bool {
 	if s.Table.Len() != len(s.Conf.GetVoters())+len(s.Conf.GetLearners()) {
 		return false
@@ -132,8 +131,8 @@ func (s *State) fits() bool {
 	return true
 }
 
-// confOK reports whether a configuration can be one of this engine's, which changes one member at a time. The library
-// does not survive others.
+// confOK reports whether c is a valid configuration for this engine, which never uses joint consensus. Raft panics on
+// invalid configurations.
 func confOK(c *raftpb.ConfState) bool {
 	if len(c.GetVoters()) == 0 || len(c.GetVotersOutgoing()) > 0 || len(c.GetLearnersNext()) > 0 || c.GetAutoLeave() {
 		return false
@@ -150,7 +149,7 @@ func confOK(c *raftpb.ConfState) bool {
 	return true
 }
 
-// covers reports whether all members of a configuration are members of another.
+// covers reports whether all members of inner are also members of outer.
 func covers(outer, inner *raftpb.ConfState) bool {
 	for _, list := range [][]uint64{inner.GetVoters(), inner.GetLearners(), inner.GetVotersOutgoing()} {
 		for _, m := range list {

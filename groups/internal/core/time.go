@@ -7,28 +7,27 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// The leader puts the group's time into the log, with the calls that it proposes. The time of a call is that of the
-// latest stamp up to its entry, so it depends on the log alone. Package clock has the rule by which the leader finds
-// it.
+// The leader stamps the entries that it proposes with the group time. A call has the time of the latest stamp at or
+// before its entry, so its time depends only on the log. Package clock defines how the leader computes the time.
 //
-// Members hear the time with everything that a leader sends of the library's messages. One that has just started, and
-// is about to lead, hears it from those that vote for it, and from the hellos of the others. Votes say of which leader
-// it is, see [clock.Clock.Learn].
+// Followers learn the time from the leader's appends, heartbeats and snapshots. A member that has just started and is
+// about to be elected learns it from vote responses and hellos. A vote response includes the term of the leader that
+// its time came from; see [clock.Clock.Learn].
 
-// Clocks tells the engine what the clocks of the node show, before the events of that moment.
+// SetClocks implements Engine.
 func (r *Replica) SetClocks(at clock.Reading) { r.clocks = at }
 
-// Learn implements Engine.
+// LearnTime implements Engine.
 func (r *Replica) LearnTime(t clock.Time) { r.clock.Learn(r.clocks.Steady, t, 0) }
 
-// keepTime has a leader's clock follow its wall clock.
+// advanceClock moves the leader's group time toward its wall clock.
 func (l *leading) keepTime() {
 	if l.isLeader() && !l.Fresh {
 		l.clock.Lead(l.clocks, l.Time, l.term)
 	}
 }
 
-// timeNow returns the group's time for others to hear, zero if this member cannot tell it.
+// timeNow returns the group time to send to peers, or zero if this member does not know it.
 func (e *env) timeNow() clock.Time {
 	if !e.clock.Runs() {
 		return 0
@@ -36,7 +35,7 @@ func (e *env) timeNow() clock.Time {
 	return e.clock.Leaders(e.clocks.Steady)
 }
 
-// withTime returns a message of the library as it is sent.
+// withTime wraps a raft message for sending, and adds the group time if its type carries one.
 func (r *membership) withTime(m *raftpb.Message) *wire.Raft {
 	out := &wire.Raft{HistoryID: r.historyID, Msg: m}
 	if leads, votes := tellsTime(m.GetType()); leads || votes {
@@ -48,7 +47,7 @@ func (r *membership) withTime(m *raftpb.Message) *wire.Raft {
 	return out
 }
 
-// tellsTime reports whether only leaders send such a message, or those who vote.
+// carriesTime reports whether a message type carries the time of a leader or the time of a voter.
 func tellsTime(t raftpb.MessageType) (leads, votes bool) {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
@@ -60,7 +59,7 @@ func tellsTime(t raftpb.MessageType) (leads, votes bool) {
 	}
 }
 
-// hearTime takes the time that came with a message.
+// observeTime updates the group time from a message.
 func (r *membership) hearTime(m *wire.Raft) {
 	switch leads, votes := tellsTime(m.Msg.GetType()); {
 	case leads && m.Msg.GetTerm() >= r.term && !r.isLeader():

@@ -7,32 +7,31 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Commands have a type, which may change from one version of a program to the next while members run both. The log has
-// a list of the types that commands are encoded as, see [wire.Types], as a part of the policy. The last one is in
-// force. All members can read it, and take only commands that have a place in it, whatever type they are encoded as. So
-// each member applies the same.
+// The command type may change between versions of a program, and members may run different versions at the same time.
+// The policy in the log lists the types in which commands are encoded; see [wire.Types]. The last of them is the active
+// type. Every member can decode the active type, and submits only commands that it can represent, whichever type they
+// are encoded in. All members therefore apply the same commands.
 //
-// A payload is written for the types in the log. Its member has checked that its commands have a place in the type in
-// force, and encodes them as that one if its own has more. If the type in force changes before the call is sent, it is
-// rewritten in its place, or goes back to the driver if the commands have no place in that type.
+// A payload is encoded for the types in the log. The submitting member checks that the active type can represent the
+// commands, and encodes them in that type if its own type is wider. If the active type changes before the call is sent,
+// the payload is rewritten, or the call is returned to the driver if the new type cannot represent it.
 //
-// The leader puts the type of its own program in force once all members can read that. A member whose program is too
-// old for the type in force does not apply commands: if it is in the history its engine ends, otherwise it does not
-// join.
+// The leader activates its own type once all members can decode it. A member whose program is too old for the active
+// type applies no commands: its engine stops if it is in the history, and otherwise it does not join.
 //
-// The types in force in one history only grow. A history merges into another one once the type in force there has a
-// place for all commands of its own.
+// Within a history, the active type only ever widens. A history merges into another only once the active type there can
+// represent all of its commands.
 
-// OutdatedProgramError is why the engine of a member ends whose program is too old for the commands of the group.
+// OutdatedProgramError reports that this member's program is too old for the group's commands.
 type OutdatedProgramError struct{ error }
 
-// Unwrap returns what the program does not know.
+// Unwrap returns the error from Config.Covers.
 func (e *OutdatedProgramError) Unwrap() error { return e.error }
 
-// errUntyped reports a log whose first commands were written before logs had types.
-var errUntyped = errors.New("core: the first commands in the log name no type, and were not written by this version of the program: start the earlier one")
+// errUntyped reports a log that starts with untyped commands of a different version of the program.
+var errUntyped = errors.New("core: the log starts with untyped commands that another version of the program wrote; start the earlier version")
 
-// canApply says why this member cannot apply commands where a type is in force.
+// canApply returns an error if this member cannot apply commands of the active type.
 func (e *env) canApply(inForce string) error {
 	if e.cfg.Type == "" || inForce == "" {
 		return nil
@@ -43,9 +42,9 @@ func (e *env) canApply(inForce string) error {
 	return nil
 }
 
-// fitsMembers reports whether a peer that wants to join can apply the commands, which it may not have heard of, and
-// have bonds with all members: of two types of commands one has a place for all of the other. Members that refuse each
-// other could be a majority together, and none without each other.
+// compatible reports whether a joining peer can decode the active type, which it may not know yet, and can bond with
+// all members. A bond requires that one side's command type covers the other's. Members that reject each other could
+// otherwise both be needed for a quorum.
 func (s *settings) fitsMembers(who id.PeerID) bool {
 	own, inForce := s.peers[who].commands, s.policy.Types.Last()
 	if own != "" && inForce != "" && s.cfg.Covers(own, inForce) != nil {
@@ -60,8 +59,8 @@ func (s *settings) fitsMembers(who id.PeerID) bool {
 	return true
 }
 
-// nameType has a leader put another type in force if it is time for that. It reports whether commands have to wait for
-// a change.
+// proposeType makes the leader activate a new command type if one is due. It reports whether commands must wait for a
+// pending change.
 func (s *settings) nameType() (wait bool) {
 	types := s.policy.Types
 	if s.cfg.Type == "" || types.Last() == s.cfg.Type {
@@ -81,8 +80,8 @@ func (s *settings) nameType() (wait bool) {
 	return true
 }
 
-// typeToName returns the type that can be in force from now on, empty if there is no other one. A history begins with
-// one that all peers read that are here; later members count too that are away.
+// nextType returns the type that can be activated now, or an empty string. The first type of a history must be readable
+// by all connected peers. Later types must be readable by disconnected members as well.
 func (s *settings) typeToName() string {
 	inForce, types := s.policy.Types.Last(), []string{s.cfg.Type}
 	for _, who := range s.bondedIf(func(p *peer) bool { return !s.r.conflicts.with(p.hello) }) {
@@ -120,7 +119,7 @@ func (s *settings) allRead(readers []string, t string) bool {
 	return true
 }
 
-// followTypes follows a change of the types in the log.
+// onTypesCommitted handles a committed change of the types.
 func (s *settings) followTypes(before wire.Types) error {
 	now := s.policy.Types
 	if now == before {
@@ -134,8 +133,8 @@ func (s *settings) followTypes(before wire.Types) error {
 	return s.canApply(now.Last())
 }
 
-// apart says what this history waits for before it can merge into one with another type in force, empty if it can: that
-// has to take in all commands of this one, and its leader.
+// mergeBlocker describes what must happen before this history can merge into a history with the given active type. It
+// returns an empty string if that type covers this history's commands and this member can decode it.
 func (r *membership) apart(inForce string) string {
 	own := r.policy.Types.Last()
 	switch {
@@ -150,8 +149,8 @@ func (r *membership) apart(inForce string) string {
 	}
 }
 
-// typesToWrite returns what this member's calls are written for. Until it has the state of the group that is what the
-// leader said.
+// typesToWrite returns the types for which this member encodes its calls. Until the member has the group's state, it
+// uses the types that the leader reported.
 func (r *membership) typesToWrite() wire.Types {
 	if p := r.peers[r.leaderPeer()]; r.policy.Types == "" && p != nil {
 		return p.types
@@ -159,7 +158,7 @@ func (r *membership) typesToWrite() wire.Types {
 	return r.policy.Types
 }
 
-// spellOut returns the payload of a call in the log as it can be read in any other one.
+// selfContained returns the payload of a logged call with its type included, so that any other history can decode it.
 func (r *membership) spellOut(at uint64, it *Item) []byte {
 	if first := r.policy.Types.First(); first != "" && (it.Types == "" || at < r.typedAt) {
 		return append(wire.Types("").Head(first), it.Payload...)

@@ -6,11 +6,10 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// What this node sees of the other members is judged here and nowhere else. Every member has a view, from which package
-// recovery tells whether there is a majority. A leader knows more: member states, from which package member plans
-// changes.
+// This file derives the local view of the other members. Package recovery uses the view to decide whether there is a
+// quorum. The leader has more detailed member states (see health.go), from which package member plans changes.
 
-// view returns what this node sees of all members, in the order of the table.
+// view returns the local view of all members, in table order.
 func (r *membership) view() recovery.View {
 	if r.table == nil {
 		return nil
@@ -23,7 +22,7 @@ func (r *membership) view() recovery.View {
 	return v
 }
 
-// see returns what this node sees of a member.
+// viewOf returns the local view of one member.
 func (r *membership) see(row *member.Row) recovery.Member {
 	m := recovery.Member{ID: row.ID, Peer: row.Peer, Voter: row.Voter, Durable: row.Durable, Dead: r.provenDead(row)}
 	m.Here = row.ID == r.self
@@ -31,12 +30,12 @@ func (r *membership) see(row *member.Row) recovery.Member {
 	if p := r.peers[row.Peer]; p != nil {
 		m.Seen = p.seen
 		m.Here = m.Here || p.up && m.Dead == ""
-		m.Known = m.Known || m.Here && p.hello != nil // of another member it would be proof
+		m.Known = m.Known || m.Here && p.hello != nil // a hello for another member ID would have proven it dead
 	}
 	return m
 }
 
-// provenDead returns why a member will never act again under its id, empty while that is not proven.
+// provenDead returns the proof that a member will never act under its ID again, or an empty string if there is none.
 func (r *membership) provenDead(row *member.Row) string {
 	if row.ID == r.self {
 		return ""
@@ -48,7 +47,7 @@ func (r *membership) provenDead(row *member.Row) string {
 		return "its process has exited"
 	}
 	if row.Peer == r.cfg.Self {
-		return "restarted without its log" // that was this node, in an earlier life
+		return "restarted without its log" // a previous run of this node
 	}
 	p := r.peers[row.Peer]
 	if p == nil || !p.up || p.hello == nil {
@@ -57,7 +56,7 @@ func (r *membership) provenDead(row *member.Row) string {
 	elsewhere := !p.hello.HistoryID.IsZero() && p.hello.HistoryID != r.historyID
 	switch {
 	case p.hello.Member == row.ID && elsewhere:
-		return "joined another history before it started in this history" // who goes over later takes a new id
+		return "joined another history before it started in this history" // a member that moves later takes a new ID
 	case p.hello.Member == row.ID:
 		return ""
 	case p.hello.Nonce != row.Nonce:
@@ -67,20 +66,20 @@ func (r *membership) provenDead(row *member.Row) string {
 	}
 }
 
-// membersChanged has everything looked at again that depends on which members there are, and on what is known of them.
+// membersChanged invalidates everything that depends on the members and their state.
 func (r *Replica) membersChanged() {
 	r.statusChanged()
 	r.recovering.look = true
 	r.changes.due()
 }
 
-// outsider reports whether a peer is not part of this member's history, as far as is known.
+// isOutsider reports whether a peer is not known to be part of this member's history.
 func (r *membership) outsider(p *peer) bool {
 	return p.hello == nil || p.hello.HistoryID != r.historyID
 }
 
-// volatile reports whether a member is in memory and wants no vote where others have a durable log. Of one that this
-// member has not heard that is not known.
+// isVolatile reports whether a member has no durable log and declines to vote if other members have one. It returns
+// false for a member that has never sent a hello.
 func (r *membership) volatile(row *member.Row) bool {
 	switch p := r.peers[row.Peer]; {
 	case row.Durable:
@@ -92,14 +91,14 @@ func (r *membership) volatile(row *member.Row) bool {
 	}
 }
 
-// wish is how much a member wants to lead.
+// statedPreference is the Preference from a member's last hello.
 type wish struct {
 	member     uint64
 	preference uint8
 }
 
-// preference returns how much a member wants to lead, as it has said last. The log has what it said when it joined, which
-// counts until this member has heard from it.
+// preference returns the Preference that a member last announced. Until its first hello arrives, the value that the log
+// recorded when it joined applies.
 func (r *membership) preference(row *member.Row) uint8 {
 	p := r.peers[row.Peer]
 	switch {
@@ -112,7 +111,7 @@ func (r *membership) preference(row *member.Row) uint8 {
 	}
 }
 
-// closing reports whether a member has said that its process ends, and has not been back since.
+// isClosing reports whether a member has announced a graceful shutdown and has not returned since.
 func (r *membership) closing(row *member.Row) bool {
 	p := r.peers[row.Peer]
 	return p != nil && p.condition&wire.Closing != 0
