@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// BenchmarkCore has three engines in one goroutine, no network and no disk: what remains is the engine. Proposers are
-// calls of 64 bytes that are under way at a time, on one member. With wire, messages go through their encoding.
+// BenchmarkCore measures the engine alone: three engines in one goroutine, without network or disk. proposers is the
+// number of concurrent 64-byte calls on one member. With wire=true, messages are encoded and decoded.
 func BenchmarkCore(b *testing.B) {
 	for _, where := range []string{"leader", "follower"} {
 		for _, codec := range []bool{false, true} {
@@ -20,7 +20,7 @@ func BenchmarkCore(b *testing.B) {
 	}
 }
 
-// benchCluster is a group of three that notes nothing.
+// benchCluster returns a group of three that records no outcomes.
 func benchCluster(codec bool) (c *cluster, leader, follower *testNode) {
 	c = newCluster()
 	c.form("a", "b", "c")
@@ -31,7 +31,7 @@ func benchCluster(codec bool) (c *cluster, leader, follower *testNode) {
 	return c, c.leader(), c.followers()[0]
 }
 
-// round lets all that is under way arrive, a mailbox at a time as a driver does it.
+// deliverBatch delivers all messages in flight and flushes each receiver once, as a driver does.
 func (c *cluster) round() {
 	queue := c.queue
 	c.queue = nil
@@ -92,7 +92,7 @@ func benchExecute(b *testing.B, where string, codec bool, proposers int) {
 	b.ReportMetric(float64(sent)/float64(b.N), "msgs/op")
 }
 
-// BenchmarkStrongRead has readers on one member.
+// BenchmarkStrongRead measures concurrent strong reads on one member.
 func BenchmarkStrongRead(b *testing.B) {
 	for _, where := range []string{"leader", "follower"} {
 		for _, readers := range []int{1, 256} {
@@ -127,8 +127,8 @@ func BenchmarkStrongRead(b *testing.B) {
 	}
 }
 
-// BenchmarkIdle is a tenth of a second of a group of three in which nothing happens: ticks, heartbeats and their
-// answers. A node with a thousand groups does a third of that ten thousand times a second.
+// BenchmarkIdle measures 100 ms of an idle group of three: ticks, heartbeats and their responses. A node with 1,000
+// groups does a third of this work 10,000 times per second.
 func BenchmarkIdle(b *testing.B) {
 	c, _, _ := benchCluster(true)
 	b.ReportAllocs()

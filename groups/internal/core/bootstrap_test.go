@@ -8,11 +8,11 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A member that is in no history joins one that it sees. Otherwise it founds one after a delay in which peers can show
-// up, if as many see each other as are needed, and no other member is to do it.
+// An unjoined member joins a history if a peer has one. Otherwise it bootstraps a history after the bootstrap delay,
+// provided that enough members are connected and none outranks it.
 func TestWhoFounds(t *testing.T) {
 	t.Parallel()
-	const delay = 3 * time.Second // of testConfig
+	const delay = 3 * time.Second // as in testConfig
 	never := time.Duration(-1)
 	others := func(b *bootstrap, n int) {
 		for i := range n {
@@ -22,7 +22,7 @@ func TestWhoFounds(t *testing.T) {
 	for name, x := range map[string]struct {
 		change func(b *bootstrap)
 		join   bool
-		at     time.Duration // it founds then, and not before
+		at     time.Duration // earliest time at which it bootstraps
 	}{
 		"alone":       {func(*bootstrap) {}, false, delay},
 		"reluctant":   {func(b *bootstrap) { b.cfg.Preference = Reluctant }, false, delay * reluctantFactor},
@@ -30,25 +30,25 @@ func TestWhoFounds(t *testing.T) {
 		"sees a history": {func(b *bootstrap) {
 			b.peers[id.PeerID{2}] = &peer{up: true, hello: &wire.Hello{HistoryID: wire.HistoryID{7}}}
 		}, true, never},
-		"and one that is over": {func(b *bootstrap) {
+		"sees an ended history": {func(b *bootstrap) {
 			b.gone = []wire.Gone{{From: wire.HistoryID{7}, Into: wire.HistoryID{8}}}
 			b.peers[id.PeerID{2}] = &peer{up: true, hello: &wire.Hello{HistoryID: wire.HistoryID{7}}}
 		}, false, delay},
-		"a peer has yet to speak":     {func(b *bootstrap) { b.peers[id.PeerID{2}] = &peer{up: true, since: time.Second} }, false, delay + time.Second},
-		"a listed peer is away":       {func(b *bootstrap) { b.listed = []id.PeerID{{2}} }, false, 2 * delay},
-		"and this one had a history":  {func(b *bootstrap) { b.listed, b.former = []id.PeerID{{2}}, true }, false, never},
-		"the others would rather not": {func(b *bootstrap) { others(b, 3) }, false, delay},
-		"another one goes first": {func(b *bootstrap) {
+		"a peer has sent no hello":  {func(b *bootstrap) { b.peers[id.PeerID{2}] = &peer{up: true, since: time.Second} }, false, delay + time.Second},
+		"a listed peer is away":     {func(b *bootstrap) { b.listed = []id.PeerID{{2}} }, false, 2 * delay},
+		"removed, listed peer away": {func(b *bootstrap) { b.listed, b.former = []id.PeerID{{2}}, true }, false, never},
+		"the others are reluctant":  {func(b *bootstrap) { others(b, 3) }, false, delay},
+		"another member outranks it": {func(b *bootstrap) {
 			others(b, 1)
 			b.cfg.Preference = Reluctant
 			b.peers[id.PeerID{2}].hello.Preference = 0
 		}, false, delay*reluctantFactor + foundStep},
-		"expects 3, sees 1":               {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 0) }, false, never},
-		"expects 3, sees 2":               {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 1) }, false, 2 * delay},
-		"expects 3, sees 3":               {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 2) }, false, delay},
-		"another one expects 5, sees 2":   {func(b *bootstrap) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
-		"a peer is refused":               {func(b *bootstrap) { b.obstacles = []Obstacle{{Rejected: true}} }, false, never},
-		"but it is to found all the same": {func(b *bootstrap) { b.obstacles, b.cfg.FoundAlone = []Obstacle{{Rejected: true}}, true }, false, delay},
+		"expects 3, sees 1":             {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 0) }, false, never},
+		"expects 3, sees 2":             {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 1) }, false, 2 * delay},
+		"expects 3, sees 3":             {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 2) }, false, delay},
+		"a peer expects 5, sees 2":      {func(b *bootstrap) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
+		"a peer is rejected":            {func(b *bootstrap) { b.obstacles = []Obstacle{{Rejected: true}} }, false, never},
+		"rejected peer, but FoundAlone": {func(b *bootstrap) { b.obstacles, b.cfg.FoundAlone = []Obstacle{{Rejected: true}}, true }, false, delay},
 	} {
 		b := &newParts().bootstrap
 		b.wanted = Policy{Expect: 1}
@@ -69,7 +69,7 @@ func TestWhoFounds(t *testing.T) {
 			}
 		}
 		if founds != x.at {
-			t.Errorf("%s: founds at %v, want %v", name, founds, x.at)
+			t.Errorf("%s: bootstraps at %v, want %v", name, founds, x.at)
 		}
 	}
 }

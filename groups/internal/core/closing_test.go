@@ -7,14 +7,14 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// A member that closes waits until a spare has its vote, but not for a leader whose program does not do that.
+// A member that shuts down waits until a spare has its vote, unless the leader's release does not support that.
 func TestClosingWaitsForTheVote(t *testing.T) {
 	t.Parallel()
 	for _, old := range []bool{false, true} {
 		c := newCluster()
 		c.tune = func(cfg *Config) { cfg.Durable = true }
 		c.form("a", "b", "c", "d")
-		c.pass(time.Second) // all know who votes
+		c.pass(time.Second) // let all members learn who votes
 		var n *testNode
 		for _, f := range c.followers() {
 			if f.eng.isVoter() {
@@ -27,13 +27,13 @@ func TestClosingWaitsForTheVote(t *testing.T) {
 		n.eng.Shutdown(c.now)
 		n.flush()
 		if n.left != old {
-			t.Errorf("leader of the first release: %v; closed at once: %v", old, n.left)
+			t.Errorf("old leader = %v: shutdown finished immediately = %v", old, n.left)
 		}
 		if !c.until(time.Second, func() bool { return n.left }) {
-			t.Errorf("leader of the first release: %v; not closed within a second", old)
+			t.Errorf("old leader = %v: shutdown did not finish within a second", old)
 		}
 		if !old && n.eng.isVoter() {
-			t.Error("it has closed and votes still")
+			t.Error("the member is still a voter after its shutdown")
 		}
 	}
 }

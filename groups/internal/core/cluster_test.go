@@ -12,35 +12,35 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// cluster is engines in one process, driven by hand: the test says when time passes and which messages arrive. All
-// links are perfect queues until the test drops something.
+// cluster runs engines in one goroutine. The test controls time and message delivery. Links are reliable queues unless
+// the test drops messages.
 type cluster struct {
 	now   time.Duration
 	nodes []*testNode
-	queue []packet // sent and not delivered, oldest first
-	codec bool     // messages go through their encoding
+	queue []packet // messages in flight, oldest first
+	codec bool     // encode and decode each message
 	buf   []byte
 	tune  func(*Config)
 
-	watch    func(wire.Message)        // told of messages between the engines, may be nil
-	lose     func(wire.Message) bool   // says which of them are lost, may be nil
-	watchAll func(*testNode, Envelope) // and of those to all others
+	watch    func(wire.Message)        // if not nil, observes each queued message
+	lose     func(wire.Message) bool   // if not nil, selects messages to drop
+	watchAll func(*testNode, Envelope) // if not nil, observes all messages, including undeliverable ones
 }
 
-// packet is a message under way.
+// packet is a message in flight.
 type packet struct {
 	from, to *testNode
 	m        wire.Message
 }
 
-// testNode is one engine with a driver that applies at once.
+// testNode is an engine with a driver that applies entries immediately.
 type testNode struct {
 	name    string
 	peer    id.PeerID
 	eng     *Replica
 	cluster *cluster
 	out     Output
-	held    bool // applies nothing
+	held    bool // do not apply entries
 	orders  []Apply
 	applied uint64 // raft index
 	log     []string
@@ -52,18 +52,18 @@ type testNode struct {
 	left    bool
 	resets  int
 	fatal   error
-	quiet   bool // keeps no log and no outcomes
+	quiet   bool // record no log and no outcomes
 	answers map[*Request]*Response
 	onDone  func(c *Call, first Index)
 	onRead  func(r ReadReady)
 	dead    bool
 
 	snapshots []testSnapshot
-	fetched   testSnapshot // to be installed
-	onFetch   func(*Fetch) // fetches in place of fetch, may be nil
+	fetched   testSnapshot // snapshot to install
+	onFetch   func(*Fetch) // if not nil, is called instead of fetch
 }
 
-// testSnapshot is a state that a member has written.
+// testSnapshot is a snapshot that a member has written.
 type testSnapshot struct {
 	root  Root
 	state []byte // the engine's part
@@ -75,7 +75,7 @@ type testEntry struct {
 	first Index
 }
 
-// brokenLog fails when it is written to.
+// brokenLog fails all writes.
 type brokenLog struct{ logstore.Log }
 
 func (brokenLog) Submit(logstore.Batch) (uint64, bool, error) {
@@ -98,7 +98,7 @@ func testConfig(peer id.PeerID, nonce uint64) Config {
 
 func (c *cluster) peerID(name string) id.PeerID { return id.PeerID(id.Of("node " + name)) }
 
-// start adds an engine. Its peer id is made of its name, so a name that comes twice is the same node in a new life.
+// start adds an engine. The peer ID is derived from the name, so reusing a name restarts that node.
 func (c *cluster) start(name string, change func(*Config)) *testNode {
 	n := &testNode{name: name, peer: c.peerID(name), cluster: c, answers: make(map[*Request]*Response)}
 	life := uint64(1)
@@ -127,7 +127,7 @@ func (c *cluster) start(name string, change func(*Config)) *testNode {
 	return n
 }
 
-// node returns the latest life of a name.
+// node returns the latest engine with the given name.
 func (c *cluster) node(name string) *testNode {
 	for _, n := range slices.Backward(c.nodes) {
 		if n.name == name {
@@ -154,7 +154,7 @@ func (c *cluster) bond(a, b *testNode) {
 	b.flush()
 }
 
-// bondAll connects everyone who lives.
+// bondAll connects all live engines.
 func (c *cluster) bondAll() {
 	for i, a := range c.nodes {
 		for _, b := range c.nodes[i+1:] {
@@ -165,7 +165,7 @@ func (c *cluster) bondAll() {
 	}
 }
 
-// unbond ends a connection; what was under way is lost.
+// unbond disconnects two engines and drops the messages in flight between them.
 func (c *cluster) unbond(a, b *testNode, closed bool) {
 	c.queue = slices.DeleteFunc(c.queue, func(p packet) bool {
 		return p.from == a && p.to == b || p.from == b && p.to == a
@@ -176,7 +176,7 @@ func (c *cluster) unbond(a, b *testNode, closed bool) {
 	b.flush()
 }
 
-// crash ends an engine's life.
+// crash stops an engine abruptly.
 func (c *cluster) crash(n *testNode, closed bool) {
 	n.dead = true
 	c.queue = slices.DeleteFunc(c.queue, func(p packet) bool { return p.from == n || p.to == n })
@@ -188,7 +188,7 @@ func (c *cluster) crash(n *testNode, closed bool) {
 	}
 }
 
-// deliver lets the oldest message arrive. It reports false when there is none.
+// deliver delivers the oldest message. It returns false if there is none.
 func (c *cluster) deliver() bool {
 	if len(c.queue) == 0 {
 		return false
@@ -223,10 +223,10 @@ func (c *cluster) settle() {
 			return
 		}
 	}
-	panic("the engines talk without end")
+	panic("the message queue never drains")
 }
 
-// pass lets time pass: ticks, and messages without delay.
+// advance advances time tick by tick and delivers messages without delay.
 func (c *cluster) pass(d time.Duration) {
 	for end := c.now + d; c.now < end; {
 		c.now += testTick
@@ -240,7 +240,7 @@ func (c *cluster) pass(d time.Duration) {
 	}
 }
 
-// wait lets time pass in which no engine ticks. Those that have asked for it are flushed.
+// sleep advances time without ticks. It flushes the engines whose FlushAt has passed.
 func (c *cluster) wait(d time.Duration) {
 	c.now += d
 	for _, n := range c.nodes {
@@ -250,7 +250,7 @@ func (c *cluster) wait(d time.Duration) {
 	}
 }
 
-// until lets time pass until cond holds.
+// runUntil advances time until cond holds. It returns false if limit expires first.
 func (c *cluster) until(limit time.Duration, cond func() bool) bool {
 	for end := c.now + limit; !cond(); {
 		if c.now >= end {
@@ -261,18 +261,18 @@ func (c *cluster) until(limit time.Duration, cond func() bool) bool {
 	return true
 }
 
-// form starts engines and waits until they are one group in which as many vote as should.
+// formGroup starts engines and waits until they form one group with the expected number of voters.
 func (c *cluster) form(names ...string) {
 	for _, name := range names {
 		c.start(name, nil)
 	}
 	c.bondAll()
 	if !c.until(20*time.Second, func() bool { return c.whole(len(names)) }) {
-		panic("no group")
+		panic("the group did not form")
 	}
 }
 
-// whole reports whether all who live are online in one group of n members.
+// converged reports whether all live engines are online in one group of n members.
 func (c *cluster) whole(n int) bool {
 	for _, x := range c.nodes {
 		if !x.dead && !x.left && (x.status == nil || !x.status.Online || len(x.status.Members) != n) {
@@ -295,7 +295,7 @@ func (c *cluster) whole(n int) bool {
 	return voters == min(normal, 5) || voters == min(normal-1, 5) && normal > 2
 }
 
-// leader returns the engine that leads in the highest term.
+// leader returns the leader with the highest term, or nil.
 func (c *cluster) leader() (out *testNode) {
 	for _, n := range c.nodes {
 		if !n.dead && n.status != nil && n.status.Role == RoleLeader && (out == nil || n.status.Term > out.status.Term) {
@@ -305,7 +305,7 @@ func (c *cluster) leader() (out *testNode) {
 	return out
 }
 
-// followers returns the others that live, by name.
+// followers returns the other live engines, in start order.
 func (c *cluster) followers() (out []*testNode) {
 	for _, n := range c.nodes {
 		if !n.dead && n != c.leader() {
@@ -315,7 +315,7 @@ func (c *cluster) followers() (out []*testNode) {
 	return out
 }
 
-// submit begins a call of count commands.
+// submit submits a call of count commands.
 func (n *testNode) submit(text string, count int, feed bool) *Call {
 	call := &Call{Count: count, Payload: []byte(text), Feed: feed, Host: text}
 	n.eng.Submit(n.cluster.now, call)
@@ -323,7 +323,7 @@ func (n *testNode) submit(text string, count int, feed bool) *Call {
 	return call
 }
 
-// read begins a strong read.
+// read starts a strong read.
 func (n *testNode) read(text string) *Read {
 	r := &Read{Host: text}
 	n.eng.Read(n.cluster.now, r)
@@ -342,7 +342,7 @@ var failures = map[Failure]string{
 	FailedClosed: "closed", FailedUnknown: "unknown",
 }
 
-// flush does what the engine wants.
+// flush flushes the engine and processes its output.
 func (n *testNode) flush() {
 	if n.dead {
 		return
@@ -408,7 +408,7 @@ func (n *testNode) flush() {
 	n.apply()
 }
 
-// fetch gets a state from any member that has it.
+// fetch fetches a snapshot from any live member that has it.
 func (n *testNode) fetch(f *Fetch) {
 	for _, o := range n.cluster.nodes {
 		for _, x := range o.snapshots {
@@ -422,7 +422,7 @@ func (n *testNode) fetch(f *Fetch) {
 	n.eng.Fetched(n.cluster.now, f.ID, nil, errors.New("no member has it"))
 }
 
-// apply applies what waits.
+// apply applies the pending batches and serves the reads that are ready.
 func (n *testNode) apply() {
 	if n.held {
 		return
@@ -446,7 +446,7 @@ func (n *testNode) apply() {
 	}
 }
 
-// carryOut gives what waits to the state machine.
+// applyBatches passes the pending batches to the state machine.
 func (n *testNode) carryOut() {
 	for _, run := range n.orders {
 		if run.Install != nil {
@@ -479,7 +479,7 @@ func (n *testNode) carryOut() {
 	n.orders = n.orders[:0]
 }
 
-// adding takes in a member.
+// addOp returns the operation that adds a member.
 func adding(id uint64) (op member.Op) {
 	op.Kind = member.Add
 	op.Member.ID = id

@@ -14,8 +14,7 @@ func newTestChanges(peers ...id.PeerID) *changes {
 	return &c
 }
 
-// A leader takes in peers in the order in which they asked, each by its latest request, and holds a limited number of
-// requests.
+// The leader adds peers in request order, uses the latest request of each peer, and limits the queue.
 func TestRequestsToJoin(t *testing.T) {
 	t.Parallel()
 	c := newTestChanges()
@@ -24,7 +23,7 @@ func TestRequestsToJoin(t *testing.T) {
 	}
 	c.join(id.PeerID{0}, &wire.Join{Member: 5000})
 	if len(c.joins) != joinsMost {
-		t.Errorf("%d requests are held", len(c.joins))
+		t.Errorf("%d requests are queued", len(c.joins))
 	}
 	for _, want := range []uint64{5000, 4, 5} {
 		j, ok := c.next(func(m *wire.Join) bool { return m.Member != 2 && m.Member != 3 })
@@ -33,11 +32,11 @@ func TestRequestsToJoin(t *testing.T) {
 		}
 	}
 	if _, ok := c.next(func(*wire.Join) bool { return false }); ok || len(c.joins) != 0 {
-		t.Errorf("%d requests that do not fit are held", len(c.joins))
+		t.Errorf("%d requests that do not match are still queued", len(c.joins))
 	}
 }
 
-// A peer that was taken out for its silence becomes a voter again only after a time without interruption.
+// A peer that was removed for silence may vote again only after a period of uninterrupted uptime.
 func TestProbation(t *testing.T) {
 	t.Parallel()
 	who := id.PeerID{2}
@@ -49,14 +48,14 @@ func TestProbation(t *testing.T) {
 	}
 	c.silence(who)
 	if c.now += stableFor - 1; !c.onProbation(who) {
-		t.Error("back for a moment, and trusted")
+		t.Error("probation ended before minProbationUptime")
 	}
 	if c.now++; c.onProbation(who) {
-		t.Error("back for long enough, and not trusted")
+		t.Error("still on probation after minProbationUptime")
 	}
 	c.peers[who].since = c.now
 	if c.now = time.Hour + silentLately; c.onProbation(who) {
-		t.Error("not trusted a minute later")
+		t.Error("still on probation after probationPeriod")
 	}
 	c.silence(id.PeerID{3})
 	if len(c.silenced) != 1 {
@@ -64,30 +63,29 @@ func TestProbation(t *testing.T) {
 	}
 }
 
-// The leader looks at the members when something happens and from time to time, and is not idle while a change is under
-// way.
+// The leader plans after events and periodically, and is not idle while a change is pending.
 func TestChangesUnderWay(t *testing.T) {
 	t.Parallel()
 	c := newTestChanges()
 	looks := func() bool { was := c.look; c.look = false; return was }
 	if looks(); c.idle() {
-		t.Error("idle before the members were found as they should be")
+		t.Error("idle before the membership was found to be stable")
 	}
 	if c.calm = true; !c.idle() {
-		t.Error("not idle though all is well")
+		t.Error("not idle although the membership is stable")
 	}
 	c.logged(7)
 	if c.ignored(6) || !c.pending || !looks() {
-		t.Error("an entry before the change ended it")
+		t.Error("an earlier empty entry cleared the pending change")
 	}
 	if !c.ignored(7) || c.pending {
-		t.Error("a change that the library has ignored is still under way")
+		t.Error("a change that raft dropped is still pending")
 	}
 	c.logged(9)
 	c.leave(4, true)
 	c.expel(id.PeerID{4})
 	if !c.unwanted(id.PeerID{4}) {
-		t.Error("the wish to take a peer out is forgotten at once")
+		t.Error("the expel request expired immediately")
 	}
 	if c.made(9, member.Op{Kind: member.Remove, Member: wire.Member{ID: 4}}); c.pending || len(c.quitting) != 0 || c.unwanted(id.PeerID{4}) {
 		t.Errorf("after the removal: %+v", c)
@@ -95,10 +93,10 @@ func TestChangesUnderWay(t *testing.T) {
 	looks()
 	c.now += planEvery
 	if c.tick(); looks() {
-		t.Error("looks again soon though all is well")
+		t.Error("planned early although the membership is stable")
 	}
 	c.now += planCalm
 	if c.tick(); !looks() {
-		t.Error("does not look again")
+		t.Error("did not plan after stablePlanInterval")
 	}
 }

@@ -8,28 +8,28 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// asks has the driver of a leader ask for a direct round.
+// startDirect starts a direct round, as the leader's driver would.
 func (n *testNode) asks(round uint64) (question *wire.Raft, index uint64) {
 	return n.out.Heartbeats.StartRound(n.cluster.now, time.Second, round)
 }
 
-// A leader's driver confirms a read by the answer of one voter, which needs no engine either.
+// The leader's driver confirms a read with the response of one voter, and neither side needs its engine.
 func TestDirectRound(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.form("a", "b", "c")
 	l := c.leader()
-	l.read("first") // the engine asks all, and sees who is quick
+	l.read("first") // the engine runs a full round to find the fastest voter
 	c.settle()
 	question, before := l.asks(1)
 	if question == nil {
-		t.Fatal("there can be no direct round after one of the engine")
+		t.Fatal("no direct round is possible after a full round")
 	}
 	l.eng.Submit(c.now, &Call{Count: 1, Payload: []byte("x"), Host: "x"})
 	l.flush()
 	c.settle()
 	if _, after := l.asks(2); after <= before || after != l.applied {
-		t.Errorf("reads are served at index %d, before the last command at %d; want %d after it", after, before, l.applied)
+		t.Errorf("read index = %d after the command and %d before it, want %d after it", after, before, l.applied)
 	}
 
 	voter := c.at(l.out.Heartbeats.DirectPeer())
@@ -39,26 +39,26 @@ func TestDirectRound(t *testing.T) {
 	}
 	answer, later := voter.out.Heartbeats.Handle(l.peer, arrived.(*wire.Raft))
 	if answer == nil || !later {
-		t.Fatalf("the voter answers %v", answer)
+		t.Fatalf("voter's response = %v, want a response with deferred delivery", answer)
 	}
 	if !IsDirectResponse(answer) || IsDirectResponse(question) {
-		t.Error("an answer is not told from other messages")
+		t.Error("IsDirectResponse does not distinguish the response from the request")
 	}
 	if !l.out.Heartbeats.Confirms(question, answer) {
-		t.Error("the answer does not confirm the round")
+		t.Error("the response does not confirm the round")
 	}
 	if other, _ := l.asks(2); l.out.Heartbeats.Confirms(other, answer) {
-		t.Error("the answer confirms another round")
+		t.Error("the response confirms another round")
 	}
 	if voter.out.Heartbeats.Confirms(question, answer) {
-		t.Error("the answer confirms the round on a follower")
+		t.Error("the response confirms the round on a follower")
 	}
 	next := l.out.Heartbeats
 	next.term++
 	if next.Confirms(question, answer) {
-		t.Error("the answer confirms the round in a later term")
+		t.Error("the response confirms the round in a later term")
 	}
-	// A voter of an earlier release, or one whose engine has to see the question, answers by the library.
+	// A voter of an earlier release, or a voter whose engine has to handle the heartbeat, responds through raft.
 	third, _ := l.asks(3)
 	voter.eng.Receive(c.now, l.peer, third)
 	c.watch = func(m wire.Message) {
@@ -69,11 +69,12 @@ func TestDirectRound(t *testing.T) {
 	voter.flush()
 	c.settle()
 	if !l.out.Heartbeats.Confirms(third, answer) {
-		t.Error("the library's answer does not confirm the round")
+		t.Error("raft's response does not confirm the round")
 	}
 }
 
-// The engine has to see reads when it does not lead, does not know who is quick, or would need more than one answer.
+// Direct rounds are disabled on followers, before the fastest voter is known, and when a quorum needs more than one
+// response.
 func TestNoDirectRound(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{1, 2, 3, 4, 5} {
@@ -88,32 +89,32 @@ func TestNoDirectRound(t *testing.T) {
 		c.settle()
 		voters := len(l.eng.conf.Voters)
 		if question, _ := l.asks(1); (question != nil) != (voters == 2 || voters == 3) {
-			t.Errorf("%d voters: the question is %v", voters, question)
+			t.Errorf("%d voters: unexpected request %v", voters, question)
 		}
 		for _, f := range c.followers() {
 			if question, _ := f.asks(1); question != nil {
-				t.Error("a follower asks")
+				t.Error("a follower started a direct round")
 			}
 		}
 		if members != 3 {
 			continue
 		}
 		if question, _ := l.out.Heartbeats.StartRound(c.now+confirmCompare, time.Second, 1); question != nil {
-			t.Error("the engine never sees again who is quick")
+			t.Error("a direct round started although a full round is due")
 		}
 		l.eng.Read(c.now, &Read{Host: "unanswered", Unanswered: true})
 		l.flush()
 		if question, _ := l.asks(1); question != nil {
-			t.Error("a voter is asked again that has not answered")
+			t.Error("a direct round went to a voter that had not responded")
 		}
 		c.settle()
 		if question, _ := l.asks(1); question == nil {
-			t.Error("no voter is asked after a round of the engine")
+			t.Error("no direct round is possible after a full round")
 		}
 	}
 }
 
-// Where answers take long the engine sees all reads: its rounds ask the other voters, too, when one is late.
+// On a slow link the engine handles all reads, because its rounds fall back to the other voters.
 func TestDirectRoundsTakeNoLongAnswers(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -121,18 +122,17 @@ func TestDirectRoundsTakeNoLongAnswers(t *testing.T) {
 	l := c.leader()
 	l.read("first")
 	l.flush()
-	c.now += 10 * time.Millisecond // on the way
+	c.now += 10 * time.Millisecond // network delay
 	c.settle()
 	if question, _ := l.out.Heartbeats.StartRound(c.now, 10*time.Millisecond, 1); question != nil {
-		t.Error("a voter is asked that needs 10 ms for an answer")
+		t.Error("a direct round started although the latency equals the timeout")
 	}
 	if question, _ := l.out.Heartbeats.StartRound(c.now, 100*time.Millisecond, 1); question == nil {
-		t.Error("no voter is asked although there is time for an answer")
+		t.Error("no direct round started although the timeout is long enough")
 	}
 }
 
-// A direct round does not name what is committed, so a voter that has just started does not learn from it how far the log
-// reaches.
+// A direct round carries no commit index, so a voter that has just started must not derive its catch-up index from it.
 func TestDirectRoundOfAStartingVoter(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -144,22 +144,22 @@ func TestDirectRoundOfAStartingVoter(t *testing.T) {
 	voter.eng.target = 0 // as after a restart
 	c.watch = func(m wire.Message) {
 		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
-			t.Error("the voter answers")
+			t.Error("the voter responded")
 		}
 	}
 	question, _ := l.asks(1)
 	voter.eng.Receive(c.now, l.peer, question)
 	voter.flush()
 	if voter.eng.target != 0 {
-		t.Errorf("the voter takes the log to be committed up to %d", voter.eng.target)
+		t.Errorf("catchUpIndex = %d, want 0", voter.eng.target)
 	}
 	c.pass(time.Second)
 	if got, want := voter.eng.target, l.eng.commits; got != want {
-		t.Errorf("after a heartbeat the voter takes the log to be committed up to %d, want %d", got, want)
+		t.Errorf("catchUpIndex after a heartbeat = %d, want %d", got, want)
 	}
 }
 
-// directChecks test the conditions for the safety of direct rounds. Each comes with the bug that it has to catch.
+// directChecks test the safety conditions of direct rounds. Each check is paired with the bug that it must catch.
 var directChecks = []struct {
 	name  string
 	check func(*testing.T, *cluster) (violated bool)
@@ -192,7 +192,7 @@ func (n *testNode) allowsDirect() bool {
 	return question != nil
 }
 
-// stepUntil delivers messages one by one until cond holds, and lets time pass while there are none.
+// stepUntil delivers messages one by one until cond holds, and advances time while there are none.
 func (c *cluster) stepUntil(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	for end := c.now + time.Minute; !cond(); {
@@ -209,13 +209,13 @@ func (c *cluster) stepUntil(t *testing.T, what string, cond func() bool) {
 	}
 }
 
-// transfer asks for n to become the leader.
+// transfer requests a leadership transfer to n.
 func (n *testNode) transfer() {
 	n.eng.HandleRequest(n.cluster.now, &Request{Kind: RequestTransfer, Peer: n.peer})
 	n.flush()
 }
 
-// A group has four voters on its way from three to five. The leader and one voter are not a quorum then.
+// A group has four voters while it grows from three to five. The leader and one voter are not a quorum then.
 func asksOneOfFour(t *testing.T, c *cluster) bool {
 	c.form("a", "b", "c")
 	l := c.leader()
@@ -231,7 +231,7 @@ func asksOneOfFour(t *testing.T, c *cluster) bool {
 	return l.allowsDirect()
 }
 
-// A member that leads again still knows a quick voter, but not what its predecessor has committed.
+// A reelected leader still knows the fastest voter, but not the commit index of its predecessor.
 func asksBeforeFirstCommit(t *testing.T, c *cluster) bool {
 	c.form("a", "b", "c")
 	l, other := c.leader(), c.followers()[0]
@@ -247,8 +247,8 @@ func asksBeforeFirstCommit(t *testing.T, c *cluster) bool {
 	return l.allowsDirect()
 }
 
-// The raft indices that the driver sees continue over a merge. A read index without that offset lets a read run before
-// the latest command is applied.
+// The driver's raft indices keep growing across a merge. A read index without that offset lets a read run before the
+// latest command is applied.
 func readsTooEarlyAfterMerge(t *testing.T, c *cluster) bool {
 	winner, loser := c.start("a", nil), c.start("b", nil)
 	c.stepUntil(t, "two histories", func() bool { return winner.status.Online && loser.status.Online })
@@ -263,7 +263,7 @@ func readsTooEarlyAfterMerge(t *testing.T, c *cluster) bool {
 	c.settle()
 	question, index := loser.asks(1)
 	if question == nil || loser.eng.offset == 0 {
-		t.Fatalf("the question is %v and the offset %d", question, loser.eng.offset)
+		t.Fatalf("request = %v, offset = %d; want both to be nonzero", question, loser.eng.offset)
 	}
 	return index != loser.applied
 }

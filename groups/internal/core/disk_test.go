@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// What follows from a write of the log happens when it is safe, in order.
+// Callbacks and responses run in order, once their writes are durable.
 func TestDiskKeepsOrder(t *testing.T) {
 	t.Parallel()
 	log := newSlowLog(t)
@@ -31,13 +31,13 @@ func TestDiskKeepsOrder(t *testing.T) {
 	one := []*raftpb.Message{new(raftpb.Message)}
 
 	if d.then(0, note("safe")); d.hold(0, one) == nil || d.pledge() != nil {
-		t.Error("a response waits for nothing")
+		t.Error("a response was held although no write is pending")
 	}
 	first := write()
 	d.then(first, note("first"))
 	second := write()
 	if d.hold(second, one) != nil || d.hold(0, one) != nil {
-		t.Error("a response comes before the log is safe")
+		t.Error("a response was released before its write was durable")
 	}
 	third := write()
 	d.then(third, note("third"))
@@ -46,21 +46,21 @@ func TestDiskKeepsOrder(t *testing.T) {
 	d.confirmed(third, give)
 	expect(t, "after all", done, []string{"safe", "first", "response", "response", "third"})
 	if len(d.waiting) != 0 {
-		t.Errorf("%+v waits", d.waiting)
+		t.Errorf("waiters remain: %+v", d.waiting)
 	}
 }
 
-// With its history a member forgets what waited because of it. Images are dropped all the same.
+// Leaving a history drops its pending callbacks and responses, but snapshots are still deleted.
 func TestDiskForgetsWithTheHistory(t *testing.T) {
 	t.Parallel()
 	d := &disk{env: newEnv()}
 	d.waiting = []synced{{seq: 1, drop: []uint64{7}}, {seq: 2}, {seq: 3}}
 	d.then(2, func() { d.leave() })
-	d.then(2, func() { t.Error("done for a history that the member has left") })
+	d.then(2, func() { t.Error("a callback ran after the member left its history") })
 	d.hold(3, []*raftpb.Message{new(raftpb.Message)})
 	d.confirmed(3, func(m []*raftpb.Message) {
 		if len(m) > 0 {
-			t.Error("a response in a history that the member has left")
+			t.Error("a response was released after the member left its history")
 		}
 	})
 	expect(t, "snapshots to drop", d.out.Drop, []uint64{7})

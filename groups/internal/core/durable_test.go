@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// slowLog is a log that is safe only when it is told to be.
+// slowLog is a log whose writes become durable only when the test calls Persisted.
 type slowLog struct {
 	logstore.Log
 	seq  uint64
@@ -50,7 +50,7 @@ func durableConfig(nonce uint64) Config {
 	}
 }
 
-// spend lets time pass and returns what was applied.
+// runFor ticks r between the two times and returns the applied commands.
 func spend(r *Replica, from, to time.Duration) (applied []string) {
 	var out Output
 	for now := from; now <= to; now += 100 * time.Millisecond {
@@ -66,7 +66,7 @@ func spend(r *Replica, from, to time.Duration) (applied []string) {
 	return applied
 }
 
-// Nothing follows from a batch before the log says that it is safe: no leadership from a vote, no commit from an entry.
+// A batch has no effect until it is durable: a vote does not elect a leader, and an entry is not committed.
 //
 // defects: 7
 func TestNothingBeforeItIsSafe(t *testing.T) {
@@ -78,22 +78,22 @@ func TestNothingBeforeItIsSafe(t *testing.T) {
 	}
 	spend(r, 0, 10*time.Second)
 	if r.historyID.IsZero() || r.isLeader() {
-		t.Fatalf("founded %x, leads %v, though its own vote is not safe", r.historyID, r.isLeader())
+		t.Fatalf("history = %x, leader = %v; want a history but no leader before the vote is durable", r.historyID, r.isLeader())
 	}
 	for range 3 {
 		r.Persisted(10*time.Second, l.seq, nil)
 		spend(r, 10*time.Second, 10*time.Second)
 	}
 	if !r.isLeader() || !r.online() {
-		t.Fatal("does not lead with its own vote")
+		t.Fatal("not the leader after its vote became durable")
 	}
 	r.Submit(11*time.Second, &Call{Count: 1, Payload: []byte("x")})
 	if applied := spend(r, 11*time.Second, 15*time.Second); len(applied) > 0 {
-		t.Fatalf("applied %q before it was safe", applied)
+		t.Fatalf("applied %q before it was durable", applied)
 	}
 	r.Persisted(15*time.Second, l.seq-1, nil)
 	if applied := spend(r, 15*time.Second, 15*time.Second); len(applied) > 0 {
-		t.Fatalf("applied %q when the batch before was safe", applied)
+		t.Fatalf("applied %q when only the previous batch was durable", applied)
 	}
 	r.Persisted(15*time.Second, l.seq, nil)
 	if applied := spend(r, 15*time.Second, 15*time.Second); !slices.Equal(applied, []string{"x"}) {
@@ -101,7 +101,7 @@ func TestNothingBeforeItIsSafe(t *testing.T) {
 	}
 }
 
-// A log that fails ends the engine, whether it reports that at once or later.
+// A log failure stops the engine, whether it is reported synchronously or later.
 func TestLogFails(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken")
@@ -129,12 +129,12 @@ func TestLogFails(t *testing.T) {
 		r.Tick(5 * time.Second)
 		r.Flush(5*time.Second, &out)
 		if len(out.Send)+len(out.Apply) > 0 {
-			t.Errorf("late %v: it continues", late)
+			t.Errorf("late %v: the engine is still producing output", late)
 		}
 	}
 }
 
-// A member that resumes has the id, the term and the commands that it had.
+// A restarted member keeps its ID, its term and its commands.
 //
 // defects: 9
 func TestResume(t *testing.T) {
@@ -180,8 +180,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// A durable member that restarts sooner than the leader misses it is online again although there are no calls in the
-// group. Found by a fault run with idle groups.
+// A durable member that restarts before the leader notices its absence comes back online, even if the group is idle.
 func TestResumeInAnIdleGroup(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -210,8 +209,8 @@ func TestResumeInAnIdleGroup(t *testing.T) {
 	}
 }
 
-// A member whose log lost the end of what it had acknowledged does not go on as if nothing had happened, and does not
-// wait for a leader that cannot know better: it reports that. Found by a fault run that cut a log off.
+// A member whose log has lost acknowledged entries fails with ErrCorrupt instead of continuing or waiting for the
+// leader.
 func TestLossIsNoted(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
@@ -236,7 +235,7 @@ func TestLossIsNoted(t *testing.T) {
 		}})
 	}
 	term := r.term
-	beat(term-1, last+1) // of a former leader
+	beat(term-1, last+1) // from a former leader
 	beat(term+1, last)
 	spend(r, 0, 0)
 	if r.fatal != nil || r.term <= term {
@@ -246,11 +245,11 @@ func TestLossIsNoted(t *testing.T) {
 	var out Output
 	r.Flush(0, &out)
 	if !errors.Is(out.Fatal, logstore.ErrCorrupt) {
-		t.Errorf("it continues with less than it had acknowledged: %v", out.Fatal)
+		t.Errorf("Fatal = %v after losing acknowledged entries, want ErrCorrupt", out.Fatal)
 	}
 }
 
-// A log that no engine has written is refused, not trusted.
+// New rejects a log that no engine could have written.
 func TestResumeRefuses(t *testing.T) {
 	t.Parallel()
 	written := func() *slowLog {
@@ -269,9 +268,9 @@ func TestResumeRefuses(t *testing.T) {
 	for name, spoil := range map[string]logstore.Batch{
 		"a short record":             {Record: []byte{recordVersion, 0}},
 		"a record without a member":  {Record: append(append(slices.Clone(written().Record()[:2]), make([]byte, 8)...), written().Record()[10:]...)},
-		"a record that was cut":      {Record: written().Record()[:recordHead+5]},
-		"more committed than there":  {State: &raftpb.HardState{Term: &commit, Commit: &commit}},
-		"a term before the log's":    {State: &raftpb.HardState{Term: &zero, Commit: new(uint64(firstIndex))}},
+		"a truncated record":         {Record: written().Record()[:recordHead+5]},
+		"commit index past the log":  {State: &raftpb.HardState{Term: &commit, Commit: &commit}},
+		"term below the log's term":  {State: &raftpb.HardState{Term: &zero, Commit: new(uint64(firstIndex))}},
 		"a record without a history": {Begin: new(raftpb.SnapshotMetadata), State: new(raftpb.HardState)},
 	} {
 		l := written()
@@ -289,8 +288,7 @@ func TestResumeRefuses(t *testing.T) {
 	}
 }
 
-// A durable member that was taken out remembers that, and founds nothing in this life or the next, unless it is told
-// to.
+// A removed durable member does not bootstrap a new history, even after a restart, unless FoundAlone is set.
 func TestFormerNeverFounds(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
@@ -303,7 +301,7 @@ func TestFormerNeverFounds(t *testing.T) {
 	for range 2 {
 		spend(r, 3*time.Second, time.Hour/60)
 		if !r.historyID.IsZero() {
-			t.Fatal("founded a second history")
+			t.Fatal("bootstrapped a second history")
 		}
 		if r, err = New(durableConfig(2), l); err != nil {
 			t.Fatal(err)
@@ -319,8 +317,8 @@ func TestFormerNeverFounds(t *testing.T) {
 	}
 }
 
-// The log of a member and that of its leader differ in what is committed: one of them was replaced by an old copy. The
-// member reports that, and serves no strong reads.
+// If the committed entries of a member and its leader differ, one of the logs was replaced with an old copy. The member
+// reports that and serves no strong reads.
 func TestContradictionIsNoted(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
@@ -350,18 +348,17 @@ func TestContradictionIsNoted(t *testing.T) {
 	}
 	send(have)
 	if s := send(have + 1); s.Online || !strings.Contains(s.Reason, "conflicts with the leader") {
-		t.Errorf("the committed logs differ, and the status is online %v: %s", s.Online, s.Reason)
+		t.Errorf("the committed logs differ, but online = %v, reason = %q", s.Online, s.Reason)
 	}
 	if r.fatal != nil {
 		t.Errorf("the member has failed: %v", r.fatal)
 	}
 	if s := send(have); strings.Contains(s.Reason, "conflicts with") {
-		t.Errorf("another leader has the same log, and the status says: %s", s.Reason)
+		t.Errorf("the new leader's log matches, but reason = %q", s.Reason)
 	}
 }
 
-// A member that continues without the others takes over what its log holds. It answers for that only once the log is
-// safe.
+// A fork commits the survivor's whole log, but applies it only once the fork is durable.
 func TestForkIsSafeFirst(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
@@ -378,7 +375,7 @@ func TestForkIsSafeFirst(t *testing.T) {
 	spend(r, 11*time.Second, 12*time.Second)
 	r.forking.fork(wire.Availability, 1, false)
 	if applied := spend(r, 12*time.Second, 20*time.Second); len(applied) > 0 {
-		t.Fatalf("applied %q before it was safe", applied)
+		t.Fatalf("applied %q before it was durable", applied)
 	}
 	var applied []string
 	for range 3 {

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The leader's process has ended, which its connection does not show yet. A member in memory is dead then, and the
-// other one continues by itself; one with a durable log may come back, and is waited for.
+// The leader's process has exited, but its connection is still open. A volatile leader is dead then, and the other
+// member recovers alone. A durable leader may return, so the other member waits.
 func TestLifeOver(t *testing.T) {
 	t.Parallel()
 	for _, durable := range []bool{false, true} {
@@ -28,12 +28,12 @@ func TestLifeOver(t *testing.T) {
 			t.Errorf("durable %v: online %v with %d commands; %s", durable, stays.status.Online, stays.index, stays.status.Reason)
 		}
 		if dead := len(stays.status.Missing) > 0 && stays.status.Missing[0].Dead; durable && dead {
-			t.Error("a member with a durable log is taken for dead")
+			t.Error("a member with a durable log is considered dead")
 		}
 	}
 }
 
-// The process of a durable member has ended, and it is back in another one: it may lead again.
+// A durable member can lead again after its process has exited and restarted.
 func TestRestartedLeaderIsFollowed(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -46,7 +46,7 @@ func TestRestartedLeaderIsFollowed(t *testing.T) {
 	}
 	c.pass(time.Second)
 	if c.leader() == back {
-		t.Fatal("a leader whose process has ended is followed")
+		t.Fatal("the members still follow a leader whose process has exited")
 	}
 	for _, f := range c.nodes {
 		if f != back {
@@ -63,8 +63,8 @@ func TestRestartedLeaderIsFollowed(t *testing.T) {
 	}
 }
 
-// Most members end with their processes. One of those that are left runs on their host and sees it; the other one
-// learns it from that.
+// The processes of a majority exit. One survivor runs on the same host and detects that; the other learns it from that
+// survivor.
 func TestLifeOverIsTold(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -82,7 +82,8 @@ func TestLifeOverIsTold(t *testing.T) {
 	}
 }
 
-// A vote binds as long as a founder of that history may have begun it. One in memory cannot once its process has ended.
+// A vote is binding while an initial voter may have started the history. A volatile voter cannot once its process has
+// exited.
 func TestVoteIsReleasedByLifeOver(t *testing.T) {
 	t.Parallel()
 	for _, durable := range []bool{false, true} {
@@ -95,7 +96,7 @@ func TestVoteIsReleasedByLifeOver(t *testing.T) {
 		r.founding.bind()
 		c.pass(time.Second)
 		if r.founding.ballot.Voted == (wire.Ballot{}) {
-			t.Fatal("released for a founder that is merely silent")
+			t.Fatal("the vote was released although the initial voter is only silent")
 		}
 		r.ProcessExited(c.now, 9)
 		c.pass(time.Second)

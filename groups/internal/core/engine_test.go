@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// raft#354, raft#80, cockroach#106104: the library turns down a change of members without a word. The engine notices,
-// makes it again, and its books are right.
+// Raft silently drops a configuration change while another is pending (raft#354, raft#80, cockroach#106104). The engine
+// detects that, keeps its state consistent, and plans again.
 func TestRefusedChangeIsMadeAgain(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -27,11 +27,11 @@ func TestRefusedChangeIsMadeAgain(t *testing.T) {
 	for _, n := range c.nodes[:3] {
 		c.bond(n, d)
 	}
-	c.settle() // d has asked to join, and its change is applied
+	c.settle() // d asks to join and is added
 	if !c.until(5*time.Second, func() bool { return c.whole(4) }) {
 		t.Fatal("no group of four")
 	}
-	// The engine forgets for a moment that one is under way, as if a bug or an upgrade had made it so.
+	// Make the engine forget the pending change, as a bug or an upgrade might.
 	e := c.start("e", nil)
 	for _, n := range c.nodes[:4] {
 		c.bond(n, e)
@@ -44,12 +44,12 @@ func TestRefusedChangeIsMadeAgain(t *testing.T) {
 		for _, n := range c.nodes {
 			t.Logf("%s: %+v %v", n.name, n.status, n.log)
 		}
-		t.Fatal("the group does not go on")
+		t.Fatal("the group makes no progress")
 	}
 }
 
-// What was decided in a history is for the state machine of that history, and not for the next one, whatever arrives
-// together; a read that waited for it is asked again.
+// Entries committed in a history are applied to that history's state machine and never to the next one, even if the
+// reset is in the same Flush. A read that was waiting for them is restarted.
 func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -61,7 +61,7 @@ func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 	f.read("r")
 	f.submit("own", 1, false)
 	for len(c.queue) > 0 && f.eng.commits == f.eng.handed {
-		// Everything arrives but the last message to f, which would show it that its call is committed.
+		// Deliver everything up to the message that would tell f that its call is committed.
 		if p := c.queue[0]; p.to == f {
 			if r, ok := p.m.(*wire.Raft); ok && r.Msg.GetCommit() > f.eng.commits {
 				break
@@ -69,7 +69,7 @@ func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 		}
 		c.deliver()
 	}
-	// In one mailbox: its call is committed, and it has been removed.
+	// f learns in one batch that its call is committed and that it has been removed.
 	var rest []packet
 	for _, p := range c.queue {
 		if p.to == f {
@@ -81,7 +81,7 @@ func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 	c.queue = rest
 	f.eng.drainRaft()
 	if len(f.eng.out.Apply) == 0 {
-		t.Fatal("nothing was decided: the test does not test what it says")
+		t.Fatal("test setup: no entry was committed")
 	}
 	old := f.eng.self
 	f.eng.Receive(c.now, l.peer, &wire.Removed{HistoryID: l.eng.historyID, Member: old})
@@ -93,16 +93,16 @@ func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 		t.Errorf("outcomes %q", f.done)
 	}
 	if !c.until(20*time.Second, func() bool { return c.whole(3) && len(f.log) == 2 && len(f.done) == 2 }) {
-		t.Fatalf("it does not come back: %+v, log %q, outcomes %q", f.status, f.log, f.done)
+		t.Fatalf("the member did not rejoin: %+v, log %q, outcomes %q", f.status, f.log, f.done)
 	}
 }
 
-// A member that was taken in and out again before it heard of it asks under another id: the old one never comes back.
+// A member that was added and removed before it was notified retries under a new ID, because IDs are never reused.
 func TestJoinerThatWasRemovedBeforeItKnew(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.form("a", "b", "c")
-	d := c.start("d", func(cfg *Config) { cfg.Expect = 99 }) // it founds nothing while it is cut off
+	d := c.start("d", func(cfg *Config) { cfg.Expect = 99 }) // keeps it from bootstrapping while it is disconnected
 	for _, n := range c.nodes[:3] {
 		c.bond(n, d)
 	}
@@ -121,27 +121,27 @@ func TestJoinerThatWasRemovedBeforeItKnew(t *testing.T) {
 		c.deliver()
 	}
 	if len(c.leader().status.Members) != 4 {
-		t.Fatal("d was not taken in")
+		t.Fatal("d was not added")
 	}
 	for _, n := range c.nodes[:3] {
 		c.unbond(n, d, false)
 	}
 	if !c.until(30*time.Second, func() bool { return len(c.leader().status.Members) == 3 }) {
-		t.Fatal("d was not taken out")
+		t.Fatal("d was not removed")
 	}
 	for _, n := range c.nodes[:3] {
 		c.bond(n, d)
 	}
 	if !c.until(5*time.Second, func() bool { return c.whole(4) }) {
-		t.Fatalf("d does not come in: %+v", d.status)
+		t.Fatalf("d did not join: %+v", d.status)
 	}
 	if d.eng.self == first {
-		t.Error("d has its old id")
+		t.Error("d reused its old ID")
 	}
 }
 
-// A member that was taken out knows that there is a history. It does not found another one while the catalog lists
-// others, however long it is cut off.
+// A removed member knows that a history exists. It does not bootstrap another while the catalog lists other members,
+// however long it is disconnected.
 func TestFormerMemberDoesNotFound(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -163,16 +163,16 @@ func TestFormerMemberDoesNotFound(t *testing.T) {
 	}
 	c.pass(2 * time.Minute)
 	if f.status.Role != RoleUnjoined {
-		t.Fatalf("it founded: %+v", f.status)
+		t.Fatalf("the member bootstrapped a history: %+v", f.status)
 	}
 	f.eng.SetListedPeers(c.now, []id.PeerID{f.peer})
 	c.pass(20 * time.Second)
 	if f.status.Role != RoleLeader {
-		t.Fatalf("no other member is there any more, and it does not found: %+v", f.status)
+		t.Fatalf("no other member is listed, but the member did not bootstrap: %+v", f.status)
 	}
 }
 
-// Hellos that are lost are said again, as the first or as the latest, and those that are overtaken do not count.
+// Lost hellos are resent until they are acknowledged, and stale hellos are ignored.
 func TestLostHellos(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
@@ -219,7 +219,7 @@ func TestLostHellos(t *testing.T) {
 			o := c.nodes[1-i]
 			p := n.eng.peers[o.peer]
 			if p.hello == nil || p.hello.Seq != o.eng.hellos.version || p.heard != n.eng.hellos.version {
-				rt.Fatalf("%s has heard %+v of %s, whose version is %d; its own is %d and %d was heard", n.name, p.hello, o.name, o.eng.hellos.version, n.eng.hellos.version, p.heard)
+				rt.Fatalf("%s has hello %+v from %s, whose version is %d; its own version is %d, acknowledged %d", n.name, p.hello, o.name, o.eng.hellos.version, n.eng.hellos.version, p.heard)
 			}
 		}
 		quiet := len(c.queue)
@@ -229,14 +229,14 @@ func TestLostHellos(t *testing.T) {
 			n.flush()
 		}
 		if len(c.queue) != quiet {
-			rt.Fatal("hellos go on although all were heard")
+			rt.Fatal("hellos are resent although all were acknowledged")
 		}
 	})
 }
 
-// What a leader tells the sender of a feed, its user index, is what it comes to be, unless another leader comes
-// between; all members apply the same calls, each once, each member's in the order in which it made them. Members come
-// and go meanwhile, and messages of every kind are lost.
+// A fed call is applied at the user index that the leader acknowledged, unless the leader changes. All members apply
+// the same calls exactly once, and each member's calls in submission order. Meanwhile a member may leave, and messages
+// of any kind are lost.
 //
 // defects: 44
 func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
@@ -246,7 +246,7 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 		entry := rapid.SampledFrom([]int{100, 1 << 20}).Draw(rt, "entry")
 		c.tune = func(cfg *Config) { cfg.MaxEntryBytes = entry }
 		c.form("a", "b", "c", "d")
-		said := make(map[string]Index) // of calls: index that the leader told
+		said := make(map[string]Index) // index that the leader acknowledged, by call
 		where := make(map[string]Index)
 		term := c.leader().status.Term
 		for _, n := range c.nodes {
@@ -310,7 +310,7 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 				want = want[:min(len(want), len(own))] // a session ends with its member
 			}
 			if !slices.Equal(own, want) {
-				rt.Fatalf("%s made %q, and %q is in the log", n.name, want, own)
+				rt.Fatalf("%s submitted %q, but the log has %q", n.name, want, own)
 			}
 		}
 		if c.leader().status.Term != term {
@@ -322,18 +322,18 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 		}
 		for text, first := range said {
 			if have, is := at[text]; is && have != first {
-				rt.Fatalf("the leader said %d for %s, and it is at %d", first, text, have)
+				rt.Fatalf("the leader acknowledged index %d for %s, but it is at %d", first, text, have)
 			}
 		}
 		for text := range maps.Keys(where) {
 			if at[text] != where[text] {
-				rt.Fatalf("%s was applied at %d and is at %d", text, where[text], at[text])
+				rt.Fatalf("%s was reported at %d but is at %d", text, where[text], at[text])
 			}
 		}
 	})
 }
 
-// What an engine keeps of peers is bounded by those that are there or are members.
+// An engine keeps state only for connected peers and members.
 func TestPeersAreForgotten(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -354,7 +354,7 @@ func TestPeersAreForgotten(t *testing.T) {
 	}
 }
 
-// An engine that cannot write its log gives up, says why, and fails what waits.
+// An engine that cannot write its log stops, reports the cause, and fails its pending calls.
 func TestLogThatFails(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -373,11 +373,11 @@ func TestLogThatFails(t *testing.T) {
 	}
 	l.submit("y", 1, false)
 	if got := l.done[len(l.done)-1]; got != "y failed: closed" {
-		t.Errorf("a later call ends with %q", got)
+		t.Errorf("outcome of a later call = %q", got)
 	}
 }
 
-// Configurations that cannot work are refused.
+// New rejects invalid configurations.
 func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Config){

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A leader removes no member that it has a bond with, whichever node asks for it, nor one that it does not know; one
-// that is not there goes at once, and a wish is forgotten soon.
+// The leader ignores requests to expel a connected or unknown member. It removes a disconnected member immediately, and
+// requests expire quickly.
 func TestExpel(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -36,17 +36,17 @@ func TestExpel(t *testing.T) {
 	expel(r.historyID, id.PeerID{9})
 	expel(wire.HistoryID{9}, other.peer)
 	if len(r.changes.expelled) > 2 {
-		t.Errorf("remembers %d wishes", len(r.changes.expelled))
+		t.Errorf("the leader keeps %d expel requests", len(r.changes.expelled))
 	}
 	if c.until(3*time.Second, gone) || r.table.Len() != 3 {
-		t.Fatalf("a member that is there was taken out: %d are left", r.table.Len())
+		t.Fatalf("a connected member was removed: %d are left", r.table.Len())
 	}
 	c.unbond(leader, other, true)
 	if c.until(3*time.Second, gone) {
-		t.Fatal("a wish from before was granted")
+		t.Fatal("an expired request was granted")
 	}
 	expel(r.historyID, other.peer)
 	if !c.until(2*time.Second, gone) {
-		t.Fatal("a member that is not there was not taken out")
+		t.Fatal("a disconnected member was not removed")
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// afterFork returns five members of which three have lost their memory at once, at the moment when one of the two
-// others has forked a history off: the messages that say so are under way. Some messages are lost from the crash on.
+// afterFork restarts three of five members without their logs, and returns when one survivor has just forked the
+// history and its announcements are in flight. lose selects messages to drop from the crash onward.
 func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, founder, other *testNode) {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, 1)
@@ -45,11 +45,11 @@ func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, founder,
 			}
 		}
 	}
-	t.Fatalf("no member continues: %+v", c.node("a").status)
+	t.Fatalf("no survivor forked the history: %+v", c.node("a").status)
 	return nil, nil, nil
 }
 
-// The one that has forked a history off dies, at any moment after that. The other one that had everything has it still.
+// If the survivor that forked crashes at any later point, the other survivor keeps all commands.
 func TestFounderOfForkDies(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	for moment := range 40 {
@@ -70,13 +70,13 @@ func TestFounderOfForkDies(t *testing.T) {
 			}
 		}
 		if other.resets > 0 {
-			t.Errorf("%d messages after the fork: the other one began anew", moment)
+			t.Errorf("%d messages after the fork: the other survivor was reset", moment)
 		}
 	}
 }
 
-// Who follows a fork needs to hear how the new history began. It asks again if that was lost. A founder of an earlier
-// version never tells: then the member joins with a new machine.
+// Following a fork requires its ancestry, which the member requests again if it was lost. A survivor of an earlier
+// release never sends it, and the member then joins with an empty state machine.
 func TestFollowWithoutBeginning(t *testing.T) {
 	for name, lost := range map[string]int{"none is lost": 0, "one is lost": 1, "all are lost": 1000} {
 		t.Run(name, func(t *testing.T) {
@@ -89,17 +89,17 @@ func TestFollowWithoutBeginning(t *testing.T) {
 				return is && begins <= lost
 			})
 			if !c.until(10*time.Second, func() bool { return c.whole(5) }) || !slices.Equal(other.log, []string{"x"}) {
-				t.Errorf("it has %q: %+v", other.log, other.status)
+				t.Errorf("log = %q: %+v", other.log, other.status)
 			}
 			if began := other.resets > 0; began != (lost > 1) {
-				t.Errorf("began anew: %v", began)
+				t.Errorf("reset = %v", began)
 			}
 		})
 	}
 }
 
-// The last of two members in memory recovers what it holds when the other one has ended. One on disk comes back,
-// perhaps with commands that only it has.
+// The last of two volatile members may recover after the other has exited. A durable member may return with commands
+// that only it has, so it must be waited for.
 func TestMayRecover(t *testing.T) {
 	for _, durable := range []bool{false, true} {
 		cryptotest.SetGlobalRandom(t, 1)

@@ -15,8 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Records that v0.1 has written say the same today. What they lack was part of the group's id, and is not
-// written by members that keep them.
+// Records written by v0.1 can still be read. The policy that they lack comes from the group ID and is not written back.
 func TestRecordsOfFormat1(t *testing.T) {
 	t.Parallel()
 	settings := Policy{Expect: 3, MaxVoters: 7, Merge: MergeSurface}
@@ -36,14 +35,14 @@ func TestRecordsOfFormat1(t *testing.T) {
 		ballot       genesis.Ballot
 	}{
 		{
-			name: "a member whose history was forked off",
+			name: "a member of a forked history",
 			record: "0206000000000000012c00000000000001900208000000000000000000000000000000090000000000000000000000000000000a010a000000000000000000000000000000" +
 				"090000000000000000000000000000000000010200000000000000000000000000000101ac0207000000000000000000000000000000000000000000000000000000000000" +
 				"00900301010103000000000000000000000000000000050602040201030000000000000000000000000000003c",
 			gone:     []wire.Gone{{From: wire.HistoryID{8}, Into: wire.HistoryID{9}, Round: 10, Lost: true}, {From: wire.HistoryID{10}, Into: wire.HistoryID{9}}},
 			ancestry: ancestry, inherited: inheritedSnapshot{wire.HistoryID{3}, 60},
 		}, {
-			name: "one that was removed, and has voted for the founding of another history",
+			name: "a removed member that has voted in a bootstrap",
 			record: "0209000000000000012c0000000000000190000c0d0b0e010200000000000000000000000000000101ac02070000000000000000000000000000000000000000000000000000" +
 				"0000000000900301010103000000000000000000000000000000050602040201",
 			former: true,
@@ -54,7 +53,7 @@ func TestRecordsOfFormat1(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, format := range []string{"as it was written", "as it is written now"} {
+		for _, format := range []string{"original", "rewritten"} {
 			r := new(Replica)
 			r.cfg.IDPolicy = settings
 			h, err := r.remember(b)
@@ -73,7 +72,7 @@ func TestRecordsOfFormat1(t *testing.T) {
 	}
 }
 
-// States have the bytes that they had when releases wrote them: members compare their hashes.
+// The encoding of states must not change between releases, because members compare their hashes.
 func TestStateBytes(t *testing.T) {
 	t.Parallel()
 	founder := wire.Member{ID: 300, Peer: id.PeerID{7}, Nonce: 400, Preference: 1, Durable: true}
@@ -113,7 +112,7 @@ func TestStateBytes(t *testing.T) {
 			"011502050000000000000000000000000000000200000503070180b09dc2df010209d8040301ac0201ad02000000bc050201000000000000012c07000000000000" +
 			"00000000000000000000000000000000000000000000000000000000000000019001010101000000000000012d0800000000000000000000000000000000000000" +
 			"000000000000000000000000000000000000019100000001ae0201900301"},
-		{"of the first release", &first, "01010200000000000000000000000000000101ac020700000000000000000000000000000000000000000000000000000000000000900301010103000000000000" +
+		{"in format 1", &first, "01010200000000000000000000000000000101ac020700000000000000000000000000000000000000000000000000000000000000900301010103000000000000" +
 			"0000000000000000000506020402010115050600000000000000000000000000000000010800040000000000000000000000000000000115020500000000000000" +
 			"000000000000000002000005d8040301ac0201ad02000000bc050201000000000000012c0700000000000000000000000000000000000000000000000000000000" +
 			"000000000000000000019001010101000000000000012d080000000000000000000000000000000000000000000000000000000000000000000000000001910000" +
@@ -134,7 +133,7 @@ func TestStateBytes(t *testing.T) {
 	}
 }
 
-// The same of records.
+// The encoding of records must not change between releases.
 func TestRecordBytes(t *testing.T) {
 	t.Parallel()
 	ancestry := wire.Ancestry{

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// beat returns a heartbeat, or a response to one, of a read round.
+// heartbeatMsg returns a heartbeat or heartbeat response for a read round.
 func beat(history byte, typ raftpb.MessageType, from, to, term, round uint64) *wire.Raft {
 	m := &raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term}
 	if round > 0 {
@@ -19,7 +19,7 @@ func beat(history byte, typ raftpb.MessageType, from, to, term, round uint64) *w
 	return &wire.Raft{HistoryID: wire.HistoryID{history}, Msg: m}
 }
 
-// A follower confirms read rounds of the leader that it follows, and nothing else.
+// A follower confirms only the read rounds of its own leader.
 func TestBeatsOfAFollower(t *testing.T) {
 	t.Parallel()
 	leader, other := id.PeerID{1}, id.PeerID{2}
@@ -45,30 +45,30 @@ func TestBeatsOfAFollower(t *testing.T) {
 		b := HeartbeatState{historyID: wire.HistoryID{1}, peer: leader, self: 20, leader: 10, term: 5}
 		answer, later := b.Handle(c.from, c.m)
 		if (answer != nil) != c.want || later != c.want {
-			t.Errorf("%s: answer %v, later %v; want %v", c.name, answer, later, c.want)
+			t.Errorf("%s: response %v, later %v; want %v", c.name, answer, later, c.want)
 		}
 		if answer == nil {
 			continue
 		}
-		b = HeartbeatState{} // the driver may replace it before it has encoded the answer
+		b = HeartbeatState{} // the driver may replace it before the response is encoded
 		if r := answer.Msg; r.GetType() != raftpb.MsgHeartbeatResp || r.GetFrom() != 20 || r.GetTo() != 10 || r.GetTerm() != 5 || contextValue(r.Context) != 7 {
-			t.Errorf("%s: the answer is %v", c.name, r)
+			t.Errorf("%s: unexpected response %v", c.name, r)
 		}
 	}
 }
 
-// A leader's engine is not woken by responses that no read waits for.
+// Responses that no read is waiting for do not wake the leader's engine.
 func TestBeatsOfALeader(t *testing.T) {
 	t.Parallel()
 	b := HeartbeatState{historyID: wire.HistoryID{1}, self: 10, leader: 10, term: 5, confirmed: 7}
 	for round, want := range map[uint64]bool{0: false, 6: true, 7: true, 8: false} {
 		if answer, later := b.Handle(id.PeerID{2}, beat(1, raftpb.MsgHeartbeatResp, 20, 10, 5, round)); answer != nil || later != want {
-			t.Errorf("response to round %d: answer %v, later %v; want %v", round, answer, later, want)
+			t.Errorf("response to round %d: response %v, later %v; want %v", round, answer, later, want)
 		}
 	}
 }
 
-// That goes for the first leader of a group, too, which has never followed another one.
+// The first leader of a group, which has never been a follower, defers responses too.
 func TestBeatsOfTheFirstLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -77,6 +77,6 @@ func TestBeatsOfTheFirstLeader(t *testing.T) {
 	l.read("r")
 	c.settle()
 	if got, want := l.out.Heartbeats.confirmed, l.eng.reads.Rounds; got != want || want == 0 {
-		t.Errorf("responses up to round %d can wait, want %d", got, want)
+		t.Errorf("responses up to round %d are deferred, want %d", got, want)
 	}
 }

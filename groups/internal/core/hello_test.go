@@ -11,25 +11,25 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A member takes over what it hears to be committed if its own log has that entry, if it has no leader, and if its
-// writes are not paused. The sender does not become its leader by that.
+// A member adopts the commit index from a hello if it has that entry, has no leader, and is not paused. The sender does
+// not become its leader.
 func TestLearnCommitted(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
 		follows bool   // the member has a leader
-		paused  bool   // it is paused by the round of another member
-		rounds  bool   // its own round is under way
-		beyond  uint64 // how far behind the end of the log the entry is that the other one names
-		term    uint64 // added to that of the entry
+		paused  bool   // it is paused by another member's recovery round
+		rounds  bool   // its own recovery round is in progress
+		beyond  uint64 // how far past the end of the log the reported entry is
+		term    uint64 // added to the term of the reported entry
 		learns  bool
 	}{
-		"the entry is here":      {learns: true},
-		"has a round":            {rounds: true, learns: true},
-		"paused":                 {paused: true},
-		"follows a leader":       {follows: true},
-		"the entry is not here":  {beyond: 1},
-		"another entry is here":  {term: 1},
-		"an older entry is here": {term: ^uint64(0)},
+		"has the entry":           {learns: true},
+		"has a round":             {rounds: true, learns: true},
+		"paused":                  {paused: true},
+		"follows a leader":        {follows: true},
+		"lacks the entry":         {beyond: 1},
+		"reported term is higher": {term: 1},
+		"reported term is lower":  {term: ^uint64(0)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -46,11 +46,11 @@ func TestLearnCommitted(t *testing.T) {
 			r := one.eng
 			if !x.follows {
 				if !c.until(10*time.Second, func() bool { return r.lead == 0 }) {
-					t.Fatal("there is a leader without a majority")
+					t.Fatal("there is a leader without a quorum")
 				}
 				c.bond(one, other)
 			}
-			// An entry comes from the leader of old, and nothing after it.
+			// The previous leader appends one more entry and then goes silent.
 			last, err := r.log.LastIndex()
 			if err != nil {
 				t.Fatal(err)
@@ -72,7 +72,7 @@ func TestLearnCommitted(t *testing.T) {
 				last++
 			}
 			if have, err := r.log.LastIndex(); err != nil || have != last || !x.follows && (r.commits >= last || r.lead != 0) {
-				t.Fatalf("the log ends at %d, %d is committed, led by %d", have, r.commits, r.lead)
+				t.Fatalf("test setup: last index %d, commit index %d, leader %d", have, r.commits, r.lead)
 			}
 			switch {
 			case x.paused:
@@ -80,7 +80,7 @@ func TestLearnCommitted(t *testing.T) {
 			case x.rounds:
 				r.rounds.begin(wire.Proven, []id.PeerID{other.peer}, nil)
 			case x.follows:
-				r.commits-- // as if it were behind
+				r.commits-- // pretend that it lags
 			}
 			before := r.commits
 			r.Receive(c.now, other.peer, &wire.Hello{
@@ -88,13 +88,13 @@ func TestLearnCommitted(t *testing.T) {
 			})
 			one.flush()
 			if learned := r.commits >= last && r.handed >= last && r.commits > before; learned != x.learns {
-				t.Errorf("%d is committed, was %d before, the log ends at %d", r.commits, before, last)
+				t.Errorf("commit index = %d, was %d; last index = %d", r.commits, before, last)
 			}
 			if !x.follows && r.lead != 0 {
-				t.Error("the other one is taken for the leader")
+				t.Error("the sender of the hello became the leader")
 			}
 			if x.rounds && r.rounds.own != nil {
-				t.Error("its round is still under way")
+				t.Error("the recovery round is still in progress")
 			}
 		})
 	}

@@ -18,12 +18,12 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// alive checks that a group still works.
+// checkAlive checks that the group still commits commands.
 func (c *cluster) alive(t testing.TB, nodes int) {
 	t.Helper()
 	for _, n := range c.nodes {
 		if n.fatal != nil {
-			t.Fatalf("%s gave up: %v", n.name, n.fatal)
+			t.Fatalf("%s failed: %v", n.name, n.fatal)
 		}
 	}
 	if !c.until(30*time.Second, func() bool { return c.whole(nodes) }) {
@@ -35,14 +35,14 @@ func (c *cluster) alive(t testing.TB, nodes int) {
 	before := c.nodes[0].index
 	c.nodes[0].submit("alive?", 1, false)
 	if !c.until(5*time.Second, func() bool { return c.nodes[len(c.nodes)-1].index > before }) {
-		t.Fatal("the group takes no commands")
+		t.Fatal("the group does not commit commands")
 	}
 }
 
 func ctxOf(v uint64) []byte { return binary.LittleEndian.AppendUint64(nil, v) }
 
-// Messages that the library would not survive, or that no peer may send, are refused before it sees them. The member
-// that gets them leads in half of the cases.
+// Messages that would make raft panic, or that no correct peer sends, are dropped before they reach raft. Each case
+// runs against a leader and a follower.
 //
 // defects: 3, 6, 19, 37
 func TestHostileRaftMessages(t *testing.T) {
@@ -51,7 +51,7 @@ func TestHostileRaftMessages(t *testing.T) {
 	change := func(op member.Op) []byte { b, _ := proto.Marshal(encodeChange(op)); return b }
 	conf := raftpb.EntryConfChangeV2
 	for name, msg := range map[string]*raftpb.Message{
-		// memo, pitfalls: the leader panics on a heartbeat context of the wrong length or value (found in v3.7.0).
+		// In raft v3.7.0, the leader panics on a heartbeat context with the wrong length or value.
 		"heartbeat response with a short context":     {Type: typ(raftpb.MsgHeartbeatResp), Context: []byte{1}},
 		"heartbeat response with a long context":      {Type: typ(raftpb.MsgHeartbeatResp), Context: make([]byte, 9)},
 		"heartbeat response to a round in the future": {Type: typ(raftpb.MsgHeartbeatResp), Context: ctxOf(math.MaxUint64)},
@@ -59,26 +59,26 @@ func TestHostileRaftMessages(t *testing.T) {
 		"heartbeat with a short context":              {Type: typ(raftpb.MsgHeartbeat), Context: []byte{1, 2, 3}},
 		// etcd#12483: "tocommit is out of range" on a member whose log is shorter than the leader believes.
 		"heartbeat beyond the log":       {Type: typ(raftpb.MsgHeartbeat), Commit: new(uint64(1 << 40))},
-		"acknowledgement beyond the log": {Type: typ(raftpb.MsgAppResp), Index: new(uint64(1 << 40))},
-		"refusal beyond the log":         {Type: typ(raftpb.MsgAppResp), Index: new(uint64(1 << 40)), Reject: new(true), RejectHint: new(uint64(1 << 40))},
-		"refusal before the log":         {Type: typ(raftpb.MsgAppResp), Index: new(uint64(2)), Reject: new(true), RejectHint: new(uint64(0))},
-		"append at the end of numbers":   {Type: typ(raftpb.MsgApp), Index: new(uint64(math.MaxUint64)), LogTerm: new(uint64(1))},
+		"acknowledgment beyond the log":  {Type: typ(raftpb.MsgAppResp), Index: new(uint64(1 << 40))},
+		"rejection beyond the log":       {Type: typ(raftpb.MsgAppResp), Index: new(uint64(1 << 40)), Reject: new(true), RejectHint: new(uint64(1 << 40))},
+		"rejection before the log":       {Type: typ(raftpb.MsgAppResp), Index: new(uint64(2)), Reject: new(true), RejectHint: new(uint64(0))},
+		"append at the maximum index":    {Type: typ(raftpb.MsgApp), Index: new(uint64(math.MaxUint64)), LogTerm: new(uint64(1))},
 		"append without a position":      {Type: typ(raftpb.MsgApp), Commit: new(uint64(math.MaxUint64))},
 		"append of a term above its own": {Type: typ(raftpb.MsgApp), Index: new(uint64(1)), LogTerm: new(uint64(math.MaxUint64))},
 		"append over what is committed": {Type: typ(raftpb.MsgApp), Index: new(uint64(1)), LogTerm: new(uint64(1)), Entries: []*raftpb.Entry{
 			{Index: new(uint64(2)), Term: new(uint64(1))}}},
-		"append of an entry that cannot be read": {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Data: []byte("garbage")}}},
-		"append of a change that cannot be read": {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Type: &conf, Data: []byte("garbage")}}},
-		"append of a change without meaning":     {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Type: &conf}}},
+		"append of a malformed entry":  {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Data: []byte("garbage")}}},
+		"append of a malformed change": {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Type: &conf, Data: []byte("garbage")}}},
+		"append of an empty change":    {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Type: &conf}}},
 		"append of a member with a reserved id": {Type: typ(raftpb.MsgApp), Entries: []*raftpb.Entry{{Type: &conf,
 			Data: change(member.Op{Kind: member.Add, Member: wire.Member{ID: raft.LocalAppendThread}})}}},
 		"vote with entries":                 {Type: typ(raftpb.MsgVote), Entries: []*raftpb.Entry{{}}},
-		"vote in the last term":             {Type: typ(raftpb.MsgVote), Term: new(uint64(math.MaxUint64))},
+		"vote in the maximum term":          {Type: typ(raftpb.MsgVote), Term: new(uint64(math.MaxUint64))},
 		"pre-vote in an absurd term":        {Type: typ(raftpb.MsgPreVote), Term: new(uint64(1 << 50))},
 		"vote granted without being asked":  {Type: typ(raftpb.MsgVoteResp)},
 		"pre-vote granted in a future term": {Type: typ(raftpb.MsgPreVoteResp), Term: new(uint64(100))},
 		"message without a term":            {Type: typ(raftpb.MsgApp), Term: new(uint64(0))},
-		"order to stand for election":       {Type: typ(raftpb.MsgTimeoutNow)},
+		"unsolicited MsgTimeoutNow":         {Type: typ(raftpb.MsgTimeoutNow)},
 	} {
 		for _, leads := range []bool{false, true} {
 			t.Run(name, func(t *testing.T) {
@@ -116,7 +116,7 @@ func TestHostileRaftMessages(t *testing.T) {
 	}
 }
 
-// No peer speaks for another member, and strangers are not heard.
+// A peer cannot impersonate another member, and messages from non-members are ignored.
 //
 // defects: 43
 func TestWrongSenders(t *testing.T) {
@@ -146,18 +146,18 @@ func TestWrongSenders(t *testing.T) {
 		"calls of another":                     {f, &wire.Forward{HistoryID: l.eng.historyID, Member: g.eng.self, Session: 1, First: 1, Items: []wire.Item{{Count: 1}}}},
 		"a join with a reserved id":            {f, &wire.Join{HistoryID: l.eng.historyID, Member: math.MaxUint64}},
 		"a join with another's id":             {f, &wire.Join{HistoryID: l.eng.historyID, Member: g.eng.self}},
-		"an answer to no question":             {f, &wire.ReadIndex{HistoryID: l.eng.historyID, ID: 1, Index: 1 << 60}},
-		"an acceptance of a member":            {f, &wire.Admitted{Ancestry: founded(l.eng.historyID, 1), Member: l.eng.self}},
+		"an unsolicited read index":            {f, &wire.ReadIndex{HistoryID: l.eng.historyID, ID: 1, Index: 1 << 60}},
+		"admission of an existing member":      {f, &wire.Admitted{Ancestry: founded(l.eng.historyID, 1), Member: l.eng.self}},
 		"removal by another history":           {f, &wire.Removed{HistoryID: wire.HistoryID{1}, Member: l.eng.self}},
-		"an acknowledgement from no leader":    {f, &wire.Ack{HistoryID: l.eng.historyID, First: 1, Calls: math.MaxUint64, Index: 1}},
+		"an acknowledgment from a follower":    {f, &wire.Ack{HistoryID: l.eng.historyID, First: 1, Calls: math.MaxUint64, Index: 1}},
 		"a pulse in the leader's name":         {f, &wire.Pulse{Member: l.eng.self, Term: term}},
 		"a pulse in another's name":            {f, &wire.Pulse{Member: g.eng.self, Term: term + 1}},
 		"a pulse of a stranger":                {f, &wire.Pulse{Member: 12345, Term: term + 1}},
 		"a pulse without a term":               {f, &wire.Pulse{Member: f.eng.self}},
-		"an answer to a pulse of the future":   {f, &wire.Pulsed{Term: term + 1}},
-		"a policy that cannot be":              {f, &wire.SetPolicy{HistoryID: l.eng.historyID, Policy: Policy{Revision: 1}}},
-		"a policy that is out of date":         {f, &wire.SetPolicy{HistoryID: l.eng.historyID, Policy: Policy{Expect: 1, MaxVoters: 1}}},
-		"a demand from no leader":              {f, &wire.Expect{HistoryID: l.eng.historyID, Next: math.MaxUint64}},
+		"a pulse response of a future term":    {f, &wire.Pulsed{Term: term + 1}},
+		"an invalid policy":                    {f, &wire.SetPolicy{HistoryID: l.eng.historyID, Policy: Policy{Revision: 1}}},
+		"an outdated policy":                   {f, &wire.SetPolicy{HistoryID: l.eng.historyID, Policy: Policy{Expect: 1, MaxVoters: 1}}},
+		"a resend request from a follower":     {f, &wire.Expect{HistoryID: l.eng.historyID, Next: math.MaxUint64}},
 	} {
 		l.eng.Receive(c.now, x.from.peer, x.m)
 		l.flush()
@@ -172,7 +172,8 @@ func TestWrongSenders(t *testing.T) {
 	}
 }
 
-// An unjoined member takes no acceptance that it did not ask for, nor one that would make it the only voter.
+// An unjoined member ignores an Admitted message that is invalid, is meant for another member, or would make it the
+// only voter.
 func TestUnaskedAcceptance(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -185,10 +186,10 @@ func TestUnaskedAcceptance(t *testing.T) {
 	for name, m := range map[string]*wire.Admitted{
 		"no member":         {Ancestry: founded(g, 5)},
 		"another member":    {Ancestry: founded(g, 5), Member: 6},
-		"itself as founder": {Ancestry: founded(g, a.eng.self), Member: a.eng.self},
-		"no founder":        {Ancestry: wire.Ancestry{HistoryID: g, Policy: somePolicy}, Member: a.eng.self},
+		"itself as voter":   {Ancestry: founded(g, a.eng.self), Member: a.eng.self},
+		"no voter":          {Ancestry: wire.Ancestry{HistoryID: g, Policy: somePolicy}, Member: a.eng.self},
 		"no policy":         {Ancestry: wire.Ancestry{HistoryID: g, Founders: []wire.Member{{ID: 5}}}, Member: a.eng.self},
-		"reserved founder":  {Ancestry: founded(g, math.MaxUint64), Member: a.eng.self},
+		"reserved voter ID": {Ancestry: founded(g, math.MaxUint64), Member: a.eng.self},
 		"another history":   {Ancestry: founded(wire.HistoryID{8}, 5), Member: a.eng.self},
 		"no history":        {Ancestry: founded(wire.HistoryID{}, 5), Member: a.eng.self},
 	} {
@@ -200,7 +201,7 @@ func TestUnaskedAcceptance(t *testing.T) {
 	}
 }
 
-// hostileRaft draws a message that a member could send if it were not what it seems.
+// hostileRaft draws a message that a faulty member could send.
 func hostileRaft(rt *rapid.T, to *Replica, from uint64) *raftpb.Message {
 	near := func(label string, v uint64) uint64 {
 		return rapid.OneOf(
@@ -245,8 +246,8 @@ func hostileRaft(rt *rapid.T, to *Replica, from uint64) *raftpb.Message {
 	return m
 }
 
-// Whatever members send, an engine neither panics nor gives up. (A member that lies can stop a group, or make it lose
-// what it holds: members are trusted. It cannot end the process, or the group on another node.)
+// No message from a member makes an engine panic or fail. Members are trusted, so a lying member can stall a group or
+// make it lose data, but it cannot crash another node's process or engine.
 //
 // defects: 19, 37
 func TestHostileMembers(t *testing.T) {
@@ -271,14 +272,14 @@ func TestHostileMembers(t *testing.T) {
 			}
 			for _, n := range c.nodes {
 				if n.fatal != nil {
-					rt.Fatalf("%s gave up: %v", n.name, n.fatal)
+					rt.Fatalf("%s failed: %v", n.name, n.fatal)
 				}
 			}
 		}
 	})
 }
 
-// FuzzReceive gives an engine the bytes of messages, as they come from a bond.
+// FuzzReceive passes arbitrary decodable messages to the engines.
 func FuzzReceive(f *testing.F) {
 	c := newCluster()
 	c.codec = false
@@ -305,7 +306,7 @@ func FuzzReceive(f *testing.F) {
 			return
 		}
 		c := newCluster()
-		c.form("a", "b", "c") // the same ids as those of the messages above
+		c.form("a", "b", "c") // has the same IDs as the seed corpus
 		for _, to := range c.nodes {
 			for _, from := range c.nodes {
 				if to != from {
@@ -323,7 +324,7 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// A peer that is bonded and never says hello, or says it for ever, costs no more than a hello each half second.
+// A bonded peer that never sends a hello, or sends hellos constantly, costs at most one hello every half second.
 func TestSilentAndTalkativePeers(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -339,7 +340,7 @@ func TestSilentAndTalkativePeers(t *testing.T) {
 	}
 	c.pass(10 * time.Second)
 	if sent > 21 {
-		t.Errorf("%d messages to a peer that says nothing", sent)
+		t.Errorf("%d messages to a silent peer", sent)
 	}
 	sent = 0
 	for i := range 1000 {
@@ -347,7 +348,7 @@ func TestSilentAndTalkativePeers(t *testing.T) {
 		a.flush()
 	}
 	if sent > 0 {
-		t.Errorf("%d answers to hellos that ask for none", sent)
+		t.Errorf("%d replies to hellos that requested none", sent)
 	}
 	if len(a.eng.peers) != 1 || slices.Contains(a.eng.bonded(), a.peer) {
 		t.Errorf("peers %v", a.eng.bonded())
@@ -356,7 +357,7 @@ func TestSilentAndTalkativePeers(t *testing.T) {
 
 var somePolicy = Policy{Expect: 1, MaxVoters: 5}
 
-// founded is the ancestry of a history with one founder.
+// ancestryOf returns the ancestry of a history with one initial voter.
 func founded(g wire.HistoryID, founder uint64) wire.Ancestry {
 	return wire.Ancestry{HistoryID: g, Founders: []wire.Member{{ID: founder}}, Policy: somePolicy}
 }

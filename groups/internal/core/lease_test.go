@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// leased returns a group of three with durable members, whose leader has a lease.
+// newLeasedCluster returns a group of three durable members whose leader has a lease.
 func leased(t *testing.T) *cluster {
 	c := newCluster()
 	c.tune = func(cfg *Config) {
@@ -19,7 +19,7 @@ func leased(t *testing.T) *cluster {
 	c.form("a", "b", "c")
 	c.leader().read("first")
 	c.pass(testTick)
-	c.pass(testTick) // a member with a disk writes something before its first promise
+	c.pass(testTick) // a durable member writes its record before its first promise
 	if !c.leader().leased() {
 		t.Fatal("the leader has no lease")
 	}
@@ -28,8 +28,8 @@ func leased(t *testing.T) *cluster {
 
 func (n *testNode) leased() bool { return n.cluster.now+time.Hour < n.out.Lease.Until }
 
-// votes reports whether r, which has lost sight of the leader, takes part in an election that the other follower calls.
-// When hands over, the leader wants that.
+// grantsVote reports whether r, after losing its bond to the leader, accepts a vote request from the other follower.
+// handedOver marks the request as part of a leadership transfer.
 func votes(now time.Duration, r *Replica, leader, other *testNode, handedOver bool) bool {
 	r.PeerDown(now, leader.peer, true)
 	r.PeerUp(now, other.peer, "")
@@ -45,8 +45,8 @@ func votes(now time.Duration, r *Replica, leader, other *testNode, handedOver bo
 	return r.term == term
 }
 
-// A member that has promised a lease votes for no other leader until that is over, unless the leader itself hands over.
-// A restart does not end the promise.
+// A member that has granted a lease does not vote for another candidate until the promise expires, except in a
+// leadership transfer. The promise survives a restart.
 func TestPromise(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
@@ -55,13 +55,13 @@ func TestPromise(t *testing.T) {
 		after                 time.Duration
 		want                  bool
 	}{
-		{"at once", false, false, 0, false},
-		{"shortly before the end", false, false, leaseTime - 1, false},
-		{"afterwards", false, false, leaseTime, true},
+		{"immediately", false, false, 0, false},
+		{"just before expiry", false, false, leaseTime - 1, false},
+		{"at expiry", false, false, leaseTime, true},
 		{"for a successor", false, true, 0, true},
-		{"at once after a restart", true, false, 0, false},
-		{"shortly before the end after a restart", true, false, leaseTime - 1, false},
-		{"afterwards after a restart", true, false, leaseTime, true},
+		{"immediately after a restart", true, false, 0, false},
+		{"just before expiry after a restart", true, false, leaseTime - 1, false},
+		{"at expiry after a restart", true, false, leaseTime, true},
 	} {
 		c := leased(t)
 		leader, fs := c.leader(), c.followers()
@@ -80,8 +80,8 @@ func TestPromise(t *testing.T) {
 	}
 }
 
-// A member with a durable log promises nothing before its disk has that it makes promises: after a restart it would
-// vote at once.
+// A durable member makes no promise until its record is durable, because it would otherwise vote immediately after a
+// restart.
 func TestPromiseWaitsForTheDisk(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -102,17 +102,17 @@ func TestPromiseWaitsForTheDisk(t *testing.T) {
 		return promises
 	}
 	ask()
-	if ask() > 0 { // also when it is asked again
-		t.Error("it promises what it may forget")
+	if ask() > 0 { // not on a retry either
+		t.Error("the member promised before its record was durable")
 	}
 	f.eng.Persisted(c.now, disk.seq, nil)
 	if ask() != 1 {
-		t.Errorf("%d promises once the disk has it", promises)
+		t.Errorf("got %d promises after the record became durable, want 1", promises)
 	}
 }
 
-// A leader has a lease only while a majority answers, and gives it up for the rest of its term when it tells another
-// member to take over.
+// A leader keeps its lease only while a quorum responds, and gives it up for the rest of its term when it starts a
+// leadership transfer.
 func TestLease(t *testing.T) {
 	t.Parallel()
 	c := leased(t)
@@ -126,11 +126,11 @@ func TestLease(t *testing.T) {
 		c.unbond(leader, f, false)
 	}
 	if !leader.leased() {
-		t.Error("the lease ends with the connections")
+		t.Error("the lease ended as soon as the connections did")
 	}
 	c.pass(leaseTime)
 	if leader.leased() {
-		t.Error("a lease without followers")
+		t.Error("the lease did not expire without followers")
 	}
 
 	c = leased(t)
@@ -140,20 +140,20 @@ func TestLease(t *testing.T) {
 		if m, is := e.Message.(*wire.Raft); is && m.Msg.GetType() == raftpb.MsgTimeoutNow {
 			consent = true
 			if leader.leased() {
-				t.Error("the leader hands over and keeps its lease")
+				t.Error("the leader kept its lease during a transfer")
 			}
 		}
 	}
 	leader.eng.leading.transferTo(fs[0].eng.self)
 	leader.flush()
-	c.queue = nil // the message is lost, and the leader continues
+	c.queue = nil // drop the message, so that the leader stays in office
 	c.pass(4 * time.Second)
 	if !consent || leader != c.leader() || leader.leased() {
 		t.Errorf("asked the successor: %v; leads: %v; with a lease: %v", consent, leader == c.leader(), leader.leased())
 	}
 }
 
-// The lease is over before the members may vote, although the leader's clock is a tenth too slow and theirs are a tenth
+// The lease expires before the members may vote, even if the leader's clock is a tenth too slow and theirs are a tenth
 // too fast.
 func TestLeaseOfSlowClock(t *testing.T) {
 	t.Parallel()
@@ -175,8 +175,8 @@ func TestLeaseOfSlowClock(t *testing.T) {
 	}
 }
 
-// A request for a vote that a successor sent in an earlier term, and that comes late, does not end the promise: the
-// leader of that term had consented, and not the one that has the promise.
+// A delayed vote request from an earlier leadership transfer does not end the promise, because the current leader has
+// not consented.
 func TestLateSuccessorDoesNotEndThePromise(t *testing.T) {
 	t.Parallel()
 	c := leased(t)
@@ -186,33 +186,33 @@ func TestLateSuccessorDoesNotEndThePromise(t *testing.T) {
 	late := &raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term, Context: transferContext}
 	r.Receive(c.now, fs[1].peer, &wire.Raft{HistoryID: r.historyID, Msg: late})
 	if votes(c.now, r, leader, fs[1], false) {
-		t.Error("it votes for another leader")
+		t.Error("the member voted despite its promise")
 	}
 }
 
-// A new leader has no lease before it knows what its predecessor has committed.
+// A new leader has no lease until it has committed an entry of its term.
 func TestNewLeaderHasNoLeaseYet(t *testing.T) {
 	t.Parallel()
 	c := leased(t)
-	c.lose = func(m wire.Message) bool { // entries of the new leader are not acknowledged
+	c.lose = func(m wire.Message) bool { // drop acknowledgments of the new leader's entries
 		x, is := m.(*wire.Raft)
 		return is && x.Msg.GetType() == raftpb.MsgAppResp
 	}
 	c.crash(c.leader(), true)
 	if !c.until(5*time.Second, func() bool { return c.leader() != nil && len(c.leader().eng.leases.held.got) > 0 }) {
-		t.Fatal("no new leader that has a promise")
+		t.Fatal("no new leader received a promise")
 	}
 	if c.leader().leased() {
-		t.Error("it has a lease")
+		t.Error("the new leader has a lease before its first commit")
 	}
 	c.lose = nil
 	if !c.until(5*time.Second, func() bool { return c.leader().leased() }) {
-		t.Error("it never gets one")
+		t.Error("the new leader never got a lease")
 	}
 }
 
-// A member that votes for another leader promises nothing to the one before, also when the driver hands in both
-// messages at once.
+// A member that has voted for another candidate grants no lease to the previous leader, even if both messages arrive
+// before the same Flush.
 func TestNoPromiseBehindAVote(t *testing.T) {
 	t.Parallel()
 	c := leased(t)
@@ -224,7 +224,7 @@ func TestNoPromiseBehindAVote(t *testing.T) {
 			promises++
 		}
 	}
-	for range voter.eng.cfg.ElectionTimeout / testTick { // without a word from the leader
+	for range voter.eng.cfg.ElectionTimeout / testTick { // no messages from the leader
 		c.now += testTick
 		voter.eng.rn.Tick()
 	}
@@ -234,9 +234,9 @@ func TestNoPromiseBehindAVote(t *testing.T) {
 	voter.eng.Receive(c.now, leader.peer, &wire.Lease{HistoryID: voter.eng.historyID, Term: term - 1, At: uint64(c.now)})
 	voter.flush()
 	if voter.eng.term != term {
-		t.Fatal("it has not voted: the test does not test what it says")
+		t.Fatal("test setup: the member did not vote")
 	}
 	if promises > 0 {
-		t.Error("it votes for another leader, and promises the one before that it has not")
+		t.Error("the member granted a lease after voting for another candidate")
 	}
 }

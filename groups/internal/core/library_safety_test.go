@@ -7,11 +7,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// These tests pin what the engine relies on the library for.
+// These tests pin the safety properties of etcd/raft that the engine relies on.
 
-// The entries of former terms are committed with the first of the leader's own term, and not by counting who has them:
-// a majority that has an old entry may still lose it to a leader of a term between (figure 8 of the Raft paper). So a
-// leader appends an entry as soon as it is elected.
+// Entries of earlier terms are committed together with the first entry of the leader's term, not by counting replicas,
+// because an old entry on a quorum can still be overwritten (figure 8 of the Raft paper). A leader therefore appends an
+// entry as soon as it is elected.
 //
 // defects: 8
 func TestLibraryCommitsWithItsOwnTerm(t *testing.T) {
@@ -38,11 +38,11 @@ func TestLibraryCommitsWithItsOwnTerm(t *testing.T) {
 		t.Errorf("an entry of a former term was committed by counting: commit index %d", c)
 	}
 	if c := has(3); c != 3 {
-		t.Errorf("commit index %d after a majority has the entry of the new term", c)
+		t.Errorf("commit index %d after a quorum has the entry of the new term", c)
 	}
 }
 
-// A leader of a former term is told of the present one, so it does not go on leading those who hear it.
+// A leader of an earlier term is sent the current term, so that it steps down.
 //
 // defects: 16
 func TestLibraryAnswersFormerLeaders(t *testing.T) {
@@ -58,13 +58,13 @@ func TestLibraryAnswersFormerLeaders(t *testing.T) {
 			}
 		}
 		if !told {
-			t.Errorf("%v of term 5 got no answer from a member in term 7", typ)
+			t.Errorf("%v of term 5 got no response from a member in term 7", typ)
 		}
 	}
 }
 
-// A member votes once in a term, for a candidate whose log is at least as far. A refusal is an answer, so each voter is
-// counted.
+// A member votes at most once per term. It responds to rejected requests too, so that the candidate can count every
+// voter.
 //
 // defects: 7
 func TestLibraryVotesOnce(t *testing.T) {
@@ -81,18 +81,18 @@ func TestLibraryVotesOnce(t *testing.T) {
 		return granted, answered
 	}
 	if granted, _ := vote(2, 5); !granted {
-		t.Error("no vote for the first who asked")
+		t.Error("the first candidate did not get the vote")
 	}
 	if granted, answered := vote(3, 5); granted || !answered {
-		t.Errorf("the second of one term: granted %v, answered %v", granted, answered)
+		t.Errorf("second candidate of the term: granted %v, responded %v", granted, answered)
 	}
-	// The vote is part of what is stored, so another life of the member does not give it again.
+	// The vote is persisted, so the member does not vote again after a restart.
 	if state, _, err := n.store.InitialState(); err != nil || state.GetVote() != 2 || state.GetTerm() != 5 {
 		t.Errorf("stored %v, %v", state, err)
 	}
 	n.start(t, 1)
 	if granted, _ := vote(3, 5); granted {
-		t.Error("two votes in one term, in two lives")
+		t.Error("the member voted again in the same term after a restart")
 	}
 	if n.BasicStatus().RaftState != raft.StateFollower {
 		t.Error("not a follower")

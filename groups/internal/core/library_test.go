@@ -8,10 +8,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// These tests pin what the raft library does that this package works around. When one fails after an upgrade, the
-// library has changed, and the workaround that the test names can be looked at again.
+// These tests pin the behaviors of etcd/raft that this package works around. If one fails after an upgrade, review the
+// workaround that its comment names.
 
-// node is a bare node of the library over its own storage.
+// node is a plain raft node with in-memory storage.
 type node struct {
 	*raft.RawNode
 	store *raft.MemoryStorage
@@ -28,7 +28,7 @@ func newNode(t *testing.T, voters ...uint64) *node {
 	return n.start(t, 1)
 }
 
-// start begins the node's life, anew if it had one.
+// start starts or restarts the node.
 func (n *node) start(t *testing.T, applied uint64) *node {
 	t.Helper()
 	rn, err := raft.NewRawNode(&raft.Config{
@@ -42,7 +42,7 @@ func (n *node) start(t *testing.T, applied uint64) *node {
 	return n
 }
 
-// ready does what the library wants, once, and returns what it said.
+// ready processes one Ready and returns it.
 func (n *node) ready(t *testing.T) raft.Ready {
 	t.Helper()
 	rd := n.Ready()
@@ -74,7 +74,7 @@ func (n *node) settle(t *testing.T) (out []raft.Ready) {
 	return out
 }
 
-// lead makes the node the leader of a group in which 2 votes as well.
+// lead makes the node the leader with the vote of member 2.
 func (n *node) lead(t *testing.T) {
 	t.Helper()
 	if err := n.Campaign(); err != nil {
@@ -105,8 +105,8 @@ func panics(f func()) (did bool) {
 	return false
 }
 
-// raft#105, etcd#7331: a leader that is the only voter answers ReadIndex before an entry of its term is committed, with
-// an index that may lie before what was acknowledged. The engine asks only after that (ownTermCommitted).
+// A sole voter answers ReadIndex before it has committed an entry of its term, with an index that may precede
+// acknowledged entries (raft#105, etcd#7331). The engine waits for that commit (ownTermCommitted).
 func TestLibraryReadsBeforeOwnTerm(t *testing.T) {
 	n := newNode(t, 1)
 	if err := n.Campaign(); err != nil {
@@ -118,7 +118,7 @@ func TestLibraryReadsBeforeOwnTerm(t *testing.T) {
 	}
 	n.settle(t)
 	acknowledged := n.BasicStatus().GetCommit()
-	// It comes back with its log, but its commit index was not written last.
+	// Restart the node with its log, but with an outdated commit index.
 	state, _, err := n.store.InitialState()
 	if err != nil {
 		t.Fatal(err)
@@ -139,12 +139,12 @@ func TestLibraryReadsBeforeOwnTerm(t *testing.T) {
 		answers = append(answers, rd.ReadStates...)
 	}
 	if len(answers) != 1 || answers[0].Index >= acknowledged {
-		t.Errorf("the library answers %v, and %d is acknowledged: the gate in the engine may not be needed", answers, acknowledged)
+		t.Errorf("raft returned %v with index %d acknowledged; the engine's workaround may be obsolete", answers, acknowledged)
 	}
 }
 
-// The leader reads eight bytes out of a heartbeat's context, whatever its length, and believes what they say about read
-// rounds. The engine checks both (acceptable).
+// The leader reads eight bytes from a heartbeat's context regardless of its length, and trusts the round number in
+// them. The engine validates both (acceptable).
 func TestLibraryPanicsOnHeartbeatContext(t *testing.T) {
 	for name, context := range map[string][]byte{"too short": {1}, "too high": binary.LittleEndian.AppendUint64(nil, 99)} {
 		n := newNode(t, 1, 2, 3)
@@ -159,24 +159,24 @@ func TestLibraryPanicsOnHeartbeatContext(t *testing.T) {
 				n.from(voter, raftpb.MsgHeartbeatResp, term, func(m *raftpb.Message) { m.Context = context })
 			}
 		}) {
-			t.Errorf("a context that is %s is survived now", name)
+			t.Errorf("raft did not panic on a context that is %s", name)
 		}
 	}
 }
 
-// etcd#12483: a member that came back empty under its old id panics on the leader's heartbeat. Ids are never reused
-// here, and the engine checks the index (holds).
+// A member that restarts empty under its old ID panics on the leader's heartbeat (etcd#12483). The engine never reuses
+// IDs and validates the commit index (hasIndex).
 //
 // defects: 6
 func TestLibraryPanicsOnCommitBeyondLog(t *testing.T) {
 	n := newNode(t, 1, 2)
 	if !panics(func() { n.from(2, raftpb.MsgHeartbeat, 2, func(m *raftpb.Message) { m.Commit = new(uint64(9)) }) }) {
-		t.Error("a commit index beyond the log is survived now")
+		t.Error("raft did not panic on a commit index beyond the log")
 	}
 }
 
-// raft#354, raft#80: a change of members that comes while another is under way becomes an empty entry, and no member is
-// told. The engine has one under way at a time and recognises the empty entry by its index (emptyEntry).
+// A configuration change that is proposed while another is pending silently becomes an empty entry (raft#354, raft#80).
+// The engine proposes one change at a time and recognizes the empty entry by its index (onEmptyEntry).
 func TestLibraryDropsChangesSilently(t *testing.T) {
 	n := newNode(t, 1, 2)
 	n.lead(t)
@@ -185,7 +185,7 @@ func TestLibraryDropsChangesSilently(t *testing.T) {
 	}
 	for _, member := range []uint64{3, 4} {
 		if err := propose(member); err != nil {
-			t.Errorf("the library reports it now: %v", err)
+			t.Errorf("raft reported the dropped change: %v", err)
 		}
 	}
 	n.settle(t)
@@ -202,8 +202,8 @@ func TestLibraryDropsChangesSilently(t *testing.T) {
 	}
 }
 
-// While leadership is handed over the library refuses proposals, for up to an election timeout. The engine keeps the
-// calls in line (proposeWaiting), and hands over only to members that answer (handOver).
+// During a leadership transfer, raft drops proposals for up to an election timeout. The engine keeps the calls queued
+// (proposeQueued) and transfers only to healthy members (transferLeadership).
 func TestLibraryRefusesProposalsDuringTransfer(t *testing.T) {
 	n := newNode(t, 1, 2)
 	n.lead(t)
@@ -212,7 +212,7 @@ func TestLibraryRefusesProposalsDuringTransfer(t *testing.T) {
 		t.Errorf("proposal during a transfer: %v", err)
 	}
 	for range 10 {
-		// Only the transfer ends: the other member is heard.
+		// Keep the other member responsive, so that only the transfer times out.
 		n.from(2, raftpb.MsgHeartbeatResp, n.BasicStatus().GetTerm(), nil)
 		n.Tick()
 	}

@@ -12,8 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// newEnv returns the surroundings of a part of a member that has bonds to the given peers, and nothing else of a
-// member.
+// newEnv returns an env with bonds to the given peers, for testing a component in isolation.
 func newEnv(peers ...id.PeerID) *env {
 	e := &env{cfg: testConfig(id.PeerID{1}, 1), peers: make(map[id.PeerID]*peer), self: 11}
 	for _, p := range peers {
@@ -22,7 +21,7 @@ func newEnv(peers ...id.PeerID) *env {
 	return e
 }
 
-// newParts returns the parts of such a member, connected with each other.
+// newBareReplica returns a Replica with such an env, wired components and no log.
 func newParts(peers ...id.PeerID) *Replica {
 	r := &Replica{env: *newEnv(peers...)}
 	r.assemble()
@@ -40,29 +39,28 @@ func again(session, number uint64, payload string) wire.Again {
 	return wire.Again{Session: session, Number: number, Item: wire.Item{Count: 1, Payload: []byte(payload)}}
 }
 
-// Calls of another history are put in line once, in the order of their sessions, and acknowledged when the log has all
-// of them.
+// Calls from another history are queued once, in session order, and acknowledged when all of them are committed.
 func TestIncomingMerge(t *testing.T) {
 	t.Parallel()
 	peer := id.PeerID{2}
 	e := newEnv(peer)
 	m := &merges{env: e}
 	sessions := member.NewSessions(0)
-	sessions.Take(7, 1) // there already
+	sessions.Take(7, 1) // already committed
 	q := &calls.Queue{Env: callsOf(e)}
 	q.Reset(calls.End{Calls: sessions.Clone()})
 	msg := &wire.Repropose{From: wire.HistoryID{9}, Attempt: 3, At: 10, Items: []wire.Again{
 		again(7, 1, "a"), again(7, 2, "b"), again(7, 3, "c"), again(8, 1, "d"), again(8, 3, "gap"),
 	}}
 	m.take(peer, msg, q)
-	m.take(peer, msg, q) // it was sent twice
+	m.take(peer, msg, q) // duplicate
 	data, _, _ := q.Entry(0)
 	var texts []string
 	if err := calls.EachItem(data, func(uint64, int) {}, func(_ uint64, _ int, payload []byte) { texts = append(texts, string(payload)) }); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(texts, " "); got != "b c d" {
-		t.Errorf("in line: %s", got)
+		t.Errorf("queued calls = %q", got)
 	}
 	answer := func() int {
 		m.answer(new(wire.Ancestry), new(genesis.MergeState), sessions, false)
@@ -78,14 +76,14 @@ func TestIncomingMerge(t *testing.T) {
 		sessions.Take(c[0], c[1])
 	}
 	if answer() != 1 || m.takesIn() || e.out.Send[0].Message.(*wire.Reproposed).At != 15 {
-		t.Errorf("answers: %+v", e.out.Send)
+		t.Errorf("sent messages: %+v", e.out.Send)
 	}
 	if answer() != 1 {
 		t.Error("acknowledged twice")
 	}
 }
 
-// The calls of a history go out in pieces of bounded size, and again from where the other one has got.
+// Outgoing calls are sent in chunks of bounded size, starting at the acknowledged position.
 func TestOutgoingMerge(t *testing.T) {
 	t.Parallel()
 	m := &merges{env: newEnv()}
@@ -108,15 +106,15 @@ func TestOutgoingMerge(t *testing.T) {
 			break
 		}
 		if x.At != at || x.Items[0].Number != at+1 {
-			t.Fatalf("piece at %d begins with call %d", at, x.Items[0].Number)
+			t.Fatalf("chunk at %d starts with call %d", at, x.Items[0].Number)
 		}
 		sizes = append(sizes, len(x.Items))
 		at += uint64(len(x.Items))
 	}
 	if len(sizes) != 3 || sizes[0] != 1 || sizes[1] != againMost {
-		t.Errorf("pieces of %v calls", sizes)
+		t.Errorf("chunks of %v calls", sizes)
 	}
 	if m.thawed(); m.prepared(4) {
-		t.Error("prepared after the attempt was given up")
+		t.Error("prepared after the attempt was abandoned")
 	}
 }

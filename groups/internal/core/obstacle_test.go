@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// foundedDespite reports whether a lone member that has the obstacles for two minutes founds a group meanwhile, and
-// when after that.
+// bootstrapsDespite gives a lone member the obstacles for two minutes. It reports whether the member bootstraps a group
+// during that time and, if not, how long it takes once the obstacles are gone.
 func foundedDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwhile bool, after time.Duration) {
 	t.Helper()
 	c := newCluster()
@@ -34,24 +34,24 @@ func TestObstacles(t *testing.T) {
 		name  string
 		list  []Obstacle
 		set   func(*Config)
-		while bool          // founds although
-		after time.Duration // the obstacles have ended, at least
+		while bool          // bootstraps despite the obstacles
+		after time.Duration // minimum delay after the obstacles are gone
 	}{
 		{"nothing", nil, nil, true, 0},
-		{"refused", []Obstacle{refused}, nil, false, 3 * time.Second},
+		{"rejected", []Obstacle{refused}, nil, false, 3 * time.Second},
 		{"silent", []Obstacle{silent}, nil, false, 3 * time.Second},
 		{"listed", []Obstacle{listed}, nil, false, 0},
-		{"by order", []Obstacle{refused, silent, listed}, alone, true, 0},
+		{"FoundAlone", []Obstacle{refused, silent, listed}, alone, true, 0},
 	} {
 		while, after := foundedDespite(t, x.list, x.set)
 		if while != x.while || after < x.after || after > x.after+time.Second {
-			t.Errorf("%s: founded meanwhile: %v, want %v; %v after the end, want %v", x.name, while, x.while, after, x.after)
+			t.Errorf("%s: bootstrapped despite obstacles: %v, want %v; delay afterward: %v, want %v", x.name, while, x.while, after, x.after)
 		}
 	}
 }
 
-// The votes of those that are expected replace peers that are silent, and not those that are refused: they may have a
-// group.
+// A quorum of the expected members can bootstrap despite a silent peer, but not despite a rejected peer, which may
+// already have a group.
 func TestObstaclesToVotes(t *testing.T) {
 	t.Parallel()
 	for _, o := range []Obstacle{{Text: "the peer"}, {Text: "the peer", Rejected: true}} {
@@ -65,7 +65,7 @@ func TestObstaclesToVotes(t *testing.T) {
 			t.Errorf("%+v: online: %v", o, online)
 		}
 		if o.Rejected && (!a.status.BootstrapBlocked || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the others")) {
-			t.Errorf("%+v: %q here, %q there", o, a.status.Reason, b.status.Reason)
+			t.Errorf("%+v: a's reason is %q, b's reason is %q", o, a.status.Reason, b.status.Reason)
 		}
 	}
 }

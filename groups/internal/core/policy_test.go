@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// ask puts a question and returns where its answer will be.
+// request submits q and returns it, for use as a key in n.responses.
 func (n *testNode) ask(q *Request) *Request {
 	n.eng.HandleRequest(n.cluster.now, q)
 	n.flush()
@@ -16,10 +16,11 @@ func (n *testNode) ask(q *Request) *Request {
 
 func wishFor(parts Parts, p Policy) PolicyUpdate { return PolicyUpdate{Parts: parts, Policy: p} }
 
-// voters returns how many vote, as a member sees it.
+// voters returns the number of voters in the member's status.
 func (n *testNode) voters() int { return n.status.Voters }
 
-// The policy of the founder is that of all, and any member can change it: each part by itself, also two at once.
+// All members adopt the policy of the bootstrapping member. Any member can change individual fields, and concurrent
+// changes both take effect.
 //
 // defects: 21
 func TestPolicyIsTheGroups(t *testing.T) {
@@ -54,7 +55,7 @@ func TestPolicyIsTheGroups(t *testing.T) {
 		return true
 	}
 	if !same() {
-		t.Fatalf("%+v on the founder, %+v on another member, want %+v", founder.status.Policy, c.followers()[0].status.Policy, want)
+		t.Fatalf("%+v on the leader, %+v on another member, want %+v", founder.status.Policy, c.followers()[0].status.Policy, want)
 	}
 	f := c.followers()
 	one := f[0].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartMaxVoters, Policy{MaxVoters: 1})})
@@ -68,7 +69,7 @@ func TestPolicyIsTheGroups(t *testing.T) {
 		q *Request
 	}{{f[0], one}, {f[1], two}} {
 		if a := x.n.answers[x.q]; a == nil || a.Failure != "" {
-			t.Errorf("answer %+v", a)
+			t.Errorf("response = %+v, want success", a)
 		}
 	}
 	f[2].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartMaxVoters, Policy{MaxVoters: 3})})
@@ -77,7 +78,7 @@ func TestPolicyIsTheGroups(t *testing.T) {
 	}
 }
 
-// A change that was given up tells whether it may still happen.
+// A failed policy change reports whether it may still take effect.
 func TestPolicyOutcomes(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -85,24 +86,24 @@ func TestPolicyOutcomes(t *testing.T) {
 	l, f := c.leader(), c.followers()
 	wish := wishFor(PartMaxVoters, Policy{MaxVoters: 1})
 
-	// The message is under way when the caller gives up.
+	// The message is in flight when the caller cancels.
 	q := f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
 	f[0].ask(&Request{Kind: RequestCancel, Target: q})
 	if a := f[0].answers[q]; a == nil || a.Outcome != FailedUnknown {
-		t.Errorf("withdrawn after it was sent: %+v", a)
+		t.Errorf("canceled after it was sent: %+v", a)
 	}
 	c.pass(time.Second)
 	if l.status.Policy.MaxVoters != 1 {
-		t.Error("what was sent had no effect")
+		t.Error("the change that was sent had no effect")
 	}
 
-	// No member can take it in.
+	// There is no leader to receive the change.
 	c.crash(l, false)
 	c.crash(f[1], false)
 	c.pass(5 * time.Second)
 	q = f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
 	if c.pass(9 * time.Second); f[0].answers[q] != nil {
-		t.Fatalf("answered before its patience was over: %+v", f[0].answers[q])
+		t.Fatalf("failed before Patience expired: %+v", f[0].answers[q])
 	}
 	c.pass(2 * time.Second)
 	if a := f[0].answers[q]; a == nil || a.Outcome != FailedOffline || a.Failure == "" {
@@ -111,11 +112,11 @@ func TestPolicyOutcomes(t *testing.T) {
 	q = f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
 	f[0].ask(&Request{Kind: RequestCancel, Target: q})
 	if a := f[0].answers[q]; a == nil || a.Outcome != FailedCancelled {
-		t.Errorf("withdrawn before it was sent: %+v", a)
+		t.Errorf("canceled before it was sent: %+v", a)
 	}
 }
 
-// Of two members that expect different numbers the larger one counts, and neither founds without the other.
+// If members expect different group sizes, the largest applies, and neither member bootstraps alone.
 func TestLargestExpectationCounts(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -124,7 +125,7 @@ func TestLargestExpectationCounts(t *testing.T) {
 	c.bond(a, b)
 	c.pass(20 * time.Second)
 	if a.status.Role != RoleUnjoined || b.status.Role != RoleUnjoined {
-		t.Fatalf("two members, of which one expects five, have founded a history: %+v", b.status.Policy)
+		t.Fatalf("two members, of which one expects five, have bootstrapped a history: %+v", b.status.Policy)
 	}
 	if want := "waiting for 3 of 5 expected members to connect, 2 so far; this member expects 1, but another member expects more"; b.status.Reason != want {
 		t.Errorf("reason %q, want %q", b.status.Reason, want)
@@ -133,14 +134,14 @@ func TestLargestExpectationCounts(t *testing.T) {
 	c.bond(b, d)
 	c.bond(a, d)
 	if !c.until(20*time.Second, func() bool { return a.status.Online && b.status.Online && d.status.Online }) {
-		t.Fatal("three members have not founded a history")
+		t.Fatal("three members have not bootstrapped a history")
 	}
 	if a.status.HistoryID != b.status.HistoryID || b.status.Policy.Expect != 5 {
 		t.Errorf("histories %x and %x, policy %+v", a.status.HistoryID, b.status.HistoryID, b.status.Policy)
 	}
 }
 
-// A member votes for no founding that counts on fewer members than it does.
+// A member does not vote in a bootstrap whose quorum is smaller than the quorum it expects.
 func TestNoVoteForSmallFounding(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -161,12 +162,12 @@ func TestNoVoteForSmallFounding(t *testing.T) {
 	}
 	a.eng.Receive(c.now, b.peer, &wire.Accept{Ballot: wire.Ballot{Round: 1, Who: 1}, Expect: 4, Value: value})
 	if a.eng.founding.ballot.Voted.Round != 1 {
-		t.Error("no vote for a founding with as large a quorum")
+		t.Error("no vote in a bootstrap with an equal quorum")
 	}
 }
 
-// A member that is less patient than its leader's heartbeats allow does not disturb the group, at work nor at rest. It
-// notices all the same when the leader falls silent.
+// A member whose election timeout is shorter than the leader's heartbeat interval does not disrupt the group. It still
+// detects a silent leader.
 //
 // defects: 21
 func TestImpatientMember(t *testing.T) {
@@ -177,7 +178,7 @@ func TestImpatientMember(t *testing.T) {
 	a := c.start("a", slow)
 	c.pass(5 * time.Second)
 	if !a.status.Online {
-		t.Fatal("the first member has not founded the group")
+		t.Fatal("the first member has not bootstrapped the group")
 	}
 	term := a.status.Term
 	b, d := c.start("b", quick), c.start("d", quick)
@@ -186,7 +187,7 @@ func TestImpatientMember(t *testing.T) {
 		t.Fatal("no group of three")
 	}
 	if a.status.Role != RoleLeader || a.status.Term != term {
-		t.Fatalf("the first member leads no more, in term %d after %d", a.status.Term, term)
+		t.Fatalf("the first member lost its leadership: term = %d, was %d", a.status.Term, term)
 	}
 	for end := c.now + time.Minute; c.now < end; {
 		c.pass(testTick)
@@ -195,13 +196,13 @@ func TestImpatientMember(t *testing.T) {
 		}
 	}
 	if want := 40 * testTick; b.status.ExtendedTimeout != want {
-		t.Errorf("waits %v for its leader, want %v", b.status.ExtendedTimeout, want)
+		t.Errorf("ExtendedTimeout = %v, want %v", b.status.ExtendedTimeout, want)
 	}
 	c.crash(a, false)
 	if !c.until(10*time.Second, func() bool { return b.status.Online && b.status.Leader != a.peer }) {
 		t.Error("no new leader after the old one fell silent")
 	}
 	if b.status.ExtendedTimeout != 0 {
-		t.Errorf("still waits %v", b.status.ExtendedTimeout)
+		t.Errorf("ExtendedTimeout = %v, want 0", b.status.ExtendedTimeout)
 	}
 }

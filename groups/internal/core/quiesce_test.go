@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A rest takes the pulses and answers that are meant for it, and no others, and ends when a peer has been silent for
-// too long.
+// A Quiescence handles only matching pulses and responses, and wakes the engine when a peer has been silent for too
+// long.
 func TestRestPulses(t *testing.T) {
 	t.Parallel()
 	a, b, c := id.PeerID{1}, id.PeerID{2}, id.PeerID{3}
@@ -20,33 +20,33 @@ func TestRestPulses(t *testing.T) {
 		"of an earlier term":          follower.HandlePulse(a, &wire.Pulse{Member: 70, Term: 6}),
 		"of a later term":             follower.HandlePulse(a, &wire.Pulse{Member: 70, Term: 8}),
 		"to a leader":                 leader.HandlePulse(b, &wire.Pulse{Member: 70, Term: 7}),
-		"answered by a stranger":      leader.HandlePulsed(a, &wire.Pulsed{Term: 7}),
-		"answered in another term":    leader.HandlePulsed(b, &wire.Pulsed{Term: 8}),
-		"answered to no leader":       follower.HandlePulsed(a, &wire.Pulsed{Term: 7}),
-		"answered to an earlier term": leader.HandlePulsed(b, &wire.Pulsed{Term: 6}),
+		"response from a non-member":  leader.HandlePulsed(a, &wire.Pulsed{Term: 7}),
+		"response of a later term":    leader.HandlePulsed(b, &wire.Pulsed{Term: 8}),
+		"response to a follower":      follower.HandlePulsed(a, &wire.Pulsed{Term: 7}),
+		"response of an earlier term": leader.HandlePulsed(b, &wire.Pulsed{Term: 6}),
 	} {
 		if ok {
-			t.Errorf("a pulse %s was taken", name)
+			t.Errorf("a pulse %s was accepted", name)
 		}
 	}
 	for range 100 {
 		if follower.Tick() || leader.Tick() {
-			t.Fatal("the rest ends though all are heard")
+			t.Fatal("woke up although all peers are responding")
 		}
 		if !follower.HandlePulse(a, &wire.Pulse{Member: 70, Term: 7}) || !leader.HandlePulsed(b, &wire.Pulsed{Term: 7}) || !leader.HandlePulsed(c, &wire.Pulsed{Term: 7}) {
-			t.Fatal("a pulse, or an answer, was not taken")
+			t.Fatal("a valid pulse or response was not accepted")
 		}
 	}
 	for i := range 6 {
 		leader.HandlePulsed(b, &wire.Pulsed{Term: 7})
 		if late := i == 5; follower.Tick() != late || leader.Tick() != late {
-			t.Fatalf("tick %d of silence, with a limit of 5: the rests end wrongly", i+1)
+			t.Fatalf("tick %d of silence, with a limit of 5: woke up at the wrong time", i+1)
 		}
 	}
 	alone := &Quiescence{IsLeader: true, Term: 7, Leader: 70, limit: 5}
 	for range 100 {
 		if alone.Tick() {
-			t.Fatal("the rest of a member that is alone ends")
+			t.Fatal("a sole member woke up")
 		}
 	}
 }

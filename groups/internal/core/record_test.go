@@ -30,7 +30,7 @@ func drawAncestry(t *rapid.T, label string) wire.Ancestry {
 	}
 }
 
-// A record says all that it was made of, and no part of it is taken for a whole one.
+// A record survives a round trip, and truncated or extended records are rejected.
 func TestRecordEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -69,15 +69,15 @@ func TestRecordEncoding(t *testing.T) {
 		cut := rapid.IntRange(1, len(b)-1).Draw(t, "cut")
 		var none Replica
 		if _, err := none.remember(b[:cut]); !errors.Is(err, logstore.ErrCorrupt) || !reflect.DeepEqual(none, Replica{}) {
-			t.Fatalf("the first %d of %d bytes are a record: %v", cut, len(b), err)
+			t.Fatalf("record truncated to %d of %d bytes: got %v, want ErrCorrupt", cut, len(b), err)
 		}
 		if _, err := none.remember(append(b, 0)); !errors.Is(err, logstore.ErrCorrupt) {
-			t.Fatalf("a byte too many: %v", err)
+			t.Fatalf("record with a trailing byte: got %v, want ErrCorrupt", err)
 		}
 	})
 }
 
-// A member that has promised something and restarts is the one that it was, and keeps its promise.
+// An unjoined member keeps its identity and its bootstrap ballot across a restart.
 func TestUnjoinedResume(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
@@ -93,7 +93,7 @@ func TestUnjoinedResume(t *testing.T) {
 	prepare := &wire.Prepare{Ballot: wire.Ballot{Round: 4, Who: 9}, Expect: 3}
 	r.founding.onPrepare(other.Peer, prepare)
 	if len(r.out.Send) != 0 {
-		t.Fatal("promised before it was safe")
+		t.Fatal("the promise was sent before it was durable")
 	}
 	r.Persisted(0, l.seq, nil)
 	if len(r.out.Send) != 1 {

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The first refusal ends a recovery round, though others have not answered: as long as it lasts the member hears no
-// leader.
+// The first rejection aborts a recovery round without waiting for other reports, because a paused member ignores
+// leaders.
 func TestRefusalEndsRound(t *testing.T) {
 	t.Parallel()
 	for _, peek := range []bool{false, true} {
@@ -27,10 +27,10 @@ func TestRefusalEndsRound(t *testing.T) {
 		m := r.rounds.own
 		r.Receive(c.now, c.node("b").peer, &wire.LogReport{HistoryID: r.historyID, Round: m.round, Member: c.node("b").eng.self, Refused: true})
 		if goesOn := r.rounds.own == m; goesOn != peek {
-			t.Errorf("a round (to look only: %v) lasts after a refusal: %v", peek, goesOn)
+			t.Errorf("dry run = %v: round continues after a rejection = %v", peek, goesOn)
 		}
 		if r.rounds.paused() {
-			t.Errorf("the member (to look only: %v) is paused after a refusal", peek)
+			t.Errorf("dry run = %v: the member is still paused after a rejection", peek)
 		}
 		told := 0
 		for _, out := range r.out.Send {
@@ -39,12 +39,12 @@ func TestRefusalEndsRound(t *testing.T) {
 			}
 		}
 		if want := len(m.asked); !peek && told != want || peek && told > 0 {
-			t.Errorf("%d of %d that were asked are told that the round (to look only: %v) is over", told, want, peek)
+			t.Errorf("%d of %d participants were sent RecoveryAbort (dry run = %v)", told, want, peek)
 		}
 	}
 }
 
-// Those that were asked are paused no longer when the round ends without a fork, unless another one counts on them.
+// A participant resumes when a round is aborted, unless another round has paused it too.
 func TestRoundAborted(t *testing.T) {
 	t.Parallel()
 	for _, two := range []bool{false, true} {
@@ -55,46 +55,46 @@ func TestRoundAborted(t *testing.T) {
 			v.r.rounds.pause(1)
 		}
 		if v.r.rounds.unpause(3); !v.r.rounds.paused() {
-			t.Error("the end of a round that it does not know resumes a member")
+			t.Error("aborting an unknown round resumed the member")
 		}
 		if v.r.rounds.unpause(1); v.r.rounds.paused() != two {
-			t.Errorf("paused for another round: %v, after the end of one: %v", two, v.r.rounds.paused())
+			t.Errorf("second round active = %v: paused after the first was aborted = %v", two, v.r.rounds.paused())
 		}
 		if two {
 			v.now += pauseFor
 			v.r.rounds.pause(1)
 			if v.r.rounds.unpause(1); v.r.rounds.paused() {
-				t.Error("a round that is long over keeps a member paused")
+				t.Error("an expired round keeps the member paused")
 			}
 		}
 	}
 }
 
-// A member is paused by the round of another one, unless it sees no proof and knows more of the log, or has a round of
-// its own with priority.
+// A member pauses for another member's round, unless it knows more of the log and sees no proof, or its own round has
+// priority.
 func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
-		more    int // how much more of the log the one who asks knows
+		more    int // how many more entries the coordinator has delivered
 		proof   bool
-		replays bool // the one who is asked knows that so much and one entry more is committed, and has yet to go through it
-		unseen  bool // nor has it come to where it joined
-		own     bool // the one that is asked has a round of its own
-		first   bool // and has the lower id
+		replays bool // the participant has one committed entry left to replay
+		unseen  bool // the participant has not reached its own addition in the log
+		own     bool // the participant is coordinating its own round
+		first   bool // the participant has the lower peer ID
 		refused bool
 	}{
 		"knows more":                     {more: -1, refused: true},
 		"knows as much":                  {},
 		"knows less":                     {more: 1},
 		"knows more, and sees the proof": {more: -1, proof: true},
-		"replays more, and sees a proof of the past":        {proof: true, replays: true, refused: true},
-		"replays more, and has not come to where it joined": {proof: true, replays: true, unseen: true, refused: true},
+		"replays more, and sees an outdated proof":           {proof: true, replays: true, refused: true},
+		"replays more, and has not reached its own addition": {proof: true, replays: true, unseen: true, refused: true},
 		"is about to join":                                 {proof: true, unseen: true},
 		"replays less":                                     {more: 1, proof: true, replays: true},
 		"has a round too, and knows more":                  {more: -1, proof: true, own: true, refused: true},
 		"has a round too, and knows less":                  {more: 1, proof: true, own: true, first: true},
-		"has a round too, knows as much, has the first id": {proof: true, own: true, first: true, refused: true},
-		"has a round too, knows as much, has a later id":   {proof: true, own: true},
+		"has a round too, knows as much, has the lower ID": {proof: true, own: true, first: true, refused: true},
+		"has a round too, knows as much, has a higher ID":  {proof: true, own: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -110,7 +110,7 @@ func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 				}
 			}
 			if !c.until(10*time.Second, func() bool { return one.eng.lead == 0 && other.eng.lead == 0 }) {
-				t.Fatal("there is a leader without a majority")
+				t.Fatal("there is a leader without a quorum")
 			}
 			c.bond(one, other)
 			r := one.eng
@@ -140,20 +140,20 @@ func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 			r.Receive(c.now, other.peer, &wire.RecoveryRound{HistoryID: r.historyID, Round: round, Reason: wire.Proven, Known: r.handed + uint64(x.more)})
 			one.flush()
 			if answer == nil || answer.Refused != x.refused {
-				t.Fatalf("answers %+v", answer)
+				t.Fatalf("unexpected report %+v", answer)
 			}
 			if still := r.rounds.takesPart(round); still == x.refused {
-				t.Errorf("paused for the other one: %v", still)
+				t.Errorf("paused by the other round = %v", still)
 			}
 			if rounds := r.rounds.own != nil; rounds != (x.own && x.refused) {
-				t.Errorf("its own round is under way: %v", rounds)
+				t.Errorf("own round in progress = %v", rounds)
 			}
 		})
 	}
 }
 
-// A member that hears a leader knows that there is a majority, whatever it takes for proof of the contrary: it may be
-// behind, and not know the voters of today. It begins no round, nor is it paused by one.
+// A member with a live leader knows that there is a quorum, even if it has proof to the contrary, because its list of
+// voters may be outdated. It neither starts a round nor pauses for one.
 func TestFollowersBeginNoRound(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -185,12 +185,12 @@ func TestFollowersBeginNoRound(t *testing.T) {
 	f.eng.Receive(c.now, c.followers()[1].peer, &wire.RecoveryRound{HistoryID: f.eng.historyID, Round: 1, Reason: wire.Proven})
 	f.flush()
 	if !refused || f.eng.rounds.paused() || l.status.Role != RoleLeader {
-		t.Fatalf("refused: %v, paused: %v", refused, f.eng.rounds.paused())
+		t.Fatalf("rejected: %v, paused: %v", refused, f.eng.rounds.paused())
 	}
 }
 
-// A member that has yet to go through its log, as after a restart, takes voters for dead that were replaced long ago.
-// It does nothing about that before it knows who the voters are. Found by a fault run.
+// A member that is replaying its log may see dead voters that were replaced long ago. It starts no recovery until it
+// knows the current voters.
 func TestNoRoundWhileReplaying(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -203,22 +203,22 @@ func TestNoRoundWhileReplaying(t *testing.T) {
 		}
 	}
 	if !c.until(10*time.Second, func() bool { return one.eng.lead == 0 }) {
-		t.Fatal("there is a leader without a majority")
+		t.Fatal("there is a leader without a quorum")
 	}
 	r, historyID := one.eng, one.eng.historyID
-	r.commits++ // as if there were more to go through
+	r.commits++ // pretend that an entry is left to replay
 	c.pass(10 * time.Second)
 	if r.historyID != historyID || r.rounds.own != nil {
-		t.Fatal("recovers the group while it goes through its log")
+		t.Fatal("the member started a recovery while replaying its log")
 	}
 	r.commits--
 	if !c.until(10*time.Second, func() bool { return r.historyID != historyID }) {
-		t.Fatal("does not recover the group")
+		t.Fatal("the member did not recover the group")
 	}
 }
 
-// A plan says that a recovery is needed only when one would be carried out: not while a leader that has just lost its
-// majority still takes itself for one.
+// A plan reports that recovery is needed only if the recovery would be accepted. That is not the case while a leader
+// that has just lost its quorum has not stepped down.
 func TestPlanOfALeaderThatLostItsMajority(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -231,7 +231,7 @@ func TestPlanOfALeaderThatLostItsMajority(t *testing.T) {
 				return a
 			}
 		}
-		t.Fatal("no answer")
+		t.Fatal("no response")
 		return Response{}
 	}
 	for _, n := range c.followers() {
@@ -242,28 +242,28 @@ func TestPlanOfALeaderThatLostItsMajority(t *testing.T) {
 		return plan.Needed, ask(&Request{Kind: RequestRecover, Plan: plan}).Failure == ""
 	}
 	if needed, done := recovers(); needed || done {
-		t.Errorf("at once: needed: %v, carried out: %v", needed, done)
+		t.Errorf("before stepping down: needed = %v, recovered = %v", needed, done)
 	}
 	if !c.until(10*time.Second, func() bool { return l.eng.lead == 0 }) {
 		t.Fatal("the leader does not step down")
 	}
 	if needed, done := recovers(); !needed || !done {
-		t.Errorf("later: needed: %v, carried out: %v", needed, done)
+		t.Errorf("after stepping down: needed = %v, recovered = %v", needed, done)
 	}
 }
 
-// What a plan says of losses is what the history says once it was carried out.
+// The Lossless flag of a plan matches the Lossy flag that the resulting fork records.
 func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		c := newCluster()
 		c.form(names...)
 		a := c.node("a")
-		for _, gone := range names[1:] { // silent: nothing is proven
+		for _, gone := range names[1:] { // silence proves nothing
 			c.unbond(a, c.node(gone), false)
 		}
 		if !c.until(30*time.Second, func() bool { return a.eng.lead == 0 }) {
-			t.Fatal("a leader without a majority")
+			t.Fatal("a leader without a quorum")
 		}
 		ask := func(q *Request) (got Response) {
 			a.eng.HandleRequest(c.now, q)
@@ -279,19 +279,19 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 			t.Fatalf("of %d members one is left, and the plan is %+v", len(names), plan)
 		}
 		if want := len(names) == 2; plan.Lossless != want {
-			t.Errorf("%d of %d voters are away, and the plan says lossless: %v", len(names)-1, len(names), plan.Lossless)
+			t.Errorf("%d of %d voters are away, but Lossless = %v", len(names)-1, len(names), plan.Lossless)
 		}
 		if why := ask(&Request{Kind: RequestRecover, Plan: plan}).Failure; why != "" {
 			t.Fatal(why)
 		}
 		parents := a.eng.ancestry.Parents
 		if len(parents) != 1 || parents[0].Lossy == plan.Lossless {
-			t.Errorf("of %d members one is left: the plan said lossless %v, and the history says %+v", len(names), plan.Lossless, parents)
+			t.Errorf("of %d members one is left: Lossless = %v, but the parents are %+v", len(names), plan.Lossless, parents)
 		}
 	}
 }
 
-// A leader that would rather not lead hands over to a member that stays.
+// A member that has left is never chosen as the leader's successor.
 func TestReluctantLeaderSparesLeavers(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -301,7 +301,7 @@ func TestReluctantLeaderSparesLeavers(t *testing.T) {
 	l.eng.leavers[leaver] = true
 	for range 20 {
 		if to, _ := member.Successor(l.eng.watching.states(0)); to == 0 || to == leaver {
-			t.Fatalf("hands over to %x, and %x is leaving", to, leaver)
+			t.Fatalf("successor = %x, want a member other than %x, which is leaving", to, leaver)
 		}
 		c.pass(testTick)
 	}

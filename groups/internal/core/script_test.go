@@ -20,24 +20,25 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// TestScripts runs the scripts in testdata. Each is a story about a few engines; -rewrite writes down what happens now.
+// TestScripts runs the data-driven scripts in testdata. Run it with -rewrite to update the expected output.
 //
 //	start <name>... [preference=p] [expect=n] [inflight=n] [calls=n] [voters=n]
 //	bond <a> <b> | bond all | unbond <a> <b> [closed] | crash <a> [silent]
-//	pass <duration>              time passes, and messages arrive without delay
-//	wait <duration>              time passes without a tick, and nothing arrives
-//	tick <name>...               those engines tick once, and nothing arrives
-//	deliver [n=count] [from=a] [to=b]   the oldest messages arrive, all if no count is given
-//	drop [from=a] [to=b]         messages under way are lost
-//	lose <kind> [n=count]        the next messages of that kind will be, one if no count is given
-//	queue                        messages under way
+//	pass <duration>              advance time, with ticks and immediate delivery
+//	wait <duration>              advance time, without ticks or delivery
+//	tick <name>...               tick the named engines once, without delivery
+//	deliver [n=count] [from=a] [to=b]   deliver the oldest messages (default: all)
+//	drop [from=a] [to=b]         drop messages in flight
+//	lose <kind> [n=count]        drop the next messages of that kind (default: one)
+//	queue                        print the messages in flight
 //	submit <name> <text> [count=n] [feed] [times=n] | cancel <name> <text> | read <name> <text>
-//	hold <name> | release <name> the state machine stands still
+//	hold <name> | release <name> pause or resume the state machine
 //	leave <name> | stop <name>
 //	status | done | log | messages [kind=k]
-//	sent [before]                messages since the last time, but hellos, heartbeats and acknowledgements; before: forget them
+//	sent [before]                print the messages since the last sent, except hellos, heartbeats and
+//	                             acknowledgments; with before, discard them instead
 //
-// Options of start: leases; snapshots, with logs of four entries at most.
+// start also accepts the options leases and snapshots. The latter limits logs to four entries.
 func TestScripts(t *testing.T) {
 	files, err := os.ReadDir("testdata")
 	if err != nil {
@@ -45,10 +46,10 @@ func TestScripts(t *testing.T) {
 	}
 	for _, f := range files {
 		if f.IsDir() {
-			continue // such as rapid, where failures of other tests are kept
+			continue // for example rapid, which stores the failures of property tests
 		}
 		t.Run(f.Name(), func(t *testing.T) {
-			cryptotest.SetGlobalRandom(t, 1) // of the library's election timeouts
+			cryptotest.SetGlobalRandom(t, 1) // makes raft's election timeouts deterministic
 			s := &script{cluster: newCluster(), calls: make(map[string]*Call), kinds: make(map[string]int)}
 			s.watch = func(m wire.Message) { s.kinds[kindOf(m)]++ }
 			s.watchAll = s.note
@@ -67,10 +68,10 @@ type script struct {
 	calls map[string]*Call
 	kinds map[string]int
 	sent  []string
-	lost  map[string]int // messages that will be lost, by kind
+	lost  map[string]int // number of messages to drop, by kind
 }
 
-// note keeps what a message says if it is more than that a member is there.
+// recordSent records a message for the sent command, unless it is a hello, a heartbeat or an acknowledgment.
 func (s *script) note(from *testNode, e Envelope) {
 	to, text := s.at(e.To), kindOf(e.Message)
 	switch m := e.Message.(type) {
@@ -104,7 +105,7 @@ func (s *script) note(from *testNode, e Envelope) {
 	s.sent = append(s.sent, fmt.Sprintf("%s -> %s %s", from.name, to.name, text))
 }
 
-// describeEntry says what an entry of the log is.
+// describeEntry returns a short description of a log entry.
 func describeEntry(e *raftpb.Entry) string {
 	switch {
 	case e.GetType() == raftpb.EntryConfChangeV2:
@@ -305,7 +306,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 
 var roleNames = [...]string{"blank", "learner", "follower", "candidate", "leader"}
 
-// status shows what each engine shows.
+// status formats the status of each live engine.
 func (s *script) status() string {
 	var b strings.Builder
 	name := make(map[string]string)
@@ -365,7 +366,7 @@ func (s *script) status() string {
 		}
 		b.WriteString("\n")
 		if n.fatal != nil {
-			fmt.Fprintf(&b, "%s gave up: %v\n", n.name, n.fatal)
+			fmt.Fprintf(&b, "%s failed: %v\n", n.name, n.fatal)
 		}
 	}
 	return b.String()

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A silent leader is given up after a second where the link is quick, and later where it is slow or the leader was late
+// A silent leader is replaced after about a second on a fast link, and later if the link is slow or the leader was late
 // before.
 func TestSilentLeader(t *testing.T) {
 	t.Parallel()
@@ -20,10 +20,10 @@ func TestSilentLeader(t *testing.T) {
 	for _, x := range []struct {
 		name        string
 		rtt         time.Duration
-		late, since time.Duration // the leader was silent for so long, so long ago
-		least, most time.Duration // silence until there is another leader
+		late, since time.Duration // duration of an earlier silence, and the time since then
+		least, most time.Duration // bounds on the time until there is a new leader
 	}{
-		{"quick link", ms, 0, 0, 1200 * ms, 1300 * ms},
+		{"fast link", ms, 0, 0, 1200 * ms, 1300 * ms},
 		{"100 ms", 100 * ms, 0, 0, 1600 * ms, 1700 * ms},
 		{"300 ms", 300 * ms, 0, 0, 2000 * ms, 6000 * ms},
 		{"unknown", 0, 0, 0, 2000 * ms, 6000 * ms},
@@ -34,10 +34,10 @@ func TestSilentLeader(t *testing.T) {
 		c.tune = func(cfg *Config) { cfg.RTT = func(id.PeerID) time.Duration { return x.rtt } }
 		c.form("a", "b", "c")
 		leader, follower := c.leader(), c.followers()[0].eng
-		beat := func() { // waits for the next heartbeat
+		beat := func() { // wait for the next heartbeat
 			for _, ticks := range []int{4, 0} {
 				if !c.until(time.Second, func() bool { return follower.electing.hearing.ticks == ticks }) {
-					t.Fatalf("%s: the leader is not heard", x.name)
+					t.Fatalf("%s: no heartbeat from the leader", x.name)
 				}
 			}
 		}
@@ -49,25 +49,25 @@ func TestSilentLeader(t *testing.T) {
 			c.pass(x.since)
 		}
 		if c.leader() != leader {
-			t.Fatalf("%s: the leader was replaced before it fell silent for good", x.name)
+			t.Fatalf("%s: the leader was replaced during its temporary silence", x.name)
 		}
 		beat()
 		begin := c.now
 		leader.dead = true
 		if !c.until(x.most, func() bool { return c.leader() != nil }) || c.now-begin < x.least {
-			t.Errorf("%s: after %v there is another leader: %v; want that after %v to %v", x.name, c.now-begin, c.leader() != nil, x.least, x.most)
+			t.Errorf("%s: after %v, new leader = %v; want a new leader after %v to %v", x.name, c.now-begin, c.leader() != nil, x.least, x.most)
 		}
 	}
 }
 
-// A leader that is cut off from a majority is replaced as soon as one that is silent to all, although one follower
-// hears it; one that keeps a majority stays.
+// A leader that is partitioned from a quorum is replaced as quickly as a silent leader, even if one follower still
+// hears from it. A leader that keeps a quorum stays.
 func TestLeaderWithoutMajority(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		name     string
 		crashed  int
-		cut      int // followers that the leader is cut off from
+		cut      int // number of followers that are partitioned from the leader
 		replaced bool
 	}{
 		{"from two, another is down", 1, 2, true},
@@ -89,12 +89,12 @@ func TestLeaderWithoutMajority(t *testing.T) {
 		begin := c.now
 		replaced := c.until(1600*time.Millisecond, func() bool { return c.leader() != leader && c.leader() != nil })
 		if replaced != x.replaced {
-			t.Errorf("cut off %s: replaced after %v: %v, want %v", x.name, c.now-begin, replaced, x.replaced)
+			t.Errorf("partitioned %s: replaced after %v: %v, want %v", x.name, c.now-begin, replaced, x.replaced)
 		}
 	}
 }
 
-// Voters that were no majority elect a leader soon after they are connected again.
+// Voters elect a leader soon after a partition heals.
 func TestElectionAfterAPartition(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
@@ -114,8 +114,8 @@ func TestElectionAfterAPartition(t *testing.T) {
 	}
 }
 
-// Of two voters that have lost their leader one has an entry that the other lacks. However late it would have stood by
-// itself, it is elected soon after the other one has asked for votes in vain.
+// Two voters lose their leader, and one has an entry that the other lacks. The up-to-date voter is elected soon after
+// the other's failed campaign, regardless of its own randomized timeout.
 func TestCandidateLacksEntries(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
@@ -123,7 +123,7 @@ func TestCandidateLacksEntries(t *testing.T) {
 		c.form(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
 		leader, ahead, behind := c.leader(), c.followers()[0], c.followers()[1]
 		leader.submit("x", 1, false)
-		for len(c.queue) > 0 { // what is on its way to one of them does not arrive
+		for len(c.queue) > 0 { // drop the leader's messages to one follower
 			c.queue = slices.DeleteFunc(c.queue, func(p packet) bool { return p.from == leader && p.to == behind })
 			c.deliver()
 		}
@@ -134,7 +134,7 @@ func TestCandidateLacksEntries(t *testing.T) {
 			asked = asked || is && x.Msg.GetType() == raftpb.MsgPreVote
 		}
 		if !c.until(5*time.Second, func() bool { return asked }) {
-			t.Fatalf("round %d: no voter gives up the leader", round)
+			t.Fatalf("round %d: no voter campaigned", round)
 		}
 		begin := c.now
 		if !c.until(time.Second, func() bool { return c.leader() == ahead && ahead.status.Online }) {

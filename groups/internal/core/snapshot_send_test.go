@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A state that takes long to fetch and to read in is fetched once, though the group writes newer ones meanwhile, the
-// leader gives up waiting, and the connection to it breaks.
+// A snapshot that is slow to fetch and restore is fetched only once, although the group writes newer snapshots, the
+// leader times out, and the connection breaks.
 func TestLongFetchIsNotBegunAgain(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -16,7 +16,7 @@ func TestLongFetchIsNotBegunAgain(t *testing.T) {
 	}
 	c.form("a", "b", "c")
 	for _, n := range c.nodes {
-		n.eng.snapshots.lasting = true // else a newer one that no member needs is soon dropped
+		n.eng.snapshots.lasting = true // otherwise unused newer snapshots are dropped quickly
 	}
 	work := func(d time.Duration) {
 		for end := c.now + d; c.now < end; c.pass(time.Second) {
@@ -25,7 +25,7 @@ func TestLongFetchIsNotBegunAgain(t *testing.T) {
 	}
 	work(time.Minute)
 	if !c.leader().status.LogCompacted {
-		t.Fatal("the log was not cut")
+		t.Fatal("the log was not compacted")
 	}
 
 	d := c.start("d", nil)
@@ -36,19 +36,19 @@ func TestLongFetchIsNotBegunAgain(t *testing.T) {
 	if !c.until(20*time.Second, func() bool { return fetch != nil }) {
 		t.Fatal("no fetch")
 	}
-	const total = 60 // seconds, and bytes
+	const total = 60 // both seconds and bytes
 	for s := range int64(2 * total) {
 		work(time.Second)
 		d.eng.FetchProgress(c.now, fetch.ID, min(s+1, total), total)
 		d.flush()
 		switch s {
-		case total / 2, total + total/2: // while it is fetched, and while it is read in
+		case total / 2, total + total/2: // once during the fetch and once during the restore
 			c.unbond(c.leader(), d, true)
 			c.pass(time.Second)
 			c.bond(c.leader(), d)
 		}
 		if begun > 1 {
-			t.Fatalf("begun again after %d s", s)
+			t.Fatalf("the fetch restarted after %d s", s)
 		}
 	}
 	d.fetch(fetch)
@@ -57,6 +57,6 @@ func TestLongFetchIsNotBegunAgain(t *testing.T) {
 		t.Errorf("not online: %s", d.status.Reason)
 	}
 	if begun > 1 {
-		t.Error("begun again after it was installed")
+		t.Error("the fetch restarted after the snapshot was installed")
 	}
 }

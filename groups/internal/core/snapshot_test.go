@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// ids returns which snapshots there are.
+// ids returns the IDs of all snapshots.
 func (s *snapshots) ids() (out []uint64) {
 	for _, sn := range s.all {
 		out = append(out, sn.id)
@@ -17,7 +17,7 @@ func (s *snapshots) ids() (out []uint64) {
 	return out
 }
 
-// A new snapshot takes the place of the oldest, unless the log was cut behind that one and no newer one can replace it.
+// A new snapshot evicts the oldest, unless a persistent log depends on the oldest and no newer snapshot can replace it.
 func TestSnapshotsAreReplaced(t *testing.T) {
 	t.Parallel()
 	for _, lasting := range []bool{false, true} {
@@ -37,14 +37,14 @@ func TestSnapshotsAreReplaced(t *testing.T) {
 		s.written(3, Root{3})
 		s.agree(30, Root{3})
 		if fetched, saved := s.pins(); lasting && fetched != 10 || saved != 30 {
-			t.Errorf("the oldest that is in use is at %d, the newest that is saved at %d", fetched, saved)
+			t.Errorf("pins() = %d, %d", fetched, saved)
 		}
 		s.now = snapshotLease
 		s.tick()
 		if lasting {
 			want = []uint64{3}
 		} else {
-			want = []uint64{2} // is still being written
+			want = []uint64{2} // still being written
 		}
 		expect(t, "snapshots after their last use", s.ids(), want)
 		if s.idle() != lasting {
@@ -53,8 +53,8 @@ func TestSnapshotsAreReplaced(t *testing.T) {
 	}
 }
 
-// A member that follows a recovery keeps the snapshot behind which its log was cut, whatever root the new history gives
-// that marker.
+// A member that follows a fork keeps the snapshot that its compacted log depends on, even if the new history agrees on
+// another root for that marker.
 func TestInheritedSnapshotStays(t *testing.T) {
 	t.Parallel()
 	s := &snapshots{env: newEnv(), lasting: true}
@@ -69,7 +69,7 @@ func TestInheritedSnapshotStays(t *testing.T) {
 	expect(t, "divergences", len(s.out.Diverged), 0)
 }
 
-// A member is offered a snapshot that the group agreed on, that knows all members, and behind which the log continues.
+// A snapshot is offered if it is agreed, includes all members, and the log continues from it.
 func TestOfferedSnapshot(t *testing.T) {
 	t.Parallel()
 	conf := &raftpb.ConfState{Voters: []uint64{1, 2}}
@@ -81,12 +81,12 @@ func TestOfferedSnapshot(t *testing.T) {
 		alone  bool
 		want   bool
 	}{
-		"fits":                     {first: 11, conf: conf, agreed: true, want: true},
+		"suitable":                 {first: 11, conf: conf, agreed: true, want: true},
 		"not agreed":               {first: 11, conf: conf},
-		"the log was cut beyond":   {first: 12, conf: conf, agreed: true},
+		"log compacted past it":    {first: 12, conf: conf, agreed: true},
 		"a member is new":          {first: 11, conf: &raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}}, agreed: true},
-		"its own, with a majority": {first: 11, conf: conf, forced: true},
-		"its own, without":         {first: 11, conf: conf, forced: true, alone: true, want: true},
+		"forced, with a quorum":    {first: 11, conf: conf, forced: true},
+		"forced, without a quorum": {first: 11, conf: conf, forced: true, alone: true, want: true},
 	} {
 		s := &snapshots{env: newEnv()}
 		s.add(snapshot{index: 10, conf: conf, forced: x.forced})
@@ -100,31 +100,31 @@ func TestOfferedSnapshot(t *testing.T) {
 	}
 }
 
-// A snapshot that was sent is lost if its receiver says nothing soon, or makes no progress for long.
+// A sent snapshot times out if its receiver does not report soon or makes no progress for a long time.
 func TestReceivers(t *testing.T) {
 	t.Parallel()
 	v := &newParts().receivers
 	pending := map[uint64]uint64{2: 10, 3: 10}
-	expect(t, "lost at once", v.watch(pending), []uint64(nil))
+	expect(t, "expired immediately", v.watch(pending), []uint64(nil))
 	if !v.heard(&wire.Fetching{Member: 3, Index: 10, Done: 1, Total: 9}) || v.heard(&wire.Fetching{Member: 3, Index: 11}) || v.heard(&wire.Fetching{Member: 4, Index: 10}) {
-		t.Error("heard of snapshots that were not sent, or not of one that was")
+		t.Error("recordProgress must accept exactly the reports for sent snapshots")
 	}
 	v.now = guardUnheard + time.Second
-	expect(t, "lost without a word", v.watch(pending), []uint64{2})
+	expect(t, "expired without a report", v.watch(pending), []uint64{2})
 	delete(pending, 2)
 	v.heard(&wire.Fetching{Member: 3, Index: 10, Done: 2, Total: 9})
 	v.now += guardStalled
-	expect(t, "lost with progress", v.watch(pending), []uint64(nil))
+	expect(t, "expired with progress", v.watch(pending), []uint64(nil))
 	v.heard(&wire.Fetching{Member: 3, Index: 10, Done: 2, Total: 9})
 	v.now += time.Second
-	expect(t, "lost without progress", v.watch(pending), []uint64{3})
+	expect(t, "expired without progress", v.watch(pending), []uint64{3})
 	v.watch(pending)
 	if v.watch(nil); !v.idle() {
-		t.Errorf("%v waits for members that have the state", v.sent)
+		t.Errorf("sent = %v after all members installed their snapshots", v.sent)
 	}
 }
 
-// A fetch that fails is tried again after a pause that grows. What was installed is compared with what the log says.
+// A failed fetch is retried with exponential backoff. An installed snapshot is verified against the root in the log.
 func TestFetching(t *testing.T) {
 	t.Parallel()
 	f := &newParts().fetching
@@ -132,30 +132,30 @@ func TestFetching(t *testing.T) {
 	for _, pause := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
 		f.begin(m, Root{1}, false)
 		if f.idle() || f.out.Fetch.ID != f.last {
-			t.Fatalf("the driver is told %+v", f.out.Fetch)
+			t.Fatalf("Output.Fetch = %+v", f.out.Fetch)
 		}
 		f.postpone("no space")
-		expect(t, "pause", f.notBefore-f.now, pause*time.Second)
+		expect(t, "backoff", f.notBefore-f.now, pause*time.Second)
 		if *f.out.Fetch != (Fetch{}) {
-			t.Fatalf("the driver is told %+v after a failure", f.out.Fetch)
+			t.Fatalf("Output.Fetch = %+v after a failure", f.out.Fetch)
 		}
 	}
 	f.begin(m, Root{1}, false)
 	f.toldAt = f.now
 	for _, done := range []int64{10, 10, 100} {
 		if f.progress(done, 100) != (done == 100) {
-			t.Errorf("the leader hears of each step, or not of the end: %d", done)
+			t.Errorf("progress(%d, 100): want a report only on completion", done)
 		}
 	}
 	f.state = &State{Index: 20}
 	f.end(true)
 	if f.idle() || !f.agree(19, Root{2}) || f.agree(20, Root{2}) || !f.agree(20, Root{1}) || !f.idle() {
-		t.Errorf("compared wrongly: %+v", f)
+		t.Errorf("wrong result of root verification: %+v", f)
 	}
 	if f.begin(m, Root{1}, false); f.id != 9 {
-		t.Errorf("the id of a fetch is %d, want 9", f.id)
+		t.Errorf("fetch ID = %d, want 9", f.id)
 	}
 	if f.leave(); !f.idle() || f.notBefore != 0 || f.last != 9 {
-		t.Errorf("after its history: %+v", f)
+		t.Errorf("after leaving the history: %+v", f)
 	}
 }

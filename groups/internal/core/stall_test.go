@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A follower whose disk confirms no writes is asked by its leader, with each heartbeat, whether it has the log. What it
-// would answer must not pile up.
+// The leader probes a follower with a stalled disk after every heartbeat. The follower's held responses must not
+// accumulate.
 func TestStalledFollowerIsBounded(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -22,17 +22,17 @@ func TestStalledFollowerIsBounded(t *testing.T) {
 	}
 	c.pass(10 * time.Second)
 	if n.status.Online || n.status.DiskStalled == 0 || held() == 0 {
-		t.Fatalf("the disk is not taken for stalled: %+v", n.status)
+		t.Fatalf("the disk is not reported as stalled: %+v", n.status)
 	}
 	before := held()
 	c.pass(10 * time.Minute)
 	if after := held(); after > before+5 {
-		t.Errorf("%d messages wait for the disk, and %d ten minutes before", after, before)
+		t.Errorf("held messages = %d, up from %d ten minutes earlier", after, before)
 	}
 	n.eng.Persisted(c.now, 1<<21, nil)
 	n.flush()
 	c.pass(time.Second)
 	if !n.status.Online || n.status.DiskStalled != 0 || n.index != 1 {
-		t.Errorf("the disk works again, and the member does not: %+v", n.status)
+		t.Errorf("the disk has recovered, but the member has not: %+v", n.status)
 	}
 }

@@ -23,7 +23,7 @@ func drawMember(t *rapid.T) wire.Member {
 	}
 }
 
-// A state survives encoding, equal states have equal bytes, and nothing else is taken for one.
+// A state survives a round trip, equal states have equal encodings, and truncated or extended encodings are rejected.
 func TestStateEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -73,10 +73,10 @@ func TestStateEncoding(t *testing.T) {
 		}
 		cut := rapid.IntRange(0, len(raw)-1).Draw(t, "cut")
 		if _, err := DecodeState(raw[:cut]); err == nil {
-			t.Fatalf("the first %d of %d bytes are a state", cut, len(raw))
+			t.Fatalf("decoded a state that was truncated to %d of %d bytes", cut, len(raw))
 		}
 		if _, err := DecodeState(append(slices.Clone(raw), 0)); err == nil {
-			t.Fatal("a byte too many")
+			t.Fatal("decoded a state with a trailing byte")
 		}
 	})
 }
@@ -108,32 +108,32 @@ func FuzzDecodeState(f *testing.F) {
 			return
 		}
 		if _, err := DecodeState(s.Encode()); err != nil {
-			t.Fatal("does not survive encoding:", err)
+			t.Fatal("round trip failed:", err)
 		}
 	})
 }
 
-// What the library would not survive is not taken from any peer.
+// Configurations that would make raft panic are rejected.
 func TestConfOK(t *testing.T) {
 	t.Parallel()
 	yes := true
 	for name, c := range map[string]*raftpb.ConfState{
-		"nothing":                    {},
-		"no member votes":            {Learners: []uint64{1}},
-		"no member":                  {Voters: []uint64{0}},
-		"a thread of the library's":  {Voters: []uint64{1, ^uint64(0)}},
-		"twice a voter":              {Voters: []uint64{1, 1}},
-		"a voter that is a learner":  {Voters: []uint64{1}, Learners: []uint64{1}},
-		"between two configurations": {Voters: []uint64{1}, VotersOutgoing: []uint64{2}},
-		"a learner to be":            {Voters: []uint64{1}, LearnersNext: []uint64{2}},
-		"leaving by itself":          {Voters: []uint64{1}, AutoLeave: &yes},
+		"empty":                     {},
+		"no voters":                 {Learners: []uint64{1}},
+		"zero ID":                   {Voters: []uint64{0}},
+		"reserved ID":               {Voters: []uint64{1, ^uint64(0)}},
+		"duplicate voter":           {Voters: []uint64{1, 1}},
+		"a voter that is a learner": {Voters: []uint64{1}, Learners: []uint64{1}},
+		"joint configuration":       {Voters: []uint64{1}, VotersOutgoing: []uint64{2}},
+		"pending learner":           {Voters: []uint64{1}, LearnersNext: []uint64{2}},
+		"auto-leave":                {Voters: []uint64{1}, AutoLeave: &yes},
 	} {
 		if confOK(c) {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: accepted", name)
 		}
 	}
 	if !confOK(&raftpb.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{3}}) {
-		t.Error("a proper one: refused")
+		t.Error("a valid configuration was rejected")
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The note says of every other history in sight whether it is about to be merged or waits for a majority of its own.
+// The note states for each other history whether it is about to be merged or still needs a leader.
 func TestNoteOnRivals(t *testing.T) {
 	t.Parallel()
 	c := newCluster()

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/calls"
 )
 
-// The limits of a session.
+// Submit enforces the size and window limits of a session.
 //
 // defects: 30
 func TestSubmitLimits(t *testing.T) {
@@ -33,11 +33,11 @@ func TestSubmitLimits(t *testing.T) {
 	n.eng.Stop(c.now)
 	n.submit("late", 1, false)
 	if got := strings.Join(n.done, ";"); !strings.Contains(got, "1 failed: closed;2 failed: closed") || !strings.HasSuffix(got, "late failed: closed") {
-		t.Errorf("outcomes after the end: %q", got)
+		t.Errorf("outcomes after Stop: %q", got)
 	}
 }
 
-// One entry holds what waits, up to its limit, and no more entries are under way than allowed.
+// The leader batches queued calls up to MaxEntryBytes and keeps at most MaxInflight entries uncommitted.
 func TestEntriesUnderWay(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -48,7 +48,7 @@ func TestEntriesUnderWay(t *testing.T) {
 	for i := range 100 {
 		l.submit(fmt.Sprintf("%03d%s", i, strings.Repeat(".", 97)), 1, false)
 		if now, _ := l.eng.log.LastIndex(); now-last > uint64(l.eng.cfg.MaxInflight) {
-			t.Fatalf("%d entries are under way", now-last)
+			t.Fatalf("%d entries are uncommitted", now-last)
 		}
 	}
 	c.settle()

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Under load a leader tells of a commit together with the next entry, and a follower acknowledges both at once: four
-// messages for an entry and not eight.
+// Under load, the leader sends the commit index with the next entry and a follower acknowledges both together, so an
+// entry costs four messages instead of eight.
 func TestMessagesUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -25,7 +25,7 @@ func TestMessagesUnderLoad(t *testing.T) {
 		}
 	}
 	const calls = 100
-	for range calls { // each waits for the one before to be committed
+	for range calls { // each call waits for the previous one to commit
 		l.eng.Submit(c.now, &Call{Count: 1, Payload: []byte("x"), Host: "x"})
 		c.round()
 		c.round()
@@ -37,11 +37,10 @@ func TestMessagesUnderLoad(t *testing.T) {
 		t.Fatalf("%d and %d calls are applied", len(l.log), len(c.followers()[1].log))
 	}
 	if apps, acks := sent[raftpb.MsgApp], sent[raftpb.MsgAppResp]; apps > 2*calls+4 || acks > 2*calls+4 {
-		t.Errorf("%d appends and %d acknowledgements for %d entries and two followers", apps, acks, calls)
+		t.Errorf("%d appends and %d acknowledgments for %d entries and two followers", apps, acks, calls)
 	}
 }
 
-// Which message may take the place of which.
 func TestIncludes(t *testing.T) {
 	t.Parallel()
 	type m = raftpb.Message
@@ -61,20 +60,20 @@ func TestIncludes(t *testing.T) {
 		later, earlier *m
 		want           bool
 	}{
-		"entries after a commit":          {app(5, 5, 1), app(5, 5, 0), true},
-		"a later commit after a commit":   {app(5, 5, 0), app(5, 4, 0), true},
-		"entries after entries":           {app(6, 5, 1), app(5, 5, 1), false},
-		"a commit after entries":          {app(6, 6, 0), app(5, 5, 1), false},
-		"an earlier commit":               {app(5, 4, 1), app(5, 5, 0), false},
-		"another position":                {app(4, 5, 2), app(5, 5, 0), false},
-		"another receiver":                {app(5, 5, 1), other, false},
-		"an acknowledgement of more":      {ack(7, 3, false), ack(5, 3, false), true},
-		"an acknowledgement of the same":  {ack(5, 3, false), ack(5, 3, false), true},
-		"an acknowledgement of less":      {ack(4, 3, false), ack(5, 3, false), false},
-		"an acknowledgement of a term on": {ack(7, 4, false), ack(5, 3, false), false},
-		"a refusal":                       {ack(7, 3, true), ack(5, 3, false), false},
-		"after a refusal":                 {ack(7, 3, false), ack(5, 3, true), false},
-		"another type":                    {ack(7, 3, false), app(5, 5, 0), false},
+		"entries after a commit":            {app(5, 5, 1), app(5, 5, 0), true},
+		"a later commit after a commit":     {app(5, 5, 0), app(5, 4, 0), true},
+		"entries after entries":             {app(6, 5, 1), app(5, 5, 1), false},
+		"a commit after entries":            {app(6, 6, 0), app(5, 5, 1), false},
+		"an earlier commit":                 {app(5, 4, 1), app(5, 5, 0), false},
+		"another position":                  {app(4, 5, 2), app(5, 5, 0), false},
+		"another receiver":                  {app(5, 5, 1), other, false},
+		"a higher acknowledgment":           {ack(7, 3, false), ack(5, 3, false), true},
+		"an equal acknowledgment":           {ack(5, 3, false), ack(5, 3, false), true},
+		"a lower acknowledgment":            {ack(4, 3, false), ack(5, 3, false), false},
+		"an acknowledgment in a later term": {ack(7, 4, false), ack(5, 3, false), false},
+		"a rejection":                       {ack(7, 3, true), ack(5, 3, false), false},
+		"after a rejection":                 {ack(7, 3, false), ack(5, 3, true), false},
+		"another type":                      {ack(7, 3, false), app(5, 5, 0), false},
 	} {
 		if got := includes(x.later, x.earlier); got != x.want {
 			t.Errorf("%s: %v", name, got)

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Two of five survive. The one whose log continues lacks an entry that the other one knows to be committed.
+// Two of five members survive, and the one that forks lacks an entry that the other knows to be committed.
 func TestSurvivorWithAnotherEntry(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
 	c := newCluster()
@@ -22,7 +22,7 @@ func TestSurvivorWithAnotherEntry(t *testing.T) {
 	c.lose = func(m wire.Message) bool { r, is := m.(*wire.Raft); return is && cut(r.Msg) }
 	of := func(n *testNode, m *raftpb.Message) bool { return n.eng.self == m.GetFrom() || n.eng.self == m.GetTo() }
 
-	// Only a has the entry. Then f leads, and only f has the first entry of its term.
+	// Only a has the entry. Then f is elected, and only f has the first entry of its term.
 	cut = func(m *raftpb.Message) bool { return of(a, m) || m.GetType() == raftpb.MsgApp }
 	a.submit(strings.Repeat("x", 1<<20), 1, false) // fills a message
 	c.until(time.Minute, func() bool { return c.leader() != a })
@@ -30,7 +30,7 @@ func TestSurvivorWithAnotherEntry(t *testing.T) {
 	for x == a || x == f {
 		x = c.nodes[slices.Index(c.nodes, x)+1]
 	}
-	// a leads again and commits its entry, first without x. Then x hears that, and nothing more.
+	// a is reelected and commits its entry without x. Then x applies that entry and receives nothing else.
 	cut = func(m *raftpb.Message) bool {
 		candidate := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
 		return of(f, m) || m.GetFrom() != a.eng.self && candidate || m.GetTo() == x.eng.self && m.GetType() == raftpb.MsgApp
@@ -49,21 +49,23 @@ func TestSurvivorWithAnotherEntry(t *testing.T) {
 	}
 	c.bondAll()
 	if !c.until(time.Minute, func() bool { return c.whole(5) }) {
-		t.Errorf("no whole group; %s: %s", x.name, x.status.Reason)
+		t.Errorf("the group did not converge; %s: %s", x.name, x.status.Reason)
 	}
 }
 
-// The majority dies. A survivor has its last append in the mailbox, together with what makes it report its log or fork.
+// A majority crashes. A survivor receives the last append in the same batch as the event that makes it report its log
+// or fork.
 func TestSurvivorWithAppendInMailbox(t *testing.T) {
 	for _, names := range [][]string{{"a", "b", "c"}, {"a", "b", "c", "d", "e"}} {
 		cryptotest.SetGlobalRandom(t, 1)
 		c := newCluster()
 		c.form(names...)
 		l, left := c.leader(), c.followers()[:len(names)/2]
-		slices.SortFunc(left, func(a, b *testNode) int { return a.peer.Compare(b.peer) }) // the first one begins the round
+		// the first survivor starts the round
+		slices.SortFunc(left, func(a, b *testNode) int { return a.peer.Compare(b.peer) })
 		x := left[len(left)-1]
 		l.submit("y", 1, false)
-		var late []packet // to x
+		var late []packet // delayed appends to the survivors
 		for len(c.queue) > 0 {
 			p := c.queue[0]
 			c.queue = c.queue[1:]
@@ -98,7 +100,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 			late = nil
 		}
 		if len(left) == 1 {
-			arrive() // the next tick comes in the same mailbox
+			arrive() // the next tick is in the same batch
 		}
 		c.watch = nil
 		for range 200 {
@@ -116,7 +118,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 		}
 		for _, s := range left {
 			if !slices.Equal(s.log, []string{"y"}) {
-				t.Errorf("%d of %d are left: %s has %q, although it was committed and one of them had it", len(left), len(names), s.name, s.log)
+				t.Errorf("%d of %d are left: %s has %q, although it was committed and a survivor had it", len(left), len(names), s.name, s.log)
 			}
 		}
 	}

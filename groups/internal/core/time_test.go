@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Entries without stamps, which earlier versions wrote, have the time of those before, and states without a time are
-// read.
+// Entries without a stamp, which earlier versions wrote, inherit the time of the preceding entry. States without a time
+// can be decoded.
 func TestLogsWithoutTime(t *testing.T) {
 	t.Parallel()
 	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: firstConf([]wire.Member{{ID: 7}}), UserIndex: 3, Table: tableOf(wire.Member{ID: 7})}
@@ -40,7 +40,7 @@ func TestLogsWithoutTime(t *testing.T) {
 	}
 }
 
-// A voter that was stopped, and so is behind, does not set back the time of the member that it elects.
+// A voter whose clock lags because it was suspended does not set back the time of the member that it elects.
 func TestVotesDoNotSetTimeBack(t *testing.T) {
 	t.Parallel()
 	const day = clock.Time(24 * time.Hour)
@@ -51,7 +51,7 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 		for _, n := range c.nodes {
 			n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * day})
 		}
-		c.pass(time.Second) // all have heard the time
+		c.pass(time.Second) // let all members learn the time
 		fs := c.followers()
 		current := fs[1-stopped]
 		current.eng.SetClocks(clock.Reading{Steady: time.Hour + 5*time.Second})
@@ -72,7 +72,7 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 	}
 }
 
-// A leader that was replaced, and does not know it yet, is not heard any more.
+// The time from a deposed leader is ignored.
 func TestTimeOfAnEarlierLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster()

@@ -9,11 +9,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// A leader whose connections close is replaced at once, without the votes being split, also though all clocks tick at
-// the same instant.
+// A leader whose connections close is replaced immediately and without a split vote, even if all members tick at the
+// same instant.
 func TestLeaderIsReplacedAtOnce(t *testing.T) {
 	t.Parallel()
-	const limit = 300 * time.Millisecond // of three ticks; the election timeout is two seconds and more
+	const limit = 300 * time.Millisecond // three ticks; the election timeout is at least two seconds
 	for members := 3; members <= 5; members++ {
 		for round := range 20 {
 			c := newCluster()
@@ -34,8 +34,8 @@ func TestLeaderIsReplacedAtOnce(t *testing.T) {
 	}
 }
 
-// Turns are a tick apart at least, however short the election timeout is: members whose clocks tick at the same instant
-// would split the votes again and again.
+// Turns are at least one tick apart, however short the election timeout is. Otherwise members that tick at the same
+// instant would split the vote repeatedly.
 func TestTurnsWithShortTimeouts(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -61,7 +61,7 @@ func TestTurnsWithShortTimeouts(t *testing.T) {
 	}
 }
 
-// The first in line may lack what others have. Then it is refused, and the next one stands.
+// If the first voter in turn lacks entries, it is rejected and the next voter campaigns.
 func TestSuccessorLacksEntries(t *testing.T) {
 	t.Parallel()
 	refused := 0
@@ -71,7 +71,7 @@ func TestSuccessorLacksEntries(t *testing.T) {
 		old := c.leader()
 		behind, ahead := c.followers()[0], c.followers()[1]
 		old.submit("x", 1, false)
-		for len(c.queue) > 0 { // what is on its way to one of them does not arrive
+		for len(c.queue) > 0 { // drop the leader's messages to one follower
 			c.queue = slices.DeleteFunc(c.queue, func(p packet) bool { return p.from == old && p.to == behind })
 			c.deliver()
 		}
@@ -85,6 +85,6 @@ func TestSuccessorLacksEntries(t *testing.T) {
 		}
 	}
 	if refused == 0 || refused == 20 {
-		t.Errorf("in %d of 20 rounds the first in line lacked an entry; the test wants both cases", refused)
+		t.Errorf("in %d of 20 rounds the first candidate lacked an entry; the test needs both cases", refused)
 	}
 }

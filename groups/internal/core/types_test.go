@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// typed has an engine run a version of a program, which reads the commands of earlier ones.
+// withVersion configures a program version that can decode the commands of all earlier versions.
 func typed(version string) func(*Config) {
 	return func(c *Config) {
 		c.Type = version
@@ -19,8 +19,8 @@ func typed(version string) func(*Config) {
 	}
 }
 
-// A member whose program is too old for the group waits, also when it hears of the group from a member that has just
-// joined and does not know yet which commands there are.
+// A member whose program is too old does not join, even if it learns of the group from a new member that does not know
+// the active type yet.
 func TestOldProgramDoesNotJoin(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
@@ -38,12 +38,12 @@ func TestOldProgramDoesNotJoin(t *testing.T) {
 		c.pass(5 * time.Second)
 	}
 	if old.fatal != nil || len(a.status.Members) != 4 {
-		t.Errorf("%d members; the one with the old program ends with %v", len(a.status.Members), old.fatal)
+		t.Errorf("%d members; error of the outdated member: %v", len(a.status.Members), old.fatal)
 	}
 }
 
-// A new type is not put in force while a member is away whose program does not know it, or is not known since the
-// leader has never met that member: it would come back to commands that it cannot apply. Its removal ends that.
+// A new type is not activated while a member is away whose program is too old or unknown to the leader, because it
+// could not apply the commands on its return. Removing that member unblocks the type.
 func TestAbsentMemberHoldsTypesBack(t *testing.T) {
 	t.Parallel()
 	for _, met := range []bool{true, false} {
@@ -54,7 +54,7 @@ func TestAbsentMemberHoldsTypesBack(t *testing.T) {
 		c.bondAll()
 		inForce := func() string { return c.leader().status.Policy.Types.Last() }
 		if !c.until(20*time.Second, func() bool { return c.whole(3) && inForce() == "1" }) {
-			t.Fatal("no group that takes the commands of all")
+			t.Fatal("no group with the oldest type active")
 		}
 		c.crash(old, false)
 		if !c.until(9*time.Second, func() bool { return c.leader() != nil }) {
@@ -65,12 +65,12 @@ func TestAbsentMemberHoldsTypesBack(t *testing.T) {
 		}
 		for len(c.leader().status.Members) == 3 {
 			if inForce() != "1" {
-				t.Fatalf("met %v: a new type is in force", met)
+				t.Fatalf("met %v: the new type was activated", met)
 			}
 			c.pass(testTick)
 		}
 		if !c.until(5*time.Second, func() bool { return inForce() == "2" }) {
-			t.Errorf("met %v: the old type stays in force after the removal", met)
+			t.Errorf("met %v: the old type is still active after the removal", met)
 		}
 	}
 }

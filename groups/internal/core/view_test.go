@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// What a member is taken for: by all others from what connects them, and by a leader also from the time of its silence.
+// All members classify a member by its bond and its hello. The leader also considers how long it has been silent.
 func TestViewOfAMember(t *testing.T) {
 	t.Parallel()
 	const now = time.Hour
@@ -27,23 +27,23 @@ func TestViewOfAMember(t *testing.T) {
 		change  func(*membership)
 
 		here, known, dead bool
-		healthy, out      bool // for a leader; out: to be taken out
+		healthy, out      bool // the leader's view; out means that the member should be removed
 	}{
-		"never seen":                  {out: true},
-		"connected":                   {link: hello(nil), here: true, known: true, healthy: true},
-		"connected, silent for long":  {link: &peer{up: true, seen: now - 2*time.Second, hello: hello(nil).hello}, here: true, known: true},
-		"connected, and has not said": {link: &peer{up: true, seen: now}, here: true},
-		"about to begin":              {link: hello(func(h *wire.Hello) { h.HistoryID = wire.HistoryID{} }), here: true, known: true},
-		"in another history":          {link: hello(func(h *wire.Hello) { h.HistoryID = wire.HistoryID{8} }), dead: true, out: true},
-		"in another life":             {link: hello(func(h *wire.Hello) { h.Member, h.Nonce = 23, 3 }), dead: true, out: true},
-		"in the same as another one":  {link: hello(func(h *wire.Hello) { h.Member = 23 }), dead: true, out: true},
-		"away for a moment":           {link: &peer{seen: now - time.Second}},
-		"away for long":               {link: &peer{seen: now - 11*time.Second}, out: true},
-		"away for long, on disk":      {link: &peer{seen: now - 11*time.Second}, durable: true},
-		"said that it goes":           {link: &peer{seen: now}, change: func(m *membership) { m.leavers = map[uint64]bool{22: true} }, out: true},
-		"said farewell":               {link: &peer{seen: now}, change: func(m *membership) { m.deadMembers = map[uint64]string{22: "said farewell"} }, dead: true, out: true},
-		"its process has exited":       {link: &peer{seen: now}, change: func(m *membership) { m.over = map[uint64]bool{2: true} }, dead: true, out: true},
-		"the same, on disk":           {link: &peer{seen: now}, durable: true, change: func(m *membership) { m.over = map[uint64]bool{2: true} }},
+		"never seen":                 {out: true},
+		"connected":                  {link: hello(nil), here: true, known: true, healthy: true},
+		"connected, silent for long": {link: &peer{up: true, seen: now - 2*time.Second, hello: hello(nil).hello}, here: true, known: true},
+		"connected, no hello":        {link: &peer{up: true, seen: now}, here: true},
+		"about to enter the history": {link: hello(func(h *wire.Hello) { h.HistoryID = wire.HistoryID{} }), here: true, known: true},
+		"in another history":         {link: hello(func(h *wire.Hello) { h.HistoryID = wire.HistoryID{8} }), dead: true, out: true},
+		"restarted":                  {link: hello(func(h *wire.Hello) { h.Member, h.Nonce = 23, 3 }), dead: true, out: true},
+		"rejoined under a new ID":    {link: hello(func(h *wire.Hello) { h.Member = 23 }), dead: true, out: true},
+		"away for a moment":          {link: &peer{seen: now - time.Second}},
+		"away for long":              {link: &peer{seen: now - 11*time.Second}, out: true},
+		"away for long, on disk":     {link: &peer{seen: now - 11*time.Second}, durable: true},
+		"left":                       {link: &peer{seen: now}, change: func(m *membership) { m.leavers = map[uint64]bool{22: true} }, out: true},
+		"sent Farewell":              {link: &peer{seen: now}, change: func(m *membership) { m.deadMembers = map[uint64]string{22: "said farewell"} }, dead: true, out: true},
+		"its process has exited":     {link: &peer{seen: now}, change: func(m *membership) { m.over = map[uint64]bool{2: true} }, dead: true, out: true},
+		"process exited, on disk":    {link: &peer{seen: now}, durable: true, change: func(m *membership) { m.over = map[uint64]bool{2: true} }},
 	} {
 		r := newParts()
 		m := &r.membership
@@ -62,7 +62,7 @@ func TestViewOfAMember(t *testing.T) {
 		got := view[1]
 		healthy, out := r.watching.health(m.table.Get(22))
 		if got.Here != x.here || got.Known != x.known || (got.Dead != "") != x.dead || healthy != x.healthy || out != x.out {
-			t.Errorf("%s: %+v, healthy %v, to be taken out %v", name, got, healthy, out)
+			t.Errorf("%s: %+v, healthy %v, to be removed %v", name, got, healthy, out)
 		}
 	}
 }
