@@ -23,7 +23,7 @@ func BenchmarkCore(b *testing.B) {
 // benchCluster returns a group of three that records no outcomes.
 func benchCluster(codec bool) (c *cluster, leader, follower *testNode) {
 	c = newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	c.codec = codec
 	for _, n := range c.nodes {
 		n.quiet = true
@@ -32,14 +32,14 @@ func benchCluster(codec bool) (c *cluster, leader, follower *testNode) {
 }
 
 // deliverBatch delivers all messages in flight and flushes each receiver once, as a driver does.
-func (c *cluster) round() {
+func (c *cluster) deliverBatch() {
 	queue := c.queue
 	c.queue = nil
 	for _, n := range c.nodes {
 		got := false
 		for i := range queue {
 			if queue[i].to == n {
-				queue[i].arrive()
+				queue[i].receive()
 				got = true
 			}
 		}
@@ -63,24 +63,24 @@ func benchExecute(b *testing.B, where string, codec bool, proposers int) {
 	for i := range free {
 		free[i] = &Call{Count: 1, Payload: payload}
 	}
-	finished, begun := 0, 0
+	finished, started := 0, 0
 	n.onDone = func(call *Call, _ Index) {
 		finished++
 		free = append(free, call)
 	}
 	sent := 0
-	c.watch = func(wire.Message) { sent++ }
+	c.onMessage = func(wire.Message) { sent++ }
 	b.ReportAllocs()
 	b.ResetTimer()
 	for finished < b.N {
-		for len(free) > 0 && begun < b.N {
+		for len(free) > 0 && started < b.N {
 			n.eng.Submit(c.now, free[len(free)-1])
 			free = free[:len(free)-1]
-			begun++
+			started++
 		}
 		n.flush()
-		c.round()
-		if begun%4096 == 0 {
+		c.deliverBatch()
+		if started%4096 == 0 {
 			c.now += testTick
 			for _, x := range c.nodes {
 				x.eng.Tick(c.now)
@@ -105,7 +105,7 @@ func BenchmarkStrongRead(b *testing.B) {
 				for i := range free {
 					free[i] = new(Read)
 				}
-				finished, begun := 0, 0
+				finished, started := 0, 0
 				n.onRead = func(r ReadReady) {
 					finished++
 					free = append(free, r.Read)
@@ -113,13 +113,13 @@ func BenchmarkStrongRead(b *testing.B) {
 				b.ReportAllocs()
 				b.ResetTimer()
 				for finished < b.N {
-					for len(free) > 0 && begun < b.N {
+					for len(free) > 0 && started < b.N {
 						n.eng.Read(c.now, free[len(free)-1])
 						free = free[:len(free)-1]
-						begun++
+						started++
 					}
 					n.flush()
-					c.round()
+					c.deliverBatch()
 				}
 				b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "reads/s")
 			})
@@ -133,6 +133,6 @@ func BenchmarkIdle(b *testing.B) {
 	c, _, _ := benchCluster(true)
 	b.ReportAllocs()
 	for b.Loop() {
-		c.pass(testTick)
+		c.advance(testTick)
 	}
 }

@@ -10,54 +10,54 @@ import (
 
 // An unjoined member joins a history if a peer has one. Otherwise it bootstraps a history after the bootstrap delay,
 // provided that enough members are connected and none outranks it.
-func TestWhoFounds(t *testing.T) {
+func TestBootstrapTiming(t *testing.T) {
 	t.Parallel()
 	const delay = 3 * time.Second // as in testConfig
 	never := time.Duration(-1)
-	others := func(b *bootstrap, n int) {
+	others := func(b *joiner, n int) {
 		for i := range n {
 			b.peers[id.PeerID{byte(i + 2)}] = &peer{up: true, hello: &wire.Hello{Preference: uint8(Reluctant)}}
 		}
 	}
 	for name, x := range map[string]struct {
-		change func(b *bootstrap)
+		change func(b *joiner)
 		join   bool
 		at     time.Duration // earliest time at which it bootstraps
 	}{
-		"alone":       {func(*bootstrap) {}, false, delay},
-		"reluctant":   {func(b *bootstrap) { b.cfg.Preference = Reluctant }, false, delay * reluctantFactor},
-		"an observer": {func(b *bootstrap) { b.cfg.Preference = Observer }, false, never},
-		"sees a history": {func(b *bootstrap) {
+		"alone":       {func(*joiner) {}, false, delay},
+		"reluctant":   {func(b *joiner) { b.cfg.Preference = Reluctant }, false, delay * reluctantFactor},
+		"an observer": {func(b *joiner) { b.cfg.Preference = Observer }, false, never},
+		"sees a history": {func(b *joiner) {
 			b.peers[id.PeerID{2}] = &peer{up: true, hello: &wire.Hello{HistoryID: wire.HistoryID{7}}}
 		}, true, never},
-		"sees an ended history": {func(b *bootstrap) {
-			b.gone = []wire.Gone{{From: wire.HistoryID{7}, Into: wire.HistoryID{8}}}
+		"sees an ended history": {func(b *joiner) {
+			b.endedHistories = []wire.Gone{{From: wire.HistoryID{7}, Into: wire.HistoryID{8}}}
 			b.peers[id.PeerID{2}] = &peer{up: true, hello: &wire.Hello{HistoryID: wire.HistoryID{7}}}
 		}, false, delay},
-		"a peer has sent no hello":  {func(b *bootstrap) { b.peers[id.PeerID{2}] = &peer{up: true, since: time.Second} }, false, delay + time.Second},
-		"a listed peer is away":     {func(b *bootstrap) { b.listed = []id.PeerID{{2}} }, false, 2 * delay},
-		"removed, listed peer away": {func(b *bootstrap) { b.listed, b.former = []id.PeerID{{2}}, true }, false, never},
-		"the others are reluctant":  {func(b *bootstrap) { others(b, 3) }, false, delay},
-		"another member outranks it": {func(b *bootstrap) {
+		"a peer has sent no hello":  {func(b *joiner) { b.peers[id.PeerID{2}] = &peer{up: true, upSince: time.Second} }, false, delay + time.Second},
+		"a listed peer is away":     {func(b *joiner) { b.listed = []id.PeerID{{2}} }, false, 2 * delay},
+		"removed, listed peer away": {func(b *joiner) { b.listed, b.removed = []id.PeerID{{2}}, true }, false, never},
+		"the others are reluctant":  {func(b *joiner) { others(b, 3) }, false, delay},
+		"another member outranks it": {func(b *joiner) {
 			others(b, 1)
 			b.cfg.Preference = Reluctant
 			b.peers[id.PeerID{2}].hello.Preference = 0
-		}, false, delay*reluctantFactor + foundStep},
-		"expects 3, sees 1":             {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 0) }, false, never},
-		"expects 3, sees 2":             {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 1) }, false, 2 * delay},
-		"expects 3, sees 3":             {func(b *bootstrap) { b.wanted.Expect = 3; others(b, 2) }, false, delay},
-		"a peer expects 5, sees 2":      {func(b *bootstrap) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
-		"a peer is rejected":            {func(b *bootstrap) { b.obstacles = []Obstacle{{Rejected: true}} }, false, never},
-		"rejected peer, but FoundAlone": {func(b *bootstrap) { b.obstacles, b.cfg.FoundAlone = []Obstacle{{Rejected: true}}, true }, false, delay},
+		}, false, delay*reluctantFactor + rankDelay},
+		"expects 3, sees 1":             {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 0) }, false, never},
+		"expects 3, sees 2":             {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 1) }, false, 2 * delay},
+		"expects 3, sees 3":             {func(b *joiner) { b.initialPolicy.Expect = 3; others(b, 2) }, false, delay},
+		"a peer expects 5, sees 2":      {func(b *joiner) { others(b, 1); b.peers[id.PeerID{2}].hello.Expect = 5 }, false, never},
+		"a peer is rejected":            {func(b *joiner) { b.obstacles = []Obstacle{{Rejected: true}} }, false, never},
+		"rejected peer, but FoundAlone": {func(b *joiner) { b.obstacles, b.cfg.FoundAlone = []Obstacle{{Rejected: true}}, true }, false, delay},
 	} {
-		b := &newParts().bootstrap
-		b.wanted = Policy{Expect: 1}
+		b := &newBareReplica().joiner
+		b.initialPolicy = Policy{Expect: 1}
 		x.change(b)
-		founds := never
-		for b.now = 0; b.now < 30*time.Second && founds == never; b.now += 500 * time.Millisecond {
+		bootstrapAt := never
+		for b.now = 0; b.now < 30*time.Second && bootstrapAt == never; b.now += 500 * time.Millisecond {
 			switch b.next() {
-			case stepFound:
-				founds = b.now
+			case stepBootstrap:
+				bootstrapAt = b.now
 			case stepJoin:
 				if !x.join {
 					t.Errorf("%s: joins", name)
@@ -68,8 +68,8 @@ func TestWhoFounds(t *testing.T) {
 				}
 			}
 		}
-		if founds != x.at {
-			t.Errorf("%s: bootstraps at %v, want %v", name, founds, x.at)
+		if bootstrapAt != x.at {
+			t.Errorf("%s: bootstraps at %v, want %v", name, bootstrapAt, x.at)
 		}
 	}
 }

@@ -26,24 +26,24 @@ type InjectedBugs struct {
 }
 
 // unsafeRemovalPlan overrides the plan with the removal of the first unhealthy voter.
-func hastyPlan(states []member.State, op member.Op, ok bool) (member.Op, bool) {
+func unsafeRemovalPlan(states []member.State, op member.Op, ok bool) (member.Op, bool) {
 	for _, m := range states {
 		if m.Voter && !m.Healthy && !m.Leader {
-			hasty := member.Op{Kind: member.Remove}
-			hasty.Member.ID = m.ID
-			return hasty, true
+			removal := member.Op{Kind: member.Remove}
+			removal.Member.ID = m.ID
+			return removal, true
 		}
 	}
 	return op, ok
 }
 
 // unsafeExpelPlan overrides the plan with the removal of the first member that a user asked to expel.
-func (c *changes) rashPlan(op member.Op, ok bool) (member.Op, bool) {
+func (c *confChanger) unsafeExpelPlan(op member.Op, ok bool) (member.Op, bool) {
 	for _, row := range c.table.All() {
-		if c.unwanted(row.Peer) && row.ID != c.self {
-			rash := member.Op{Kind: member.Remove}
-			rash.Member.ID = row.ID
-			return rash, true
+		if c.isExpelled(row.Peer) && row.ID != c.self {
+			removal := member.Op{Kind: member.Remove}
+			removal.Member.ID = row.ID
+			return removal, true
 		}
 	}
 	return op, ok

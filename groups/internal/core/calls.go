@@ -22,7 +22,7 @@ func (e callsEnv) Send(to id.PeerID, m wire.Message) { e.send(to, m) }
 func (e callsEnv) Out() *calls.Outcomes { return &e.out.Outcomes }
 
 // newCallsEnv returns the environment for a member's calls and reads.
-func callsOf(e *env) *calls.Env {
+func newCallsEnv(e *env) *calls.Env {
 	c := &e.cfg
 	return &calls.Env{Of: callsEnv{e}, Settings: calls.Settings{
 		Self: c.Self, MaxEntryBytes: c.MaxEntryBytes, MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
@@ -34,7 +34,7 @@ func callsOf(e *env) *calls.Env {
 // Submit implements Engine. The call gets a sequence number in this member's session and is sent by the next Flush.
 func (r *Replica) Submit(now time.Duration, c *Call) {
 	r.advance(now)
-	if r.ended || r.fatal != nil || r.leaving.asked {
+	if r.stopped || r.fatal != nil || r.departure.active {
 		r.session.Refuse(c, FailedClosed)
 		return
 	}
@@ -56,7 +56,7 @@ func (r *Replica) tickSession() {
 		r.checkSession()
 	}
 	leader, ok := r.reachableLeader()
-	r.session.Tick(leader, ok && !r.fledgling() && r.watching.blocked.since == 0, max(r.leaderless(), r.watching.blocked.since))
+	r.session.Tick(leader, ok && !r.awaitingMembers() && r.monitor.blocked.since == 0, max(r.leaderlessSince(), r.monitor.blocked.since))
 }
 
 // checkSession starts a new session if the log has lost track of the current session.
@@ -68,30 +68,30 @@ func (r *Replica) checkSession() {
 
 // leaderlessSince returns the time since which no leader has been reachable, not counting delays caused by slow
 // discovery.
-func (r *Replica) leaderless() time.Duration { return max(r.leaderLostAt(), r.bootstrap.delayedTo) }
+func (r *Replica) leaderlessSince() time.Duration { return max(r.leaderLostAt(), r.joiner.delayedTo) }
 
 func (r *Replica) leaderLostAt() time.Duration {
 	if r.rn == nil {
-		return r.bootstrap.unjoinedSince
+		return r.joiner.unjoinedSince
 	}
 	if r.lead == 0 {
-		return r.leadAt
+		return r.leaderChangedAt
 	}
 	if p := r.peers[r.leaderPeer()]; p != nil && !p.up {
-		return p.seen
+		return p.lastSeen
 	}
-	return r.leadAt
+	return r.leaderChangedAt
 }
 
 // Read implements Engine. The next Flush requests a read index from the leader.
 func (r *Replica) Read(now time.Duration, x *Read) {
 	r.advance(now)
-	if r.ended || r.fatal != nil {
+	if r.stopped || r.fatal != nil {
 		r.out.Reads = append(r.out.Reads, ReadReady{Read: x})
 		return
 	}
 	if x.Unanswered {
-		r.confirming.compare = 0 // another voter may be faster
+		r.confirmer.nextFullRound = 0 // another voter may be faster
 	}
 	r.reads.Add(x)
 }
@@ -101,23 +101,23 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 // seed.
 func (r *Replica) startReadRound() {
 	q := &r.reads
-	if !q.Asked() || !r.isLeader() || r.fledgling() {
+	if !q.Asked() || !r.isLeader() || r.awaitingMembers() {
 		return
 	}
-	if f := r.cfg.Bugs; f.UnconfirmedReads || f.UngatedReads && !r.leading.ownTermCommitted() {
-		q.AnswerAll(r.commits, r.offset)
+	if f := r.cfg.Bugs; f.UnconfirmedReads || f.UngatedReads && !r.leader.ownTermCommitted() {
+		q.AnswerAll(r.commitIndex, r.offset)
 		return
 	}
-	if !r.leading.ownTermCommitted() {
+	if !r.leader.ownTermCommitted() {
 		return
 	}
 	if l := r.leases.current(); l.Until > 0 && r.cfg.LeaseClock() < l.Until {
-		q.AnswerAll(r.commits, r.offset)
+		q.AnswerAll(r.commitIndex, r.offset)
 		return
 	}
-	r.leases.ask()
+	r.leases.renew()
 	if context := q.Begin(len(r.conf.Voters)); context != nil {
-		r.confirming.begin()
+		r.confirmer.startRound()
 		r.rn.ReadIndex(context)
 	}
 }

@@ -8,13 +8,13 @@ import (
 )
 
 // A member that shuts down waits until a spare has its vote, unless the leader's release does not support that.
-func TestClosingWaitsForTheVote(t *testing.T) {
+func TestShutdownWaitsForSpare(t *testing.T) {
 	t.Parallel()
 	for _, old := range []bool{false, true} {
 		c := newCluster()
-		c.tune = func(cfg *Config) { cfg.Durable = true }
-		c.form("a", "b", "c", "d")
-		c.pass(time.Second) // let all members learn who votes
+		c.configure = func(cfg *Config) { cfg.Durable = true }
+		c.formGroup("a", "b", "c", "d")
+		c.advance(time.Second) // let all members learn who votes
 		var n *testNode
 		for _, f := range c.followers() {
 			if f.eng.isVoter() {
@@ -29,7 +29,7 @@ func TestClosingWaitsForTheVote(t *testing.T) {
 		if n.left != old {
 			t.Errorf("old leader = %v: shutdown finished immediately = %v", old, n.left)
 		}
-		if !c.until(time.Second, func() bool { return n.left }) {
+		if !c.runUntil(time.Second, func() bool { return n.left }) {
 			t.Errorf("old leader = %v: shutdown did not finish within a second", old)
 		}
 		if !old && n.eng.isVoter() {

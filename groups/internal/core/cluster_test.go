@@ -15,16 +15,16 @@ import (
 // cluster runs engines in one goroutine. The test controls time and message delivery. Links are reliable queues unless
 // the test drops messages.
 type cluster struct {
-	now   time.Duration
-	nodes []*testNode
-	queue []packet // messages in flight, oldest first
-	codec bool     // encode and decode each message
-	buf   []byte
-	tune  func(*Config)
+	now       time.Duration
+	nodes     []*testNode
+	queue     []packet // messages in flight, oldest first
+	codec     bool     // encode and decode each message
+	buf       []byte
+	configure func(*Config)
 
-	watch    func(wire.Message)        // if not nil, observes each queued message
-	lose     func(wire.Message) bool   // if not nil, selects messages to drop
-	watchAll func(*testNode, Envelope) // if not nil, observes all messages, including undeliverable ones
+	onMessage func(wire.Message)        // if not nil, observes each queued message
+	drop      func(wire.Message) bool   // if not nil, selects messages to drop
+	onSend    func(*testNode, Envelope) // if not nil, observes all messages, including undeliverable ones
 }
 
 // packet is a message in flight.
@@ -35,28 +35,28 @@ type packet struct {
 
 // testNode is an engine with a driver that applies entries immediately.
 type testNode struct {
-	name    string
-	peer    id.PeerID
-	eng     *Replica
-	cluster *cluster
-	out     Output
-	held    bool // do not apply entries
-	orders  []Apply
-	applied uint64 // raft index
-	log     []string
-	entries []testEntry
-	index   Index
-	done    []string // outcomes of calls and reads, oldest first
-	waiting []ReadReady
-	status  *Status
-	left    bool
-	resets  int
-	fatal   error
-	quiet   bool // record no log and no outcomes
-	answers map[*Request]*Response
-	onDone  func(c *Call, first Index)
-	onRead  func(r ReadReady)
-	dead    bool
+	name      string
+	peer      id.PeerID
+	eng       *Replica
+	cluster   *cluster
+	out       Output
+	paused    bool // do not apply entries
+	batches   []Apply
+	applied   uint64 // raft index
+	log       []string
+	entries   []testEntry
+	index     Index
+	outcomes  []string // outcomes of calls and reads, oldest first
+	waiting   []ReadReady
+	status    *Status
+	left      bool
+	resets    int
+	fatal     error
+	quiet     bool // record no log and no outcomes
+	responses map[*Request]*Response
+	onDone    func(c *Call, first Index)
+	onRead    func(r ReadReady)
+	dead      bool
 
 	snapshots []testSnapshot
 	fetched   testSnapshot // snapshot to install
@@ -100,16 +100,16 @@ func (c *cluster) peerID(name string) id.PeerID { return id.PeerID(id.Of("node "
 
 // start adds an engine. The peer ID is derived from the name, so reusing a name restarts that node.
 func (c *cluster) start(name string, change func(*Config)) *testNode {
-	n := &testNode{name: name, peer: c.peerID(name), cluster: c, answers: make(map[*Request]*Response)}
-	life := uint64(1)
+	n := &testNode{name: name, peer: c.peerID(name), cluster: c, responses: make(map[*Request]*Response)}
+	run := uint64(1)
 	for _, o := range c.nodes {
 		if o.name == name {
-			life++
+			run++
 		}
 	}
-	cfg := testConfig(n.peer, life<<32|uint64(len(c.nodes)+1))
-	if c.tune != nil {
-		c.tune(&cfg)
+	cfg := testConfig(n.peer, run<<32|uint64(len(c.nodes)+1))
+	if c.configure != nil {
+		c.configure(&cfg)
 	}
 	if change != nil {
 		change(&cfg)
@@ -137,7 +137,7 @@ func (c *cluster) node(name string) *testNode {
 	panic("no node " + name)
 }
 
-func (c *cluster) at(p id.PeerID) *testNode {
+func (c *cluster) byPeer(p id.PeerID) *testNode {
 	for _, n := range slices.Backward(c.nodes) {
 		if n.peer == p {
 			return n
@@ -195,12 +195,12 @@ func (c *cluster) deliver() bool {
 	}
 	p := c.queue[0]
 	c.queue = c.queue[1:]
-	p.arrive()
+	p.receive()
 	p.to.flush()
 	return true
 }
 
-func (p packet) arrive() {
+func (p packet) receive() {
 	if p.to.dead {
 		return
 	}
@@ -227,7 +227,7 @@ func (c *cluster) settle() {
 }
 
 // advance advances time tick by tick and delivers messages without delay.
-func (c *cluster) pass(d time.Duration) {
+func (c *cluster) advance(d time.Duration) {
 	for end := c.now + d; c.now < end; {
 		c.now += testTick
 		for _, n := range c.nodes {
@@ -241,7 +241,7 @@ func (c *cluster) pass(d time.Duration) {
 }
 
 // sleep advances time without ticks. It flushes the engines whose FlushAt has passed.
-func (c *cluster) wait(d time.Duration) {
+func (c *cluster) sleep(d time.Duration) {
 	c.now += d
 	for _, n := range c.nodes {
 		if again := n.out.FlushAt; again != 0 && again <= c.now {
@@ -251,29 +251,29 @@ func (c *cluster) wait(d time.Duration) {
 }
 
 // runUntil advances time until cond holds. It returns false if limit expires first.
-func (c *cluster) until(limit time.Duration, cond func() bool) bool {
+func (c *cluster) runUntil(limit time.Duration, cond func() bool) bool {
 	for end := c.now + limit; !cond(); {
 		if c.now >= end {
 			return false
 		}
-		c.pass(testTick)
+		c.advance(testTick)
 	}
 	return true
 }
 
 // formGroup starts engines and waits until they form one group with the expected number of voters.
-func (c *cluster) form(names ...string) {
+func (c *cluster) formGroup(names ...string) {
 	for _, name := range names {
 		c.start(name, nil)
 	}
 	c.bondAll()
-	if !c.until(20*time.Second, func() bool { return c.whole(len(names)) }) {
+	if !c.runUntil(20*time.Second, func() bool { return c.converged(len(names)) }) {
 		panic("the group did not form")
 	}
 }
 
 // converged reports whether all live engines are online in one group of n members.
-func (c *cluster) whole(n int) bool {
+func (c *cluster) converged(n int) bool {
 	for _, x := range c.nodes {
 		if !x.dead && !x.left && (x.status == nil || !x.status.Online || len(x.status.Members) != n) {
 			return false
@@ -331,9 +331,9 @@ func (n *testNode) read(text string) *Read {
 	return r
 }
 
-func (n *testNode) note(format string, args ...any) {
+func (n *testNode) record(format string, args ...any) {
 	if !n.quiet {
-		n.done = append(n.done, fmt.Sprintf(format, args...))
+		n.outcomes = append(n.outcomes, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -350,20 +350,20 @@ func (n *testNode) flush() {
 	out := &n.out
 	n.eng.Flush(n.cluster.now, out)
 	for _, e := range out.Send {
-		if n.cluster.watchAll != nil {
-			n.cluster.watchAll(n, e)
+		if n.cluster.onSend != nil {
+			n.cluster.onSend(n, e)
 		}
-		if to := n.cluster.at(e.To); to != nil && !to.dead && (n.cluster.lose == nil || !n.cluster.lose(e.Message)) {
+		if to := n.cluster.byPeer(e.To); to != nil && !to.dead && (n.cluster.drop == nil || !n.cluster.drop(e.Message)) {
 			n.cluster.queue = append(n.cluster.queue, packet{n, to, e.Message})
-			if n.cluster.watch != nil {
-				n.cluster.watch(e.Message)
+			if n.cluster.onMessage != nil {
+				n.cluster.onMessage(e.Message)
 			}
 		}
 	}
 	if out.Reset {
-		n.orders = append(n.orders, out.Apply[:out.ResetAfter]...)
+		n.batches = append(n.batches, out.Apply[:out.ResetAfter]...)
 		out.Apply = out.Apply[out.ResetAfter:]
-		n.carryOut()
+		n.applyBatches()
 		n.resets++
 		n.log, n.entries, n.index = nil, nil, 0
 		for _, r := range n.waiting {
@@ -371,25 +371,25 @@ func (n *testNode) flush() {
 		}
 		n.waiting = nil
 	}
-	n.orders = append(n.orders, out.Apply...)
+	n.batches = append(n.batches, out.Apply...)
 	for _, f := range out.Failed {
-		n.note("%v failed: %s", f.Call.Host, failures[f.Reason])
+		n.record("%v failed: %s", f.Call.Host, failures[f.Reason])
 	}
 	for _, a := range out.Acked {
-		n.note("%v acked at %d", a.Call.Host, a.First)
+		n.record("%v acked at %d", a.Call.Host, a.First)
 		if n.onDone != nil {
 			n.onDone(a.Call, a.First)
 		}
 	}
 	for _, r := range out.Reads {
 		if !r.OK {
-			n.note("%v failed", r.Read.Host)
+			n.record("%v failed", r.Read.Host)
 			continue
 		}
 		n.waiting = append(n.waiting, r)
 	}
 	for _, a := range out.Responses {
-		n.answers[a.Request] = &a
+		n.responses[a.Request] = &a
 	}
 	if out.Status != nil {
 		n.status = out.Status
@@ -424,31 +424,31 @@ func (n *testNode) fetch(f *Fetch) {
 
 // apply applies the pending batches and serves the reads that are ready.
 func (n *testNode) apply() {
-	if n.held {
+	if n.paused {
 		return
 	}
-	told := n.applied
-	n.carryOut()
+	before := n.applied
+	n.applyBatches()
 	kept := n.waiting[:0]
 	for _, r := range n.waiting {
 		if r.RaftIndex > n.applied {
 			kept = append(kept, r)
 			continue
 		}
-		n.note("%v reads at %d", r.Read.Host, n.index)
+		n.record("%v reads at %d", r.Read.Host, n.index)
 		if n.onRead != nil {
 			n.onRead(r)
 		}
 	}
 	n.waiting = kept
-	if n.applied != told {
+	if n.applied != before {
 		n.eng.Applied(n.cluster.now, n.applied)
 	}
 }
 
 // applyBatches passes the pending batches to the state machine.
-func (n *testNode) carryOut() {
-	for _, run := range n.orders {
+func (n *testNode) applyBatches() {
+	for _, run := range n.batches {
 		if run.Install != nil {
 			n.log, n.index = n.fetched.log, run.Install.UserIndex
 		}
@@ -462,7 +462,7 @@ func (n *testNode) carryOut() {
 				n.entries = append(n.entries, testEntry{string(it.Payload), it.First})
 			}
 			if it.Call != nil {
-				n.note("%v applied at %d", it.Call.Host, it.First)
+				n.record("%v applied at %d", it.Call.Host, it.First)
 				if n.onDone != nil {
 					n.onDone(it.Call, it.First)
 				}
@@ -475,12 +475,12 @@ func (n *testNode) carryOut() {
 			n.eng.SnapshotWritten(n.cluster.now, m.ID, x.root)
 		}
 	}
-	clear(n.orders)
-	n.orders = n.orders[:0]
+	clear(n.batches)
+	n.batches = n.batches[:0]
 }
 
 // addOp returns the operation that adds a member.
-func adding(id uint64) (op member.Op) {
+func addOp(id uint64) (op member.Op) {
 	op.Kind = member.Add
 	op.Member.ID = id
 	return op

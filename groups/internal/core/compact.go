@@ -13,13 +13,13 @@ import (
 
 // compactInterval is how often a member checks whether its log can be compacted. A log above MaxLogBytes is checked at
 // every tick.
-const compactEvery = time.Second
+const compactInterval = time.Second
 
 // compactor compacts the log. See logStats for the rules.
-type compacting struct {
-	part
-	at    time.Duration // time of the last check
-	shown uint64        // last log index at the time of the last status update
+type compactor struct {
+	component
+	lastCheck     time.Duration // time of the last check
+	reportedIndex uint64        // last log index at the time of the last status update
 }
 
 // logStats is the input for a compaction decision.
@@ -28,30 +28,30 @@ type compacting struct {
 // cheaper than sending a snapshot, so the log keeps the entries that a reachable member still lacks, and at least the
 // last KeepEntries, unless that exceeds its limits. While members fetch a snapshot, the log also keeps the entries
 // after its marker, because those members need them next.
-type logShape struct {
+type logStats struct {
 	first, last uint64 // range of the log; last is first-1 if it is empty
 	bytes       int64
 	excess      uint64 // the entries after this index fit into MaxLogBytes; zero if all do
 	applied     uint64 // last index that both the state machine and raft consider applied
-	held        uint64 // a reachable member still needs the entries after this index
-	marked      uint64 // oldest marker whose snapshot is being fetched, or zero
+	minMatch    uint64 // a reachable member still needs the entries after this index
+	pinned      uint64 // oldest marker whose snapshot is being fetched, or zero
 	snapshot    uint64 // index of the newest durable snapshot, if persistent is set
-	lasting     bool
-	few         bool // fewer than minVotersToCompact voters, so a merge may need the whole log
+	persistent  bool
+	fewVoters   bool // fewer than minVotersToCompact voters, so a merge may need the whole log
 }
 
 // pinFactor is the factor by which a log may exceed its limits while members are fetching a snapshot.
 const pinFactor = 4
 
 // minVotersToCompact is the number of voters from which compaction does not endanger a later merge of histories.
-const votersEnough = 3
+const minVotersToCompact = 3
 
 // tick compacts the log periodically.
-func (c *compacting) tick() {
-	if c.rn == nil || c.now-c.at < compactEvery && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes) {
+func (c *compactor) tick() {
+	if c.rn == nil || c.now-c.lastCheck < compactInterval && (!c.cfg.Snapshots || c.log.Size() <= c.cfg.MaxLogBytes) {
 		return
 	}
-	c.at = c.now
+	c.lastCheck = c.now
 	first, err := c.log.FirstIndex()
 	if err != nil {
 		return
@@ -60,59 +60,59 @@ func (c *compacting) tick() {
 	if err != nil || last < first {
 		return
 	}
-	if last != c.shown || c.r.describing.status != nil && c.r.describing.status.Behind != c.r.describing.behind() {
-		c.shown = last
-		c.r.describing.positionChanged()
+	if last != c.reportedIndex || c.r.reporter.status != nil && c.r.reporter.status.Behind != c.r.reporter.behind() {
+		c.reportedIndex = last
+		c.r.reporter.positionChanged()
 	}
 	if !c.cfg.Snapshots || c.mergeState.Phase != genesis.Active { // the merge of a frozen history needs the whole log
 		return
 	}
-	s := logShape{
+	s := logStats{
 		first: first, last: last, bytes: c.log.Size(), excess: excess(c.log, first, last, c.cfg.MaxLogBytes),
-		applied: min(c.applied, c.rn.BasicStatus().Applied),
-		lasting: c.r.snapshots.lasting,
-		few:     c.table.Voters() < votersEnough,
+		applied:    min(c.applied, c.rn.BasicStatus().Applied),
+		persistent: c.r.snapshots.persistent,
+		fewVoters:  c.table.Voters() < minVotersToCompact,
 	}
-	s.held = s.applied
-	s.marked, s.snapshot = c.r.snapshots.pins()
+	s.minMatch = s.applied
+	s.pinned, s.snapshot = c.r.snapshots.pins()
 	if c.isLeader() {
 		c.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 			row := c.table.Get(m)
 			if m == c.self || row == nil {
 				return
 			}
-			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.seen < 5*time.Second) && x.hello != nil && x.hello.Nonce == row.Nonce {
-				s.held = min(s.held, p.Match)
+			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.lastSeen < 5*time.Second) && x.hello != nil && x.hello.Nonce == row.Nonce {
+				s.minMatch = min(s.minMatch, p.Match)
 			}
 		})
 	}
-	if upTo := c.cfg.cut(s); upTo != 0 {
+	if upTo := c.cfg.compactionIndex(s); upTo != 0 {
 		if err := c.log.Compact(upTo); err != nil {
 			c.abort(err)
 		}
-		c.r.describing.positionChanged()
+		c.r.reporter.positionChanged()
 	}
 }
 
 // compactionIndex returns the index up to which the log should be compacted, or zero to leave it alone.
-func (c *Config) cut(s logShape) uint64 {
-	most := s.applied
-	if s.lasting {
-		most = min(most, s.snapshot)
+func (c *Config) compactionIndex(s logStats) uint64 {
+	maxIndex := s.applied
+	if s.persistent {
+		maxIndex = min(maxIndex, s.snapshot)
 	}
 	count := s.last + 1 - s.first
-	if s.marked != 0 && c.mayPin(count, s.bytes) {
-		most = min(most, s.marked)
+	if s.pinned != 0 && c.mayPin(count, s.bytes) {
+		maxIndex = min(maxIndex, s.pinned)
 	}
 	upTo := uint64(0)
-	if keep := uint64(c.KeepEntries); !s.few && s.last > keep {
-		upTo = min(s.last-keep, s.held)
+	if keep := uint64(c.KeepEntries); !s.fewVoters && s.last > keep {
+		upTo = min(s.last-keep, s.minMatch)
 	}
 	// Beyond the limits, lagging members have to fetch a snapshot.
 	if limit := uint64(c.MaxLogEntries); count > limit {
 		upTo = max(upTo, s.last-limit)
 	}
-	upTo = min(max(upTo, s.excess), most)
+	upTo = min(max(upTo, s.excess), maxIndex)
 	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes {
 		return 0 // too few entries to be worth it
 	}

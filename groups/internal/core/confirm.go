@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	confirmPatience = time.Millisecond       // how long a read round waits for the preferred voters
-	confirmCompare  = 100 * time.Millisecond // interval between rounds that go to all voters
+	confirmTimeout    = time.Millisecond       // how long a read round waits for the preferred voters
+	fullRoundInterval = 100 * time.Millisecond // interval between rounds that go to all voters
 )
 
 // readConfirmer limits a read round to the voters that it needs. Raft sends the round's heartbeat to all members and
@@ -19,78 +19,78 @@ const (
 //
 // The preferred voters are those that responded first in the last full round, which goes to all voters. A full round
 // runs every fullRoundInterval, and after any round that timed out.
-type confirming struct {
-	part
-	opens   bool              // the heartbeats that raft is sending now belong to a new round
-	first   []uint64          // voters that get the heartbeat immediately
-	later   []*raftpb.Message // heartbeats held back for the other voters
-	due     time.Duration     // when to send the deferred heartbeats; zero if all were sent
-	quick   []uint64          // members in the order of their responses to the last full round
-	compare time.Duration     // the first round at or after this time is a full round
-	asked   time.Duration     // start of the last full round
-	took    time.Duration     // time from that start to the first response
+type readConfirmer struct {
+	component
+	starting       bool              // the heartbeats that raft is sending now belong to a new round
+	preferred      []uint64          // voters that get the heartbeat immediately
+	deferred       []*raftpb.Message // heartbeats held back for the other voters
+	deadline       time.Duration     // when to send the deferred heartbeats; zero if all were sent
+	fastest        []uint64          // members in the order of their responses to the last full round
+	nextFullRound  time.Duration     // the first round at or after this time is a full round
+	fullRoundStart time.Duration     // start of the last full round
+	latency        time.Duration     // time from that start to the first response
 }
 
 // startRound chooses the preferred voters for a new round.
-func (c *confirming) begin() {
-	c.opens, c.due = true, 0
-	c.first, c.later = c.first[:0], emptied(c.later)
-	if c.now >= c.compare || len(c.conf.VotersOutgoing) > 0 {
-		c.compare, c.asked, c.quick = c.now+confirmCompare, c.now, c.quick[:0]
+func (c *readConfirmer) startRound() {
+	c.starting, c.deadline = true, 0
+	c.preferred, c.deferred = c.preferred[:0], emptied(c.deferred)
+	if c.now >= c.nextFullRound || len(c.conf.VotersOutgoing) > 0 {
+		c.nextFullRound, c.fullRoundStart, c.fastest = c.now+fullRoundInterval, c.now, c.fastest[:0]
 		return
 	}
 	others, need := len(c.conf.Voters), len(c.conf.Voters)/2+1
 	if c.isVoter() {
 		others, need = others-1, need-1
 	}
-	for _, from := range [...][]uint64{c.quick, c.conf.Voters} {
+	for _, from := range [...][]uint64{c.fastest, c.conf.Voters} {
 		for _, v := range from {
-			if len(c.first) < need && c.canAsk(v) && !slices.Contains(c.first, v) {
-				c.first = append(c.first, v)
+			if len(c.preferred) < need && c.canAsk(v) && !slices.Contains(c.preferred, v) {
+				c.preferred = append(c.preferred, v)
 			}
 		}
 	}
-	if len(c.first) == need && need < others {
-		c.due = c.now + confirmPatience
+	if len(c.preferred) == need && need < others {
+		c.deadline = c.now + confirmTimeout
 	}
 }
 
 // canAsk reports whether member is another voter with a bond to this member.
-func (c *confirming) canAsk(member uint64) bool {
+func (c *readConfirmer) canAsk(member uint64) bool {
 	peer, ok := c.peerOf(member)
 	return ok && member != c.self && slices.Contains(c.conf.Voters, member) && c.bondedWith(peer)
 }
 
 // intercept reports whether an outgoing raft message is a heartbeat that must be deferred or dropped.
-func (c *confirming) holds(m *raftpb.Message) bool {
-	if !c.opens || m.GetType() != raftpb.MsgHeartbeat || len(m.Context) == 0 {
+func (c *readConfirmer) intercept(m *raftpb.Message) bool {
+	if !c.starting || m.GetType() != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
 	}
 	if !slices.Contains(c.conf.Voters, m.GetTo()) && !slices.Contains(c.conf.VotersOutgoing, m.GetTo()) {
 		return true // a learner's response would not count
 	}
-	if c.due == 0 || slices.Contains(c.first, m.GetTo()) {
+	if c.deadline == 0 || slices.Contains(c.preferred, m.GetTo()) {
 		return false
 	}
-	c.later = append(c.later, m)
+	c.deferred = append(c.deferred, m)
 	return true
 }
 
 // sendDeferred sends the deferred heartbeats if the round has timed out. Otherwise it returns the round's deadline, or
 // zero if there is nothing to wait for.
-func (c *confirming) follow() (again time.Duration) {
-	c.opens = false
+func (c *readConfirmer) sendDeferred() (deadline time.Duration) {
+	c.starting = false
 	switch {
-	case c.due == 0:
+	case c.deadline == 0:
 		return 0
 	case !c.isLeader() || !c.r.reads.Running():
-		c.due = 0
+		c.deadline = 0
 		return 0
-	case c.now < c.due:
-		return c.due
+	case c.now < c.deadline:
+		return c.deadline
 	}
-	c.due, c.compare = 0, 0
-	for _, m := range c.later {
+	c.deadline, c.nextFullRound = 0, 0
+	for _, m := range c.deferred {
 		if m.GetTerm() == c.term && c.canAsk(m.GetTo()) {
 			c.r.sendRaft(m)
 		}
@@ -99,12 +99,12 @@ func (c *confirming) follow() (again time.Duration) {
 }
 
 // recordResponse records the order in which members respond to a full round.
-func (c *confirming) heard(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeatResp && c.due == 0 && c.r.reads.Running() && contextValue(m.Context) == c.r.reads.Rounds &&
-		!slices.Contains(c.quick, m.GetFrom()) {
-		if len(c.quick) == 0 {
-			c.took = c.now - c.asked
+func (c *readConfirmer) recordResponse(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgHeartbeatResp && c.deadline == 0 && c.r.reads.Running() && contextValue(m.Context) == c.r.reads.Rounds &&
+		!slices.Contains(c.fastest, m.GetFrom()) {
+		if len(c.fastest) == 0 {
+			c.latency = c.now - c.fullRoundStart
 		}
-		c.quick = append(c.quick, m.GetFrom())
+		c.fastest = append(c.fastest, m.GetFrom())
 	}
 }

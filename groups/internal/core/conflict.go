@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	orderEvery = 300 * time.Millisecond // a pending merge order is repeated at this interval
-	orderTTL   = 2 * time.Second        // and expires after this time
+	orderInterval = 300 * time.Millisecond // a pending merge order is repeated at this interval
+	orderTTL      = 2 * time.Second        // and expires after this time
 )
 
 // conflictDetector keeps two installations that use the same group ID from merging.
@@ -36,8 +36,8 @@ const (
 // protected if they expect more than one member. Their leader does not freeze for a history that is itself frozen, so
 // hellos to them report this history as frozen. Two leaders that both run such a release cannot be stopped from
 // merging.
-type conflicts struct {
-	part
+type conflictDetector struct {
+	component
 	// ordered maps each history that an operator wants to merge with to the time of the last order.
 	ordered map[wire.HistoryID]time.Duration
 }
@@ -51,15 +51,15 @@ type Conflict struct {
 // protected reports whether this member's history is protected. A seeded history is not protected until a quorum has
 // joined it, because the other members may still bootstrap another history. The member's own Expect setting counts too,
 // so that the protection survives a merge into a history without that setting.
-func (c *conflicts) protected() bool {
-	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.bootstrap.wanted.Expect)
-	return c.rn != nil && expect > 1 && c.table.Durable() && !c.fledgling()
+func (c *conflictDetector) protected() bool {
+	expect := max(c.ancestry.Policy.Expect, c.policy.Expect, c.r.joiner.initialPolicy.Expect)
+	return c.rn != nil && expect > 1 && c.table.Durable() && !c.awaitingMembers()
 }
 
 // peerProtected reports whether the history of a peer is protected. h may be nil.
 func (e *env) peerProtected(h *wire.Hello) bool {
 	switch {
-	case h == nil || h.HistoryID.IsZero() || e.isGone(h.HistoryID) || e.cfg.Bugs.MergeAll:
+	case h == nil || h.HistoryID.IsZero() || e.hasEnded(h.HistoryID) || e.cfg.Bugs.MergeAll:
 		return false
 	case h.Condition&wire.DetectsConflicts == 0:
 		return h.Expect > 1
@@ -90,13 +90,13 @@ func (e *env) related(h *wire.Hello, g wire.HistoryID, parents []wire.Parent) bo
 }
 
 // conflictsWith reports whether the history of a peer conflicts with this member's history. h may be nil.
-func (c *conflicts) with(h *wire.Hello) bool {
+func (c *conflictDetector) conflictsWith(h *wire.Hello) bool {
 	return c.peerProtected(h) && !c.related(h, c.historyID, c.ancestry.Parents) && c.protected()
 }
 
 // blocks reports whether a conflict prevents a merge with the history of a peer. h may be nil.
-func (c *conflicts) blocks(h *wire.Hello) bool {
-	if !c.with(h) {
+func (c *conflictDetector) blocks(h *wire.Hello) bool {
+	if !c.conflictsWith(h) {
 		return false
 	}
 	at, ordered := c.ordered[h.HistoryID]
@@ -105,8 +105,8 @@ func (c *conflicts) blocks(h *wire.Hello) bool {
 
 // mayMergeInto reports whether this history may merge into a peer's history. During a conflict it does not merge into
 // an unrelated third history either, because the other side of the conflict could do the same.
-func (c *conflicts) mayMergeInto(h *wire.Hello) bool {
-	if c.with(h) {
+func (c *conflictDetector) mayMergeInto(h *wire.Hello) bool {
+	if c.conflictsWith(h) {
 		return !c.blocks(h)
 	}
 	return c.related(h, c.historyID, c.ancestry.Parents) || len(c.list()) == 0
@@ -114,7 +114,7 @@ func (c *conflicts) mayMergeInto(h *wire.Hello) bool {
 
 // annotateHello adds the fields that the receiver of m needs to detect a conflict. theirs is the receiver's last hello,
 // or nil.
-func (c *conflicts) describeTo(m, theirs *wire.Hello) {
+func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
 	if c.cfg.Bugs.MergeAll {
 		return
 	}
@@ -129,19 +129,19 @@ func (c *conflicts) describeTo(m, theirs *wire.Hello) {
 
 // rejectAbsorb rejects a request to absorb a conflicting history. It responds like a frozen history with the lowest
 // possible key, which makes leaders of all releases thaw their history immediately.
-func (c *conflicts) refuse(from id.PeerID, m *wire.Absorb) {
+func (c *conflictDetector) rejectAbsorb(from id.PeerID, m *wire.Absorb) {
 	c.send(from, &wire.Verdict{HistoryID: m.From, Of: c.historyID, Attempt: m.Attempt, Verdict: wire.Busy, Forced: math.MaxUint64})
 }
 
 // list returns the histories that conflict with this member's history. For an unjoined member it returns the histories
 // that the member cannot choose between.
-func (c *conflicts) list() (out []Conflict) {
-	fits := c.with
+func (c *conflictDetector) list() (out []Conflict) {
+	match := c.conflictsWith
 	if c.rn == nil {
 		_, tied := c.joinable()
-		fits = func(h *wire.Hello) bool { return h != nil && slices.Contains(tied, h.HistoryID) }
+		match = func(h *wire.Hello) bool { return h != nil && slices.Contains(tied, h.HistoryID) }
 	}
-	for _, who := range c.bondedIf(func(p *peer) bool { return fits(p.hello) }) {
+	for _, who := range c.bondedIf(func(p *peer) bool { return match(p.hello) }) {
 		g := c.peers[who].hello.HistoryID
 		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
 		if i < 0 {
@@ -156,7 +156,7 @@ func (c *conflicts) list() (out []Conflict) {
 // joinable decides which histories an unjoined member may join. If there is no conflict among its peers, it may join
 // any. Otherwise it prefers its previous history, and then the histories of its bootstrap peers. If several conflicting
 // histories with leaders remain, it joins none, and tied lists them.
-func (c *conflicts) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryID) {
+func (c *conflictDetector) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryID) {
 	who := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) })
 	if len(c.unrelated(who)) == 0 {
 		return func(*wire.Hello) bool { return true }, nil
@@ -166,7 +166,7 @@ func (c *conflicts) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryI
 			who = kept
 		}
 	}
-	prefer(func(_ id.PeerID, h *wire.Hello) bool { return c.related(h, c.r.bootstrap.last, nil) })
+	prefer(func(_ id.PeerID, h *wire.Hello) bool { return c.related(h, c.r.joiner.lastHistory, nil) })
 	if c.cfg.BootstrapPeers != nil {
 		configured := c.cfg.BootstrapPeers()
 		prefer(func(p id.PeerID, _ *wire.Hello) bool { return slices.Contains(configured, p) })
@@ -177,7 +177,7 @@ func (c *conflicts) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryI
 }
 
 // unrelated returns the histories of the given peers if they do not all have a common ancestor, and nil otherwise.
-func (c *conflicts) unrelated(who []id.PeerID) (all []wire.HistoryID) {
+func (c *conflictDetector) unrelated(who []id.PeerID) (all []wire.HistoryID) {
 	conflict := false
 	for _, p := range who {
 		first, h := c.peers[who[0]].hello, c.peers[p].hello
@@ -193,7 +193,7 @@ func (c *conflicts) unrelated(who []id.PeerID) (all []wire.HistoryID) {
 }
 
 // onOrder records that an operator wants this history to merge with another.
-func (c *conflicts) onOrder(m *wire.MergeOrder) {
+func (c *conflictDetector) onOrder(m *wire.MergeOrder) {
 	other := m.Other
 	if other == c.historyID {
 		other = m.Own
@@ -211,32 +211,32 @@ func (c *conflicts) onOrder(m *wire.MergeOrder) {
 }
 
 // process repeats the order for a RequestMerge until the two histories have merged.
-func (c *conflicts) pursue(q *Request) (a Response, done bool) {
+func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	fail := func(outcome Failure, why string) (Response, bool) {
 		return Response{Request: q, Outcome: q.outcome(outcome), Failure: why}, true
 	}
 	_, led := c.reachableLeader()
-	other, otherLed := c.r.merging.leaderOf(q.History)
+	other, otherLed := c.r.merger.leaderOf(q.History)
 	if led && otherLed && (c.mergeState.Phase == genesis.Frozen || c.peers[other].hello.Frozen) {
 		q.since = c.now // the merge is in progress
 	}
 	late := c.now-q.since >= max(c.cfg.Patience, 2*orderTTL)
 	switch {
-	case c.mergedInto(q.own) == c.mergedInto(q.History):
+	case c.mergedInto(q.history) == c.mergedInto(q.History):
 		return Response{Request: q}, true
-	case q.withdrawn:
+	case q.canceled:
 		return fail(FailedCancelled, "the request was canceled")
-	case c.historyID != q.own:
+	case c.historyID != q.history:
 		return fail(FailedOffline, "this member has left its history")
 	case late && led && otherLed:
 		return fail(FailedOffline, "the leaders have not started the merge; they must be connected, and all members of both histories must run the same version of the program")
 	case late:
 		return fail(FailedOffline, "a merge needs the leaders of both histories, and this member cannot reach one of them")
-	case !led || !otherLed || c.now-q.last < orderEvery:
+	case !led || !otherLed || c.now-q.lastAttempt < orderInterval:
 		return a, false
 	}
-	q.last, q.sent = c.now, true
-	m := &wire.MergeOrder{Own: q.own, Other: q.History}
+	q.lastAttempt, q.sent = c.now, true
+	m := &wire.MergeOrder{Own: q.history, Other: q.History}
 	c.onOrder(m)
 	for _, who := range c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.DetectsConflicts != 0 }) {
 		c.send(who, m)

@@ -32,16 +32,16 @@ import (
 const directRound = 1 << 63
 
 // directState holds the parameters of direct rounds. The zero value disables them.
-type direct struct {
-	voter uint64        // member that receives the heartbeat
-	peer  id.PeerID     // that member's node
-	index uint64        // read index for new reads, including the offset
-	took  time.Duration // the voter's response time in the last full round
-	until time.Duration // engine time at which the next full round is due
+type directState struct {
+	voter   uint64        // member that receives the heartbeat
+	peer    id.PeerID     // that member's node
+	index   uint64        // read index for new reads, including the offset
+	latency time.Duration // the voter's response time in the last full round
+	until   time.Duration // engine time at which the next full round is due
 }
 
 // directState returns the parameters that the driver may use until the next Flush.
-func (c *confirming) direct() direct {
+func (c *readConfirmer) directState() directState {
 	maxVoters, offset := 3, c.r.offset
 	if c.cfg.Bugs.DirectWithFourVoters {
 		maxVoters++
@@ -49,12 +49,12 @@ func (c *confirming) direct() direct {
 	if c.cfg.Bugs.DirectWithoutOffset {
 		offset = 0
 	}
-	if len(c.quick) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() || !c.canAsk(c.quick[0]) ||
-		c.fledgling() || !c.r.leading.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect {
-		return direct{}
+	if len(c.fastest) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() || !c.canAsk(c.fastest[0]) ||
+		c.awaitingMembers() || !c.r.leader.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect {
+		return directState{}
 	}
-	peer, _ := c.peerOf(c.quick[0])
-	return direct{voter: c.quick[0], peer: peer, index: offset + c.r.commits, took: c.took, until: c.compare}
+	peer, _ := c.peerOf(c.fastest[0])
+	return directState{voter: c.fastest[0], peer: peer, index: offset + c.r.commitIndex, latency: c.latency, until: c.nextFullRound}
 }
 
 // DirectPeer returns the peer that direct rounds go to, or zero if they are disabled.
@@ -63,8 +63,8 @@ func (b *HeartbeatState) DirectPeer() id.PeerID { return b.direct.peer }
 // StartRound starts the direct round with the given number, for reads that have already started. It returns the
 // heartbeat to send and the raft index that must be applied before those reads are served. The heartbeat is nil if the
 // engine has to handle the reads, for example because the response may take longer than timeout.
-func (b *HeartbeatState) StartRound(now, patience time.Duration, round uint64) (question *wire.Raft, index uint64) {
-	if d := &b.direct; d.voter == 0 || now >= d.until || d.took > patience/2 {
+func (b *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (request *wire.Raft, index uint64) {
+	if d := &b.direct; d.voter == 0 || now >= d.until || d.latency > timeout/2 {
 		return nil, 0
 	}
 	// copy, because b may be replaced before the heartbeat is encoded
@@ -76,10 +76,10 @@ func (b *HeartbeatState) StartRound(now, patience time.Duration, round uint64) (
 
 // Confirms reports whether response confirms the round of request. It must be called on the leader that started the
 // round.
-func (b *HeartbeatState) Confirms(question, answer *wire.Raft) bool {
-	q, a := question.Msg, answer.Msg
-	return b.leader == b.self && b.term == q.GetTerm() && b.historyID == question.HistoryID &&
-		answer.HistoryID == question.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() && a.GetTo() == q.GetFrom() &&
+func (b *HeartbeatState) Confirms(request, response *wire.Raft) bool {
+	q, a := request.Msg, response.Msg
+	return b.leader == b.self && b.term == q.GetTerm() && b.historyID == request.HistoryID &&
+		response.HistoryID == request.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() && a.GetTo() == q.GetFrom() &&
 		bytes.Equal(a.Context, q.Context)
 }
 

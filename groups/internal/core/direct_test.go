@@ -9,7 +9,7 @@ import (
 )
 
 // startDirect starts a direct round, as the leader's driver would.
-func (n *testNode) asks(round uint64) (question *wire.Raft, index uint64) {
+func (n *testNode) startDirect(round uint64) (request *wire.Raft, index uint64) {
 	return n.out.Heartbeats.StartRound(n.cluster.now, time.Second, round)
 }
 
@@ -17,65 +17,65 @@ func (n *testNode) asks(round uint64) (question *wire.Raft, index uint64) {
 func TestDirectRound(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.read("first") // the engine runs a full round to find the fastest voter
 	c.settle()
-	question, before := l.asks(1)
-	if question == nil {
+	request, before := l.startDirect(1)
+	if request == nil {
 		t.Fatal("no direct round is possible after a full round")
 	}
 	l.eng.Submit(c.now, &Call{Count: 1, Payload: []byte("x"), Host: "x"})
 	l.flush()
 	c.settle()
-	if _, after := l.asks(2); after <= before || after != l.applied {
+	if _, after := l.startDirect(2); after <= before || after != l.applied {
 		t.Errorf("read index = %d after the command and %d before it, want %d after it", after, before, l.applied)
 	}
 
-	voter := c.at(l.out.Heartbeats.DirectPeer())
-	arrived, err := wire.Decode(wire.Append(nil, question))
+	voter := c.byPeer(l.out.Heartbeats.DirectPeer())
+	arrived, err := wire.Decode(wire.Append(nil, request))
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, later := voter.out.Heartbeats.Handle(l.peer, arrived.(*wire.Raft))
-	if answer == nil || !later {
-		t.Fatalf("voter's response = %v, want a response with deferred delivery", answer)
+	response, later := voter.out.Heartbeats.Handle(l.peer, arrived.(*wire.Raft))
+	if response == nil || !later {
+		t.Fatalf("voter's response = %v, want a response with deferred delivery", response)
 	}
-	if !IsDirectResponse(answer) || IsDirectResponse(question) {
+	if !IsDirectResponse(response) || IsDirectResponse(request) {
 		t.Error("IsDirectResponse does not distinguish the response from the request")
 	}
-	if !l.out.Heartbeats.Confirms(question, answer) {
+	if !l.out.Heartbeats.Confirms(request, response) {
 		t.Error("the response does not confirm the round")
 	}
-	if other, _ := l.asks(2); l.out.Heartbeats.Confirms(other, answer) {
+	if other, _ := l.startDirect(2); l.out.Heartbeats.Confirms(other, response) {
 		t.Error("the response confirms another round")
 	}
-	if voter.out.Heartbeats.Confirms(question, answer) {
+	if voter.out.Heartbeats.Confirms(request, response) {
 		t.Error("the response confirms the round on a follower")
 	}
 	next := l.out.Heartbeats
 	next.term++
-	if next.Confirms(question, answer) {
+	if next.Confirms(request, response) {
 		t.Error("the response confirms the round in a later term")
 	}
 	// A voter of an earlier release, or a voter whose engine has to handle the heartbeat, responds through raft.
-	third, _ := l.asks(3)
+	third, _ := l.startDirect(3)
 	voter.eng.Receive(c.now, l.peer, third)
-	c.watch = func(m wire.Message) {
+	c.onMessage = func(m wire.Message) {
 		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
-			answer = x
+			response = x
 		}
 	}
 	voter.flush()
 	c.settle()
-	if !l.out.Heartbeats.Confirms(third, answer) {
+	if !l.out.Heartbeats.Confirms(third, response) {
 		t.Error("raft's response does not confirm the round")
 	}
 }
 
 // Direct rounds are disabled on followers, before the fastest voter is known, and when a quorum needs more than one
 // response.
-func TestNoDirectRound(t *testing.T) {
+func TestDirectRoundPreconditions(t *testing.T) {
 	t.Parallel()
 	for _, members := range []int{1, 2, 3, 4, 5} {
 		c := newCluster()
@@ -83,78 +83,78 @@ func TestNoDirectRound(t *testing.T) {
 		for i := range members {
 			names = append(names, fmt.Sprint(i))
 		}
-		c.form(names...)
+		c.formGroup(names...)
 		l := c.leader()
 		l.read("first")
 		c.settle()
 		voters := len(l.eng.conf.Voters)
-		if question, _ := l.asks(1); (question != nil) != (voters == 2 || voters == 3) {
-			t.Errorf("%d voters: unexpected request %v", voters, question)
+		if request, _ := l.startDirect(1); (request != nil) != (voters == 2 || voters == 3) {
+			t.Errorf("%d voters: unexpected request %v", voters, request)
 		}
 		for _, f := range c.followers() {
-			if question, _ := f.asks(1); question != nil {
+			if request, _ := f.startDirect(1); request != nil {
 				t.Error("a follower started a direct round")
 			}
 		}
 		if members != 3 {
 			continue
 		}
-		if question, _ := l.out.Heartbeats.StartRound(c.now+confirmCompare, time.Second, 1); question != nil {
+		if request, _ := l.out.Heartbeats.StartRound(c.now+fullRoundInterval, time.Second, 1); request != nil {
 			t.Error("a direct round started although a full round is due")
 		}
 		l.eng.Read(c.now, &Read{Host: "unanswered", Unanswered: true})
 		l.flush()
-		if question, _ := l.asks(1); question != nil {
+		if request, _ := l.startDirect(1); request != nil {
 			t.Error("a direct round went to a voter that had not responded")
 		}
 		c.settle()
-		if question, _ := l.asks(1); question == nil {
+		if request, _ := l.startDirect(1); request == nil {
 			t.Error("no direct round is possible after a full round")
 		}
 	}
 }
 
 // On a slow link the engine handles all reads, because its rounds fall back to the other voters.
-func TestDirectRoundsTakeNoLongAnswers(t *testing.T) {
+func TestNoDirectRoundOnSlowLink(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.read("first")
 	l.flush()
 	c.now += 10 * time.Millisecond // network delay
 	c.settle()
-	if question, _ := l.out.Heartbeats.StartRound(c.now, 10*time.Millisecond, 1); question != nil {
+	if request, _ := l.out.Heartbeats.StartRound(c.now, 10*time.Millisecond, 1); request != nil {
 		t.Error("a direct round started although the latency equals the timeout")
 	}
-	if question, _ := l.out.Heartbeats.StartRound(c.now, 100*time.Millisecond, 1); question == nil {
+	if request, _ := l.out.Heartbeats.StartRound(c.now, 100*time.Millisecond, 1); request == nil {
 		t.Error("no direct round started although the timeout is long enough")
 	}
 }
 
 // A direct round carries no commit index, so a voter that has just started must not derive its catch-up index from it.
-func TestDirectRoundOfAStartingVoter(t *testing.T) {
+func TestStartingVoterIgnoresDirectRound(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.read("first")
 	c.settle()
-	voter := c.at(l.out.Heartbeats.DirectPeer())
-	voter.eng.target = 0 // as after a restart
-	c.watch = func(m wire.Message) {
+	voter := c.byPeer(l.out.Heartbeats.DirectPeer())
+	voter.eng.catchUpIndex = 0 // as after a restart
+	c.onMessage = func(m wire.Message) {
 		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
 			t.Error("the voter responded")
 		}
 	}
-	question, _ := l.asks(1)
-	voter.eng.Receive(c.now, l.peer, question)
+	request, _ := l.startDirect(1)
+	voter.eng.Receive(c.now, l.peer, request)
 	voter.flush()
-	if voter.eng.target != 0 {
-		t.Errorf("catchUpIndex = %d, want 0", voter.eng.target)
+	if voter.eng.catchUpIndex != 0 {
+		t.Errorf("catchUpIndex = %d, want 0", voter.eng.catchUpIndex)
 	}
-	c.pass(time.Second)
-	if got, want := voter.eng.target, l.eng.commits; got != want {
+	c.advance(time.Second)
+	if got, want := voter.eng.catchUpIndex, l.eng.commitIndex; got != want {
 		t.Errorf("catchUpIndex after a heartbeat = %d, want %d", got, want)
 	}
 }
@@ -165,8 +165,8 @@ var directChecks = []struct {
 	check func(*testing.T, *cluster) (violated bool)
 	flaw  InjectedBugs
 }{
-	{"four voters", asksOneOfFour, InjectedBugs{DirectWithFourVoters: true}},
-	{"before the first commit of a term", asksBeforeFirstCommit, InjectedBugs{UngatedDirect: true}},
+	{"four voters", allowsDirectWithFourVoters, InjectedBugs{DirectWithFourVoters: true}},
+	{"before the first commit of a term", allowsDirectBeforeFirstCommit, InjectedBugs{UngatedDirect: true}},
 	{"after a change of history", readsTooEarlyAfterMerge, InjectedBugs{DirectWithoutOffset: true}},
 }
 
@@ -178,7 +178,7 @@ func TestDirectRoundSafety(t *testing.T) {
 				t.Error("a direct round can return a stale read")
 			}
 			c := newCluster()
-			c.tune = func(cfg *Config) { cfg.Bugs = x.flaw }
+			c.configure = func(cfg *Config) { cfg.Bugs = x.flaw }
 			if !x.check(t, c) {
 				t.Error("the injected bug was not caught")
 			}
@@ -188,8 +188,8 @@ func TestDirectRoundSafety(t *testing.T) {
 
 // allowsDirect reports whether the driver may start a direct round, however long ago the engine ran its last one.
 func (n *testNode) allowsDirect() bool {
-	question, _ := n.out.Heartbeats.StartRound(0, time.Hour, 1)
-	return question != nil
+	request, _ := n.out.Heartbeats.StartRound(0, time.Hour, 1)
+	return request != nil
 }
 
 // stepUntil delivers messages one by one until cond holds, and advances time while there are none.
@@ -216,8 +216,8 @@ func (n *testNode) transfer() {
 }
 
 // A group has four voters while it grows from three to five. The leader and one voter are not a quorum then.
-func asksOneOfFour(t *testing.T, c *cluster) bool {
-	c.form("a", "b", "c")
+func allowsDirectWithFourVoters(t *testing.T, c *cluster) bool {
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.read("first")
 	c.settle()
@@ -232,8 +232,8 @@ func asksOneOfFour(t *testing.T, c *cluster) bool {
 }
 
 // A reelected leader still knows the fastest voter, but not the commit index of its predecessor.
-func asksBeforeFirstCommit(t *testing.T, c *cluster) bool {
-	c.form("a", "b", "c")
+func allowsDirectBeforeFirstCommit(t *testing.T, c *cluster) bool {
+	c.formGroup("a", "b", "c")
 	l, other := c.leader(), c.followers()[0]
 	l.read("first")
 	c.settle()
@@ -241,7 +241,7 @@ func asksBeforeFirstCommit(t *testing.T, c *cluster) bool {
 	c.stepUntil(t, "another leader", func() bool { return c.leader() == other && len(c.queue) == 0 })
 	l.transfer()
 	c.stepUntil(t, "the first leader", l.eng.isLeader)
-	if l.eng.leading.ownTermCommitted() {
+	if l.eng.leader.ownTermCommitted() {
 		t.Fatal("the leader has already committed in its term")
 	}
 	return l.allowsDirect()
@@ -253,17 +253,17 @@ func readsTooEarlyAfterMerge(t *testing.T, c *cluster) bool {
 	winner, loser := c.start("a", nil), c.start("b", nil)
 	c.stepUntil(t, "two histories", func() bool { return winner.status.Online && loser.status.Online })
 	winner.submit("x", 1, false)
-	c.pass(time.Second)
+	c.advance(time.Second)
 	c.bondAll()
-	c.stepUntil(t, "the merge", func() bool { return c.whole(2) && loser.eng.isVoter() && len(c.queue) == 0 })
+	c.stepUntil(t, "the merge", func() bool { return c.converged(2) && loser.eng.isVoter() && len(c.queue) == 0 })
 	loser.transfer()
 	c.stepUntil(t, "the transfer", func() bool { return c.leader() == loser && len(c.queue) == 0 })
 	loser.submit("y", 1, false)
 	loser.read("first")
 	c.settle()
-	question, index := loser.asks(1)
-	if question == nil || loser.eng.offset == 0 {
-		t.Fatalf("request = %v, offset = %d; want both to be nonzero", question, loser.eng.offset)
+	request, index := loser.startDirect(1)
+	if request == nil || loser.eng.offset == 0 {
+		t.Fatalf("request = %v, offset = %d; want both to be nonzero", request, loser.eng.offset)
 	}
 	return index != loser.applied
 }

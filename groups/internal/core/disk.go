@@ -26,15 +26,15 @@ import (
 // disk tracks the log writes that are not durable yet and the work that is waiting for them.
 type disk struct {
 	*env
-	stall            // lack of progress of the local disk
-	last    uint64   // sequence number of the last batch that needs confirmation, or zero
-	waiting []synced // oldest first
+	stall                // lack of progress of the local disk
+	lastSeq uint64       // sequence number of the last batch that needs confirmation, or zero
+	waiters []syncWaiter // oldest first
 }
 
 // syncWaiter is the work to do once all log batches up to seq are durable.
-type synced struct {
+type syncWaiter struct {
 	seq       uint64
-	do        []func()
+	callbacks []func()
 	responses []*raftpb.Message // raft's responses to the batch
 	late      []*raftpb.Message // raft's responses to later batches that needed no write
 	drop      []uint64          // snapshots that the log needs until then
@@ -52,46 +52,48 @@ func (d *disk) submit(b logstore.Batch) (seq uint64, ok bool) {
 		return 0, true
 	}
 	if d.since == 0 {
-		d.begin(d.now)
+		d.restart(d.now)
 	}
-	d.last = seq
+	d.lastSeq = seq
 	return seq, true
 }
 
 // afterSync runs do once batch seq is durable, or immediately if seq is zero. The callback is dropped if the member
 // leaves its history first.
-func (d *disk) then(seq uint64, do func()) {
+func (d *disk) afterSync(seq uint64, do func()) {
 	if seq == 0 {
 		do()
 		return
 	}
-	d.waiting = append(d.waiting, synced{seq: seq, do: []func(){do}})
+	d.waiters = append(d.waiters, syncWaiter{seq: seq, callbacks: []func(){do}})
 }
 
 // lastWaiter returns the newest waiter that matches, or nil.
-func (d *disk) latest(fits func(*synced) bool) *synced {
-	for i := len(d.waiting) - 1; i >= 0; i-- {
-		if fits(&d.waiting[i]) {
-			return &d.waiting[i]
+func (d *disk) lastWaiter(match func(*syncWaiter) bool) *syncWaiter {
+	for i := len(d.waiters) - 1; i >= 0; i-- {
+		if match(&d.waiters[i]) {
+			return &d.waiters[i]
 		}
 	}
 	return nil
 }
 
 // pendingCallback returns the newest waiter that has callbacks, or nil.
-func (d *disk) pledge() *synced { return d.latest(func(x *synced) bool { return len(x.do) > 0 }) }
+func (d *disk) pendingCallback() *syncWaiter {
+	return d.lastWaiter(func(x *syncWaiter) bool { return len(x.callbacks) > 0 })
+}
 
 // holdResponses holds raft's responses until batch seq is durable. If it already is, they are queued behind the
 // responses to earlier batches, or returned for immediate delivery if there are none.
-func (d *disk) hold(seq uint64, responses []*raftpb.Message) (now []*raftpb.Message) {
+func (d *disk) holdResponses(seq uint64, responses []*raftpb.Message) (now []*raftpb.Message) {
 	if len(responses) == 0 {
 		return nil
 	}
 	if seq != 0 {
-		d.waiting = append(d.waiting, synced{seq: seq, responses: responses})
+		d.waiters = append(d.waiters, syncWaiter{seq: seq, responses: responses})
 		return nil
 	}
-	x := d.latest(func(x *synced) bool { return len(x.responses) > 0 })
+	x := d.lastWaiter(func(x *syncWaiter) bool { return len(x.responses) > 0 })
 	if x == nil {
 		return responses
 	}
@@ -103,34 +105,34 @@ func (d *disk) hold(seq uint64, responses []*raftpb.Message) (now []*raftpb.Mess
 }
 
 // leaveHistory drops the callbacks and responses that belong to the current history.
-func (d *disk) leave() {
-	for i := range d.waiting {
-		d.waiting[i] = synced{seq: d.waiting[i].seq, drop: d.waiting[i].drop}
+func (d *disk) leaveHistory() {
+	for i := range d.waiters {
+		d.waiters[i] = syncWaiter{seq: d.waiters[i].seq, drop: d.waiters[i].drop}
 	}
 }
 
 // onSynced runs the waiters of all batches up to seq. It passes raft's responses to respond.
-func (d *disk) confirmed(seq uint64, give func([]*raftpb.Message)) {
+func (d *disk) onSynced(seq uint64, respond func([]*raftpb.Message)) {
 	n := 0
-	for ; n < len(d.waiting) && d.waiting[n].seq <= seq; n++ {
-		d.out.Drop = append(d.out.Drop, d.waiting[n].drop...)
-		todo := d.waiting[n].do
-		d.waiting[n].do = nil
+	for ; n < len(d.waiters) && d.waiters[n].seq <= seq; n++ {
+		d.out.Drop = append(d.out.Drop, d.waiters[n].drop...)
+		todo := d.waiters[n].callbacks
+		d.waiters[n].callbacks = nil
 		for _, do := range todo {
 			do()
 		}
-		give(d.waiting[n].responses) // empty if a callback has left the history
-		give(d.waiting[n].late)
+		respond(d.waiters[n].responses) // empty if a callback has left the history
+		respond(d.waiters[n].late)
 	}
-	rest := copy(d.waiting, d.waiting[n:])
-	clear(d.waiting[rest:])
-	d.waiting = d.waiting[:rest]
+	rest := copy(d.waiters, d.waiters[n:])
+	clear(d.waiters[rest:])
+	d.waiters = d.waiters[:rest]
 }
 
-func (d *disk) idle() bool { return d.since == 0 && len(d.waiting) == 0 }
+func (d *disk) idle() bool { return d.since == 0 && len(d.waiters) == 0 }
 
 // stalled reports whether the local disk has confirmed no write for so long that the group must proceed without it.
-func (d *disk) stalled() bool { return d.is(&d.cfg) && !d.cfg.Bugs.IgnoreStalledDisks }
+func (d *disk) stalled() bool { return d.exceeded(&d.cfg) && !d.cfg.Bugs.IgnoreStalledDisks }
 
 // tick counts the ticks for which the disk has confirmed no write.
 func (d *disk) tick() {
@@ -146,7 +148,7 @@ func (d *disk) tick() {
 // Persisted implements Engine. It releases the responses and callbacks that were waiting for the log.
 func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	r.advance(now)
-	if r.fatal != nil || r.ended {
+	if r.fatal != nil || r.stopped {
 		return
 	}
 	if err != nil {
@@ -157,8 +159,8 @@ func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	if d.stalled() {
 		r.statusChanged()
 	}
-	if d.begin(r.now); seq >= d.last {
+	if d.restart(r.now); seq >= d.lastSeq {
 		d.stall = stall{}
 	}
-	r.guard(func() { d.confirmed(seq, r.respond) })
+	r.guard(func() { d.onSynced(seq, r.respond) })
 }

@@ -23,42 +23,42 @@ func TestDiskKeepsOrder(t *testing.T) {
 	}
 	var done []string
 	note := func(what string) func() { return func() { done = append(done, what) } }
-	give := func(m []*raftpb.Message) {
+	respond := func(m []*raftpb.Message) {
 		for range m {
 			done = append(done, "response")
 		}
 	}
 	one := []*raftpb.Message{new(raftpb.Message)}
 
-	if d.then(0, note("safe")); d.hold(0, one) == nil || d.pledge() != nil {
+	if d.afterSync(0, note("safe")); d.holdResponses(0, one) == nil || d.pendingCallback() != nil {
 		t.Error("a response was held although no write is pending")
 	}
 	first := write()
-	d.then(first, note("first"))
+	d.afterSync(first, note("first"))
 	second := write()
-	if d.hold(second, one) != nil || d.hold(0, one) != nil {
+	if d.holdResponses(second, one) != nil || d.holdResponses(0, one) != nil {
 		t.Error("a response was released before its write was durable")
 	}
 	third := write()
-	d.then(third, note("third"))
-	d.confirmed(first, give)
+	d.afterSync(third, note("third"))
+	d.onSynced(first, respond)
 	expect(t, "after the first batch", done, []string{"safe", "first"})
-	d.confirmed(third, give)
+	d.onSynced(third, respond)
 	expect(t, "after all", done, []string{"safe", "first", "response", "response", "third"})
-	if len(d.waiting) != 0 {
-		t.Errorf("waiters remain: %+v", d.waiting)
+	if len(d.waiters) != 0 {
+		t.Errorf("waiters remain: %+v", d.waiters)
 	}
 }
 
 // Leaving a history drops its pending callbacks and responses, but snapshots are still deleted.
-func TestDiskForgetsWithTheHistory(t *testing.T) {
+func TestDiskDropsWaitersWithHistory(t *testing.T) {
 	t.Parallel()
 	d := &disk{env: newEnv()}
-	d.waiting = []synced{{seq: 1, drop: []uint64{7}}, {seq: 2}, {seq: 3}}
-	d.then(2, func() { d.leave() })
-	d.then(2, func() { t.Error("a callback ran after the member left its history") })
-	d.hold(3, []*raftpb.Message{new(raftpb.Message)})
-	d.confirmed(3, func(m []*raftpb.Message) {
+	d.waiters = []syncWaiter{{seq: 1, drop: []uint64{7}}, {seq: 2}, {seq: 3}}
+	d.afterSync(2, func() { d.leaveHistory() })
+	d.afterSync(2, func() { t.Error("a callback ran after the member left its history") })
+	d.holdResponses(3, []*raftpb.Message{new(raftpb.Message)})
+	d.onSynced(3, func(m []*raftpb.Message) {
 		if len(m) > 0 {
 			t.Error("a response was released after the member left its history")
 		}

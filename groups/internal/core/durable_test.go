@@ -51,7 +51,7 @@ func durableConfig(nonce uint64) Config {
 }
 
 // runFor ticks r between the two times and returns the applied commands.
-func spend(r *Replica, from, to time.Duration) (applied []string) {
+func runFor(r *Replica, from, to time.Duration) (applied []string) {
 	var out Output
 	for now := from; now <= to; now += 100 * time.Millisecond {
 		r.Tick(now)
@@ -69,40 +69,40 @@ func spend(r *Replica, from, to time.Duration) (applied []string) {
 // A batch has no effect until it is durable: a vote does not elect a leader, and an entry is not committed.
 //
 // defects: 7
-func TestNothingBeforeItIsSafe(t *testing.T) {
+func TestNoEffectBeforeDurable(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
 	r, err := New(durableConfig(1), l)
 	if err != nil {
 		t.Fatal(err)
 	}
-	spend(r, 0, 10*time.Second)
+	runFor(r, 0, 10*time.Second)
 	if r.historyID.IsZero() || r.isLeader() {
 		t.Fatalf("history = %x, leader = %v; want a history but no leader before the vote is durable", r.historyID, r.isLeader())
 	}
 	for range 3 {
 		r.Persisted(10*time.Second, l.seq, nil)
-		spend(r, 10*time.Second, 10*time.Second)
+		runFor(r, 10*time.Second, 10*time.Second)
 	}
 	if !r.isLeader() || !r.online() {
 		t.Fatal("not the leader after its vote became durable")
 	}
 	r.Submit(11*time.Second, &Call{Count: 1, Payload: []byte("x")})
-	if applied := spend(r, 11*time.Second, 15*time.Second); len(applied) > 0 {
+	if applied := runFor(r, 11*time.Second, 15*time.Second); len(applied) > 0 {
 		t.Fatalf("applied %q before it was durable", applied)
 	}
 	r.Persisted(15*time.Second, l.seq-1, nil)
-	if applied := spend(r, 15*time.Second, 15*time.Second); len(applied) > 0 {
+	if applied := runFor(r, 15*time.Second, 15*time.Second); len(applied) > 0 {
 		t.Fatalf("applied %q when only the previous batch was durable", applied)
 	}
 	r.Persisted(15*time.Second, l.seq, nil)
-	if applied := spend(r, 15*time.Second, 15*time.Second); !slices.Equal(applied, []string{"x"}) {
+	if applied := runFor(r, 15*time.Second, 15*time.Second); !slices.Equal(applied, []string{"x"}) {
 		t.Fatalf("applied %q", applied)
 	}
 }
 
 // A log failure stops the engine, whether it is reported synchronously or later.
-func TestLogFails(t *testing.T) {
+func TestLogFailureStopsEngine(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken")
 	for _, late := range []bool{false, true} {
@@ -116,7 +116,7 @@ func TestLogFails(t *testing.T) {
 		if !late {
 			l.fail = broken
 		}
-		spend(r, 0, 3*time.Second)
+		runFor(r, 0, 3*time.Second)
 		if late {
 			r.Persisted(3*time.Second, 0, broken)
 		}
@@ -147,16 +147,16 @@ func TestResume(t *testing.T) {
 	safe := func(now time.Duration) (applied []string) {
 		for range 5 {
 			r.Persisted(now, l.seq, nil)
-			applied = append(applied, spend(r, now, now)...)
+			applied = append(applied, runFor(r, now, now)...)
 		}
 		return applied
 	}
-	spend(r, 0, 5*time.Second)
+	runFor(r, 0, 5*time.Second)
 	safe(5 * time.Second)
 	for _, x := range []string{"a", "b", "c"} {
 		r.Submit(5*time.Second, &Call{Count: 1, Payload: []byte(x)})
 	}
-	spend(r, 5*time.Second, 5*time.Second)
+	runFor(r, 5*time.Second, 5*time.Second)
 	if applied := safe(5 * time.Second); !slices.Equal(applied, []string{"a", "b", "c"}) {
 		t.Fatalf("applied %q", applied)
 	}
@@ -170,10 +170,10 @@ func TestResume(t *testing.T) {
 	}
 	c := &Call{Count: 1, Payload: []byte("d")}
 	r.Submit(0, c)
-	applied := spend(r, 0, 0)
+	applied := runFor(r, 0, 0)
 	applied = append(applied, safe(0)...)
-	if !slices.Equal(applied, []string{"a", "b", "c", "d"}) || r.index != 4 {
-		t.Errorf("applied %q, index %d", applied, r.index)
+	if !slices.Equal(applied, []string{"a", "b", "c", "d"}) || r.userIndex != 4 {
+		t.Errorf("applied %q, index %d", applied, r.userIndex)
 	}
 	if r.term != term+1 {
 		t.Errorf("term %d after %d", r.term, term)
@@ -184,13 +184,13 @@ func TestResume(t *testing.T) {
 func TestResumeInAnIdleGroup(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.tune = func(cfg *Config) { cfg.Durable, cfg.DurableRemoval = true, time.Minute }
-	c.form("a", "b", "c")
-	c.pass(10 * time.Second)
+	c.configure = func(cfg *Config) { cfg.Durable, cfg.DurableRemoval = true, time.Minute }
+	c.formGroup("a", "b", "c")
+	c.advance(10 * time.Second)
 	f := c.followers()[0]
 	c.crash(f, true)
 	cfg := testConfig(f.peer, 99)
-	c.tune(&cfg)
+	c.configure(&cfg)
 	n := &testNode{name: f.name, peer: f.peer, cluster: c}
 	var err error
 	if n.eng, err = New(cfg, f.eng.log); err != nil {
@@ -204,21 +204,21 @@ func TestResumeInAnIdleGroup(t *testing.T) {
 			c.bond(o, n)
 		}
 	}
-	if !c.until(10*time.Second, func() bool { return n.status != nil && n.status.Online }) {
+	if !c.runUntil(10*time.Second, func() bool { return n.status != nil && n.status.Online }) {
 		t.Errorf("not online: %+v", n.status)
 	}
 }
 
 // A member whose log has lost acknowledged entries fails with ErrCorrupt instead of continuing or waiting for the
 // leader.
-func TestLossIsNoted(t *testing.T) {
+func TestLostEntriesAreFatal(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
 	r, err := New(durableConfig(1), l)
 	if err != nil {
 		t.Fatal(err)
 	}
-	spend(r, 0, 3*time.Second)
+	runFor(r, 0, 3*time.Second)
 	if r, err = New(durableConfig(2), l); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestLossIsNoted(t *testing.T) {
 	term := r.term
 	beat(term-1, last+1) // from a former leader
 	beat(term+1, last)
-	spend(r, 0, 0)
+	runFor(r, 0, 0)
 	if r.fatal != nil || r.term <= term {
 		t.Fatalf("a heartbeat in term %d: term %d, %v", term+1, r.term, r.fatal)
 	}
@@ -250,7 +250,7 @@ func TestLossIsNoted(t *testing.T) {
 }
 
 // New rejects a log that no engine could have written.
-func TestResumeRefuses(t *testing.T) {
+func TestResumeRejectsCorruptLog(t *testing.T) {
 	t.Parallel()
 	written := func() *slowLog {
 		l := newSlowLog(t)
@@ -258,23 +258,23 @@ func TestResumeRefuses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		spend(r, 0, 3*time.Second)
-		if len(l.Record()) <= recordHead {
+		runFor(r, 0, 3*time.Second)
+		if len(l.Record()) <= recordHeaderSize {
 			t.Fatalf("record of %d bytes", len(l.Record()))
 		}
 		return l
 	}
 	commit, zero := uint64(100), uint64(0)
-	for name, spoil := range map[string]logstore.Batch{
+	for name, corruption := range map[string]logstore.Batch{
 		"a short record":             {Record: []byte{recordVersion, 0}},
 		"a record without a member":  {Record: append(append(slices.Clone(written().Record()[:2]), make([]byte, 8)...), written().Record()[10:]...)},
-		"a truncated record":         {Record: written().Record()[:recordHead+5]},
+		"a truncated record":         {Record: written().Record()[:recordHeaderSize+5]},
 		"commit index past the log":  {State: &raftpb.HardState{Term: &commit, Commit: &commit}},
 		"term below the log's term":  {State: &raftpb.HardState{Term: &zero, Commit: new(uint64(firstIndex))}},
 		"a record without a history": {Begin: new(raftpb.SnapshotMetadata), State: new(raftpb.HardState)},
 	} {
 		l := written()
-		if _, _, err := l.Submit(spoil); err != nil {
+		if _, _, err := l.Submit(corruption); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := New(durableConfig(2), l); !errors.Is(err, logstore.ErrCorrupt) {
@@ -289,17 +289,17 @@ func TestResumeRefuses(t *testing.T) {
 }
 
 // A removed durable member does not bootstrap a new history, even after a restart, unless FoundAlone is set.
-func TestFormerNeverFounds(t *testing.T) {
+func TestRemovedDurableMemberNeverBootstraps(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
 	r, err := New(durableConfig(1), l)
 	if err != nil {
 		t.Fatal(err)
 	}
-	spend(r, 0, 3*time.Second)
-	r.guard(r.beginAnew)
+	runFor(r, 0, 3*time.Second)
+	r.guard(r.rejoin)
 	for range 2 {
-		spend(r, 3*time.Second, time.Hour/60)
+		runFor(r, 3*time.Second, time.Hour/60)
 		if !r.historyID.IsZero() {
 			t.Fatal("bootstrapped a second history")
 		}
@@ -312,28 +312,28 @@ func TestFormerNeverFounds(t *testing.T) {
 	if r, err = New(cfg, l); err != nil {
 		t.Fatal(err)
 	}
-	if spend(r, 0, 3*time.Second); r.historyID.IsZero() {
+	if runFor(r, 0, 3*time.Second); r.historyID.IsZero() {
 		t.Error("FoundAlone is ignored")
 	}
 }
 
 // If the committed entries of a member and its leader differ, one of the logs was replaced with an old copy. The member
 // reports that and serves no strong reads.
-func TestContradictionIsNoted(t *testing.T) {
+func TestLogMismatchIsReported(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
 	r, err := New(durableConfig(1), l)
 	if err != nil {
 		t.Fatal(err)
 	}
-	spend(r, 0, 3*time.Second)
+	runFor(r, 0, 3*time.Second)
 	if r, err = New(durableConfig(2), l); err != nil {
 		t.Fatal(err)
 	}
 	leader, member := id.PeerID{2}, uint64(1<<40)
 	r.PeerUp(0, leader, "")
 	r.Receive(0, leader, &wire.Hello{Seq: 1, HistoryID: r.historyID, Nonce: 7, Member: member})
-	last := r.commits
+	last := r.commitIndex
 	have, err := l.Term(last)
 	if err != nil || last < firstIndex {
 		t.Fatalf("%d is committed, %v", last, err)
@@ -343,8 +343,8 @@ func TestContradictionIsNoted(t *testing.T) {
 		r.Receive(0, leader, &wire.Raft{HistoryID: r.historyID, Msg: &raftpb.Message{
 			Type: raftpb.MsgApp.Enum(), From: &member, To: &r.self, Term: &term, Index: &last, LogTerm: &logTerm, Commit: &last,
 		}})
-		spend(r, 0, 0)
-		return r.describing.status
+		runFor(r, 0, 0)
+		return r.reporter.status
 	}
 	send(have)
 	if s := send(have + 1); s.Online || !strings.Contains(s.Reason, "conflicts with the leader") {
@@ -359,28 +359,28 @@ func TestContradictionIsNoted(t *testing.T) {
 }
 
 // A fork commits the survivor's whole log, but applies it only once the fork is durable.
-func TestForkIsSafeFirst(t *testing.T) {
+func TestForkAppliesOnlyWhenDurable(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
 	r, err := New(durableConfig(1), l)
 	if err != nil {
 		t.Fatal(err)
 	}
-	spend(r, 0, 10*time.Second)
+	runFor(r, 0, 10*time.Second)
 	for range 3 {
 		r.Persisted(10*time.Second, l.seq, nil)
-		spend(r, 10*time.Second, 10*time.Second)
+		runFor(r, 10*time.Second, 10*time.Second)
 	}
 	r.Submit(11*time.Second, &Call{Count: 1, Payload: []byte("x")})
-	spend(r, 11*time.Second, 12*time.Second)
-	r.forking.fork(wire.Availability, 1, false)
-	if applied := spend(r, 12*time.Second, 20*time.Second); len(applied) > 0 {
+	runFor(r, 11*time.Second, 12*time.Second)
+	r.forker.fork(wire.Availability, 1, false)
+	if applied := runFor(r, 12*time.Second, 20*time.Second); len(applied) > 0 {
 		t.Fatalf("applied %q before it was durable", applied)
 	}
 	var applied []string
 	for range 3 {
 		r.Persisted(20*time.Second, l.seq, nil)
-		applied = append(applied, spend(r, 20*time.Second, 20*time.Second)...)
+		applied = append(applied, runFor(r, 20*time.Second, 20*time.Second)...)
 	}
 	if !slices.Equal(applied, []string{"x"}) || !r.online() {
 		t.Fatalf("applied %q, online %v", applied, r.online())

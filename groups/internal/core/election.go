@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	campaignSteps   = 10 // turns per election timeout; see scheduleCampaigns
+	turnsPerTimeout = 10 // turns per election timeout; see scheduleCampaigns
 	reluctantFactor = 3  // multiplies the delays of a member that prefers not to lead
 )
 
@@ -31,46 +31,46 @@ const (
 // If a lacks an entry that c and d have, they reject it, and c campaigns in its turn. The turns continue for one
 // election timeout. After that, raft's randomized timeout applies: a voter campaigns after one to two election timeouts
 // without a leader.
-type electing struct {
-	part
+type election struct {
+	component
 	// schedule holds this member's planned campaigns, or the zero value if there are none.
-	campaign campaigning
+	schedule campaignSchedule
 	// contact tracks messages from the leader. The driver maintains it while the group is quiescent.
-	hearing hearing
+	contact leaderContact
 	// candidates maps the voters that have lost the leader to the time of their last vote request. See onVoteRequest.
-	losers map[uint64]time.Duration
+	candidates map[uint64]time.Duration
 	// electable reports whether there is a leader or the connected voters can elect one. See tickElectable.
-	able bool
+	electable bool
 	// tickCredit accumulates time toward the next raft tick. See tickRaft.
-	owed time.Duration
+	tickCredit time.Duration
 }
 
 // tick checks the election timers and advances raft's clock.
-func (e *electing) tick() {
+func (e *election) tick() {
 	if e.r.rounds.paused() {
 		return
 	}
 	e.tickSilence()
-	e.tickAble()
+	e.tickElectable()
 	e.tickCampaign()
 	// Raft has no election timeout for learners, so they would keep their last leader forever.
-	if e.lead != 0 && !e.isVoter() && e.now-max(e.heardLead, e.r.leadAt) >= 2*e.leaderTimeout() {
+	if e.lead != 0 && !e.isVoter() && e.now-max(e.lastLeaderContact, e.r.leaderChangedAt) >= 2*e.leaderTimeout() {
 		e.rn.ForgetLeader()
 	}
-	e.leadAlone()
-	e.tickLibrary()
+	e.campaignIfSoleVoter()
+	e.tickRaft()
 }
 
 // tickRaft advances raft's clock. Raft counts ticks up to this member's own election timeout, so ticks are skipped if
 // the leader's heartbeat interval requires a longer timeout.
-func (e *electing) tickLibrary() {
+func (e *election) tickRaft() {
 	if need := e.leaderTimeout(); need > e.cfg.ElectionTimeout {
-		if e.owed += e.cfg.ElectionTimeout; e.owed < need {
+		if e.tickCredit += e.cfg.ElectionTimeout; e.tickCredit < need {
 			return
 		}
-		e.owed -= need
+		e.tickCredit -= need
 	} else {
-		e.owed = 0
+		e.tickCredit = 0
 	}
 	e.rn.Tick()
 }
@@ -85,30 +85,32 @@ func (e *electing) tickLibrary() {
 //   - an election has just failed.
 
 // campaignSchedule is a series of planned campaigns.
-type campaigning struct {
-	at    time.Duration // time of the next campaign; zero if there is none
-	every time.Duration // interval between campaigns
-	end   time.Duration // no campaign starts after this time
+type campaignSchedule struct {
+	next     time.Duration // time of the next campaign; zero if there is none
+	interval time.Duration // interval between campaigns
+	end      time.Duration // no campaign starts after this time
 }
 
-func (c *campaigning) idle() bool { return c.at == 0 }
+func (c *campaignSchedule) idle() bool { return c.next == 0 }
 
 // onLeaderLost forgets the leader and schedules campaigns, for example after the leader's connection closed. That does
 // not prove that the leader is down, but campaigning is harmless: members that still hear from the leader reject the
 // pre-vote.
-func (e *electing) leaderGone() {
+func (e *election) onLeaderLost() {
 	gone := e.lead
 	e.rn.ForgetLeader()
-	e.takeTurns(gone, 0)
+	e.scheduleCampaigns(gone, 0)
 }
 
 // turnLength returns the duration of a turn. It is at least one tick, because turns within a tick would coincide.
-func (e *electing) turn() time.Duration { return max(e.cfg.ElectionTimeout/campaignSteps, e.cfg.Tick) }
+func (e *election) turnLength() time.Duration {
+	return max(e.cfg.ElectionTimeout/turnsPerTimeout, e.cfg.Tick)
+}
 
 // scheduleCampaigns plans this member's campaigns for one election timeout, starting after delay turns and after the
 // turns of the voters that precede it. Campaigns are repeated because other voters may notice the loss of the leader
 // later.
-func (e *electing) takeTurns(gone uint64, pause int) {
+func (e *election) scheduleCampaigns(gone uint64, delay int) {
 	if !e.isVoter() {
 		return
 	}
@@ -129,40 +131,40 @@ func (e *electing) takeTurns(gone uint64, pause int) {
 	slices.SortFunc(turns, func(a, b turn) int {
 		return cmp.Or(cmp.Compare(a.hesitant, b.hesitant), cmp.Compare(a.id, b.id))
 	})
-	step := e.turn()
+	step := e.turnLength()
 	mine := slices.IndexFunc(turns, func(t turn) bool { return t.id == e.self })
-	begin := e.now
+	start := e.now
 	if e.r.leases.promised() {
-		begin = e.r.leases.promise.until
+		start = e.r.leases.promise.until
 		if !e.cfg.Bugs.NoLeaseMargin {
-			begin += e.cfg.Tick // the promises of the other voters expire at about the same time
+			start += e.cfg.Tick // the promises of the other voters expire at about the same time
 		}
 	}
-	e.campaign = campaigning{
-		at:    begin + time.Duration(pause+mine)*step,
-		every: time.Duration(len(turns)) * step,
-		end:   begin + e.cfg.ElectionTimeout,
+	e.schedule = campaignSchedule{
+		next:     start + time.Duration(delay+mine)*step,
+		interval: time.Duration(len(turns)) * step,
+		end:      start + e.cfg.ElectionTimeout,
 	}
 }
 
 // tickElectable schedules campaigns when the voters regain a quorum after a partition or a restart. They first wait for
 // one heartbeat interval, in case there is a leader after all.
-func (e *electing) tickAble() {
-	before := e.able
-	e.able = e.lead != 0 || e.view().Able()
-	if e.able && !before && e.lead == 0 && e.campaign.idle() {
-		e.takeTurns(0, int(e.leaderBeat()/e.turn())+1)
+func (e *election) tickElectable() {
+	before := e.electable
+	e.electable = e.lead != 0 || e.view().Able()
+	if e.electable && !before && e.lead == 0 && e.schedule.idle() {
+		e.scheduleCampaigns(0, int(e.leaderHeartbeat()/e.turnLength())+1)
 	}
 }
 
 // tickCampaign campaigns if it is this member's turn.
-func (e *electing) tickCampaign() {
-	c := &e.campaign
-	if c.at == 0 || e.now < c.at {
+func (e *election) tickCampaign() {
+	c := &e.schedule
+	if c.next == 0 || e.now < c.next {
 		return
 	}
-	if c.at = e.now + c.every; c.at > c.end {
-		*c = campaigning{}
+	if c.next = e.now + c.interval; c.next > c.end {
+		*c = campaignSchedule{}
 	}
 	if e.lead == 0 && e.role != raft.StateLeader && e.isVoter() && !e.r.leases.promised() {
 		e.rn.Campaign()
@@ -172,13 +174,13 @@ func (e *electing) tickCampaign() {
 // suppressCampaign reports whether this member must not send pre-vote requests. That is the case while its disk is
 // stalled and, for a limited time, if it prefers not to lead. The time limit also applies to an observer, which votes
 // only if it has recovered the group and may then be the only member with the whole log.
-func (e *electing) holdBack() bool {
-	return e.r.disk.stalled() || e.cfg.Preference != Normal && e.now < e.r.leadAt+reluctantFactor*e.cfg.ElectionTimeout
+func (e *election) suppressCampaign() bool {
+	return e.r.disk.stalled() || e.cfg.Preference != Normal && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout
 }
 
 // campaignIfSoleVoter lets a restarted sole voter campaign immediately instead of waiting for a leader that cannot
 // exist.
-func (e *electing) leadAlone() {
+func (e *election) campaignIfSoleVoter() {
 	if !e.resumed {
 		return
 	}
@@ -186,7 +188,7 @@ func (e *electing) leadAlone() {
 		e.resumed = false
 		return
 	}
-	if e.isVoter() && len(e.conf.Voters) == 1 && len(e.conf.VotersOutgoing) == 0 && e.handed >= e.commits && !e.r.leases.promised() {
+	if e.isVoter() && len(e.conf.Voters) == 1 && len(e.conf.VotersOutgoing) == 0 && e.delivered >= e.commitIndex && !e.r.leases.promised() {
 		e.resumed = false
 		e.rn.Campaign()
 	}
@@ -194,12 +196,12 @@ func (e *electing) leadAlone() {
 
 // tickExitedLeader gives up on a leader whose process has exited. The check repeats because messages still in flight
 // can briefly make that member look like the leader again.
-func (e *electing) tickEnded() {
-	if len(e.over) == 0 || e.rn == nil || !e.follows() {
+func (e *election) tickExitedLeader() {
+	if len(e.exited) == 0 || e.rn == nil || !e.following() {
 		return
 	}
-	if row := e.table.Get(e.lead); row != nil && e.over[row.Nonce] {
-		e.leaderGone()
+	if row := e.table.Get(e.lead); row != nil && e.exited[row.Nonce] {
+		e.onLeaderLost()
 	}
 }
 
@@ -218,64 +220,64 @@ func (e *electing) tickEnded() {
 // voters reject that while they hear from the leader. Replacing a live leader takes a mistaken quorum.
 
 const (
-	silenceLeast = time.Second
-	silenceTrips = 4
-	lateHalf     = 300 // half-life of the recorded lateness, in ticks
+	minSilence        = time.Second
+	silenceRoundTrips = 4
+	latenessHalfLife  = 300 // half-life of the recorded lateness, in ticks
 )
 
 // leaderContact tracks when a follower hears from its leader. Durations are in ticks.
-type hearing struct {
+type leaderContact struct {
 	leader, term uint64 // sender and term of the last message
 	ticks        int    // time since that message
-	late         int    // how far the longest recent gap exceeded the heartbeat interval
+	lateness     int    // how far the longest recent gap exceeded the heartbeat interval
 	age          int    // time since lateness last changed
 }
 
-func (h *hearing) tick() {
+func (h *leaderContact) tick() {
 	h.ticks++
-	if h.age++; h.age >= lateHalf {
-		h.late, h.age = h.late/2, 0
+	if h.age++; h.age >= latenessHalfLife {
+		h.lateness, h.age = h.lateness/2, 0
 	}
 }
 
 // record records a message from a leader whose heartbeat interval is beat ticks.
-func (h *hearing) heard(leader, term uint64, beat int) {
+func (h *leaderContact) record(leader, term uint64, beat int) {
 	late := h.ticks - beat - 1 // a tick may fall between any two heartbeats
-	if late > h.late && leader == h.leader && term == h.term {
-		h.late, h.age = late, 0
+	if late > h.lateness && leader == h.leader && term == h.term {
+		h.lateness, h.age = late, 0
 	}
 	h.leader, h.term, h.ticks = leader, term, 0
 }
 
 // onLeaderMessage records m if it is a message that only a leader sends.
-func (e *electing) hearLeader(m *raftpb.Message) {
+func (e *election) onLeaderMessage(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
-		if h := &e.hearing; m.GetTerm() >= e.term && (h.ticks > 0 || h.leader != m.GetFrom() || h.term != m.GetTerm()) {
-			h.heard(m.GetFrom(), m.GetTerm(), int(e.leaderBeat()/e.cfg.Tick))
+		if h := &e.contact; m.GetTerm() >= e.term && (h.ticks > 0 || h.leader != m.GetFrom() || h.term != m.GetTerm()) {
+			h.record(m.GetFrom(), m.GetTerm(), int(e.leaderHeartbeat()/e.cfg.Tick))
 		}
 	}
 }
 
 // silence returns the time since the last message from the leader.
-func (e *electing) silent() time.Duration { return time.Duration(e.hearing.ticks) * e.cfg.Tick }
+func (e *election) silence() time.Duration { return time.Duration(e.contact.ticks) * e.cfg.Tick }
 
 // tickSilence gives up on the leader if it has been silent for too long.
-func (e *electing) tickSilence() {
+func (e *election) tickSilence() {
 	if e.isLeader() {
 		return
 	}
-	e.hearing.tick()
-	if e.cfg.RTT == nil || e.lead == 0 || e.silent() <= silenceLeast || !e.isVoter() {
+	e.contact.tick()
+	if e.cfg.RTT == nil || e.lead == 0 || e.silence() <= minSilence || !e.isVoter() {
 		return
 	}
-	trip := e.cfg.RTT(e.leaderPeer())
-	wait := max(silenceLeast, 2*e.leaderBeat()) + 2*time.Duration(e.hearing.late)*e.cfg.Tick + silenceTrips*trip
-	if trip == 0 || e.silent() <= min(wait, e.leaderTimeout()) {
+	rtt := e.cfg.RTT(e.leaderPeer())
+	wait := max(minSilence, 2*e.leaderHeartbeat()) + 2*time.Duration(e.contact.lateness)*e.cfg.Tick + silenceRoundTrips*rtt
+	if rtt == 0 || e.silence() <= min(wait, e.leaderTimeout()) {
 		return
 	}
-	e.leaderGone()
-	e.campaign.at += e.cfg.Tick // the other voters measure the same silence, but may tick up to one tick later
+	e.onLeaderLost()
+	e.schedule.next += e.cfg.Tick // the other voters measure the same silence, but may tick up to one tick later
 }
 
 // A member that hears from the leader rejects vote requests, which protects the leader from disconnected members. This
@@ -287,44 +289,44 @@ func (e *electing) tickSilence() {
 // onVoteRequest records a vote request. It forgets a leader that may have lost its quorum if the candidate's log is up
 // to date. If the candidate lacks entries and this member has no live leader either, this member schedules its own
 // campaign, because it may be the only member with those entries.
-func (e *electing) lostLeader(m *raftpb.Message) {
+func (e *election) onVoteRequest(m *raftpb.Message) {
 	if t := m.GetType(); t != raftpb.MsgPreVote && t != raftpb.MsgVote || m.GetTerm() <= e.term || e.isLeader() {
 		return
 	}
-	if !e.holdsNoMoreThan(m) && e.campaign.idle() && (e.lead == 0 || e.silent() >= e.leaderTimeout()) {
-		e.leaderGone()
+	if !e.candidateUpToDate(m) && e.schedule.idle() && (e.lead == 0 || e.silence() >= e.leaderTimeout()) {
+		e.onLeaderLost()
 		return
 	}
 	if e.lead == 0 {
 		return
 	}
-	if e.losers == nil {
-		e.losers = make(map[uint64]time.Duration)
+	if e.candidates == nil {
+		e.candidates = make(map[uint64]time.Duration)
 	}
-	e.losers[m.GetFrom()] = e.now
-	if e.doubtsLeader() && e.holdsNoMoreThan(m) {
+	e.candidates[m.GetFrom()] = e.now
+	if e.doubtsLeader() && e.candidateUpToDate(m) {
 		e.rn.ForgetLeader()
 	}
 }
 
 // doubtsLeader reports whether the leader may have lost its quorum, from this member's point of view.
-func (e *electing) doubtsLeader() bool {
-	maps.DeleteFunc(e.losers, func(_ uint64, at time.Duration) bool { return e.now-at >= e.leaderTimeout() })
-	if len(e.losers) == 0 {
+func (e *election) doubtsLeader() bool {
+	maps.DeleteFunc(e.candidates, func(_ uint64, at time.Duration) bool { return e.now-at >= e.leaderTimeout() })
+	if len(e.candidates) == 0 {
 		return false
 	}
-	with := 0
+	supporters := 0
 	for _, v := range e.conf.Voters {
 		who, _ := e.peerOf(v)
-		if _, lost := e.losers[v]; v == e.self || v == e.lead || !lost && e.bondedWith(who) {
-			with++
+		if _, lost := e.candidates[v]; v == e.self || v == e.lead || !lost && e.bondedWith(who) {
+			supporters++
 		}
 	}
-	return with <= len(e.conf.Voters)/2
+	return supporters <= len(e.conf.Voters)/2
 }
 
 // candidateUpToDate reports whether the candidate's log is at least as up to date as this member's log.
-func (e *electing) holdsNoMoreThan(m *raftpb.Message) bool {
+func (e *election) candidateUpToDate(m *raftpb.Message) bool {
 	last, err := e.log.LastIndex()
 	if err != nil {
 		return false

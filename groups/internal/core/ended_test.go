@@ -10,12 +10,12 @@ import (
 
 // The leader's process has exited, but its connection is still open. A volatile leader is dead then, and the other
 // member recovers alone. A durable leader may return, so the other member waits.
-func TestLifeOver(t *testing.T) {
+func TestRecoveryAfterProcessExit(t *testing.T) {
 	t.Parallel()
 	for _, durable := range []bool{false, true} {
 		c := newCluster()
-		c.tune = func(cfg *Config) { cfg.Durable = durable }
-		c.form("a", "b")
+		c.configure = func(cfg *Config) { cfg.Durable = durable }
+		c.formGroup("a", "b")
 		gone, stays := c.leader(), c.followers()[0]
 		stays.submit("before", 1, false)
 		c.settle()
@@ -23,7 +23,7 @@ func TestLifeOver(t *testing.T) {
 		stays.eng.ProcessExited(c.now, gone.eng.cfg.BootNonce)
 		stays.flush()
 		stays.submit("after", 1, false)
-		forked := c.until(time.Second, func() bool { return stays.status.Online && stays.index == 2 })
+		forked := c.runUntil(time.Second, func() bool { return stays.status.Online && stays.index == 2 })
 		if forked == durable {
 			t.Errorf("durable %v: online %v with %d commands; %s", durable, stays.status.Online, stays.index, stays.status.Reason)
 		}
@@ -37,14 +37,14 @@ func TestLifeOver(t *testing.T) {
 func TestRestartedLeaderIsFollowed(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.tune = func(cfg *Config) { cfg.Durable = true }
-	c.form("a", "b", "c")
+	c.configure = func(cfg *Config) { cfg.Durable = true }
+	c.formGroup("a", "b", "c")
 	back := c.leader()
 	for _, f := range c.followers() {
 		f.eng.ProcessExited(c.now, back.eng.cfg.BootNonce)
 		f.flush()
 	}
-	c.pass(time.Second)
+	c.advance(time.Second)
 	if c.leader() == back {
 		t.Fatal("the members still follow a leader whose process has exited")
 	}
@@ -54,10 +54,10 @@ func TestRestartedLeaderIsFollowed(t *testing.T) {
 			c.bond(f, back)
 		}
 	}
-	c.pass(time.Second)
-	c.leader().eng.leading.transferTo(back.eng.self)
+	c.advance(time.Second)
+	c.leader().eng.leader.transferTo(back.eng.self)
 	c.leader().flush()
-	c.pass(5 * time.Second)
+	c.advance(5 * time.Second)
 	if c.leader() != back {
 		t.Error("a member that was restarted cannot lead")
 	}
@@ -65,17 +65,17 @@ func TestRestartedLeaderIsFollowed(t *testing.T) {
 
 // The processes of a majority exit. One survivor runs on the same host and detects that; the other learns it from that
 // survivor.
-func TestLifeOverIsTold(t *testing.T) {
+func TestProcessExitReachesOtherSurvivors(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c", "d", "e")
+	c.formGroup("a", "b", "c", "d", "e")
 	sees, hears := c.node("d"), c.node("e")
 	for _, name := range []string{"a", "b", "c"} {
 		c.crash(c.node(name), true)
 		sees.eng.ProcessExited(c.now, c.node(name).eng.cfg.BootNonce)
 		sees.flush()
 	}
-	if !c.until(10*time.Second, func() bool {
+	if !c.runUntil(10*time.Second, func() bool {
 		return sees.status.Online && hears.status.Online && len(sees.status.Members) == 2 && sees.status.HistoryID == hears.status.HistoryID
 	}) {
 		t.Errorf("d: %s; e: %s", sees.status.Reason, hears.status.Reason)
@@ -84,23 +84,23 @@ func TestLifeOverIsTold(t *testing.T) {
 
 // A vote is binding while an initial voter may have started the history. A volatile voter cannot once its process has
 // exited.
-func TestVoteIsReleasedByLifeOver(t *testing.T) {
+func TestProcessExitReleasesVote(t *testing.T) {
 	t.Parallel()
 	for _, durable := range []bool{false, true} {
 		c := newCluster()
 		n := c.start("a", func(cfg *Config) { cfg.Expect = 3 })
 		r := n.eng
 		founder := wire.Member{ID: 7, Peer: id.PeerID{7}, Nonce: 9, Durable: durable}
-		r.founding.ballot.Voted = wire.Ballot{Round: 1, Who: 9}
-		r.founding.ballot.Value = wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{founder}}
-		r.founding.bind()
-		c.pass(time.Second)
-		if r.founding.ballot.Voted == (wire.Ballot{}) {
+		r.bootstrapper.ballot.Voted = wire.Ballot{Round: 1, Who: 9}
+		r.bootstrapper.ballot.Value = wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{founder}}
+		r.bootstrapper.recordVote()
+		c.advance(time.Second)
+		if r.bootstrapper.ballot.Voted == (wire.Ballot{}) {
 			t.Fatal("the vote was released although the initial voter is only silent")
 		}
 		r.ProcessExited(c.now, 9)
-		c.pass(time.Second)
-		if released := r.founding.ballot.Voted == (wire.Ballot{}); released == durable {
+		c.advance(time.Second)
+		if released := r.bootstrapper.ballot.Voted == (wire.Ballot{}); released == durable {
 			t.Errorf("durable %v: released %v", durable, released)
 		}
 	}

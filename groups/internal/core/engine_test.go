@@ -18,17 +18,17 @@ import (
 
 // Raft silently drops a configuration change while another is pending (raft#354, raft#80, cockroach#106104). The engine
 // detects that, keeps its state consistent, and plans again.
-func TestRefusedChangeIsMadeAgain(t *testing.T) {
+func TestDroppedConfChangeIsRetried(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	d := c.start("d", nil)
 	for _, n := range c.nodes[:3] {
 		c.bond(n, d)
 	}
 	c.settle() // d asks to join and is added
-	if !c.until(5*time.Second, func() bool { return c.whole(4) }) {
+	if !c.runUntil(5*time.Second, func() bool { return c.converged(4) }) {
 		t.Fatal("no group of four")
 	}
 	// Make the engine forget the pending change, as a bug or an upgrade might.
@@ -36,11 +36,11 @@ func TestRefusedChangeIsMadeAgain(t *testing.T) {
 	for _, n := range c.nodes[:4] {
 		c.bond(n, e)
 	}
-	l.eng.changes.propose(member.Op{Kind: member.Demote, Member: wire.Member{ID: c.followers()[0].eng.self}})
-	l.eng.changes.pending, l.eng.changes.at = false, 0
-	l.eng.changes.propose(member.Op{Kind: member.Remove, Member: wire.Member{ID: d.eng.self}})
+	l.eng.confChanger.propose(member.Op{Kind: member.Demote, Member: wire.Member{ID: c.followers()[0].eng.self}})
+	l.eng.confChanger.pending, l.eng.confChanger.pendingIndex = false, 0
+	l.eng.confChanger.propose(member.Op{Kind: member.Remove, Member: wire.Member{ID: d.eng.self}})
 	d.submit("d1", 1, false)
-	if !c.until(10*time.Second, func() bool { return c.whole(5) && len(d.log) == 1 }) {
+	if !c.runUntil(10*time.Second, func() bool { return c.converged(5) && len(d.log) == 1 }) {
 		for _, n := range c.nodes {
 			t.Logf("%s: %+v %v", n.name, n.status, n.log)
 		}
@@ -50,20 +50,20 @@ func TestRefusedChangeIsMadeAgain(t *testing.T) {
 
 // Entries committed in a history are applied to that history's state machine and never to the next one, even if the
 // reset is in the same Flush. A read that was waiting for them is restarted.
-func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
+func TestOldEntriesDoNotReachNewStateMachine(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	f := c.followers()[0]
 	c.followers()[1].submit("first", 1, false)
 	c.settle()
 	f.read("r")
 	f.submit("own", 1, false)
-	for len(c.queue) > 0 && f.eng.commits == f.eng.handed {
+	for len(c.queue) > 0 && f.eng.commitIndex == f.eng.delivered {
 		// Deliver everything up to the message that would tell f that its call is committed.
 		if p := c.queue[0]; p.to == f {
-			if r, ok := p.m.(*wire.Raft); ok && r.Msg.GetCommit() > f.eng.commits {
+			if r, ok := p.m.(*wire.Raft); ok && r.Msg.GetCommit() > f.eng.commitIndex {
 				break
 			}
 		}
@@ -73,7 +73,7 @@ func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 	var rest []packet
 	for _, p := range c.queue {
 		if p.to == f {
-			p.arrive()
+			p.receive()
 		} else {
 			rest = append(rest, p)
 		}
@@ -89,19 +89,19 @@ func TestNothingDecidedBeforeReachesTheNewMachine(t *testing.T) {
 	if f.resets != 1 || len(f.log) != 0 || f.eng.self == old {
 		t.Fatalf("%d resets, log %q", f.resets, f.log)
 	}
-	if !slices.Contains(f.done, "own applied at 2") {
-		t.Errorf("outcomes %q", f.done)
+	if !slices.Contains(f.outcomes, "own applied at 2") {
+		t.Errorf("outcomes %q", f.outcomes)
 	}
-	if !c.until(20*time.Second, func() bool { return c.whole(3) && len(f.log) == 2 && len(f.done) == 2 }) {
-		t.Fatalf("the member did not rejoin: %+v, log %q, outcomes %q", f.status, f.log, f.done)
+	if !c.runUntil(20*time.Second, func() bool { return c.converged(3) && len(f.log) == 2 && len(f.outcomes) == 2 }) {
+		t.Fatalf("the member did not rejoin: %+v, log %q, outcomes %q", f.status, f.log, f.outcomes)
 	}
 }
 
 // A member that was added and removed before it was notified retries under a new ID, because IDs are never reused.
-func TestJoinerThatWasRemovedBeforeItKnew(t *testing.T) {
+func TestJoinerRemovedBeforeAdmissionUsesNewID(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	d := c.start("d", func(cfg *Config) { cfg.Expect = 99 }) // keeps it from bootstrapping while it is disconnected
 	for _, n := range c.nodes[:3] {
 		c.bond(n, d)
@@ -126,13 +126,13 @@ func TestJoinerThatWasRemovedBeforeItKnew(t *testing.T) {
 	for _, n := range c.nodes[:3] {
 		c.unbond(n, d, false)
 	}
-	if !c.until(30*time.Second, func() bool { return len(c.leader().status.Members) == 3 }) {
+	if !c.runUntil(30*time.Second, func() bool { return len(c.leader().status.Members) == 3 }) {
 		t.Fatal("d was not removed")
 	}
 	for _, n := range c.nodes[:3] {
 		c.bond(n, d)
 	}
-	if !c.until(5*time.Second, func() bool { return c.whole(4) }) {
+	if !c.runUntil(5*time.Second, func() bool { return c.converged(4) }) {
 		t.Fatalf("d did not join: %+v", d.status)
 	}
 	if d.eng.self == first {
@@ -142,10 +142,10 @@ func TestJoinerThatWasRemovedBeforeItKnew(t *testing.T) {
 
 // A removed member knows that a history exists. It does not bootstrap another while the catalog lists other members,
 // however long it is disconnected.
-func TestFormerMemberDoesNotFound(t *testing.T) {
+func TestRemovedMemberDoesNotBootstrap(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	f := c.followers()[0]
 	var others []id.PeerID
 	for _, n := range c.nodes {
@@ -161,12 +161,12 @@ func TestFormerMemberDoesNotFound(t *testing.T) {
 			c.unbond(n, f, true)
 		}
 	}
-	c.pass(2 * time.Minute)
+	c.advance(2 * time.Minute)
 	if f.status.Role != RoleUnjoined {
 		t.Fatalf("the member bootstrapped a history: %+v", f.status)
 	}
 	f.eng.SetListedPeers(c.now, []id.PeerID{f.peer})
-	c.pass(20 * time.Second)
+	c.advance(20 * time.Second)
 	if f.status.Role != RoleLeader {
 		t.Fatalf("no other member is listed, but the member did not bootstrap: %+v", f.status)
 	}
@@ -201,7 +201,7 @@ func TestLostHellos(t *testing.T) {
 					late = late[1:]
 				}
 			case 5:
-				c.now += helloEvery
+				c.now += helloInterval
 				for _, n := range c.nodes {
 					n.eng.hellos.tick()
 					n.flush()
@@ -218,12 +218,12 @@ func TestLostHellos(t *testing.T) {
 		for i, n := range c.nodes {
 			o := c.nodes[1-i]
 			p := n.eng.peers[o.peer]
-			if p.hello == nil || p.hello.Seq != o.eng.hellos.version || p.heard != n.eng.hellos.version {
-				rt.Fatalf("%s has hello %+v from %s, whose version is %d; its own version is %d, acknowledged %d", n.name, p.hello, o.name, o.eng.hellos.version, n.eng.hellos.version, p.heard)
+			if p.hello == nil || p.hello.Seq != o.eng.hellos.version || p.ackedVersion != n.eng.hellos.version {
+				rt.Fatalf("%s has hello %+v from %s, whose version is %d; its own version is %d, acknowledged %d", n.name, p.hello, o.name, o.eng.hellos.version, n.eng.hellos.version, p.ackedVersion)
 			}
 		}
 		quiet := len(c.queue)
-		c.now += helloEvery
+		c.now += helloInterval
 		for _, n := range c.nodes {
 			n.eng.hellos.tick()
 			n.flush()
@@ -239,36 +239,36 @@ func TestLostHellos(t *testing.T) {
 // of any kind are lost.
 //
 // defects: 44
-func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
+func TestFeedsAreAppliedAtAcknowledgedIndex(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newCluster()
 		entry := rapid.SampledFrom([]int{100, 1 << 20}).Draw(rt, "entry")
-		c.tune = func(cfg *Config) { cfg.MaxEntryBytes = entry }
-		c.form("a", "b", "c", "d")
-		said := make(map[string]Index) // index that the leader acknowledged, by call
-		where := make(map[string]Index)
+		c.configure = func(cfg *Config) { cfg.MaxEntryBytes = entry }
+		c.formGroup("a", "b", "c", "d")
+		acked := make(map[string]Index) // index that the leader acknowledged, by call
+		applied := make(map[string]Index)
 		term := c.leader().status.Term
 		for _, n := range c.nodes {
 			n.onDone = func(call *Call, first Index) {
 				text := call.Host.(string)
 				if call.Feed {
-					said[text] = first
+					acked[text] = first
 				} else {
-					where[text] = first
+					applied[text] = first
 				}
 			}
 		}
-		made := make(map[*testNode][]string)
+		submitted := make(map[*testNode][]string)
 		for i := range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			n := rapid.SampledFrom(c.nodes).Draw(rt, "node")
 			switch what := rapid.IntRange(0, 9).Draw(rt, "what"); {
 			case what < 5:
-				if n.left || n.eng.leaving.asked {
+				if n.left || n.eng.departure.active {
 					continue
 				}
 				text := fmt.Sprintf("%s%d", n.name, i)
-				made[n] = append(made[n], text)
+				submitted[n] = append(submitted[n], text)
 				n.submit(text, rapid.IntRange(1, 3).Draw(rt, "count"), what < 4)
 			case what < 7:
 				for range rapid.IntRange(1, 10).Draw(rt, "messages") {
@@ -282,10 +282,10 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 				n.eng.Leave(c.now)
 				n.flush()
 			default:
-				c.pass(testTick)
+				c.advance(testTick)
 			}
 		}
-		c.pass(5 * time.Second)
+		c.advance(5 * time.Second)
 		var longest *testNode
 		for _, n := range c.nodes {
 			if n.fatal != nil {
@@ -305,8 +305,8 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 					own = append(own, text)
 				}
 			}
-			want := made[n]
-			if n.eng.leaving.asked {
+			want := submitted[n]
+			if n.eng.departure.active {
 				want = want[:min(len(want), len(own))] // a session ends with its member
 			}
 			if !slices.Equal(own, want) {
@@ -320,14 +320,14 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 		for _, e := range longest.entries {
 			at[e.text] = e.first
 		}
-		for text, first := range said {
+		for text, first := range acked {
 			if have, is := at[text]; is && have != first {
 				rt.Fatalf("the leader acknowledged index %d for %s, but it is at %d", first, text, have)
 			}
 		}
-		for text := range maps.Keys(where) {
-			if at[text] != where[text] {
-				rt.Fatalf("%s was reported at %d but is at %d", text, where[text], at[text])
+		for text := range maps.Keys(applied) {
+			if at[text] != applied[text] {
+				rt.Fatalf("%s was reported at %d but is at %d", text, applied[text], at[text])
 			}
 		}
 	})
@@ -337,15 +337,15 @@ func TestFeedsAreAppliedWhereTheLeaderSaid(t *testing.T) {
 func TestPeersAreForgotten(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	for i := range 20 {
 		n := c.start(fmt.Sprintf("x%d", i), func(cfg *Config) { cfg.Preference = Observer })
 		for _, o := range c.nodes[:3] {
 			c.bond(o, n)
 		}
-		c.pass(time.Second)
+		c.advance(time.Second)
 		c.crash(n, i%2 == 0)
-		c.pass(15 * time.Second)
+		c.advance(15 * time.Second)
 	}
 	for _, n := range c.nodes[:3] {
 		if len(n.eng.peers) != 2 || len(n.status.Members) != 3 {
@@ -355,30 +355,30 @@ func TestPeersAreForgotten(t *testing.T) {
 }
 
 // An engine that cannot write its log stops, reports the cause, and fails its pending calls.
-func TestLogThatFails(t *testing.T) {
+func TestLogFailureFailsCalls(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.eng.log = brokenLog{l.eng.log}
 	l.submit("x", 1, false)
 	if l.fatal == nil || !strings.Contains(l.fatal.Error(), "the disk is on fire") {
 		t.Fatalf("fatal %v", l.fatal)
 	}
-	if got := strings.Join(l.done, ";"); got != "x failed: unknown" {
+	if got := strings.Join(l.outcomes, ";"); got != "x failed: unknown" {
 		t.Errorf("outcomes %q", got)
 	}
 	if l.status.Online || !strings.Contains(l.status.Reason, "the disk is on fire") {
 		t.Errorf("status %+v", l.status)
 	}
 	l.submit("y", 1, false)
-	if got := l.done[len(l.done)-1]; got != "y failed: closed" {
+	if got := l.outcomes[len(l.outcomes)-1]; got != "y failed: closed" {
 		t.Errorf("outcome of a later call = %q", got)
 	}
 }
 
 // New rejects invalid configurations.
-func TestConfigIsChecked(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Config){
 		"no tick":                    func(c *Config) { c.Tick = 0 },

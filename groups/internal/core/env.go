@@ -16,18 +16,18 @@ import (
 // env is the state that all components share, whether or not the member is in a history. Components only read it,
 // except where noted. Times are readings of the driver's clock, and zero means never.
 type env struct {
-	cfg       Config              // as passed to New; requests may change Resolve and Preference
-	log       logstore.Log        // written only through disk.submit
-	rng       *rand.Rand          // for IDs and for jitter
-	now       time.Duration       // time of the current event; never decreases
-	clocks    clock.Reading       // latest reading of the node's clocks
-	clock     clock.Clock         // group time; see time.go
-	peers     map[id.PeerID]*peer // connected peers and members of the history
-	over      map[uint64]bool     // boot nonces reported by ProcessExited
-	gone      []wire.Gone         // merged or forked histories, oldest first; written by addEnded
-	historyID wire.HistoryID      // current history, or zero if unjoined; written by enter
-	self      uint64              // member ID in the current history, or the ID to join with
-	mute      bool                // set while a fork is not durable yet; suppresses all messages
+	cfg            Config              // as passed to New; requests may change Resolve and Preference
+	log            logstore.Log        // written only through disk.submit
+	rng            *rand.Rand          // for IDs and for jitter
+	now            time.Duration       // time of the current event; never decreases
+	clocks         clock.Reading       // latest reading of the node's clocks
+	clock          clock.Clock         // group time; see time.go
+	peers          map[id.PeerID]*peer // connected peers and members of the history
+	exited         map[uint64]bool     // boot nonces reported by ProcessExited
+	endedHistories []wire.Gone         // merged or forked histories, oldest first; written by addEnded
+	historyID      wire.HistoryID      // current history, or zero if unjoined; written by enter
+	self           uint64              // member ID in the current history, or the ID to join with
+	muted          bool                // set while a fork is not durable yet; suppresses all messages
 
 	// Any component may write the following fields.
 	out   Output // output of the next Flush
@@ -37,24 +37,24 @@ type env struct {
 
 // peer is the engine's state for another node. A new bond resets all fields except condition and preference.
 type peer struct {
-	up    bool          // the bond is up
-	bond  uint64        // sequence number of the current bond
-	since time.Duration // time at which the bond came up
-	seen  time.Duration // time of the last message, or at which the bond went down
-	hello *wire.Hello   // latest hello, or nil
-	heard uint64        // version of this member's hello that the peer acknowledged
+	up           bool          // the bond is up
+	bond         uint64        // sequence number of the current bond
+	upSince      time.Duration // time at which the bond came up
+	lastSeen     time.Duration // time of the last message, or at which the bond went down
+	hello        *wire.Hello   // latest hello, or nil
+	ackedVersion uint64        // version of this member's hello that the peer acknowledged
 
-	commands  string         // the peer's Config.Type
-	condition wire.Condition // from its last hello; zero if unknown or its release sends none
-	wish      wish           // from its last hello
-	stalled   time.Duration  // time since which its disk has been stalled, or zero
-	types     wire.Types     // command types of its history, as last reported
+	commandType  string           // the peer's Config.Type
+	condition    wire.Condition   // from its last hello; zero if unknown or its release sends none
+	preference   statedPreference // from its last hello
+	stalledSince time.Duration    // time since which its disk has been stalled, or zero
+	types        wire.Types       // command types of its history, as last reported
 
-	shortfall *shortfall // reported by the peer while this member is unjoined, or nil
+	quorumLoss *quorumLoss // reported by the peer while this member is unjoined, or nil
 
 	// The following fields are used only by forker.
-	began *wire.Ancestry // ancestry of the peer's history, if it is a fork of this member's history
-	urged bool           // this member has requested forkAncestry
+	forkAncestry      *wire.Ancestry // ancestry of the peer's history, if it is a fork of this member's history
+	ancestryRequested bool           // this member has requested forkAncestry
 }
 
 // statusChanged marks the status as possibly changed.
@@ -68,7 +68,7 @@ func (e *env) abort(why error) {
 
 // send queues a message for a peer. It drops the message if there is no bond.
 func (e *env) send(to id.PeerID, m wire.Message) {
-	if e.bondedWith(to) && !e.mute {
+	if e.bondedWith(to) && !e.muted {
 		e.out.Send = append(e.out.Send, Envelope{To: to, Message: m})
 	}
 }
@@ -85,10 +85,10 @@ func (e *env) bonded() []id.PeerID {
 }
 
 // bondedIf returns the peers that are up and match, sorted by ID.
-func (e *env) bondedIf(fits func(*peer) bool) []id.PeerID {
+func (e *env) bondedIf(match func(*peer) bool) []id.PeerID {
 	var out []id.PeerID
 	for who, p := range e.peers {
-		if p.up && fits(p) {
+		if p.up && match(p) {
 			out = append(out, who)
 		}
 	}
@@ -118,10 +118,10 @@ func (e *env) newHistoryID() (g wire.HistoryID) {
 }
 
 // newRoundID returns a random nonzero ID for a recovery round.
-func (e *env) newRound() uint64 { return max(1, e.rng.Uint64()) }
+func (e *env) newRoundID() uint64 { return max(1, e.rng.Uint64()) }
 
 // selfMember describes this member as it would appear in a new history.
-func (e *env) voter() wire.Member {
+func (e *env) selfMember() wire.Member {
 	return wire.Member{
 		ID: e.self, Peer: e.cfg.Self, Nonce: e.cfg.BootNonce, Preference: uint8(e.cfg.Preference), Durable: e.cfg.Durable,
 	}

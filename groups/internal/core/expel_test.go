@@ -13,7 +13,7 @@ import (
 func TestExpel(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	var leader, asker, other *testNode
 	for _, n := range c.nodes {
 		switch {
@@ -35,18 +35,18 @@ func TestExpel(t *testing.T) {
 	expel(r.historyID, leader.peer)
 	expel(r.historyID, id.PeerID{9})
 	expel(wire.HistoryID{9}, other.peer)
-	if len(r.changes.expelled) > 2 {
-		t.Errorf("the leader keeps %d expel requests", len(r.changes.expelled))
+	if len(r.confChanger.expelled) > 2 {
+		t.Errorf("the leader keeps %d expel requests", len(r.confChanger.expelled))
 	}
-	if c.until(3*time.Second, gone) || r.table.Len() != 3 {
+	if c.runUntil(3*time.Second, gone) || r.table.Len() != 3 {
 		t.Fatalf("a connected member was removed: %d are left", r.table.Len())
 	}
 	c.unbond(leader, other, true)
-	if c.until(3*time.Second, gone) {
+	if c.runUntil(3*time.Second, gone) {
 		t.Fatal("an expired request was granted")
 	}
 	expel(r.historyID, other.peer)
-	if !c.until(2*time.Second, gone) {
+	if !c.runUntil(2*time.Second, gone) {
 		t.Fatal("a disconnected member was not removed")
 	}
 }

@@ -12,33 +12,33 @@ import (
 // strong reads and joins are not affected.
 
 const (
-	fenceEvery  = 500 * time.Millisecond // interval between requests to the leader
-	fenceSettle = 2 * time.Second        // how long a new leader waits before it proposes the fence
+	fenceRetryInterval = 500 * time.Millisecond // interval between requests to the leader
+	fenceDelay         = 2 * time.Second        // how long a new leader waits before it proposes the fence
 )
 
 // fencer requests a fence on behalf of this member.
-type fencing struct {
-	part
-	wanted bool          // Fence was called
-	done   bool          // the history was fenced at the last tick
-	at     time.Duration // time of the last request to the leader
+type fencer struct {
+	component
+	wanted      bool          // Fence was called
+	done        bool          // the history was fenced at the last tick
+	lastRequest time.Duration // time of the last request to the leader
 }
 
-func (f *fencing) idle() bool { return !f.wanted || f.done }
+func (f *fencer) idle() bool { return !f.wanted || f.done }
 
 // Fence implements Engine.
 func (r *Replica) Fence(now time.Duration) {
 	r.advance(now)
-	r.fence.wanted = true
+	r.fencer.wanted = true
 }
 
 // tick requests the fence until it is committed.
-func (f *fencing) tick() {
+func (f *fencer) tick() {
 	f.done = f.fenced()
-	if f.idle() || f.rn == nil || f.now-f.at < fenceEvery {
+	if f.idle() || f.rn == nil || f.now-f.lastRequest < fenceRetryInterval {
 		return
 	}
-	f.at = f.now
+	f.lastRequest = f.now
 	if f.isLeader() {
 		f.propose()
 	} else if leader, ok := f.reachableLeader(); ok {
@@ -49,14 +49,14 @@ func (f *fencing) tick() {
 // propose appends the fence to the log, unless it is already there or the history is about to merge; the requester
 // retries. A new leader first waits for fenceDelay, so that members can resend commands that the previous leader
 // accepted but did not commit.
-func (f *fencing) propose() {
-	if l := &f.r.leading; f.isLeader() && !l.Fresh && l.end.mergeState.Phase == genesis.Active && f.r.leading.ownTermCommitted() && f.now-l.since >= fenceSettle && !f.fledgling() {
-		f.r.leading.proposeControl(controlFence, nil)
+func (f *fencer) propose() {
+	if l := &f.r.leader; f.isLeader() && !l.Fresh && l.tail.mergeState.Phase == genesis.Active && f.r.leader.ownTermCommitted() && f.now-l.since >= fenceDelay && !f.awaitingMembers() {
+		f.r.leader.proposeControl(controlFence, nil)
 	}
 }
 
 // failCalls fails the pending calls if the history is fenced.
-func (f *fencing) refuse() {
+func (f *fencer) failCalls() {
 	if !f.r.session.Idle() && f.fenced() {
 		f.r.session.End(FailedFenced, FailedFenced)
 	}

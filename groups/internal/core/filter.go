@@ -15,13 +15,13 @@ import (
 
 // raftFilter validates messages before they reach raft. Raft trusts its peers and panics on impossible messages, so the
 // filter drops those, as if the network had lost them.
-type gate struct {
-	part
-	conflict conflict // last mismatch with the leader's log
+type raftFilter struct {
+	component
+	mismatch logMismatch // last mismatch with the leader's log
 }
 
 // onRaft validates a raft message and passes it to raft.
-func (g *gate) onRaft(from id.PeerID, m *wire.Raft) {
+func (g *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	msg := m.Msg
 	if msg.GetTo() != g.self || g.r.rounds.paused() {
 		return
@@ -33,7 +33,7 @@ func (g *gate) onRaft(from id.PeerID, m *wire.Raft) {
 		}
 	} else {
 		if g.table.WasRemoved(sender) {
-			g.r.changes.sayRemoved(from, sender)
+			g.r.confChanger.sendRemoved(from, sender)
 			return
 		}
 		// This member may not have reached the entry that adds the sender, so rely on the sender's hello.
@@ -41,46 +41,46 @@ func (g *gate) onRaft(from id.PeerID, m *wire.Raft) {
 			return
 		}
 	}
-	if msg.GetTerm() > g.term+termJumpMost || msg.GetTerm() == 0 || msg.GetTerm() > termMost {
+	if msg.GetTerm() > g.term+maxTermJump || msg.GetTerm() == 0 || msg.GetTerm() > maxTerm {
 		return
 	}
 	if sender == g.lead {
-		g.heardLead = g.now
+		g.lastLeaderContact = g.now
 	}
-	g.r.electing.hearLeader(msg)
-	g.hearTime(m)
-	g.r.electing.lostLeader(msg)
+	g.r.election.onLeaderMessage(msg)
+	g.observeTime(m)
+	g.r.election.onVoteRequest(msg)
 	if !g.acceptable(msg) || g.r.leases.forbidden(msg) {
 		return
 	}
 	if t := msg.GetType(); (t == raftpb.MsgApp || t == raftpb.MsgHeartbeat) && msg.GetTerm() >= g.term {
-		g.noteCommit(msg)
+		g.observeCommit(msg)
 	}
-	g.r.confirming.heard(msg)
+	g.r.confirmer.recordResponse(msg)
 	g.rn.Step(msg)
 }
 
 // acceptable reports whether m is safe to pass to raft.
-func (g *gate) acceptable(m *raftpb.Message) bool {
+func (g *raftFilter) acceptable(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp:
-		if g.contradicted(m) {
+		if g.checkMismatch(m) {
 			return false
 		}
 		return g.entriesOK(m)
 	case raftpb.MsgSnap:
-		return len(m.Entries) == 0 && g.r.fetching.onSnapshot(m)
+		return len(m.Entries) == 0 && g.r.fetcher.onSnapshot(m)
 	case raftpb.MsgHeartbeat:
 		if len(m.Entries) > 0 || !contextOK(m.Context) {
 			return false
 		}
-		if g.target == 0 && isDirect(m) {
+		if g.catchUpIndex == 0 && isDirect(m) {
 			return false // it has no commit index, so observeCommit would consider this member caught up
 		}
-		if g.holds(m.GetCommit()) {
+		if g.hasIndex(m.GetCommit()) {
 			return true
 		}
-		g.noteLoss(m)
+		g.abortOnLostEntries(m)
 		return false
 	case raftpb.MsgHeartbeatResp:
 		// The context is the number of a read round, which must have been started.
@@ -89,7 +89,7 @@ func (g *gate) acceptable(m *raftpb.Message) bool {
 		if m.GetReject() && (m.GetRejectHint() < firstIndex || m.GetRejectHint() > m.GetIndex()) {
 			return false // all logs match at the first index
 		}
-		return len(m.Entries) == 0 && g.holds(m.GetIndex())
+		return len(m.Entries) == 0 && g.hasIndex(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
 		return len(m.Entries) == 0 && !g.r.disk.stalled()
 	default:
@@ -98,10 +98,10 @@ func (g *gate) acceptable(m *raftpb.Message) bool {
 }
 
 // hasIndex reports whether the log reaches index.
-func (g *gate) holds(index uint64) bool {
+func (g *raftFilter) hasIndex(index uint64) bool {
 	last, err := g.log.LastIndex()
-	if index > last && g.rn.stirred {
-		if !g.r.upToDate() { // entries that just arrived may not be in the log yet
+	if index > last && g.rn.mayBeReady {
+		if !g.r.syncRaft() { // entries that just arrived may not be in the log yet
 			return false
 		}
 		last, err = g.log.LastIndex()
@@ -113,25 +113,25 @@ func (g *gate) holds(index uint64) bool {
 // index. A heartbeat is not enough, because its commit index is capped at the follower's match index. However, the
 // response to a heartbeat makes the leader send any missing entries, so if a second heartbeat arrives with no append in
 // between, nothing was missing.
-func (g *gate) noteCommit(m *raftpb.Message) {
-	g.told = max(g.told, m.GetCommit())
+func (g *raftFilter) observeCommit(m *raftpb.Message) {
+	g.leaderCommit = max(g.leaderCommit, m.GetCommit())
 	known := m.GetFrom() == g.lead && m.GetTerm() == g.term
 	switch {
-	case known && g.target != 0:
+	case known && g.catchUpIndex != 0:
 		return
 	case !known && m.GetType() == raftpb.MsgHeartbeat:
-		g.target = 0
+		g.catchUpIndex = 0
 		return
 	}
-	g.target = max(m.GetCommit(), firstIndex)
-	if g.floor == 0 {
-		g.floor = g.target
+	g.catchUpIndex = max(m.GetCommit(), firstIndex)
+	if g.minApplied == 0 {
+		g.minApplied = g.catchUpIndex
 	}
 }
 
 // abortOnLostEntries stops a durable member if the leader's heartbeat shows that it acknowledged more entries than its
 // log holds. Synced data has been lost, so the member cannot be trusted, and the leader would wait for it forever.
-func (g *gate) noteLoss(m *raftpb.Message) {
+func (g *raftFilter) abortOnLostEntries(m *raftpb.Message) {
 	last, err := g.log.LastIndex()
 	if err != nil || g.rn == nil || g.fatal != nil || !g.cfg.Durable || m.GetTerm() < g.term {
 		return
@@ -140,7 +140,7 @@ func (g *gate) noteLoss(m *raftpb.Message) {
 }
 
 // entriesOK reports whether an append is well-formed.
-func (g *gate) entriesOK(m *raftpb.Message) bool {
+func (g *raftFilter) entriesOK(m *raftpb.Message) bool {
 	prev := m.GetLogTerm()
 	if prev > m.GetTerm() {
 		return false
@@ -174,12 +174,12 @@ func entryOK(e *raftpb.Entry) bool {
 // checkMismatch reports whether the leader's log differs from the local log in a committed entry, and records the
 // result. Within one history that happens only if a log was lost or replaced with an old copy. Raft would retry
 // forever.
-func (g *gate) contradicted(m *raftpb.Message) bool {
+func (g *raftFilter) checkMismatch(m *raftpb.Message) bool {
 	if m.GetTerm() < g.term || m.GetTerm() == g.term && m.GetFrom() != g.lead {
 		return false
 	}
 	differs := func(index, term uint64) bool {
-		if index > g.commits || term == 0 {
+		if index > g.commitIndex || term == 0 {
 			return false
 		}
 		have, err := g.log.Term(index)
@@ -194,22 +194,22 @@ func (g *gate) contradicted(m *raftpb.Message) bool {
 			at = e.GetIndex()
 		}
 	}
-	if at != g.conflict.index {
+	if at != g.mismatch.index {
 		g.statusChanged()
 	}
-	g.conflict = conflict{at, g.now}
+	g.mismatch = logMismatch{at, g.now}
 	return at != 0
 }
 
 // logMismatch is a locally committed entry that differs in the leader's log. The zero value means no mismatch.
-type conflict struct {
+type logMismatch struct {
 	index uint64
 	seen  time.Duration // when it was last detected; the leader repeats its append after each heartbeat
 }
 
 // hasMismatch reports whether a mismatch with the leader's log was detected recently.
-func (g *gate) contradicts() bool {
-	return g.conflict.index != 0 && g.now-g.conflict.seen < 2*silentBeats*g.leaderBeat()
+func (g *raftFilter) hasMismatch() bool {
+	return g.mismatch.index != 0 && g.now-g.mismatch.seen < 2*maxMissedHeartbeats*g.leaderHeartbeat()
 }
 
 // contextOK reports whether c is a valid heartbeat context: empty, or the 8-byte number of a read round.

@@ -17,14 +17,14 @@ func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, founder,
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, 1)
 	c = newCluster()
-	c.form("a", "b", "c", "d", "e")
+	c.formGroup("a", "b", "c", "d", "e")
 	c.leader().submit("x", 1, false)
-	c.pass(time.Second)
+	c.advance(time.Second)
 	for _, name := range []string{"c", "d", "e"} {
 		c.crash(c.node(name), true)
 	}
-	c.lose = lose
-	c.pass(3 * time.Second)
+	c.drop = lose
+	c.advance(3 * time.Second)
 	for _, name := range []string{"c", "d", "e"} {
 		c.start(name, nil)
 	}
@@ -50,7 +50,7 @@ func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, founder,
 }
 
 // If the survivor that forked crashes at any later point, the other survivor keeps all commands.
-func TestFounderOfForkDies(t *testing.T) {
+func TestForkSurvivesCrashOfItsCreator(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	for moment := range 40 {
 		c, founder, other := afterFork(t, nil)
@@ -58,10 +58,10 @@ func TestFounderOfForkDies(t *testing.T) {
 			c.deliver()
 		}
 		c.crash(founder, true)
-		c.pass(time.Second)
+		c.advance(time.Second)
 		c.start(founder.name, nil)
 		c.bondAll()
-		if !c.until(30*time.Second, func() bool { return c.whole(5) }) {
+		if !c.runUntil(30*time.Second, func() bool { return c.converged(5) }) {
 			t.Fatalf("%d messages after the fork: no group: %+v", moment, other.status)
 		}
 		for _, n := range c.nodes {
@@ -77,22 +77,22 @@ func TestFounderOfForkDies(t *testing.T) {
 
 // Following a fork requires its ancestry, which the member requests again if it was lost. A survivor of an earlier
 // release never sends it, and the member then joins with an empty state machine.
-func TestFollowWithoutBeginning(t *testing.T) {
+func TestFollowForkWithLostAncestry(t *testing.T) {
 	for name, lost := range map[string]int{"none is lost": 0, "one is lost": 1, "all are lost": 1000} {
 		t.Run(name, func(t *testing.T) {
-			begins := 0
+			sent := 0
 			c, _, other := afterFork(t, func(m wire.Message) bool {
 				_, is := m.(*wire.Founded)
 				if is {
-					begins++
+					sent++
 				}
-				return is && begins <= lost
+				return is && sent <= lost
 			})
-			if !c.until(10*time.Second, func() bool { return c.whole(5) }) || !slices.Equal(other.log, []string{"x"}) {
+			if !c.runUntil(10*time.Second, func() bool { return c.converged(5) }) || !slices.Equal(other.log, []string{"x"}) {
 				t.Errorf("log = %q: %+v", other.log, other.status)
 			}
-			if began := other.resets > 0; began != (lost > 1) {
-				t.Errorf("reset = %v", began)
+			if reset := other.resets > 0; reset != (lost > 1) {
+				t.Errorf("reset = %v", reset)
 			}
 		})
 	}
@@ -104,19 +104,19 @@ func TestMayRecover(t *testing.T) {
 	for _, durable := range []bool{false, true} {
 		cryptotest.SetGlobalRandom(t, 1)
 		c := newCluster()
-		c.form("a", "b")
+		c.formGroup("a", "b")
 		gone, left := c.leader(), c.followers()[0]
 		gone.submit("x", 1, false)
-		c.pass(time.Second)
+		c.advance(time.Second)
 		c.crash(gone, true)
 		r := left.eng
 		r.ProcessExited(c.now, gone.eng.cfg.BootNonce)
-		r.lead, r.bootstrap.listed = 0, []id.PeerID{gone.peer}
-		r.bootstrap.lives = map[id.PeerID]uint64{gone.peer: gone.eng.cfg.BootNonce}
+		r.lead, r.joiner.listed = 0, []id.PeerID{gone.peer}
+		r.joiner.lastNonces = map[id.PeerID]uint64{gone.peer: gone.eng.cfg.BootNonce}
 		for _, row := range r.table.All() {
 			row.Durable = durable
 		}
-		if may := r.forking.mayRecover(); may == durable {
+		if may := r.forker.mayRecover(); may == durable {
 			t.Errorf("on disk: %v; may recover: %v", durable, may)
 		}
 	}

@@ -20,7 +20,7 @@ func TestRecordsOfFormat1(t *testing.T) {
 	t.Parallel()
 	settings := Policy{Expect: 3, MaxVoters: 7, Merge: MergeSurface}
 	marked := settings
-	marked.Change = ofID
+	marked.Change = idPolicyChange
 	ancestry := wire.Ancestry{
 		HistoryID: wire.HistoryID{1, 2}, Policy: marked, Forced: 1,
 		Founders: []wire.Member{{ID: 300, Peer: id.PeerID{7}, Nonce: 400, Preference: 1, Durable: true}},
@@ -56,16 +56,16 @@ func TestRecordsOfFormat1(t *testing.T) {
 		for _, format := range []string{"original", "rewritten"} {
 			r := new(Replica)
 			r.cfg.IDPolicy = settings
-			h, err := r.remember(b)
+			h, err := r.loadRecord(b)
 			if err != nil {
 				t.Fatalf("%s, %s: %v", c.name, format, err)
 			}
-			if r.self != 300 || r.cfg.BootNonce != 400 || r.bootstrap.former != c.former || !reflect.DeepEqual(r.gone, c.gone) ||
-				!reflect.DeepEqual(r.ancestry, c.ancestry) || h != c.inherited || !reflect.DeepEqual(r.founding.ballot, c.ballot) {
+			if r.self != 300 || r.cfg.BootNonce != 400 || r.joiner.removed != c.former || !reflect.DeepEqual(r.endedHistories, c.gone) ||
+				!reflect.DeepEqual(r.ancestry, c.ancestry) || h != c.inherited || !reflect.DeepEqual(r.bootstrapper.ballot, c.ballot) {
 				t.Errorf("%s, %s: %+v, %+v", c.name, format, r, h)
 			}
 			if h.index != 0 {
-				r.snapshots.all = []*snapshot{{index: h.index, of: h.of, written: true}}
+				r.snapshots.all = []*snapshot{{index: h.index, inheritedFrom: h.history, written: true}}
 			}
 			b = r.record()
 		}
@@ -95,7 +95,7 @@ func TestStateBytes(t *testing.T) {
 	}
 	timeless, first := s, s
 	timeless.Time = 0
-	first.Time, first.Policy.Change = 0, ofID
+	first.Time, first.Policy.Change = 0, idPolicyChange
 	first.Ancestry.Policy = first.Policy
 	for _, c := range []struct {
 		name string
@@ -126,7 +126,7 @@ func TestStateBytes(t *testing.T) {
 		if err != nil {
 			t.Fatalf("a state %s: %v", c.name, err)
 		}
-		got.complete(c.s.Policy)
+		got.fillPolicy(c.s.Policy)
 		if !reflect.DeepEqual(got.Ancestry, c.s.Ancestry) || !reflect.DeepEqual(got.MergeState, c.s.MergeState) || got.Policy != c.s.Policy || got.Index != 600 || got.UserIndex != 700 || got.Time != c.s.Time {
 			t.Errorf("a state %s is read as %+v", c.name, got)
 		}
@@ -143,12 +143,12 @@ func TestRecordBytes(t *testing.T) {
 	joined, unjoined := new(Replica), new(Replica)
 	for _, r := range []*Replica{joined, unjoined} {
 		r.self, r.cfg.BootNonce = 300, 400
-		r.gone = []wire.Gone{{From: wire.HistoryID{8}, Into: wire.HistoryID{9}, Round: 10, Lost: true, Surfaced: true}}
+		r.endedHistories = []wire.Gone{{From: wire.HistoryID{8}, Into: wire.HistoryID{9}, Round: 10, Lost: true, Surfaced: true}}
 	}
 	joined.historyID, joined.ancestry, joined.leases.promise.recorded = ancestry.HistoryID, ancestry, true
-	joined.snapshots.all = []*snapshot{{index: 600, of: wire.HistoryID{3}, written: true}}
-	unjoined.bootstrap.former = true
-	unjoined.founding.ballot = genesis.Ballot{Promised: wire.Ballot{Round: 12, Who: 13}, Voted: wire.Ballot{Round: 11, Who: 14}, Value: ancestry}
+	joined.snapshots.all = []*snapshot{{index: 600, inheritedFrom: wire.HistoryID{3}, written: true}}
+	unjoined.joiner.removed = true
+	unjoined.bootstrapper.ballot = genesis.Ballot{Promised: wire.Ballot{Round: 12, Who: 13}, Voted: wire.Ballot{Round: 11, Who: 14}, Value: ancestry}
 	for _, c := range []struct {
 		name string
 		r    *Replica

@@ -11,7 +11,7 @@ import (
 )
 
 // heartbeatMsg returns a heartbeat or heartbeat response for a read round.
-func beat(history byte, typ raftpb.MessageType, from, to, term, round uint64) *wire.Raft {
+func heartbeatMsg(history byte, typ raftpb.MessageType, from, to, term, round uint64) *wire.Raft {
 	m := &raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term}
 	if round > 0 {
 		m.Context = binary.LittleEndian.AppendUint64(nil, round)
@@ -20,7 +20,7 @@ func beat(history byte, typ raftpb.MessageType, from, to, term, round uint64) *w
 }
 
 // A follower confirms only the read rounds of its own leader.
-func TestBeatsOfAFollower(t *testing.T) {
+func TestFollowerConfirmsOnlyItsLeadersRounds(t *testing.T) {
 	t.Parallel()
 	leader, other := id.PeerID{1}, id.PeerID{2}
 	for _, c := range []struct {
@@ -29,50 +29,50 @@ func TestBeatsOfAFollower(t *testing.T) {
 		m    *wire.Raft
 		want bool
 	}{
-		{"a read round", leader, beat(1, raftpb.MsgHeartbeat, 10, 20, 5, 7), true},
-		{"a heartbeat without a read", leader, beat(1, raftpb.MsgHeartbeat, 10, 20, 5, 0), false},
-		{"an earlier term", leader, beat(1, raftpb.MsgHeartbeat, 10, 20, 4, 7), false},
-		{"a later term", leader, beat(1, raftpb.MsgHeartbeat, 10, 20, 6, 7), false},
-		{"another history", leader, beat(2, raftpb.MsgHeartbeat, 10, 20, 5, 7), false},
-		{"another member", leader, beat(1, raftpb.MsgHeartbeat, 11, 20, 5, 7), false},
-		{"another peer", other, beat(1, raftpb.MsgHeartbeat, 10, 20, 5, 7), false},
-		{"to another member", leader, beat(1, raftpb.MsgHeartbeat, 10, 21, 5, 7), false},
-		{"a response", leader, beat(1, raftpb.MsgHeartbeatResp, 10, 20, 5, 7), false},
+		{"a read round", leader, heartbeatMsg(1, raftpb.MsgHeartbeat, 10, 20, 5, 7), true},
+		{"a heartbeat without a read", leader, heartbeatMsg(1, raftpb.MsgHeartbeat, 10, 20, 5, 0), false},
+		{"an earlier term", leader, heartbeatMsg(1, raftpb.MsgHeartbeat, 10, 20, 4, 7), false},
+		{"a later term", leader, heartbeatMsg(1, raftpb.MsgHeartbeat, 10, 20, 6, 7), false},
+		{"another history", leader, heartbeatMsg(2, raftpb.MsgHeartbeat, 10, 20, 5, 7), false},
+		{"another member", leader, heartbeatMsg(1, raftpb.MsgHeartbeat, 11, 20, 5, 7), false},
+		{"another peer", other, heartbeatMsg(1, raftpb.MsgHeartbeat, 10, 20, 5, 7), false},
+		{"to another member", leader, heartbeatMsg(1, raftpb.MsgHeartbeat, 10, 21, 5, 7), false},
+		{"a response", leader, heartbeatMsg(1, raftpb.MsgHeartbeatResp, 10, 20, 5, 7), false},
 	} {
 		if none, later := new(HeartbeatState).Handle(c.from, c.m); none != nil || later {
 			t.Errorf("%s: answered by a member that follows no leader", c.name)
 		}
 		b := HeartbeatState{historyID: wire.HistoryID{1}, peer: leader, self: 20, leader: 10, term: 5}
-		answer, later := b.Handle(c.from, c.m)
-		if (answer != nil) != c.want || later != c.want {
-			t.Errorf("%s: response %v, later %v; want %v", c.name, answer, later, c.want)
+		response, later := b.Handle(c.from, c.m)
+		if (response != nil) != c.want || later != c.want {
+			t.Errorf("%s: response %v, later %v; want %v", c.name, response, later, c.want)
 		}
-		if answer == nil {
+		if response == nil {
 			continue
 		}
 		b = HeartbeatState{} // the driver may replace it before the response is encoded
-		if r := answer.Msg; r.GetType() != raftpb.MsgHeartbeatResp || r.GetFrom() != 20 || r.GetTo() != 10 || r.GetTerm() != 5 || contextValue(r.Context) != 7 {
+		if r := response.Msg; r.GetType() != raftpb.MsgHeartbeatResp || r.GetFrom() != 20 || r.GetTo() != 10 || r.GetTerm() != 5 || contextValue(r.Context) != 7 {
 			t.Errorf("%s: unexpected response %v", c.name, r)
 		}
 	}
 }
 
 // Responses that no read is waiting for do not wake the leader's engine.
-func TestBeatsOfALeader(t *testing.T) {
+func TestLeaderDefersConfirmedResponses(t *testing.T) {
 	t.Parallel()
 	b := HeartbeatState{historyID: wire.HistoryID{1}, self: 10, leader: 10, term: 5, confirmed: 7}
 	for round, want := range map[uint64]bool{0: false, 6: true, 7: true, 8: false} {
-		if answer, later := b.Handle(id.PeerID{2}, beat(1, raftpb.MsgHeartbeatResp, 20, 10, 5, round)); answer != nil || later != want {
-			t.Errorf("response to round %d: response %v, later %v; want %v", round, answer, later, want)
+		if response, later := b.Handle(id.PeerID{2}, heartbeatMsg(1, raftpb.MsgHeartbeatResp, 20, 10, 5, round)); response != nil || later != want {
+			t.Errorf("response to round %d: response %v, later %v; want %v", round, response, later, want)
 		}
 	}
 }
 
 // The first leader of a group, which has never been a follower, defers responses too.
-func TestBeatsOfTheFirstLeader(t *testing.T) {
+func TestFirstLeaderDefersConfirmedResponses(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.read("r")
 	c.settle()

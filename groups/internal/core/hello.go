@@ -13,7 +13,7 @@ import (
 )
 
 // helloInterval is the retry interval for unacknowledged hellos and for join requests.
-const helloEvery = 500 * time.Millisecond
+const helloInterval = 500 * time.Millisecond
 
 // hellos exchanges Hello messages, in which members announce their identity, their history and their commit index.
 //
@@ -26,10 +26,10 @@ const helloEvery = 500 * time.Millisecond
 // If the Hello to b is lost, c resends it every half second until b acknowledges it. A hello that arrives after a later
 // version is ignored.
 type hellos struct {
-	part
-	version  uint64         // version of this member's hello; never zero; incremented by announce
-	said     wire.Condition // condition announced in that version
-	repeated time.Duration  // time of the last retry
+	component
+	version   uint64         // version of this member's hello; never zero; incremented by announce
+	announced wire.Condition // condition announced in that version
+	lastRetry time.Duration  // time of the last retry
 }
 
 // PeerUp implements Engine.
@@ -40,20 +40,20 @@ func (r *Replica) PeerUp(now time.Duration, who id.PeerID, commands string) {
 		p = new(peer)
 		r.peers[who] = p
 	}
-	r.bonds++
-	*p = peer{up: true, bond: r.bonds, since: r.now, seen: r.now, commands: commands, condition: p.condition, wish: p.wish}
+	r.lastBond++
+	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands, condition: p.condition, preference: p.preference}
 	r.membersChanged()
-	if r.ended {
+	if r.stopped {
 		return
 	}
-	r.hellos.tell(who, false)
+	r.hellos.sendHello(who, false)
 	if r.rn == nil {
 		return
 	}
-	r.recovering.returned(who)
+	r.recoverer.onPeerUp(who)
 	// Messages in flight to the member are lost, and it may have restarted. It needs the commit index, which an append
 	// carries and a heartbeat does not.
-	r.leading.probe(who)
+	r.leader.probe(who)
 	if r.isLeader() && r.fatal == nil {
 		for _, row := range r.table.ByPeer(who) {
 			r.rn.SnapshotFailed(row.ID) // resend the snapshot; the member resumes its fetch
@@ -69,13 +69,13 @@ func (r *Replica) PeerDown(now time.Duration, who id.PeerID, closed bool) {
 		return
 	}
 	if p.hello != nil {
-		r.bootstrap.lives[who] = p.hello.Nonce
+		r.joiner.lastNonces[who] = p.hello.Nonce
 	}
-	*p = peer{seen: r.now, commands: p.commands, condition: p.condition, wish: p.wish}
+	*p = peer{lastSeen: r.now, commandType: p.commandType, condition: p.condition, preference: p.preference}
 	r.membersChanged()
-	r.leading.probe(who)
-	if closed && !r.ended && r.rn != nil && r.fatal == nil && r.lead != r.self && r.leaderPeer() == who {
-		r.guard(r.electing.leaderGone)
+	r.leader.probe(who)
+	if closed && !r.stopped && r.rn != nil && r.fatal == nil && r.lead != r.self && r.leaderPeer() == who {
+		r.guard(r.election.onLeaderLost)
 	}
 	if r.table == nil || !r.table.Has(who) {
 		delete(r.peers, who)
@@ -85,44 +85,44 @@ func (r *Replica) PeerDown(now time.Duration, who id.PeerID, closed bool) {
 // SetListedPeers implements Engine.
 func (r *Replica) SetListedPeers(now time.Duration, peers []id.PeerID) {
 	r.advance(now)
-	r.bootstrap.listed = append(r.bootstrap.listed[:0], peers...)
-	maps.DeleteFunc(r.bootstrap.lives, func(who id.PeerID, _ uint64) bool { return !slices.Contains(r.bootstrap.listed, who) })
+	r.joiner.listed = append(r.joiner.listed[:0], peers...)
+	maps.DeleteFunc(r.joiner.lastNonces, func(who id.PeerID, _ uint64) bool { return !slices.Contains(r.joiner.listed, who) })
 }
 
 // announce sends a new version of the hello to all peers, after a change that they must act on.
 func (h *hellos) announce() {
 	h.version++
-	h.said = h.condition()
+	h.announced = h.condition()
 	for _, who := range h.bonded() {
-		h.tell(who, false)
+		h.sendHello(who, false)
 	}
 }
 
 // sendHello sends a hello that also acknowledges the peer's latest hello. It requests a reply if ask is set or if the
 // peer has not acknowledged the current version.
-func (h *hellos) tell(who id.PeerID, ask bool) {
+func (h *hellos) sendHello(who id.PeerID, ask bool) {
 	p := h.peers[who]
 	m := &wire.Hello{
-		Seq: h.version, Ask: ask || p.heard != h.version,
+		Seq: h.version, Ask: ask || p.ackedVersion != h.version,
 		HistoryID: h.historyID, Nonce: h.cfg.BootNonce, Member: h.self, Preference: uint8(h.cfg.Preference),
-		Expect: h.r.bootstrap.wanted.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.leaving.goes(), Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.index, Forced: h.ancestry.Forced, Cut: h.cut(),
-		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.gone,
+		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(), Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
+		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.endedHistories,
 		Condition: h.condition(),
 	}
-	h.r.conflicts.describeTo(m, p.hello)
-	m.Committed, m.CommittedTerm = h.committed()
+	h.r.conflicts.annotateHello(m, p.hello)
+	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {
 		m.Time = h.timeNow()
 	}
-	if h.outsider(p) {
+	if h.isOutsider(p) {
 		m.Types = h.policy.Types
 	}
 	if p.hello != nil {
 		m.Heard = p.hello.Seq
 	}
-	h.r.forking.tellBeginning(who)
+	h.r.forker.sendAncestry(who)
 	h.send(who, m)
-	h.r.recovering.tellShortfall(who)
+	h.r.recoverer.sendQuorumLoss(who)
 }
 
 // condition returns the condition flags that this member announces.
@@ -131,7 +131,7 @@ func (h *hellos) condition() wire.Condition {
 	if h.cfg.VoteInMemory {
 		c |= wire.Votes
 	}
-	if h.r.leaving.closes() {
+	if h.r.departure.isShuttingDown() {
 		c |= wire.Closing
 	}
 	if h.r.disk.stalled() {
@@ -143,23 +143,23 @@ func (h *hellos) condition() wire.Condition {
 // tick resends unacknowledged hellos and polls the peers outside this history. After an election timeout without a
 // leader it polls all peers.
 func (h *hellos) tick() {
-	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leadAt >= h.cfg.ElectionTimeout
-	due := h.bondedIf(func(p *peer) bool { return lost || p.heard != h.version || h.outsider(p) })
+	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
+	due := h.bondedIf(func(p *peer) bool { return lost || p.ackedVersion != h.version || h.isOutsider(p) })
 	for _, who := range due {
-		h.tell(who, lost || h.outsider(h.peers[who]))
+		h.sendHello(who, lost || h.isOutsider(h.peers[who]))
 	}
 }
 
 // announceLeader notifies the peers outside this history of a new leader, because they may want to join.
-func (h *hellos) tellOutsiders() {
+func (h *hellos) announceLeader() {
 	if !h.leaderChanged {
 		return
 	}
 	if h.leaderChanged = false; h.lead == 0 {
 		return
 	}
-	for _, who := range h.bondedIf(h.outsider) {
-		h.tell(who, false)
+	for _, who := range h.bondedIf(h.isOutsider) {
+		h.sendHello(who, false)
 	}
 }
 
@@ -169,31 +169,31 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 	if p.hello != nil && m.Seq < p.hello.Seq {
 		return // stale
 	}
-	p.hello, p.condition, p.wish = m, m.Condition, wish{m.Member, m.Preference}
+	p.hello, p.condition, p.preference = m, m.Condition, statedPreference{m.Member, m.Preference}
 	switch {
 	case m.Condition&wire.Stalled == 0:
-		p.stalled = 0
-	case p.stalled == 0:
-		p.stalled = max(h.now-stallLimit(&h.cfg), 1)
+		p.stalledSince = 0
+	case p.stalledSince == 0:
+		p.stalledSince = max(h.now-stallLimit(&h.cfg), 1)
 	}
 	if m.Types != "" {
 		p.types = m.Types
 	}
-	p.heard = max(p.heard, m.Heard)
+	p.ackedVersion = max(p.ackedVersion, m.Heard)
 	if !m.Leaving {
-		h.r.changes.leave(m.Member, false)
+		h.r.confChanger.setLeaving(m.Member, false)
 	}
 	h.r.membersChanged()
 	if m.Ask {
-		h.tell(from, false)
+		h.sendHello(from, false)
 	}
-	if h.r.onGone(from, m) {
+	if h.r.onEndedHistories(from, m) {
 		return
 	}
 	switch {
 	case h.historyID.IsZero():
 		if !m.HistoryID.IsZero() {
-			h.r.bootstrap.heardOfHistory()
+			h.r.joiner.onHistorySeen()
 		}
 	case m.HistoryID.IsZero():
 		if slices.ContainsFunc(h.ancestry.Founders, func(f wire.Member) bool { return f.ID == m.Member && f.Peer == from }) {
@@ -201,12 +201,12 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		}
 	case m.HistoryID == h.historyID:
 		if h.table.WasRemoved(m.Member) {
-			h.r.changes.sayRemoved(from, m.Member)
+			h.r.confChanger.sendRemoved(from, m.Member)
 		}
 		h.learnCommitted(m)
 		h.clock.Learn(h.clocks.Steady, m.Time, 0)
 	case !m.HistoryID.IsZero():
-		h.r.merging.met()
+		h.r.merger.onRivalSeen()
 	}
 }
 
@@ -222,13 +222,13 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 // entry. It does nothing while another member's recovery round has paused this member.
 func (h *hellos) learnCommitted(m *wire.Hello) {
 	index, term := m.Committed, m.CommittedTerm
-	if h.rn == nil || h.lead != 0 || h.isLeader() || index <= h.commits {
+	if h.rn == nil || h.lead != 0 || h.isLeader() || index <= h.commitIndex {
 		return
 	}
 	if have, err := h.log.Term(index); err != nil || have != term {
 		return
 	}
-	if h.r.rounds.own != nil && !h.r.rounds.own.peek {
+	if h.r.rounds.own != nil && !h.r.rounds.own.dryRun {
 		h.r.rounds.abort("the commit index advanced during the recovery")
 	}
 	if h.r.rounds.paused() {

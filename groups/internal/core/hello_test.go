@@ -34,7 +34,7 @@ func TestLearnCommitted(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster()
-			c.form("a", "b", "c")
+			c.formGroup("a", "b", "c")
 			one, other := c.followers()[0], c.followers()[1]
 			for i, n := range c.nodes {
 				for _, o := range c.nodes[i+1:] {
@@ -45,7 +45,7 @@ func TestLearnCommitted(t *testing.T) {
 			}
 			r := one.eng
 			if !x.follows {
-				if !c.until(10*time.Second, func() bool { return r.lead == 0 }) {
+				if !c.runUntil(10*time.Second, func() bool { return r.lead == 0 }) {
 					t.Fatal("there is a leader without a quorum")
 				}
 				c.bond(one, other)
@@ -64,31 +64,31 @@ func TestLearnCommitted(t *testing.T) {
 				}
 				r.Receive(c.now, other.peer, &wire.Raft{HistoryID: r.historyID, Msg: &raftpb.Message{
 					Type: raftpb.MsgApp.Enum(), From: &lead, To: &r.self, Term: &term, Index: &last, LogTerm: &before,
-					Entries: []*raftpb.Entry{e}, Commit: proto.Uint64(r.commits),
+					Entries: []*raftpb.Entry{e}, Commit: proto.Uint64(r.commitIndex),
 				}})
 				one.flush()
 				r.rn.ForgetLeader()
 				one.flush()
 				last++
 			}
-			if have, err := r.log.LastIndex(); err != nil || have != last || !x.follows && (r.commits >= last || r.lead != 0) {
-				t.Fatalf("test setup: last index %d, commit index %d, leader %d", have, r.commits, r.lead)
+			if have, err := r.log.LastIndex(); err != nil || have != last || !x.follows && (r.commitIndex >= last || r.lead != 0) {
+				t.Fatalf("test setup: last index %d, commit index %d, leader %d", have, r.commitIndex, r.lead)
 			}
 			switch {
 			case x.paused:
 				r.rounds.pause(7)
 			case x.rounds:
-				r.rounds.begin(wire.Proven, []id.PeerID{other.peer}, nil)
+				r.rounds.start(wire.Proven, []id.PeerID{other.peer}, nil)
 			case x.follows:
-				r.commits-- // pretend that it lags
+				r.commitIndex-- // pretend that it lags
 			}
-			before := r.commits
+			before := r.commitIndex
 			r.Receive(c.now, other.peer, &wire.Hello{
 				Seq: 1 << 20, HistoryID: r.historyID, Nonce: other.eng.cfg.BootNonce, Member: lead, Committed: last + x.beyond, CommittedTerm: term + x.term,
 			})
 			one.flush()
-			if learned := r.commits >= last && r.handed >= last && r.commits > before; learned != x.learns {
-				t.Errorf("commit index = %d, was %d; last index = %d", r.commits, before, last)
+			if learned := r.commitIndex >= last && r.delivered >= last && r.commitIndex > before; learned != x.learns {
+				t.Errorf("commit index = %d, was %d; last index = %d", r.commitIndex, before, last)
 			}
 			if !x.follows && r.lead != 0 {
 				t.Error("the sender of the hello became the leader")

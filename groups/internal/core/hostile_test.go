@@ -19,14 +19,14 @@ import (
 )
 
 // checkAlive checks that the group still commits commands.
-func (c *cluster) alive(t testing.TB, nodes int) {
+func (c *cluster) checkAlive(t testing.TB, nodes int) {
 	t.Helper()
 	for _, n := range c.nodes {
 		if n.fatal != nil {
 			t.Fatalf("%s failed: %v", n.name, n.fatal)
 		}
 	}
-	if !c.until(30*time.Second, func() bool { return c.whole(nodes) }) {
+	if !c.runUntil(30*time.Second, func() bool { return c.converged(nodes) }) {
 		for _, n := range c.nodes {
 			t.Logf("%s: %+v", n.name, n.status)
 		}
@@ -34,7 +34,7 @@ func (c *cluster) alive(t testing.TB, nodes int) {
 	}
 	before := c.nodes[0].index
 	c.nodes[0].submit("alive?", 1, false)
-	if !c.until(5*time.Second, func() bool { return c.nodes[len(c.nodes)-1].index > before }) {
+	if !c.runUntil(5*time.Second, func() bool { return c.nodes[len(c.nodes)-1].index > before }) {
 		t.Fatal("the group does not commit commands")
 	}
 }
@@ -84,7 +84,7 @@ func TestHostileRaftMessages(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				c := newCluster()
-				c.form("a", "b", "c")
+				c.formGroup("a", "b", "c")
 				target := c.leader()
 				from := c.followers()[0]
 				if !leads {
@@ -110,7 +110,7 @@ func TestHostileRaftMessages(t *testing.T) {
 				if target.eng.term > 1000 {
 					t.Errorf("term %d", target.eng.term)
 				}
-				c.alive(t, 3)
+				c.checkAlive(t, 3)
 			})
 		}
 	}
@@ -122,7 +122,7 @@ func TestHostileRaftMessages(t *testing.T) {
 func TestWrongSenders(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	f, g := c.followers()[0], c.followers()[1]
 	term := l.eng.term
@@ -147,7 +147,7 @@ func TestWrongSenders(t *testing.T) {
 		"a join with a reserved id":            {f, &wire.Join{HistoryID: l.eng.historyID, Member: math.MaxUint64}},
 		"a join with another's id":             {f, &wire.Join{HistoryID: l.eng.historyID, Member: g.eng.self}},
 		"an unsolicited read index":            {f, &wire.ReadIndex{HistoryID: l.eng.historyID, ID: 1, Index: 1 << 60}},
-		"admission of an existing member":      {f, &wire.Admitted{Ancestry: founded(l.eng.historyID, 1), Member: l.eng.self}},
+		"admission of an existing member":      {f, &wire.Admitted{Ancestry: ancestryOf(l.eng.historyID, 1), Member: l.eng.self}},
 		"removal by another history":           {f, &wire.Removed{HistoryID: wire.HistoryID{1}, Member: l.eng.self}},
 		"an acknowledgment from a follower":    {f, &wire.Ack{HistoryID: l.eng.historyID, First: 1, Calls: math.MaxUint64, Index: 1}},
 		"a pulse in the leader's name":         {f, &wire.Pulse{Member: l.eng.self, Term: term}},
@@ -166,7 +166,7 @@ func TestWrongSenders(t *testing.T) {
 			t.Fatalf("%s: fatal %v, status %+v", name, l.fatal, l.status)
 		}
 	}
-	c.alive(t, 3)
+	c.checkAlive(t, 3)
 	if len(c.leader().log) != 1 {
 		t.Errorf("log %q", c.leader().log)
 	}
@@ -174,7 +174,7 @@ func TestWrongSenders(t *testing.T) {
 
 // An unjoined member ignores an Admitted message that is invalid, is meant for another member, or would make it the
 // only voter.
-func TestUnaskedAcceptance(t *testing.T) {
+func TestInvalidAdmissionIsIgnored(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	a := c.start("a", func(cfg *Config) { cfg.Expect = 3 })
@@ -184,14 +184,14 @@ func TestUnaskedAcceptance(t *testing.T) {
 	g := wire.HistoryID{7}
 	a.eng.Receive(c.now, b.peer, &wire.Hello{Seq: 9, HistoryID: g, Member: 77})
 	for name, m := range map[string]*wire.Admitted{
-		"no member":         {Ancestry: founded(g, 5)},
-		"another member":    {Ancestry: founded(g, 5), Member: 6},
-		"itself as voter":   {Ancestry: founded(g, a.eng.self), Member: a.eng.self},
+		"no member":         {Ancestry: ancestryOf(g, 5)},
+		"another member":    {Ancestry: ancestryOf(g, 5), Member: 6},
+		"itself as voter":   {Ancestry: ancestryOf(g, a.eng.self), Member: a.eng.self},
 		"no voter":          {Ancestry: wire.Ancestry{HistoryID: g, Policy: somePolicy}, Member: a.eng.self},
 		"no policy":         {Ancestry: wire.Ancestry{HistoryID: g, Founders: []wire.Member{{ID: 5}}}, Member: a.eng.self},
-		"reserved voter ID": {Ancestry: founded(g, math.MaxUint64), Member: a.eng.self},
-		"another history":   {Ancestry: founded(wire.HistoryID{8}, 5), Member: a.eng.self},
-		"no history":        {Ancestry: founded(wire.HistoryID{}, 5), Member: a.eng.self},
+		"reserved voter ID": {Ancestry: ancestryOf(g, math.MaxUint64), Member: a.eng.self},
+		"another history":   {Ancestry: ancestryOf(wire.HistoryID{8}, 5), Member: a.eng.self},
+		"no history":        {Ancestry: ancestryOf(wire.HistoryID{}, 5), Member: a.eng.self},
 	} {
 		a.eng.Receive(c.now, b.peer, m)
 		a.flush()
@@ -254,7 +254,7 @@ func TestHostileMembers(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newCluster()
-		c.form("a", "b", "c")
+		c.formGroup("a", "b", "c")
 		for range rapid.IntRange(1, 12).Draw(rt, "messages") {
 			to := c.nodes[rapid.IntRange(0, 2).Draw(rt, "to")]
 			from := c.nodes[rapid.IntRange(0, 2).Draw(rt, "from")]
@@ -268,7 +268,7 @@ func TestHostileMembers(t *testing.T) {
 				c.settle()
 			}
 			if rapid.IntRange(0, 4).Draw(rt, "pass") == 0 {
-				c.pass(300 * time.Millisecond)
+				c.advance(300 * time.Millisecond)
 			}
 			for _, n := range c.nodes {
 				if n.fatal != nil {
@@ -284,8 +284,8 @@ func FuzzReceive(f *testing.F) {
 	c := newCluster()
 	c.codec = false
 	var seen []wire.Message
-	c.watch = func(m wire.Message) { seen = append(seen, m) }
-	c.form("a", "b", "c")
+	c.onMessage = func(m wire.Message) { seen = append(seen, m) }
+	c.formGroup("a", "b", "c")
 	c.nodes[1].submit("call", 2, true)
 	c.nodes[2].read("read")
 	c.settle()
@@ -306,7 +306,7 @@ func FuzzReceive(f *testing.F) {
 			return
 		}
 		c := newCluster()
-		c.form("a", "b", "c") // has the same IDs as the seed corpus
+		c.formGroup("a", "b", "c") // has the same IDs as the seed corpus
 		for _, to := range c.nodes {
 			for _, from := range c.nodes {
 				if to != from {
@@ -315,7 +315,7 @@ func FuzzReceive(f *testing.F) {
 				}
 			}
 		}
-		c.pass(testTick)
+		c.advance(testTick)
 		for _, n := range c.nodes {
 			if n.fatal != nil {
 				t.Fatal(n.fatal)
@@ -333,12 +333,12 @@ func TestSilentAndTalkativePeers(t *testing.T) {
 	a.eng.PeerUp(c.now, mute, "")
 	a.flush()
 	sent := 0
-	c.watchAll = func(_ *testNode, e Envelope) {
+	c.onSend = func(_ *testNode, e Envelope) {
 		if e.To == mute {
 			sent++
 		}
 	}
-	c.pass(10 * time.Second)
+	c.advance(10 * time.Second)
 	if sent > 21 {
 		t.Errorf("%d messages to a silent peer", sent)
 	}
@@ -358,6 +358,6 @@ func TestSilentAndTalkativePeers(t *testing.T) {
 var somePolicy = Policy{Expect: 1, MaxVoters: 5}
 
 // ancestryOf returns the ancestry of a history with one initial voter.
-func founded(g wire.HistoryID, founder uint64) wire.Ancestry {
+func ancestryOf(g wire.HistoryID, founder uint64) wire.Ancestry {
 	return wire.Ancestry{HistoryID: g, Founders: []wire.Member{{ID: founder}}, Policy: somePolicy}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // rankDelay is the additional bootstrap delay per rank.
-const foundStep = 500 * time.Millisecond
+const rankDelay = 500 * time.Millisecond
 
 // joiner brings an unjoined member into a history. If a bonded peer has a history, the member asks to join it.
 // Otherwise, after a delay for discovering peers, the unjoined member with the lowest rank bootstraps a history; see
@@ -32,21 +32,21 @@ const foundStep = 500 * time.Millisecond
 //
 // d repeats Join every half second until it is in a history. If Admitted is lost, the leader resends it in response to
 // the next Join. If b crashes, d learns of the new leader from a or c and sends Join there.
-type bootstrap struct {
-	part
-	wanted        Policy               // the configured policy, or the policy of the last history
-	former        bool                 // this member was removed from a history
+type joiner struct {
+	component
+	initialPolicy Policy               // the configured policy, or the policy of the last history
+	removed       bool                 // this member was removed from a history
 	unjoinedSince time.Duration        // time at which the member started or left its last history
 	listed        []id.PeerID          // peers that the catalog lists as members of the group
-	lives         map[id.PeerID]uint64 // last known boot nonces of listed peers that disconnected
-	home          wire.HistoryID       // history that the last one merged into; preferred over all others
-	last          wire.HistoryID       // history that this member left last, or zero
-	asked         request              // target of the latest join request
+	lastNonces    map[id.PeerID]uint64 // last known boot nonces of listed peers that disconnected
+	successor     wire.HistoryID       // history that the last one merged into; preferred over all others
+	lastHistory   wire.HistoryID       // history that this member left last, or zero
+	lastRequest   joinTarget           // target of the latest join request
 
-	obstacles  []Obstacle    // as passed to SetObstacles
-	hinderedAt time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
-	late       bool          // the bootstrap delay has expired
-	held       bool          // the bootstrap is overdue because of obstacles
+	obstacles   []Obstacle    // as passed to SetObstacles
+	lastBlocked time.Duration // last time an obstacle without the Listed flag blocked the bootstrap
+	overdue     bool          // the bootstrap delay has expired
+	blocked     bool          // the bootstrap is overdue because of obstacles
 
 	// delayedTo is when the bootstrap delay would have started in order to end with the first round of discovery. The
 	// timeout of calls and reads counts from then, so that slow discovery does not make them fail.
@@ -54,79 +54,79 @@ type bootstrap struct {
 }
 
 // joinTarget identifies a join request.
-type request struct {
+type joinTarget struct {
 	history wire.HistoryID
 	leader  id.PeerID
 	member  uint64 // member ID used in the request
 }
 
 // tick takes the next step toward joining or bootstrapping a history.
-func (b *bootstrap) tick() {
-	if b.r.leaving.asked {
+func (b *joiner) tick() {
+	if b.r.departure.active {
 		return
 	}
-	if b.r.founding.releaseVote() {
-		b.r.keepRecord(func() {})
+	if b.r.bootstrapper.releaseVote() {
+		b.r.saveRecord(func() {})
 	}
 	switch b.next() {
 	case stepJoin:
-		if b.now == b.r.hellos.repeated {
-			b.askToJoin()
+		if b.now == b.r.hellos.lastRetry {
+			b.joinBest()
 		}
-	case stepFound:
-		b.r.founding.begin()
+	case stepBootstrap:
+		b.r.bootstrapper.startBallot()
 	}
 }
 
 // joinStep is the next action of an unjoined member.
-type step uint8
+type joinStep uint8
 
 const (
-	stepWait  step = iota
-	stepJoin       // join the history of a peer
-	stepFound      // bootstrap a new history
+	stepWait      joinStep = iota
+	stepJoin               // join the history of a peer
+	stepBootstrap          // bootstrap a new history
 )
 
 // next returns the action that is due.
-func (b *bootstrap) next() step {
+func (b *joiner) next() joinStep {
 	voters := 1 // unjoined potential voters, including this member
-	meHesitant, me := b.rank(b.cfg.Self, uint8(b.cfg.Preference))
+	selfReluctant, me := b.rank(b.cfg.Self, uint8(b.cfg.Preference))
 	rank := 0
 	silent := false // a newly bonded peer has not sent its hello yet
 	for _, who := range b.bonded() {
 		p := b.peers[who]
 		h := p.hello
-		if h == nil || b.isGone(h.HistoryID) {
-			silent = silent || h == nil && b.now < p.since+b.cfg.BootstrapDelay
+		if h == nil || b.hasEnded(h.HistoryID) {
+			silent = silent || h == nil && b.now < p.upSince+b.cfg.BootstrapDelay
 			continue
 		}
 		if !h.HistoryID.IsZero() {
-			b.setHeld(false, false)
+			b.setBlocked(false, false)
 			return stepJoin
 		}
 		if h.Preference == member.Observer {
 			continue
 		}
 		voters++
-		if hesitant, hash := b.rank(who, h.Preference); compareRank(hesitant, hash, meHesitant, me) < 0 {
+		if reluctant, hash := b.rank(who, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
 			rank++
 		}
 	}
 	b.tickObstacles()
-	if b.cfg.Preference == Observer || silent || b.heldBack() || voters < genesis.Quorum(b.r.founding.expected()) {
+	if b.cfg.Preference == Observer || silent || b.bootstrapBlocked() || voters < genesis.Quorum(b.r.bootstrapper.expected()) {
 		return stepWait
 	}
-	wait, since := b.foundDelay(), max(b.unjoinedSince, b.hinderedAt)
+	wait, since := b.bootstrapDelay(), max(b.unjoinedSince, b.lastBlocked)
 	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
 	// unless this member knows that a history exists.
-	if (b.missing() || voters < b.r.founding.expected()) && (b.former && b.missing() || b.now < since+2*wait) || b.now < since+wait+time.Duration(rank)*foundStep {
+	if (b.listedPeerMissing() || voters < b.r.bootstrapper.expected()) && (b.removed && b.listedPeerMissing() || b.now < since+2*wait) || b.now < since+wait+time.Duration(rank)*rankDelay {
 		return stepWait
 	}
-	return stepFound
+	return stepBootstrap
 }
 
 // bootstrapDelay returns how long this member looks for a history before it bootstraps one, if it has the lowest rank.
-func (b *bootstrap) foundDelay() time.Duration {
+func (b *joiner) bootstrapDelay() time.Duration {
 	if b.cfg.Preference == Reluctant {
 		return b.cfg.BootstrapDelay * reluctantFactor
 	}
@@ -134,7 +134,7 @@ func (b *bootstrap) foundDelay() time.Duration {
 }
 
 // listedPeerMissing reports whether the catalog lists a peer that has not sent a hello yet and so may have a history.
-func (b *bootstrap) missing() bool {
+func (b *joiner) listedPeerMissing() bool {
 	for _, who := range b.listed {
 		if p := b.peers[who]; who != b.cfg.Self && (p == nil || !p.up || p.hello == nil) {
 			return true
@@ -145,7 +145,7 @@ func (b *bootstrap) missing() bool {
 
 // rank returns the sort key of a member that could bootstrap a history. Members that want to lead come first, and ties
 // are broken by a hash that differs between groups.
-func (b *bootstrap) rank(p id.PeerID, preference uint8) (reluctant bool, hash id.ID) {
+func (b *joiner) rank(p id.PeerID, preference uint8) (reluctant bool, hash id.ID) {
 	return preference != member.Normal, b.cfg.Group.Derive([]byte("founder"), p[:])
 }
 
@@ -161,33 +161,33 @@ func compareRank(aReluctant bool, a id.ID, bReluctant bool, b id.ID) int {
 
 // joinBest sends a join request to the leader of the best history among the bonded peers. tick repeats the request
 // until it is granted.
-func (b *bootstrap) askToJoin() {
+func (b *joiner) joinBest() {
 	if best := b.best(); best != nil {
-		b.askToEnter(best.HistoryID, best.Leader)
+		b.sendJoin(best.HistoryID, best.Leader)
 	}
 }
 
 // onHistorySeen sends a join request if the best history or its leader has changed since the last request.
-func (b *bootstrap) heardOfHistory() {
-	if best := b.best(); best != nil && b.asked != (request{best.HistoryID, best.Leader, b.self}) {
-		b.askToEnter(best.HistoryID, best.Leader)
+func (b *joiner) onHistorySeen() {
+	if best := b.best(); best != nil && b.lastRequest != (joinTarget{best.HistoryID, best.Leader, b.self}) {
+		b.sendJoin(best.HistoryID, best.Leader)
 	}
 }
 
 // best returns a peer's hello for the best history that this member can join now, or nil.
-func (b *bootstrap) best() (best *wire.Hello) {
-	if b.r.leaving.asked || b.r.disk.stalled() {
+func (b *joiner) best() (best *wire.Hello) {
+	if b.r.departure.active || b.r.disk.stalled() {
 		return nil
 	}
-	home := b.mergedInto(b.home)
+	successor := b.mergedInto(b.successor)
 	joinable, _ := b.r.conflicts.joinable()
 	for _, who := range b.bonded() {
 		h := b.peers[who].hello
-		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || b.isGone(h.HistoryID) || !b.bondedWith(h.Leader) || b.canApply(h.Types.Last()) != nil ||
+		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || b.hasEnded(h.HistoryID) || !b.bondedWith(h.Leader) || b.canApply(h.Types.Last()) != nil ||
 			!joinable(h) {
 			continue
 		}
-		if h.HistoryID == home { // it has the session of the calls that it absorbed
+		if h.HistoryID == successor { // it has the session of the calls that it absorbed
 			best = h
 			break
 		}
@@ -199,15 +199,15 @@ func (b *bootstrap) best() (best *wire.Hello) {
 }
 
 // sendJoin asks the leader of history g to add this member.
-func (b *bootstrap) askToEnter(g wire.HistoryID, leader id.PeerID) {
-	me := b.voter()
-	b.asked = request{g, leader, me.ID}
+func (b *joiner) sendJoin(g wire.HistoryID, leader id.PeerID) {
+	me := b.selfMember()
+	b.lastRequest = joinTarget{g, leader, me.ID}
 	b.send(leader, &wire.Join{HistoryID: g, Member: me.ID, Nonce: me.Nonce, Preference: me.Preference, Durable: me.Durable})
 }
 
 // onAdmitted enters an existing history with an empty log, which the leader then fills.
-func (b *bootstrap) onAdmitted(from id.PeerID, m *wire.Admitted) {
-	if !b.historyID.IsZero() || m.Member != b.self || !validAncestry(&m.Ancestry) || b.isGone(m.Ancestry.HistoryID) {
+func (b *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
+	if !b.historyID.IsZero() || m.Member != b.self || !validAncestry(&m.Ancestry) || b.hasEnded(m.Ancestry.HistoryID) {
 		return
 	}
 	if slices.ContainsFunc(m.Ancestry.Founders, func(f wire.Member) bool { return f.ID == b.self }) {
@@ -216,14 +216,14 @@ func (b *bootstrap) onAdmitted(from id.PeerID, m *wire.Admitted) {
 	if h := b.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
 		return // the sender has not announced this history
 	}
-	b.home = wire.HistoryID{}
+	b.successor = wire.HistoryID{}
 	b.r.start(m.Ancestry)
 	b.r.hellos.announce()
 }
 
 // onRemoved handles the notice that this member was removed. Any member of the same history may send it, because all
 // members that this member knows may be gone.
-func (b *bootstrap) onRemoved(from id.PeerID, m *wire.Removed) {
+func (b *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
 	if m.Member != b.self {
 		return
 	}
@@ -236,12 +236,12 @@ func (b *bootstrap) onRemoved(from id.PeerID, m *wire.Removed) {
 		// This member was added and removed before it was notified, so it must retry under a new ID.
 		b.self = b.newID()
 		b.r.hellos.announce()
-		b.askToJoin()
+		b.joinBest()
 	case m.HistoryID != b.historyID:
-	case b.r.leaving.asked:
-		b.r.leaving.agreed()
+	case b.r.departure.active:
+		b.r.departure.confirm()
 	default:
-		b.r.beginAnew()
+		b.r.rejoin()
 	}
 }
 
@@ -277,64 +277,64 @@ const formerText = "removed from the group; waiting for another member in order 
 // SetObstacles implements Engine.
 func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 	r.advance(now)
-	if !slices.Equal(list, r.bootstrap.obstacles) {
-		r.bootstrap.obstacles = list
+	if !slices.Equal(list, r.joiner.obstacles) {
+		r.joiner.obstacles = list
 		r.statusChanged()
 	}
 }
 
 // blocks reports whether an obstacle prevents this member from bootstrapping a group or voting in a bootstrap.
-func (b *bootstrap) hinders(o Obstacle) bool {
-	return !b.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(b.r.founding.expected()) == 1)
+func (b *joiner) blocks(o Obstacle) bool {
+	return !b.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(b.r.bootstrapper.expected()) == 1)
 }
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
-func (b *bootstrap) heldBack() bool {
-	return b.hasLeft() || slices.ContainsFunc(b.obstacles, b.hinders)
+func (b *joiner) bootstrapBlocked() bool {
+	return b.wasRemoved() || slices.ContainsFunc(b.obstacles, b.blocks)
 }
 
 // wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
 // history.
-func (b *bootstrap) hasLeft() bool { return b.former && b.cfg.Durable && !b.cfg.FoundAlone }
+func (b *joiner) wasRemoved() bool { return b.removed && b.cfg.Durable && !b.cfg.FoundAlone }
 
 // tickObstacles records when obstacles last blocked the bootstrap. It also updates overdue and blocked for the status.
-func (b *bootstrap) tickObstacles() {
-	if slices.ContainsFunc(b.obstacles, func(o Obstacle) bool { return b.hinders(o) && !o.Listed && !o.Discovery }) {
-		b.hinderedAt = b.now
+func (b *joiner) tickObstacles() {
+	if slices.ContainsFunc(b.obstacles, func(o Obstacle) bool { return b.blocks(o) && !o.Listed && !o.Discovery }) {
+		b.lastBlocked = b.now
 	}
-	late := b.now >= b.unjoinedSince+b.foundDelay()
-	if b.discovering() != "" {
+	overdue := b.now >= b.unjoinedSince+b.bootstrapDelay()
+	if b.pendingDiscovery() != "" {
 		b.delayedTo = b.now - b.cfg.BootstrapDelay
 		b.r.reads.Postpone(b.delayedTo)
 	}
 	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
 	connecting := b.delayedTo > b.unjoinedSince && b.now < b.delayedTo+2*b.cfg.BootstrapDelay
-	lasting := func(o Obstacle) bool { return b.hinders(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
-	b.setHeld(late, late && (b.hasLeft() || slices.ContainsFunc(b.obstacles, lasting)))
+	lasting := func(o Obstacle) bool { return b.blocks(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
+	b.setBlocked(overdue, overdue && (b.wasRemoved() || slices.ContainsFunc(b.obstacles, lasting)))
 }
 
 // pendingDiscovery describes what discovery is waiting for, if that keeps this member from bootstrapping the group.
-func (b *bootstrap) discovering() string {
+func (b *joiner) pendingDiscovery() string {
 	for _, o := range b.obstacles {
-		if o.Discovery && b.hinders(o) {
+		if o.Discovery && b.blocks(o) {
 			return o.Text
 		}
 	}
 	return ""
 }
 
-func (b *bootstrap) setHeld(late, held bool) {
-	if late != b.late || held != b.held {
-		b.late, b.held = late, held
+func (b *joiner) setBlocked(overdue, blocked bool) {
+	if overdue != b.overdue || blocked != b.blocked {
+		b.overdue, b.blocked = overdue, blocked
 		b.statusChanged()
 	}
 }
 
 // whyBlocked lists the obstacles for a status reason, each preceded by a semicolon.
-func (b *bootstrap) whyHeld() string {
+func (b *joiner) whyBlocked() string {
 	var out strings.Builder
 	for _, o := range b.obstacles {
-		if b.held || b.late && !o.Rejected { // otherwise the driver lists the rejected peers
+		if b.blocked || b.overdue && !o.Rejected { // otherwise the driver lists the rejected peers
 			out.WriteString("; " + o.Text)
 		}
 	}
@@ -342,7 +342,7 @@ func (b *bootstrap) whyHeld() string {
 }
 
 // blockedCode returns the status code of a blocked bootstrap: the code of the first obstacle that has one.
-func (b *bootstrap) blockedCode() status.Code {
+func (b *joiner) blockedCode() status.Code {
 	for _, o := range b.obstacles {
 		if o.Code != "" {
 			return o.Code

@@ -35,13 +35,13 @@ import (
 //     promise.
 
 const (
-	leaseTime  = 500 * time.Millisecond
-	leaseEvery = 100 * time.Millisecond // interval between the leader's renewals
+	leaseDuration      = 500 * time.Millisecond
+	leaseRenewInterval = 100 * time.Millisecond // interval between the leader's renewals
 )
 
 // MinLeaseError is the smallest Config.LeaseError that is safe while a time service slews the clocks. chronyd changes
 // their rate by up to a twelfth, and Linux allows a tenth.
-const MinLeaseError = leaseTime / 5
+const MinLeaseError = leaseDuration / 5
 
 // Lease lets the leader's driver serve strong reads without the engine. A read that starts before Until on
 // Config.LeaseClock is served once Index is applied. The driver must read the clock after the read has started. The
@@ -63,30 +63,30 @@ type Lease struct {
 // If the responses are lost, the lease expires and reads need a round of heartbeats again. If b crashes, a does not
 // vote for another leader until its half second has passed.
 type leases struct {
-	part
-	promise promise // this member's promise to the leader
-	held    held    // zero unless this member is the leader
+	component
+	promise promise     // this member's promise to the leader
+	held    leaderLease // zero unless this member is the leader
 }
 
 // leaderLease is the leader's side of the lease.
-type held struct {
-	asked   time.Duration            // time of the last request
-	at      time.Duration            // the same time on Config.LeaseClock
-	got     map[uint64]time.Duration // per member, Config.LeaseClock time of the last granted request
-	consent bool                     // the leader has sent MsgTimeoutNow in this term
+type leaderLease struct {
+	lastRequest      time.Duration            // time of the last request
+	lastRequestClock time.Duration            // the same time on Config.LeaseClock
+	granted          map[uint64]time.Duration // per member, Config.LeaseClock time of the last granted request
+	transferring     bool                     // the leader has sent MsgTimeoutNow in this term
 }
 
 // promise is a member's promise not to vote for another leader.
 type promise struct {
 	until    time.Duration // expiry of the promise
 	recorded bool          // a record stating that this member makes promises was submitted
-	safe     bool          // that record is durable
+	durable  bool          // that record is durable
 }
 
 // resume honors a promise that may have been made before a restart.
 func (p *promise) resume(now time.Duration) {
 	if p.recorded {
-		p.until, p.safe = now+leaseTime, true
+		p.until, p.durable = now+leaseDuration, true
 	}
 }
 
@@ -95,16 +95,16 @@ func (s *leases) promised() bool { return s.now < s.promise.until && !s.cfg.Bugs
 
 // onLease grants the leader's request, unless this member has just voted for another candidate.
 func (s *leases) onLease(from id.PeerID, m *wire.Lease) {
-	if !s.r.upToDate() || !s.follows() || from != s.leaderPeer() || m.Term != s.term || s.r.rounds.paused() || s.r.electing.doubtsLeader() {
+	if !s.r.syncRaft() || !s.following() || from != s.leaderPeer() || m.Term != s.term || s.r.rounds.paused() || s.r.election.doubtsLeader() {
 		return
 	}
 	p := &s.promise
 	if !p.recorded {
 		p.recorded = true
-		s.r.keepRecord(func() { s.promise.safe = true })
+		s.r.saveRecord(func() { s.promise.durable = true })
 	}
-	if p.safe {
-		p.until = s.now + leaseTime
+	if p.durable {
+		p.until = s.now + leaseDuration
 		s.send(from, &wire.Leased{HistoryID: s.historyID, Term: m.Term, At: m.At})
 	}
 }
@@ -134,15 +134,15 @@ func (s *leases) forbidden(m *raftpb.Message) bool {
 }
 
 // renew requests a new lease from all voters if a renewal is due.
-func (s *leases) ask() {
+func (s *leases) renew() {
 	h := &s.held
-	if s.cfg.LeaseClock == nil || h.consent || len(s.conf.Voters) < 2 || h.asked > 0 && s.now-h.asked < leaseEvery {
+	if s.cfg.LeaseClock == nil || h.transferring || len(s.conf.Voters) < 2 || h.lastRequest > 0 && s.now-h.lastRequest < leaseRenewInterval {
 		return
 	}
-	h.asked, h.at = s.now, s.cfg.LeaseClock()
+	h.lastRequest, h.lastRequestClock = s.now, s.cfg.LeaseClock()
 	for _, row := range s.table.All() {
 		if row.Voter && row.ID != s.self {
-			s.send(row.Peer, &wire.Lease{HistoryID: s.historyID, Term: s.term, At: uint64(h.at)})
+			s.send(row.Peer, &wire.Lease{HistoryID: s.historyID, Term: s.term, At: uint64(h.lastRequestClock)})
 		}
 	}
 }
@@ -150,33 +150,33 @@ func (s *leases) ask() {
 // onLeased records a member's promise.
 func (s *leases) onLeased(from id.PeerID, m *wire.Leased) {
 	h := &s.held
-	if !s.isLeader() || m.Term != s.term || m.At > uint64(h.at) {
+	if !s.isLeader() || m.Term != s.term || m.At > uint64(h.lastRequestClock) {
 		return
 	}
 	for _, row := range s.table.ByPeer(from) {
-		if h.got == nil {
-			h.got = make(map[uint64]time.Duration)
+		if h.granted == nil {
+			h.granted = make(map[uint64]time.Duration)
 		}
-		h.got[row.ID] = max(h.got[row.ID], time.Duration(m.At))
+		h.granted[row.ID] = max(h.granted[row.ID], time.Duration(m.At))
 	}
 }
 
 // current returns the leader's lease, or the zero value if it has none.
 func (s *leases) current() Lease {
 	h := &s.held
-	if len(h.got) == 0 || !s.isLeader() || h.consent || s.fatal != nil || s.r.ended || s.mute || s.r.rounds.paused() || s.fledgling() || !s.r.leading.ownTermCommitted() {
+	if len(h.granted) == 0 || !s.isLeader() || h.transferring || s.fatal != nil || s.r.stopped || s.muted || s.r.rounds.paused() || s.awaitingMembers() || !s.r.leader.ownTermCommitted() {
 		return Lease{}
 	}
-	at := min(h.majority(s.self, s.conf.Voters), h.majority(s.self, s.conf.VotersOutgoing))
+	at := min(h.quorumTime(s.self, s.conf.Voters), h.quorumTime(s.self, s.conf.VotersOutgoing))
 	if at == 0 || at == math.MaxInt64 {
 		return Lease{}
 	}
-	return Lease{Until: at + leaseTime - s.cfg.LeaseError, Index: s.r.offset + s.commits}
+	return Lease{Until: at + leaseDuration - s.cfg.LeaseError, Index: s.r.offset + s.commitIndex}
 }
 
 // quorumTime returns the latest time t such that a quorum of voters has granted a request sent at or after t. It
 // returns zero if there is no such quorum, and the maximum duration if voters is empty.
-func (h *held) majority(self uint64, voters []uint64) time.Duration {
+func (h *leaderLease) quorumTime(self uint64, voters []uint64) time.Duration {
 	if len(voters) == 0 {
 		return math.MaxInt64
 	}
@@ -185,7 +185,7 @@ func (h *held) majority(self uint64, voters []uint64) time.Duration {
 		if v == self {
 			at = append(at, math.MaxInt64)
 		} else {
-			at = append(at, h.got[v])
+			at = append(at, h.granted[v])
 		}
 	}
 	slices.SortFunc(at, func(a, b time.Duration) int { return cmp.Compare(b, a) })

@@ -10,27 +10,27 @@ import (
 )
 
 // newLeasedCluster returns a group of three durable members whose leader has a lease.
-func leased(t *testing.T) *cluster {
+func newLeasedCluster(t *testing.T) *cluster {
 	c := newCluster()
-	c.tune = func(cfg *Config) {
+	c.configure = func(cfg *Config) {
 		cfg.Durable = true
 		cfg.LeaseClock, cfg.LeaseError = func() time.Duration { return c.now + time.Hour }, 10*time.Millisecond
 	}
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	c.leader().read("first")
-	c.pass(testTick)
-	c.pass(testTick) // a durable member writes its record before its first promise
-	if !c.leader().leased() {
+	c.advance(testTick)
+	c.advance(testTick) // a durable member writes its record before its first promise
+	if !c.leader().hasLease() {
 		t.Fatal("the leader has no lease")
 	}
 	return c
 }
 
-func (n *testNode) leased() bool { return n.cluster.now+time.Hour < n.out.Lease.Until }
+func (n *testNode) hasLease() bool { return n.cluster.now+time.Hour < n.out.Lease.Until }
 
 // grantsVote reports whether r, after losing its bond to the leader, accepts a vote request from the other follower.
 // handedOver marks the request as part of a leadership transfer.
-func votes(now time.Duration, r *Replica, leader, other *testNode, handedOver bool) bool {
+func grantsVote(now time.Duration, r *Replica, leader, other *testNode, handedOver bool) bool {
 	r.PeerDown(now, leader.peer, true)
 	r.PeerUp(now, other.peer, "")
 	var out Output
@@ -47,7 +47,7 @@ func votes(now time.Duration, r *Replica, leader, other *testNode, handedOver bo
 
 // A member that has granted a lease does not vote for another candidate until the promise expires, except in a
 // leadership transfer. The promise survives a restart.
-func TestPromise(t *testing.T) {
+func TestPromiseBlocksVotes(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		name                  string
@@ -56,14 +56,14 @@ func TestPromise(t *testing.T) {
 		want                  bool
 	}{
 		{"immediately", false, false, 0, false},
-		{"just before expiry", false, false, leaseTime - 1, false},
-		{"at expiry", false, false, leaseTime, true},
+		{"just before expiry", false, false, leaseDuration - 1, false},
+		{"at expiry", false, false, leaseDuration, true},
 		{"for a successor", false, true, 0, true},
 		{"immediately after a restart", true, false, 0, false},
-		{"just before expiry after a restart", true, false, leaseTime - 1, false},
-		{"at expiry after a restart", true, false, leaseTime, true},
+		{"just before expiry after a restart", true, false, leaseDuration - 1, false},
+		{"at expiry after a restart", true, false, leaseDuration, true},
 	} {
-		c := leased(t)
+		c := newLeasedCluster(t)
 		leader, fs := c.leader(), c.followers()
 		r := fs[0].eng
 		if x.restarted {
@@ -74,7 +74,7 @@ func TestPromise(t *testing.T) {
 			r = again
 			r.Tick(c.now)
 		}
-		if got := votes(c.now+x.after, r, leader, fs[1], x.handedOver); got != x.want {
+		if got := grantsVote(c.now+x.after, r, leader, fs[1], x.handedOver); got != x.want {
 			t.Errorf("%s: votes %v, want %v", x.name, got, x.want)
 		}
 	}
@@ -82,14 +82,14 @@ func TestPromise(t *testing.T) {
 
 // A durable member makes no promise until its record is durable, because it would otherwise vote immediately after a
 // restart.
-func TestPromiseWaitsForTheDisk(t *testing.T) {
+func TestPromiseWaitsForDisk(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.tune = func(cfg *Config) { cfg.Durable = true }
-	c.form("a", "b", "c")
+	c.configure = func(cfg *Config) { cfg.Durable = true }
+	c.formGroup("a", "b", "c")
 	leader, f := c.leader(), c.followers()[0]
 	promises := 0
-	c.watch = func(m wire.Message) {
+	c.onMessage = func(m wire.Message) {
 		if _, is := m.(*wire.Leased); is {
 			promises++
 		}
@@ -115,55 +115,55 @@ func TestPromiseWaitsForTheDisk(t *testing.T) {
 // leadership transfer.
 func TestLease(t *testing.T) {
 	t.Parallel()
-	c := leased(t)
+	c := newLeasedCluster(t)
 	leader, fs := c.leader(), c.followers()
 	c.unbond(leader, fs[0], false)
-	c.pass(time.Second)
-	if !leader.leased() {
+	c.advance(time.Second)
+	if !leader.hasLease() {
 		t.Error("no lease with one of two followers")
 	}
 	for _, f := range fs {
 		c.unbond(leader, f, false)
 	}
-	if !leader.leased() {
+	if !leader.hasLease() {
 		t.Error("the lease ended as soon as the connections did")
 	}
-	c.pass(leaseTime)
-	if leader.leased() {
+	c.advance(leaseDuration)
+	if leader.hasLease() {
 		t.Error("the lease did not expire without followers")
 	}
 
-	c = leased(t)
+	c = newLeasedCluster(t)
 	leader, fs = c.leader(), c.followers()
 	consent := false
-	c.watchAll = func(_ *testNode, e Envelope) {
+	c.onSend = func(_ *testNode, e Envelope) {
 		if m, is := e.Message.(*wire.Raft); is && m.Msg.GetType() == raftpb.MsgTimeoutNow {
 			consent = true
-			if leader.leased() {
+			if leader.hasLease() {
 				t.Error("the leader kept its lease during a transfer")
 			}
 		}
 	}
-	leader.eng.leading.transferTo(fs[0].eng.self)
+	leader.eng.leader.transferTo(fs[0].eng.self)
 	leader.flush()
 	c.queue = nil // drop the message, so that the leader stays in office
-	c.pass(4 * time.Second)
-	if !consent || leader != c.leader() || leader.leased() {
-		t.Errorf("asked the successor: %v; leads: %v; with a lease: %v", consent, leader == c.leader(), leader.leased())
+	c.advance(4 * time.Second)
+	if !consent || leader != c.leader() || leader.hasLease() {
+		t.Errorf("asked the successor: %v; leads: %v; with a lease: %v", consent, leader == c.leader(), leader.hasLease())
 	}
 }
 
 // The lease expires before the members may vote, even if the leader's clock is a tenth too slow and theirs are a tenth
 // too fast.
-func TestLeaseOfSlowClock(t *testing.T) {
+func TestLeaseToleratesClockDrift(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	slow := func(now time.Duration) time.Duration { return now * 9 / 11 }
-	c.tune = func(cfg *Config) {
+	c.configure = func(cfg *Config) {
 		cfg.LeaseClock, cfg.LeaseError = func() time.Duration { return slow(c.now) }, MinLeaseError
 	}
-	c.form("a", "b", "c")
-	c.pass(time.Second)
+	c.formGroup("a", "b", "c")
+	c.advance(time.Second)
 	until := c.leader().out.Lease.Until
 	if until <= slow(c.now) {
 		t.Fatal("the leader has no lease")
@@ -177,15 +177,15 @@ func TestLeaseOfSlowClock(t *testing.T) {
 
 // A delayed vote request from an earlier leadership transfer does not end the promise, because the current leader has
 // not consented.
-func TestLateSuccessorDoesNotEndThePromise(t *testing.T) {
+func TestStaleTransferDoesNotEndPromise(t *testing.T) {
 	t.Parallel()
-	c := leased(t)
+	c := newLeasedCluster(t)
 	leader, fs := c.leader(), c.followers()
 	r := fs[0].eng
 	typ, from, to, term := raftpb.MsgVote, fs[1].eng.self, r.self, r.term
 	late := &raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term, Context: transferContext}
 	r.Receive(c.now, fs[1].peer, &wire.Raft{HistoryID: r.historyID, Msg: late})
-	if votes(c.now, r, leader, fs[1], false) {
+	if grantsVote(c.now, r, leader, fs[1], false) {
 		t.Error("the member voted despite its promise")
 	}
 }
@@ -193,33 +193,33 @@ func TestLateSuccessorDoesNotEndThePromise(t *testing.T) {
 // A new leader has no lease until it has committed an entry of its term.
 func TestNewLeaderHasNoLeaseYet(t *testing.T) {
 	t.Parallel()
-	c := leased(t)
-	c.lose = func(m wire.Message) bool { // drop acknowledgments of the new leader's entries
+	c := newLeasedCluster(t)
+	c.drop = func(m wire.Message) bool { // drop acknowledgments of the new leader's entries
 		x, is := m.(*wire.Raft)
 		return is && x.Msg.GetType() == raftpb.MsgAppResp
 	}
 	c.crash(c.leader(), true)
-	if !c.until(5*time.Second, func() bool { return c.leader() != nil && len(c.leader().eng.leases.held.got) > 0 }) {
+	if !c.runUntil(5*time.Second, func() bool { return c.leader() != nil && len(c.leader().eng.leases.held.granted) > 0 }) {
 		t.Fatal("no new leader received a promise")
 	}
-	if c.leader().leased() {
+	if c.leader().hasLease() {
 		t.Error("the new leader has a lease before its first commit")
 	}
-	c.lose = nil
-	if !c.until(5*time.Second, func() bool { return c.leader().leased() }) {
+	c.drop = nil
+	if !c.runUntil(5*time.Second, func() bool { return c.leader().hasLease() }) {
 		t.Error("the new leader never got a lease")
 	}
 }
 
 // A member that has voted for another candidate grants no lease to the previous leader, even if both messages arrive
 // before the same Flush.
-func TestNoPromiseBehindAVote(t *testing.T) {
+func TestNoPromiseAfterVote(t *testing.T) {
 	t.Parallel()
-	c := leased(t)
+	c := newLeasedCluster(t)
 	leader, fs := c.leader(), c.followers()
 	voter, rival := fs[0], fs[1]
 	promises := 0
-	c.watch = func(m wire.Message) {
+	c.onMessage = func(m wire.Message) {
 		if _, is := m.(*wire.Leased); is {
 			promises++
 		}

@@ -15,12 +15,12 @@ import (
 
 // Timeouts and intervals of a departure.
 const (
-	leaveEvery  = 300 * time.Millisecond // between two leave requests
-	leaveDrain  = 1 * time.Second        // for this member's calls in flight to finish
-	leaveGiveUp = 3 * time.Second        // without progress
-	heirGiveUp  = 10 * time.Second       // without progress, while a successor is catching up
-	leaveMost   = 10 * time.Minute       // for the whole departure
-	absentFor   = 10 * time.Minute       // for a member that was removed for silence to return for the state
+	leaveRetryInterval = 300 * time.Millisecond // between two leave requests
+	drainTimeout       = 1 * time.Second        // for this member's calls in flight to finish
+	leaveTimeout       = 3 * time.Second        // without progress
+	successorTimeout   = 10 * time.Second       // without progress, while a successor is catching up
+	maxLeaveDuration   = 10 * time.Minute       // for the whole departure
+	absentTimeout      = 10 * time.Minute       // for a member that was removed for silence to return for the state
 )
 
 // departure removes this member from the group or shuts it down gracefully.
@@ -42,19 +42,19 @@ const (
 //
 // Leave is repeated every 0.3 s. If Left is lost, the leader resends it in response to the next Leave. A member that
 // gets no response for three seconds leaves without confirmation, unless the departure was started by RequestLeave.
-type leaving struct {
-	part
-	asked   bool          // a departure is in progress or complete
-	keep    bool          // started by Shutdown: finish calls and transfer leadership only
-	patient bool          // started by RequestLeave: never give up
-	done    bool          // the group has confirmed the removal
-	told    bool          // Output.Left has been set
-	since   time.Duration // start of the departure
-	last    time.Duration // time of the last attempt
-	own     uint64        // commit index at which this member's calls had finished, or zero
+type departure struct {
+	component
+	active         bool          // a departure is in progress or complete
+	keepMembership bool          // started by Shutdown: finish calls and transfer leadership only
+	mustConfirm    bool          // started by RequestLeave: never give up
+	confirmed      bool          // the group has confirmed the removal
+	reported       bool          // Output.Left has been set
+	since          time.Duration // start of the departure
+	lastAttempt    time.Duration // time of the last attempt
+	drainedAt      uint64        // commit index at which this member's calls had finished, or zero
 
-	progress uint64        // last value from successorProgress; meaningful only for comparison
-	moved    time.Duration // time at which progress last increased
+	progress   uint64        // last value from successorProgress; meaningful only for comparison
+	progressAt time.Duration // time at which progress last increased
 
 	absent map[id.PeerID]time.Duration // peers that were removed for silence, with the time of removal
 }
@@ -64,58 +64,58 @@ type leaveStep uint8
 
 const (
 	leaveWait    leaveStep = iota
-	leaveAsk               // transfer leadership or ask to be removed
-	leaveEnd               // finish the departure
+	leaveRequest           // transfer leadership or ask to be removed
+	leaveFinish            // finish the departure
 	leaveAbandon           // finish the departure without confirmation
 )
 
 // departureState is the input from which the next leaveStep is computed.
-type situation struct {
-	member   bool   // this member is in a history
-	alone    bool   // no other member exists, is about to join, or may return
-	deserted bool   // no other member exists, and no peer is connected
-	drained  bool   // this member has no calls in flight
-	replaced bool   // no leadership transfer is needed or possible
-	passes   bool   // a spare is about to take over this member's vote
-	heir     bool   // a remaining member is connected, but none has caught up
-	progress uint64 // see successorProgress
-	reads    bool   // a remaining member is restoring a snapshot
+type departureState struct {
+	member       bool   // this member is in a history
+	alone        bool   // no other member exists, is about to join, or may return
+	isolated     bool   // no other member exists, and no peer is connected
+	drained      bool   // this member has no calls in flight
+	transferDone bool   // no leadership transfer is needed or possible
+	awaitsSpare  bool   // a spare is about to take over this member's vote
+	hasSuccessor bool   // a remaining member is connected, but none has caught up
+	progress     uint64 // see successorProgress
+	restoring    bool   // a remaining member is restoring a snapshot
 }
 
 // Leave implements Engine.
 func (r *Replica) Leave(now time.Duration) {
 	r.advance(now)
-	r.leaving.start(false, false)
+	r.departure.start(false, false)
 }
 
 // Shutdown implements Engine.
 func (r *Replica) Shutdown(now time.Duration) {
 	r.advance(now)
-	r.leaving.start(true, false)
+	r.departure.start(true, false)
 }
 
 // RequestLeave implements Engine.
 func (r *Replica) RequestLeave(now time.Duration) {
 	r.advance(now)
-	r.leaving.start(false, true)
+	r.departure.start(false, true)
 }
 
 // CancelLeave implements Engine.
 func (r *Replica) CancelLeave(now time.Duration) {
 	r.advance(now)
-	if r.ended || r.fatal != nil || !r.leaving.stay() {
+	if r.stopped || r.fatal != nil || !r.departure.cancel() {
 		return
 	}
-	r.changes.due()
+	r.confChanger.schedulePlan()
 	r.guard(r.hellos.announce)
 }
 
 // start starts a departure and announces it to all peers.
-func (v *leaving) start(keep, patient bool) {
-	if !v.begin(keep, patient) {
+func (v *departure) start(keep, mustConfirm bool) {
+	if !v.activate(keep, mustConfirm) {
 		return
 	}
-	v.r.changes.due()
+	v.r.confChanger.schedulePlan()
 	v.r.guard(func() {
 		v.r.hellos.announce()
 		v.tick()
@@ -123,128 +123,128 @@ func (v *leaving) start(keep, patient bool) {
 }
 
 // activate initializes a departure. It returns false if a departure is already active.
-func (v *leaving) begin(keep, patient bool) bool {
-	if v.asked {
+func (v *departure) activate(keep, mustConfirm bool) bool {
+	if v.active {
 		return false
 	}
-	*v = leaving{part: v.part, absent: v.absent, asked: true, keep: keep, patient: patient, since: v.now, moved: v.now, last: v.now - leaveEvery}
+	*v = departure{component: v.component, absent: v.absent, active: true, keepMembership: keep, mustConfirm: mustConfirm, since: v.now, progressAt: v.now, lastAttempt: v.now - leaveRetryInterval}
 	v.statusChanged()
 	return true
 }
 
 // cancel cancels the departure. It returns false if the departure is complete or was not started by RequestLeave.
-func (v *leaving) stay() bool {
-	if v.asked && !v.patient || v.told {
+func (v *departure) cancel() bool {
+	if v.active && !v.mustConfirm || v.reported {
 		return false
 	}
-	*v = leaving{part: v.part, absent: v.absent}
+	*v = departure{component: v.component, absent: v.absent}
 	v.out.LeaveCanceled = true
 	v.statusChanged()
 	return true
 }
 
-func (v *leaving) idle() bool { return !v.asked }
+func (v *departure) idle() bool { return !v.active }
 
 // isLeaving reports whether this member is giving up its membership.
-func (v *leaving) goes() bool { return v.asked && !v.keep }
+func (v *departure) isLeaving() bool { return v.active && !v.keepMembership }
 
 // isShuttingDown reports whether this member is shutting down and keeping its membership.
-func (v *leaving) closes() bool { return v.asked && v.keep }
+func (v *departure) isShuttingDown() bool { return v.active && v.keepMembership }
 
 // confirm records that the group has removed this member.
-func (v *leaving) agreed() { v.done = v.asked }
+func (v *departure) confirm() { v.confirmed = v.active }
 
 // finish reports to the driver that the departure is complete. The member keeps responding until it is stopped.
-func (v *leaving) end() { v.told, v.out.Left = true, true }
+func (v *departure) finish() { v.reported, v.out.Left = true, true }
 
 // next returns the next step.
-func (v *leaving) next(s *situation) leaveStep {
+func (v *departure) next(s *departureState) leaveStep {
 	switch {
-	case !v.asked || v.told:
+	case !v.active || v.reported:
 		return leaveWait
-	case v.done && !v.keep, !s.member:
-		return leaveEnd
-	case v.keep && (s.drained && s.replaced && !s.passes || v.now-v.since >= leaveGiveUp):
-		return leaveEnd
-	case v.keep && !s.drained:
+	case v.confirmed && !v.keepMembership, !s.member:
+		return leaveFinish
+	case v.keepMembership && (s.drained && s.transferDone && !s.awaitsSpare || v.now-v.since >= leaveTimeout):
+		return leaveFinish
+	case v.keepMembership && !s.drained:
 		return leaveWait
-	case !v.keep && s.alone:
-		return leaveEnd
-	case !v.keep && !v.patient && v.givesUp(s):
+	case !v.keepMembership && s.alone:
+		return leaveFinish
+	case !v.keepMembership && !v.mustConfirm && v.timedOut(s):
 		return leaveAbandon
-	case !s.drained && v.now-v.since < leaveDrain:
+	case !s.drained && v.now-v.since < drainTimeout:
 		return leaveWait // calls that are not in the log when the member is removed are lost
-	case v.now-v.last < leaveEvery:
+	case v.now-v.lastAttempt < leaveRetryInterval:
 		return leaveWait
 	}
-	v.last = v.now
-	return leaveAsk
+	v.lastAttempt = v.now
+	return leaveRequest
 }
 
 // timedOut reports whether the member has waited long enough for confirmation.
-func (v *leaving) givesUp(s *situation) bool {
-	limit := leaveGiveUp
-	if s.heir {
-		limit = heirGiveUp
-		if s.progress > v.progress || s.reads {
-			v.progress, v.moved = max(v.progress, s.progress), v.now
+func (v *departure) timedOut(s *departureState) bool {
+	limit := leaveTimeout
+	if s.hasSuccessor {
+		limit = successorTimeout
+		if s.progress > v.progress || s.restoring {
+			v.progress, v.progressAt = max(v.progress, s.progress), v.now
 		}
 		v.out.HandingOver = true
 	}
-	return v.now-v.moved >= limit || v.now-v.since >= leaveMost || s.deserted
+	return v.now-v.progressAt >= limit || v.now-v.since >= maxLeaveDuration || s.isolated
 }
 
 // tick takes the next step of a departure.
-func (v *leaving) tick() {
-	if v.idle() || v.told {
+func (v *departure) tick() {
+	if v.idle() || v.reported {
 		return
 	}
-	s := v.situation()
+	s := v.state()
 	switch v.next(&s) {
 	case leaveAbandon:
-		v.out.Abandoned = (v.missed() || v.stayers()) && !v.heldElsewhere()
+		v.out.Abandoned = (v.awaitsAbsent() || v.anyPeerStaying()) && !v.replicatedElsewhere()
 		for _, p := range v.bonded() {
 			v.send(p, &wire.Left{HistoryID: v.historyID, Member: v.self})
 		}
-		v.end()
-	case leaveEnd:
-		v.end()
-	case leaveAsk:
+		v.finish()
+	case leaveFinish:
+		v.finish()
+	case leaveRequest:
 		if v.isLeader() {
-			v.handOver()
-		} else if to, ok := v.reachableLeader(); ok && v.goes() {
+			v.transferLeadership()
+		} else if to, ok := v.reachableLeader(); ok && v.isLeaving() {
 			v.send(to, &wire.Leave{HistoryID: v.historyID, Member: v.self})
 		}
 	}
 }
 
 // state returns the input for next.
-func (v *leaving) situation() (s situation) {
+func (v *departure) state() (s departureState) {
 	if v.rn == nil {
 		return s
 	}
-	s.member, s.drained, s.replaced, s.passes = true, v.r.session.Idle(), v.replaced(), v.passesVote()
-	if v.own == 0 && s.drained {
-		v.own = v.commits
+	s.member, s.drained, s.transferDone, s.awaitsSpare = true, v.r.session.Idle(), v.transferDone(), v.awaitsSpare()
+	if v.drainedAt == 0 && s.drained {
+		v.drainedAt = v.commitIndex
 	}
 	if v.table.Len() == 1 {
-		s.alone = v.table.Get(v.self) != nil && !v.expecting() && !v.missed()
-		s.deserted = len(v.bonded()) == 0
+		s.alone = v.table.Get(v.self) != nil && !v.expectsJoin() && !v.awaitsAbsent()
+		s.isolated = len(v.bonded()) == 0
 	}
-	there, progress, reads := v.heirs()
-	s.heir, s.progress, s.reads = there && !v.heldElsewhere(), progress, reads
+	found, progress, restoring := v.successorProgress()
+	s.hasSuccessor, s.progress, s.restoring = found && !v.replicatedElsewhere(), progress, restoring
 	return s
 }
 
 // anyPeerStaying reports whether a connected peer is not leaving. If all members leave, the end of the group is
 // intended.
-func (v *leaving) stayers() bool {
+func (v *departure) anyPeerStaying() bool {
 	return len(v.bondedIf(func(p *peer) bool { return p.hello == nil || !p.hello.Leaving })) > 0
 }
 
 // successorProgress reports whether the leader has remaining members that could succeed it, their combined progress in
 // entries and bytes, and whether any of them is restoring a fetched snapshot.
-func (v *leaving) heirs() (there bool, progress uint64, restoring bool) {
+func (v *departure) successorProgress() (found bool, progress uint64, restoring bool) {
 	if !v.isLeader() {
 		return false, 0, false
 	}
@@ -253,43 +253,43 @@ func (v *leaving) heirs() (there bool, progress uint64, restoring bool) {
 		if m == v.self || row == nil || v.preference(row) == member.Observer || !v.bondedWith(row.Peer) || v.departing(row) {
 			return
 		}
-		there = true
+		found = true
 		progress += p.Match
-		if x := v.r.receivers.sent[m]; x != nil {
+		if x := v.r.sender.sent[m]; x != nil {
 			progress += x.done
 			restoring = restoring || x.total > 0 && x.done == x.total
 		}
 	})
-	return there || v.expecting(), progress, restoring
+	return found || v.expectsJoin(), progress, restoring
 }
 
 // replicatedElsewhere reports whether a connected, remaining member has all commands that this member has. A departing
 // leader ignores the entries that were committed after its own calls finished: those calls came from other members,
 // which have the entries by the time the calls complete.
-func (v *leaving) heldElsewhere() bool {
-	if v.index == 0 {
+func (v *departure) replicatedElsewhere() bool {
+	if v.userIndex == 0 {
 		return true
 	}
 	if v.isLeader() {
-		held, least := false, v.commits
-		if v.own > 0 {
-			least = min(least, v.own)
+		found, minIndex := false, v.commitIndex
+		if v.drainedAt > 0 {
+			minIndex = min(minIndex, v.drainedAt)
 		}
 		v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 			row := v.table.Get(m)
-			held = held || m != v.self && row != nil && v.bondedWith(row.Peer) && !v.departing(row) && p.Match >= least
+			found = found || m != v.self && row != nil && v.bondedWith(row.Peer) && !v.departing(row) && p.Match >= minIndex
 		})
-		return held
+		return found
 	}
 	return len(v.bondedIf(func(p *peer) bool {
 		h := p.hello
-		return h != nil && h.HistoryID == v.historyID && !h.Leaving && !h.Joining && (h.Commands >= v.index || v.lead == h.Member)
+		return h != nil && h.HistoryID == v.historyID && !h.Leaving && !h.Joining && (h.Commands >= v.userIndex || v.lead == h.Member)
 	})) > 0
 }
 
 // recordAbsent records a member that was removed for silence, because it may return for the state. Removals that are
 // replayed while this member catches up are ignored.
-func (v *leaving) noteAbsent(row *member.Row) {
+func (v *departure) recordAbsent(row *member.Row) {
 	if !v.r.online() || row.Peer == v.cfg.Self || v.bondedWith(row.Peer) || v.departing(row) || v.provenDead(row) != "" {
 		return
 	}
@@ -300,13 +300,13 @@ func (v *leaving) noteAbsent(row *member.Row) {
 }
 
 // awaitsAbsent reports whether a member was recently removed for silence and has not reconnected.
-func (v *leaving) missed() bool {
-	maps.DeleteFunc(v.absent, func(who id.PeerID, at time.Duration) bool { return v.bondedWith(who) || v.now-at >= absentFor })
-	return len(v.absent) > 0 && v.index > 0
+func (v *departure) awaitsAbsent() bool {
+	maps.DeleteFunc(v.absent, func(who id.PeerID, at time.Duration) bool { return v.bondedWith(who) || v.now-at >= absentTimeout })
+	return len(v.absent) > 0 && v.userIndex > 0
 }
 
 // expectsJoin reports whether a connected peer is unjoined and so is about to join this history.
-func (v *leaving) expecting() bool {
+func (v *departure) expectsJoin() bool {
 	return len(v.bondedIf(func(p *peer) bool {
 		return p.hello == nil || p.hello.HistoryID.IsZero() && !p.hello.Leaving
 	})) > 0
@@ -314,50 +314,50 @@ func (v *leaving) expecting() bool {
 
 // transferDone reports whether no leadership transfer is needed or possible: this member is not the leader, or no other
 // voter remains.
-func (v *leaving) replaced() bool { return !v.isLeader() || !v.voterStays() }
+func (v *departure) transferDone() bool { return !v.isLeader() || !v.anyVoterStaying() }
 
 // anyVoterStaying reports whether another connected voter is not shutting down.
-func (v *leaving) voterStays() bool {
+func (v *departure) anyVoterStaying() bool {
 	return slices.ContainsFunc(v.table.All(), func(row *member.Row) bool {
-		return row.Voter && row.ID != v.self && v.bondedWith(row.Peer) && !v.closing(row)
+		return row.Voter && row.ID != v.self && v.bondedWith(row.Peer) && !v.isClosing(row)
 	})
 }
 
 // awaitsSpare reports whether this member, which is shutting down, must wait until a spare has taken over its vote. The
 // leader makes that change if its release supports the Closing condition.
-func (v *leaving) passesVote() bool {
-	if !v.closes() || !v.isVoter() {
+func (v *departure) awaitsSpare() bool {
+	if !v.isShuttingDown() || !v.isVoter() {
 		return false
 	}
 	if !v.isLeader() {
 		leader, ok := v.reachableLeader()
-		if p := v.peers[leader]; ok && (p == nil || p.condition == 0) || !ok && v.now-v.r.leadAt >= v.cfg.ElectionTimeout {
+		if p := v.peers[leader]; ok && (p == nil || p.condition == 0) || !ok && v.now-v.r.leaderChangedAt >= v.cfg.ElectionTimeout {
 			return false
 		}
 		if n := len(v.conf.Voters); n > member.Target(n, v.policy.MaxVoters) {
-			return v.voterStays() // a spare was promoted, and this member is about to be demoted
+			return v.anyVoterStaying() // a spare was promoted, and this member is about to be demoted
 		}
 	}
-	return slices.ContainsFunc(v.table.All(), v.spare)
+	return slices.ContainsFunc(v.table.All(), v.isSpare)
 }
 
 // isSpare reports whether a member can take over this member's vote. Its Joining flag counts only once it has
 // acknowledged the hello that announced the shutdown, because an earlier flag may be stale.
-func (v *leaving) spare(row *member.Row) bool {
+func (v *departure) isSpare(row *member.Row) bool {
 	p := v.peers[row.Peer]
 	if row.Voter || v.preference(row) == member.Observer || v.cfg.Durable && !row.Durable || p == nil || !p.up || p.hello == nil {
 		return false
 	}
 	h := p.hello
-	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 && !(h.Joining && p.heard == v.r.hellos.version)
+	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 && !(h.Joining && p.ackedVersion == v.r.hellos.version)
 }
 
 // transferLeadership transfers leadership to the best other voter. If there is none, it triggers a membership plan,
 // which promotes a learner because it no longer counts this member. Raft aborts the transfer after an election timeout.
-func (v *leaving) handOver() {
-	best, _ := member.Successor(v.r.watching.states(0))
+func (v *departure) transferLeadership() {
+	best, _ := member.Successor(v.r.monitor.states(0))
 	if best == 0 {
-		v.r.changes.due()
+		v.r.confChanger.schedulePlan()
 		return
 	}
 	v.rn.TransferLeader(best)
@@ -365,11 +365,11 @@ func (v *leaving) handOver() {
 
 // departing reports whether a member has asked to be removed or has left without confirmation. It still counts toward
 // the quorum while it is connected.
-func (v *leaving) departing(row *member.Row) bool {
+func (v *departure) departing(row *member.Row) bool {
 	if row.ID == v.self {
-		return v.goes()
+		return v.isLeaving()
 	}
 	p := v.peers[row.Peer]
-	says := p != nil && p.hello != nil && p.hello.Member == row.ID && p.hello.Leaving
-	return says || v.r.changes.quitting[row.ID] || v.leavers[row.ID]
+	announced := p != nil && p.hello != nil && p.hello.Member == row.ID && p.hello.Leaving
+	return announced || v.r.confChanger.leaving[row.ID] || v.departed[row.ID]
 }

@@ -6,40 +6,40 @@ import (
 )
 
 // A departure ends when the group confirms it or, unless confirmation is required, when it times out.
-func TestStepsOfADeparture(t *testing.T) {
+func TestDepartureSteps(t *testing.T) {
 	t.Parallel()
-	idle := situation{member: true, drained: true}
+	idle := departureState{member: true, drained: true}
 	for _, c := range []struct {
 		name          string
 		keep, patient bool
-		now           situation
-		change        func(*leaving, *situation) // applied after the first step
+		now           departureState
+		change        func(*departure, *departureState) // applied after the first step
 		after         time.Duration
 		first, last   leaveStep
 	}{
-		{name: "in no history", now: situation{drained: true}, first: leaveEnd},
-		{name: "alone", now: situation{member: true, drained: true, alone: true}, first: leaveEnd},
-		{name: "isolated", now: situation{member: true, drained: true, deserted: true}, first: leaveAbandon},
-		{name: "confirmed", now: idle, first: leaveAsk, after: 1, last: leaveEnd, change: func(v *leaving, _ *situation) { v.agreed() }},
-		{name: "retries", now: idle, first: leaveAsk, after: leaveEvery, last: leaveAsk},
-		{name: "waits before retrying", now: idle, first: leaveAsk, after: leaveEvery - 1, last: leaveWait},
-		{name: "unconfirmed", now: idle, first: leaveAsk, after: leaveGiveUp, last: leaveAbandon},
-		{name: "unconfirmed, confirmation required", patient: true, now: idle, first: leaveAsk, after: leaveMost, last: leaveAsk},
-		{name: "calls in flight", now: situation{member: true}, first: leaveWait, after: leaveDrain, last: leaveAsk},
-		{name: "successor within its timeout", now: situation{member: true, drained: true, heir: true}, first: leaveAsk, after: heirGiveUp - 1, last: leaveAsk},
-		{name: "successor times out", now: situation{member: true, drained: true, heir: true}, first: leaveAsk, after: heirGiveUp, last: leaveAbandon},
-		{name: "successor makes progress", now: situation{member: true, drained: true, heir: true}, first: leaveAsk, after: heirGiveUp, last: leaveAsk,
-			change: func(_ *leaving, s *situation) { s.progress++ }},
-		{name: "successor restores too long", now: situation{member: true, drained: true, heir: true}, first: leaveAsk, after: leaveMost, last: leaveAbandon,
-			change: func(_ *leaving, s *situation) { s.reads = true }},
-		{name: "shutdown with transfer", keep: true, now: idle, first: leaveAsk, after: leaveEvery, last: leaveEnd,
-			change: func(_ *leaving, s *situation) { s.replaced = true }},
-		{name: "shutdown with calls in flight", keep: true, now: situation{member: true, replaced: true}, first: leaveWait, after: leaveGiveUp, last: leaveEnd},
-		{name: "shutdown of a sole member", keep: true, now: situation{member: true, drained: true, alone: true, replaced: true}, first: leaveEnd},
+		{name: "in no history", now: departureState{drained: true}, first: leaveFinish},
+		{name: "alone", now: departureState{member: true, drained: true, alone: true}, first: leaveFinish},
+		{name: "isolated", now: departureState{member: true, drained: true, isolated: true}, first: leaveAbandon},
+		{name: "confirmed", now: idle, first: leaveRequest, after: 1, last: leaveFinish, change: func(v *departure, _ *departureState) { v.confirm() }},
+		{name: "retries", now: idle, first: leaveRequest, after: leaveRetryInterval, last: leaveRequest},
+		{name: "waits before retrying", now: idle, first: leaveRequest, after: leaveRetryInterval - 1, last: leaveWait},
+		{name: "unconfirmed", now: idle, first: leaveRequest, after: leaveTimeout, last: leaveAbandon},
+		{name: "unconfirmed, confirmation required", patient: true, now: idle, first: leaveRequest, after: maxLeaveDuration, last: leaveRequest},
+		{name: "calls in flight", now: departureState{member: true}, first: leaveWait, after: drainTimeout, last: leaveRequest},
+		{name: "successor within its timeout", now: departureState{member: true, drained: true, hasSuccessor: true}, first: leaveRequest, after: successorTimeout - 1, last: leaveRequest},
+		{name: "successor times out", now: departureState{member: true, drained: true, hasSuccessor: true}, first: leaveRequest, after: successorTimeout, last: leaveAbandon},
+		{name: "successor makes progress", now: departureState{member: true, drained: true, hasSuccessor: true}, first: leaveRequest, after: successorTimeout, last: leaveRequest,
+			change: func(_ *departure, s *departureState) { s.progress++ }},
+		{name: "successor restores too long", now: departureState{member: true, drained: true, hasSuccessor: true}, first: leaveRequest, after: maxLeaveDuration, last: leaveAbandon,
+			change: func(_ *departure, s *departureState) { s.restoring = true }},
+		{name: "shutdown with transfer", keep: true, now: idle, first: leaveRequest, after: leaveRetryInterval, last: leaveFinish,
+			change: func(_ *departure, s *departureState) { s.transferDone = true }},
+		{name: "shutdown with calls in flight", keep: true, now: departureState{member: true, transferDone: true}, first: leaveWait, after: leaveTimeout, last: leaveFinish},
+		{name: "shutdown of a sole member", keep: true, now: departureState{member: true, drained: true, alone: true, transferDone: true}, first: leaveFinish},
 	} {
-		v := &newParts().leaving
+		v := &newBareReplica().departure
 		v.now = time.Hour
-		if v.begin(c.keep, c.patient); v.begin(true, true) {
+		if v.activate(c.keep, c.patient); v.activate(true, true) {
 			t.Errorf("%s: a second departure started", c.name)
 		}
 		s := c.now
@@ -60,20 +60,20 @@ func TestStepsOfADeparture(t *testing.T) {
 }
 
 // Only a departure that requires confirmation can be canceled, and only before it is complete.
-func TestStay(t *testing.T) {
+func TestCancelDeparture(t *testing.T) {
 	t.Parallel()
-	v := &newParts().leaving
-	v.begin(false, false)
-	if v.stay() {
+	v := &newBareReplica().departure
+	v.activate(false, false)
+	if v.cancel() {
 		t.Error("a departure that needs no confirmation was canceled")
 	}
-	v = &newParts().leaving
-	v.begin(false, true)
-	if !v.stay() || !v.idle() || !v.out.LeaveCanceled {
+	v = &newBareReplica().departure
+	v.activate(false, true)
+	if !v.cancel() || !v.idle() || !v.out.LeaveCanceled {
 		t.Error("the departure could not be canceled")
 	}
-	v.begin(false, true)
-	if v.end(); v.stay() {
+	v.activate(false, true)
+	if v.finish(); v.cancel() {
 		t.Error("a completed departure was canceled")
 	}
 }

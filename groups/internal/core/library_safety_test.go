@@ -14,7 +14,7 @@ import (
 // entry as soon as it is elected.
 //
 // defects: 8
-func TestLibraryCommitsWithItsOwnTerm(t *testing.T) {
+func TestRaftCommitsOnlyWithOwnTerm(t *testing.T) {
 	n := newNode(t, 1, 2, 3)
 	old := &raftpb.Entry{Index: new(uint64(2)), Term: new(uint64(2)), Type: new(raftpb.EntryNormal), Data: []byte("old")}
 	if err := n.store.Append([]*raftpb.Entry{old}); err != nil {
@@ -30,7 +30,7 @@ func TestLibraryCommitsWithItsOwnTerm(t *testing.T) {
 		t.Fatalf("the log ends at %d, %v, want an entry of the new term at 3", last, err)
 	}
 	has := func(index uint64) uint64 {
-		n.from(2, raftpb.MsgAppResp, term, func(m *raftpb.Message) { m.Index = &index })
+		n.receive(2, raftpb.MsgAppResp, term, func(m *raftpb.Message) { m.Index = &index })
 		n.settle(t)
 		return n.BasicStatus().GetCommit()
 	}
@@ -45,12 +45,12 @@ func TestLibraryCommitsWithItsOwnTerm(t *testing.T) {
 // A leader of an earlier term is sent the current term, so that it steps down.
 //
 // defects: 16
-func TestLibraryAnswersFormerLeaders(t *testing.T) {
+func TestRaftRespondsToFormerLeaders(t *testing.T) {
 	for _, typ := range []raftpb.MessageType{raftpb.MsgHeartbeat, raftpb.MsgApp} {
 		n := newNode(t, 1, 2, 3)
-		n.from(3, raftpb.MsgHeartbeat, 7, nil)
+		n.receive(3, raftpb.MsgHeartbeat, 7, nil)
 		n.settle(t)
-		n.from(2, typ, 5, nil)
+		n.receive(2, typ, 5, nil)
 		told := false
 		for _, rd := range n.settle(t) {
 			for _, m := range rd.Messages {
@@ -67,10 +67,10 @@ func TestLibraryAnswersFormerLeaders(t *testing.T) {
 // voter.
 //
 // defects: 7
-func TestLibraryVotesOnce(t *testing.T) {
+func TestRaftVotesOncePerTerm(t *testing.T) {
 	n := newNode(t, 1, 2, 3, 4, 5)
 	vote := func(from uint64, term uint64) (granted, answered bool) {
-		n.from(from, raftpb.MsgVote, term, func(m *raftpb.Message) { m.Index, m.LogTerm = new(uint64(1)), new(uint64(1)) })
+		n.receive(from, raftpb.MsgVote, term, func(m *raftpb.Message) { m.Index, m.LogTerm = new(uint64(1)), new(uint64(1)) })
 		for _, rd := range n.settle(t) {
 			for _, m := range rd.Messages {
 				if m.GetTo() == from && m.GetType() == raftpb.MsgVoteResp {

@@ -82,16 +82,16 @@ func (n *node) lead(t *testing.T) {
 	}
 	n.settle(t)
 	term := n.BasicStatus().GetTerm()
-	n.from(2, raftpb.MsgPreVoteResp, term+1, nil)
+	n.receive(2, raftpb.MsgPreVoteResp, term+1, nil)
 	n.settle(t)
-	n.from(2, raftpb.MsgVoteResp, term+1, nil)
+	n.receive(2, raftpb.MsgVoteResp, term+1, nil)
 	n.settle(t)
 	if n.BasicStatus().RaftState != raft.StateLeader {
 		t.Fatal("not elected")
 	}
 }
 
-func (n *node) from(member uint64, typ raftpb.MessageType, term uint64, more func(*raftpb.Message)) {
+func (n *node) receive(member uint64, typ raftpb.MessageType, term uint64, more func(*raftpb.Message)) {
 	m := &raftpb.Message{Type: &typ, To: new(uint64(1)), From: &member, Term: &term}
 	if more != nil {
 		more(m)
@@ -107,7 +107,7 @@ func panics(f func()) (did bool) {
 
 // A sole voter answers ReadIndex before it has committed an entry of its term, with an index that may precede
 // acknowledged entries (raft#105, etcd#7331). The engine waits for that commit (ownTermCommitted).
-func TestLibraryReadsBeforeOwnTerm(t *testing.T) {
+func TestRaftReadsBeforeOwnTerm(t *testing.T) {
 	n := newNode(t, 1)
 	if err := n.Campaign(); err != nil {
 		t.Fatal(err)
@@ -145,18 +145,18 @@ func TestLibraryReadsBeforeOwnTerm(t *testing.T) {
 
 // The leader reads eight bytes from a heartbeat's context regardless of its length, and trusts the round number in
 // them. The engine validates both (acceptable).
-func TestLibraryPanicsOnHeartbeatContext(t *testing.T) {
+func TestRaftPanicsOnHeartbeatContext(t *testing.T) {
 	for name, context := range map[string][]byte{"too short": {1}, "too high": binary.LittleEndian.AppendUint64(nil, 99)} {
 		n := newNode(t, 1, 2, 3)
 		n.lead(t)
 		term := n.BasicStatus().GetTerm()
-		n.from(2, raftpb.MsgAppResp, term, func(m *raftpb.Message) { m.Index = new(uint64(2)) })
+		n.receive(2, raftpb.MsgAppResp, term, func(m *raftpb.Message) { m.Index = new(uint64(2)) })
 		n.settle(t)
 		n.ReadIndex([]byte("read"))
 		n.settle(t)
 		if !panics(func() {
 			for _, voter := range []uint64{2, 3} {
-				n.from(voter, raftpb.MsgHeartbeatResp, term, func(m *raftpb.Message) { m.Context = context })
+				n.receive(voter, raftpb.MsgHeartbeatResp, term, func(m *raftpb.Message) { m.Context = context })
 			}
 		}) {
 			t.Errorf("raft did not panic on a context that is %s", name)
@@ -168,20 +168,20 @@ func TestLibraryPanicsOnHeartbeatContext(t *testing.T) {
 // IDs and validates the commit index (hasIndex).
 //
 // defects: 6
-func TestLibraryPanicsOnCommitBeyondLog(t *testing.T) {
+func TestRaftPanicsOnCommitBeyondLog(t *testing.T) {
 	n := newNode(t, 1, 2)
-	if !panics(func() { n.from(2, raftpb.MsgHeartbeat, 2, func(m *raftpb.Message) { m.Commit = new(uint64(9)) }) }) {
+	if !panics(func() { n.receive(2, raftpb.MsgHeartbeat, 2, func(m *raftpb.Message) { m.Commit = new(uint64(9)) }) }) {
 		t.Error("raft did not panic on a commit index beyond the log")
 	}
 }
 
 // A configuration change that is proposed while another is pending silently becomes an empty entry (raft#354, raft#80).
 // The engine proposes one change at a time and recognizes the empty entry by its index (onEmptyEntry).
-func TestLibraryDropsChangesSilently(t *testing.T) {
+func TestRaftDropsConfChangesSilently(t *testing.T) {
 	n := newNode(t, 1, 2)
 	n.lead(t)
 	propose := func(id uint64) error {
-		return n.ProposeConfChange(encodeChange(adding(id)))
+		return n.ProposeConfChange(encodeChange(addOp(id)))
 	}
 	for _, member := range []uint64{3, 4} {
 		if err := propose(member); err != nil {
@@ -204,7 +204,7 @@ func TestLibraryDropsChangesSilently(t *testing.T) {
 
 // During a leadership transfer, raft drops proposals for up to an election timeout. The engine keeps the calls queued
 // (proposeQueued) and transfers only to healthy members (transferLeadership).
-func TestLibraryRefusesProposalsDuringTransfer(t *testing.T) {
+func TestRaftDropsProposalsDuringTransfer(t *testing.T) {
 	n := newNode(t, 1, 2)
 	n.lead(t)
 	n.TransferLeader(2)
@@ -213,7 +213,7 @@ func TestLibraryRefusesProposalsDuringTransfer(t *testing.T) {
 	}
 	for range 10 {
 		// Keep the other member responsive, so that only the transfer times out.
-		n.from(2, raftpb.MsgHeartbeatResp, n.BasicStatus().GetTerm(), nil)
+		n.receive(2, raftpb.MsgHeartbeatResp, n.BasicStatus().GetTerm(), nil)
 		n.Tick()
 	}
 	if err := n.Propose([]byte("x")); err != nil {

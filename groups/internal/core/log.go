@@ -23,13 +23,13 @@ func (r *Replica) commit(m *raftpb.Message) {
 	var out Apply
 	flush := func() {
 		if out.RaftIndex > 0 {
-			r.handOut(out)
+			r.deliver(out)
 		}
 		out = Apply{}
 	}
 	for _, e := range m.Entries {
 		if e.GetTerm() != out.Term && len(out.Items) > 0 {
-			r.handOut(out)
+			r.deliver(out)
 			out = Apply{}
 		}
 		out.Term = e.GetTerm()
@@ -38,7 +38,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 		case e.GetType() == raftpb.EntryConfChangeV2:
 			err = r.commitChange(e)
 		case len(e.Data) == 0:
-			r.leading.emptyEntry(e.GetIndex())
+			r.leader.onEmptyEntry(e.GetIndex())
 		case isControl(e.Data):
 			if out.Items != nil {
 				flush() // the entry may cause output that must follow these items
@@ -46,7 +46,7 @@ func (r *Replica) commit(m *raftpb.Message) {
 			}
 			err = r.commitControl(e, &out)
 		default:
-			r.snapshots.logged += int64(len(e.Data))
+			r.snapshots.loggedBytes += int64(len(e.Data))
 			err = r.commitItems(e.Data, &out)
 		}
 		if err != nil {
@@ -56,24 +56,24 @@ func (r *Replica) commit(m *raftpb.Message) {
 		if r.rn == nil {
 			return // the entry ended the history
 		}
-		r.handed = e.GetIndex()
-		out.RaftIndex = r.offset + r.handed
+		r.delivered = e.GetIndex()
+		out.RaftIndex = r.offset + r.delivered
 		if out.Marker != nil {
-			r.handOut(out)
+			r.deliver(out)
 			out = Apply{}
 		}
 	}
 	flush()
-	r.applying = append(r.applying, m.Responses...)
+	r.applyResponses = append(r.applyResponses, m.Responses...)
 }
 
 // deliver queues a batch of the current history for the driver to apply.
-func (r *Replica) handOut(run Apply) {
-	if r.origin == nil {
+func (r *Replica) deliver(run Apply) {
+	if r.ancestryCopy == nil {
 		o := r.ancestry
-		r.origin = &o
+		r.ancestryCopy = &o
 	}
-	run.Ancestry = r.origin
+	run.Ancestry = r.ancestryCopy
 	r.out.Apply = append(r.out.Apply, run)
 }
 
@@ -89,7 +89,7 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 		func(s uint64, n int) {
 			session = s
 			if out.Items == nil {
-				out.Items = freeItems()
+				out.Items = pooledItems()
 			}
 			out.Items = slices.Grow(out.Items, n)
 		},
@@ -104,8 +104,8 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 				calls.TakeAnyway(r.table.Sessions, session, number)
 			}
 			r.untyped = r.untyped || r.policy.Types == ""
-			item := Item{First: r.index + 1, Count: count, Payload: payload, Time: r.time, Types: r.policy.Types}
-			r.index += Index(count)
+			item := Item{First: r.userIndex + 1, Count: count, Payload: payload, Time: r.time, Types: r.policy.Types}
+			r.userIndex += Index(count)
 			if session == r.session.ID {
 				item.Call = r.session.Settle(number)
 			}
@@ -120,40 +120,40 @@ func (r *Replica) commitChange(e *raftpb.Entry) error {
 		return err
 	}
 	row := r.table.Get(op.Member.ID)
-	fewer := row != nil && row.Voter && (op.Kind == member.Remove || op.Kind == member.Demote)
+	losesVoter := row != nil && row.Voter && (op.Kind == member.Remove || op.Kind == member.Demote)
 	if r.table.Apply(op) {
 		r.conf = r.rn.ApplyConfChange(raftChange(op))
 	}
-	r.changes.committed(e.GetIndex(), op)
+	r.confChanger.onCommitted(e.GetIndex(), op)
 	if op.Kind == member.Add && op.Member.ID == r.self {
 		r.checkSession()
 	}
-	if fewer && (!r.resumed || r.lead != 0) { // otherwise the entry is being replayed
-		r.keepRecord(func() {}) // sync the commit index, so that a restart does not wait for the removed voter
+	if losesVoter && (!r.resumed || r.lead != 0) { // otherwise the entry is being replayed
+		r.saveRecord(func() {}) // sync the commit index, so that a restart does not wait for the removed voter
 	}
 	if op.Kind == member.Remove && row != nil {
-		r.removed(row)
+		r.onMemberRemoved(row)
 	}
 	return nil
 }
 
 // onMemberRemoved cleans up after the removal of a member.
-func (r *Replica) removed(row *member.Row) {
-	r.leaving.noteAbsent(row)
+func (r *Replica) onMemberRemoved(row *member.Row) {
+	r.departure.recordAbsent(row)
 	delete(r.deadMembers, row.ID)
-	delete(r.leavers, row.ID)
+	delete(r.departed, row.ID)
 	if p := r.peers[row.Peer]; p != nil && !p.up && !r.table.Has(row.Peer) {
 		delete(r.peers, row.Peer)
 	}
 	switch {
-	case row.ID == r.self && r.leaving.asked:
+	case row.ID == r.self && r.departure.active:
 		if !row.Voter || r.table.Voters() > 1 { // a last remaining voter confirms only once the removal is durable
-			r.leaving.agreed()
+			r.departure.confirm()
 		}
 	case row.ID == r.self:
 		r.evicted = true
 	case r.isLeader():
-		r.onceKept(func() { r.send(row.Peer, &wire.Left{HistoryID: r.historyID, Member: row.ID}) })
+		r.afterRecordSync(func() { r.send(row.Peer, &wire.Left{HistoryID: r.historyID, Member: row.ID}) })
 	}
 }
 
@@ -172,9 +172,9 @@ func (r *Replica) commitControl(e *raftpb.Entry, out *Apply) error {
 		}
 		return nil
 	case kind >= controlFreeze && kind <= controlDissolve:
-		return r.merging.commit(e.GetIndex(), kind, payload)
+		return r.merger.commit(e.GetIndex(), kind, payload)
 	case kind == controlPolicy:
-		return r.settings.commit(payload)
+		return r.policies.commit(payload)
 	default:
 		return fmt.Errorf("%w: kind %d", errControl, kind)
 	}
@@ -272,61 +272,61 @@ func changeOf(e *raftpb.Entry) (member.Op, error) {
 
 // logScanner scans log entries from a given state and determines which calls take effect, using the same rules as
 // [Replica.commit].
-type tail struct {
-	governed
-	calls *member.Sessions
-	end   Index // user index of the last command scanned
-	time  clock.Time
+type logScanner struct {
+	controlState
+	sessions  *member.Sessions
+	userIndex Index // user index of the last command scanned
+	time      clock.Time
 
 	// lastSeq is not nil if the earlier log, and with it the sessions' sequence numbers, has been compacted. A call
 	// then takes effect if its number is higher than all numbers seen for its session.
-	partial map[uint64]uint64
+	lastSeq map[uint64]uint64
 }
 
 // controlState is the state that control entries modify.
-type governed struct {
+type controlState struct {
 	mergeState genesis.MergeState
 	policy     Policy // current policy, which is needed to decode payloads
 }
 
 // newScanner returns a scanner positioned after the last delivered entry.
-func (r *membership) tail() tail {
-	return tail{governed: governed{r.mergeState.Clone(), r.policy}, calls: r.table.Sessions.Clone(), end: r.index, time: r.time}
+func (r *membership) newScanner() logScanner {
+	return logScanner{controlState: controlState{r.mergeState.Clone(), r.policy}, sessions: r.table.Sessions.Clone(), userIndex: r.userIndex, time: r.time}
 }
 
 // scan processes a normal entry. If visit is not nil, it is called for each call that takes effect.
-func (t *tail) follow(e *raftpb.Entry, take func(session, number uint64, it Item)) error {
+func (t *logScanner) scan(e *raftpb.Entry, visit func(session, number uint64, it Item)) error {
 	if isControl(e.Data) {
-		return t.followControl(e.Data)
+		return t.applyControl(e.Data)
 	}
 	if at, _ := calls.StampOf(e.Data); at > t.time {
 		t.time = at
 	}
 	var session uint64
 	return calls.EachItem(e.Data, func(s uint64, _ int) { session = s }, func(number uint64, count int, payload []byte) {
-		if t.mergeState.Phase != genesis.Active || !t.counts(session, number) {
+		if t.mergeState.Phase != genesis.Active || !t.accept(session, number) {
 			return
 		}
-		if take != nil {
-			take(session, number, Item{First: t.end + 1, Count: count, Payload: payload, Time: t.time, Types: t.policy.Types})
+		if visit != nil {
+			visit(session, number, Item{First: t.userIndex + 1, Count: count, Payload: payload, Time: t.time, Types: t.policy.Types})
 		}
-		t.end += Index(count)
+		t.userIndex += Index(count)
 	})
 }
 
-func (t *tail) counts(session, number uint64) bool {
-	if t.partial == nil {
-		return t.calls.Take(session, number)
+func (t *logScanner) accept(session, number uint64) bool {
+	if t.lastSeq == nil {
+		return t.sessions.Take(session, number)
 	}
-	if number <= t.partial[session] {
+	if number <= t.lastSeq[session] {
 		return false
 	}
-	t.partial[session] = number
+	t.lastSeq[session] = number
 	return true
 }
 
 // applyControl applies a control entry.
-func (t *governed) followControl(data []byte) error {
+func (t *controlState) applyControl(data []byte) error {
 	kind, payload, err := splitControl(data)
 	if err != nil {
 		return err
@@ -356,10 +356,10 @@ func (t *governed) followControl(data []byte) error {
 }
 
 // itemPool holds item slices for reuse, as *[]Item.
-var spareItems sync.Pool
+var itemPool sync.Pool
 
-func freeItems() []Item {
-	if spare, _ := spareItems.Get().(*[]Item); spare != nil {
+func pooledItems() []Item {
+	if spare, _ := itemPool.Get().(*[]Item); spare != nil {
 		return *spare
 	}
 	return nil
@@ -370,7 +370,7 @@ func (a *Apply) Release() {
 	if a.Items != nil {
 		clear(a.Items)
 		items := a.Items[:0]
-		spareItems.Put(&items)
+		itemPool.Put(&items)
 		a.Items = nil
 	}
 }

@@ -21,9 +21,9 @@ import (
 // Its methods do not depend on any component.
 type membership struct {
 	*env
-	rn       *library       // nil while the member is unjoined; set by startRaft
-	ancestry wire.Ancestry  // origin of the history
-	origin   *wire.Ancestry // copy for the driver; nil before the first delivery
+	rn           *raftNode      // nil while the member is unjoined; set by startRaft
+	ancestry     wire.Ancestry  // origin of the history
+	ancestryCopy *wire.Ancestry // copy for the driver; nil before the first delivery
 
 	// State derived from the log up to the delivered index. Only committed entries (see log.go) and installed snapshots
 	// change it.
@@ -33,17 +33,17 @@ type membership struct {
 	typedAt    uint64             // if untyped is set, raft index of the entry that declared a type
 	table      *member.Table      // the members, and the last call of each session
 	conf       *raftpb.ConfState  // raft's configuration; matches the members and voters of table
-	index      Index              // number of commands so far
+	userIndex  Index              // number of commands so far
 	time       clock.Time         // time of the latest command; zero if none has a time
 
 	// Raft indices. Between events, applied <= delivered <= commitIndex <= the last index of the log.
-	applied uint64 // last index that the driver reported with Applied
-	handed  uint64 // last index delivered to the driver; written by commit
-	commits uint64 // raft's commit index; written by persist
-	told    uint64 // highest commit index reported by a leader; may exceed the local log
-	target  uint64 // must be delivered to be online under the current leader; zero if unknown
-	floor   uint64 // must be applied to be online after entering the history or installing a snapshot
-	common  uint64 // end of the prefix shared with the absorbing history; zero if unknown
+	applied      uint64 // last index that the driver reported with Applied
+	delivered    uint64 // last index delivered to the driver; written by commit
+	commitIndex  uint64 // raft's commit index; written by persist
+	leaderCommit uint64 // highest commit index reported by a leader; may exceed the local log
+	catchUpIndex uint64 // must be delivered to be online under the current leader; zero if unknown
+	minApplied   uint64 // must be applied to be online after entering the history or installing a snapshot
+	commonIndex  uint64 // end of the prefix shared with the absorbing history; zero if unknown
 
 	// Raft's soft state and term; written by updateSoftState.
 	role          raft.StateType
@@ -51,14 +51,14 @@ type membership struct {
 	lead          uint64 // member ID of the leader; zero if unknown
 	leaderChanged bool   // the leader or term changed; cleared by hellos.announceLeader
 
-	heardLead time.Duration // time of the last message from the leader
-	resumed   bool          // the member has restarted and has not had a leader since
+	lastLeaderContact time.Duration // time of the last message from the leader
+	resumed           bool          // the member has restarted and has not had a leader since
 
 	deadMembers map[uint64]string // members that will never act again, with the proof
-	leavers     map[uint64]bool   // members that reported having left
+	departed    map[uint64]bool   // members that reported having left
 	evicted     bool              // this member has just found its own removal in the log
 
-	applying []*raftpb.Message // responses for raft once the driver has applied their entries, oldest first
+	applyResponses []*raftpb.Message // responses for raft once the driver has applied their entries, oldest first
 }
 
 func (r *membership) isLeader() bool { return r.rn != nil && r.role == raft.StateLeader }
@@ -67,7 +67,7 @@ func (r *membership) isVoter() bool { return r.conf != nil && slices.Contains(r.
 
 // following reports whether another member is the leader. That leader knows the voters at least as well as this member,
 // and steps down if it loses its quorum.
-func (r *membership) follows() bool { return r.lead != 0 && r.lead != r.self }
+func (r *membership) following() bool { return r.lead != 0 && r.lead != r.self }
 
 // joining reports whether this member has not reached its own addition in the log. That includes a voter that is
 // replaying its log after a restart.
@@ -75,12 +75,12 @@ func (r *membership) joining() bool { return r.rn != nil && r.table.Get(r.self) 
 
 // replaying reports whether there are committed entries that have not been delivered, as after a restart. Until they
 // are, the known voters may be outdated, so their death proves nothing.
-func (r *membership) replaying() bool { return r.rn != nil && r.handed < r.commits }
+func (r *membership) replaying() bool { return r.rn != nil && r.delivered < r.commitIndex }
 
 // caughtUp reports whether the whole log is committed and applied.
 func (r *membership) caughtUp() bool {
 	last, err := r.log.LastIndex()
-	return err == nil && r.handed == last && r.commits == last && r.applied == last && len(r.applying) == 0 && !r.resumed
+	return err == nil && r.delivered == last && r.commitIndex == last && r.applied == last && len(r.applyResponses) == 0 && !r.resumed
 }
 
 func (r *membership) fenced() bool { return r.rn != nil && r.mergeState.Phase == genesis.Fenced }
@@ -138,7 +138,7 @@ func (r *membership) pathTo(leader id.PeerID) calls.Path {
 // campaign repeatedly, so it always waits for at least two of the leader's intervals.
 
 // leaderHeartbeat returns the longer of the leader's heartbeat interval and this member's.
-func (r *membership) leaderBeat() time.Duration {
+func (r *membership) leaderHeartbeat() time.Duration {
 	if p := r.peers[r.leaderPeer()]; r.lead != 0 && r.lead != r.self && p != nil && p.hello != nil {
 		return max(r.cfg.Heartbeat, p.hello.Heartbeat)
 	}
@@ -148,23 +148,23 @@ func (r *membership) leaderBeat() time.Duration {
 // leaderTimeout returns the effective election timeout: ElectionTimeout, or two of the leader's heartbeat intervals if
 // that is longer.
 func (r *membership) leaderTimeout() time.Duration {
-	return max(r.cfg.ElectionTimeout, 2*r.leaderBeat())
+	return max(r.cfg.ElectionTimeout, 2*r.leaderHeartbeat())
 }
 
 // lastCommitted returns the index and term of the last committed entry, or zeros if there is none.
-func (r *membership) committed() (index, term uint64) {
+func (r *membership) lastCommitted() (index, term uint64) {
 	if r.rn == nil {
 		return 0, 0
 	}
-	term, err := r.log.Term(r.commits)
+	term, err := r.log.Term(r.commitIndex)
 	if err != nil {
 		return 0, 0
 	}
-	return r.commits, term
+	return r.commitIndex, term
 }
 
 // compactedIndex returns the raft index up to which the log has been compacted.
-func (r *membership) cut() uint64 {
+func (r *membership) compactedIndex() uint64 {
 	if r.rn == nil {
 		return 0
 	}
@@ -177,7 +177,7 @@ func (r *membership) cut() uint64 {
 
 // logReport describes this member's log.
 func (r *membership) logReport(round uint64) *wire.LogReport {
-	s := &wire.LogReport{HistoryID: r.historyID, Round: round, Member: r.self, Commands: r.index}
+	s := &wire.LogReport{HistoryID: r.historyID, Round: round, Member: r.self, Commands: r.userIndex}
 	if last, err := r.log.LastIndex(); err == nil {
 		s.Last = last
 		s.Term, _ = r.log.Term(last)

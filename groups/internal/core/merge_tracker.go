@@ -14,13 +14,13 @@ import (
 
 // Limits of one Repropose message.
 const (
-	againBytes = 256 << 10
-	againMost  = 512
+	maxReproposeBytes = 256 << 10
+	maxReproposeCalls = 512
 )
 
 // mergeTracker holds the leader's state for the merges that its history takes part in. A new leader starts with an
 // empty tracker, which only delays those merges.
-type merges struct {
+type mergeTracker struct {
 	*env
 	merger   genesis.Merger                    // merge of this history into another
 	outgoing outgoingMerge                     // calls for that merge; zero until they are needed
@@ -33,24 +33,24 @@ type incomingMerge struct {
 	attempt uint64
 	at      uint64            // position to acknowledge
 	need    map[uint64]uint64 // last sequence number per session; nil once all are committed
-	ask     *wire.Absorb      // request to respond to once its entry is committed
+	request *wire.Absorb      // request to respond to once its entry is committed
 }
 
 // outgoingMerge holds the calls that this history sends to the absorbing history.
 type outgoingMerge struct {
 	attempt uint64
 	ready   bool // calls has been computed for this attempt
-	calls   []logged
+	calls   []loggedCall
 }
 
 // loggedCall is a call that was read from the log.
-type logged struct {
+type loggedCall struct {
 	wire.Again
 	index Index // user index of its first command
 }
 
 // incomingFrom returns the state of the given attempt to merge history g into this history, creating it if needed.
-func (m *merges) from(g wire.HistoryID, peer id.PeerID, attempt uint64) *incomingMerge {
+func (m *mergeTracker) incomingFrom(g wire.HistoryID, peer id.PeerID, attempt uint64) *incomingMerge {
 	if m.incoming == nil {
 		m.incoming = make(map[wire.HistoryID]*incomingMerge)
 	}
@@ -64,7 +64,7 @@ func (m *merges) from(g wire.HistoryID, peer id.PeerID, attempt uint64) *incomin
 }
 
 // hasIncomingCalls reports whether calls from another history are waiting to be committed.
-func (m *merges) takesIn() bool {
+func (m *mergeTracker) hasIncomingCalls() bool {
 	for _, x := range m.incoming {
 		if x.need != nil {
 			return true
@@ -74,8 +74,8 @@ func (m *merges) takesIn() bool {
 }
 
 // enqueue queues the calls in msg that continue their sessions, and skips duplicates and calls after a gap.
-func (m *merges) take(from id.PeerID, msg *wire.Repropose, q *calls.Queue) {
-	g := m.from(msg.From, from, msg.Attempt)
+func (m *mergeTracker) enqueue(from id.PeerID, msg *wire.Repropose, q *calls.Queue) {
+	g := m.incomingFrom(msg.From, from, msg.Attempt)
 	g.at, g.need = msg.At+uint64(len(msg.Items)), make(map[uint64]uint64)
 	var x calls.Waiting
 	flush := func() bool {
@@ -102,14 +102,14 @@ func (m *merges) take(from id.PeerID, msg *wire.Repropose, q *calls.Queue) {
 
 // sendAcks acknowledges committed requests and calls to the other histories. ancestry, state and sessions reflect the
 // delivered entries, and busy means that the log has an undelivered control entry.
-func (m *merges) answer(ancestry *wire.Ancestry, state *genesis.MergeState, sessions *member.Sessions, busy bool) {
+func (m *mergeTracker) sendAcks(ancestry *wire.Ancestry, state *genesis.MergeState, sessions *member.Sessions, busy bool) {
 	if len(m.incoming) == 0 {
 		return
 	}
 	for _, from := range slices.SortedFunc(maps.Keys(m.incoming), func(a, b wire.HistoryID) int { return bytes.Compare(a[:], b[:]) }) {
 		x := m.incoming[from]
-		if ask := x.ask; ask != nil && !busy {
-			x.ask = nil
+		if ask := x.request; ask != nil && !busy {
+			x.request = nil
 			if v, _ := genesis.Answer(state, m.historyID, ask); v != nil {
 				v.Parents = ancestry.Parents
 				m.send(x.peer, v)
@@ -118,11 +118,11 @@ func (m *merges) answer(ancestry *wire.Ancestry, state *genesis.MergeState, sess
 		if x.need == nil {
 			continue
 		}
-		there := true
+		committed := true
 		for session, number := range x.need {
-			there = there && sessions.Calls(session) >= number
+			committed = committed && sessions.Calls(session) >= number
 		}
-		if there {
+		if committed {
 			x.need = nil
 			m.send(x.peer, &wire.Reproposed{HistoryID: from, Of: m.historyID, Attempt: x.attempt, At: x.at})
 		}
@@ -130,20 +130,20 @@ func (m *merges) answer(ancestry *wire.Ancestry, state *genesis.MergeState, sess
 }
 
 // prepared reports whether the outgoing calls have been computed for an attempt.
-func (m *merges) prepared(attempt uint64) bool {
+func (m *mergeTracker) prepared(attempt uint64) bool {
 	return m.outgoing.ready && m.outgoing.attempt == attempt
 }
 
 // prepare stores the outgoing calls for an attempt.
-func (m *merges) prepare(attempt uint64, calls []logged) {
+func (m *mergeTracker) prepare(attempt uint64, calls []loggedCall) {
 	m.outgoing = outgoingMerge{attempt: attempt, ready: true, calls: calls}
 }
 
 // onThaw drops the outgoing calls of an abandoned attempt.
-func (m *merges) thawed() { m.outgoing = outgoingMerge{} }
+func (m *mergeTracker) onThaw() { m.outgoing = outgoingMerge{} }
 
 // chunk returns the message with the calls from position act.At onward, or nil if there are none.
-func (m *merges) piece(act genesis.Action) *wire.Repropose {
+func (m *mergeTracker) chunk(act genesis.Action) *wire.Repropose {
 	calls := m.outgoing.calls
 	if act.At >= uint64(len(calls)) {
 		return nil
@@ -151,7 +151,7 @@ func (m *merges) piece(act genesis.Action) *wire.Repropose {
 	msg := &wire.Repropose{HistoryID: act.Target, From: m.historyID, Attempt: act.Attempt, At: act.At}
 	size := 0
 	for _, c := range calls[act.At:] {
-		if len(msg.Items) > 0 && (len(msg.Items) >= againMost || size+len(c.Payload) > againBytes) {
+		if len(msg.Items) > 0 && (len(msg.Items) >= maxReproposeCalls || size+len(c.Payload) > maxReproposeBytes) {
 			break
 		}
 		msg.Items = append(msg.Items, c.Again)
@@ -161,7 +161,7 @@ func (m *merges) piece(act genesis.Action) *wire.Repropose {
 }
 
 // onReproposed records that the other history has committed calls of this history.
-func (m *merges) reproposed(state *genesis.MergeState, msg *wire.Reproposed) {
+func (m *mergeTracker) onReproposed(state *genesis.MergeState, msg *wire.Reproposed) {
 	if m.prepared(msg.Attempt) {
 		all := uint64(len(m.outgoing.calls))
 		m.merger.Sent(m.now, state, msg.Of, msg.Attempt, min(msg.At, all), msg.At >= all)

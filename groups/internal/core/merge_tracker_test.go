@@ -22,9 +22,9 @@ func newEnv(peers ...id.PeerID) *env {
 }
 
 // newBareReplica returns a Replica with such an env, wired components and no log.
-func newParts(peers ...id.PeerID) *Replica {
+func newBareReplica(peers ...id.PeerID) *Replica {
 	r := &Replica{env: *newEnv(peers...)}
-	r.assemble()
+	r.initComponents()
 	return r
 }
 
@@ -35,7 +35,7 @@ func expect[T any](t *testing.T, what string, got, want T) {
 	}
 }
 
-func again(session, number uint64, payload string) wire.Again {
+func reproposedCall(session, number uint64, payload string) wire.Again {
 	return wire.Again{Session: session, Number: number, Item: wire.Item{Count: 1, Payload: []byte(payload)}}
 }
 
@@ -44,16 +44,16 @@ func TestIncomingMerge(t *testing.T) {
 	t.Parallel()
 	peer := id.PeerID{2}
 	e := newEnv(peer)
-	m := &merges{env: e}
+	m := &mergeTracker{env: e}
 	sessions := member.NewSessions(0)
 	sessions.Take(7, 1) // already committed
-	q := &calls.Queue{Env: callsOf(e)}
+	q := &calls.Queue{Env: newCallsEnv(e)}
 	q.Reset(calls.End{Calls: sessions.Clone()})
 	msg := &wire.Repropose{From: wire.HistoryID{9}, Attempt: 3, At: 10, Items: []wire.Again{
-		again(7, 1, "a"), again(7, 2, "b"), again(7, 3, "c"), again(8, 1, "d"), again(8, 3, "gap"),
+		reproposedCall(7, 1, "a"), reproposedCall(7, 2, "b"), reproposedCall(7, 3, "c"), reproposedCall(8, 1, "d"), reproposedCall(8, 3, "gap"),
 	}}
-	m.take(peer, msg, q)
-	m.take(peer, msg, q) // duplicate
+	m.enqueue(peer, msg, q)
+	m.enqueue(peer, msg, q) // duplicate
 	data, _, _ := q.Entry(0)
 	var texts []string
 	if err := calls.EachItem(data, func(uint64, int) {}, func(_ uint64, _ int, payload []byte) { texts = append(texts, string(payload)) }); err != nil {
@@ -62,23 +62,23 @@ func TestIncomingMerge(t *testing.T) {
 	if got := strings.Join(texts, " "); got != "b c d" {
 		t.Errorf("queued calls = %q", got)
 	}
-	answer := func() int {
-		m.answer(new(wire.Ancestry), new(genesis.MergeState), sessions, false)
+	sendAcks := func() int {
+		m.sendAcks(new(wire.Ancestry), new(genesis.MergeState), sessions, false)
 		return len(e.out.Send)
 	}
-	if answer() != 0 || !m.takesIn() {
+	if sendAcks() != 0 || !m.hasIncomingCalls() {
 		t.Error("acknowledged before anything was committed")
 	}
 	for _, c := range [][2]uint64{{7, 2}, {7, 3}, {8, 1}, {8, 2}, {8, 3}} {
-		if answer() != 0 {
+		if sendAcks() != 0 {
 			t.Errorf("acknowledged before %v", c)
 		}
 		sessions.Take(c[0], c[1])
 	}
-	if answer() != 1 || m.takesIn() || e.out.Send[0].Message.(*wire.Reproposed).At != 15 {
+	if sendAcks() != 1 || m.hasIncomingCalls() || e.out.Send[0].Message.(*wire.Reproposed).At != 15 {
 		t.Errorf("sent messages: %+v", e.out.Send)
 	}
-	if answer() != 1 {
+	if sendAcks() != 1 {
 		t.Error("acknowledged twice")
 	}
 }
@@ -86,22 +86,22 @@ func TestIncomingMerge(t *testing.T) {
 // Outgoing calls are sent in chunks of bounded size, starting at the acknowledged position.
 func TestOutgoingMerge(t *testing.T) {
 	t.Parallel()
-	m := &merges{env: newEnv()}
+	m := &mergeTracker{env: newEnv()}
 	if m.prepared(0) {
 		t.Error("prepared without calls")
 	}
-	var calls []logged
-	for n := range 2*againMost + 1 {
-		calls = append(calls, logged{Again: again(1, uint64(n+1), "x")})
+	var calls []loggedCall
+	for n := range 2*maxReproposeCalls + 1 {
+		calls = append(calls, loggedCall{Again: reproposedCall(1, uint64(n+1), "x")})
 	}
-	calls[0].Payload = make([]byte, againBytes)
+	calls[0].Payload = make([]byte, maxReproposeBytes)
 	m.prepare(4, calls)
 	if !m.prepared(4) || m.prepared(5) {
 		t.Error("prepared for another attempt")
 	}
 	var sizes []int
 	for at := uint64(0); ; {
-		x := m.piece(genesis.Action{Attempt: 4, At: at})
+		x := m.chunk(genesis.Action{Attempt: 4, At: at})
 		if x == nil {
 			break
 		}
@@ -111,10 +111,10 @@ func TestOutgoingMerge(t *testing.T) {
 		sizes = append(sizes, len(x.Items))
 		at += uint64(len(x.Items))
 	}
-	if len(sizes) != 3 || sizes[0] != 1 || sizes[1] != againMost {
+	if len(sizes) != 3 || sizes[0] != 1 || sizes[1] != maxReproposeCalls {
 		t.Errorf("chunks of %v calls", sizes)
 	}
-	if m.thawed(); m.prepared(4) {
+	if m.onThaw(); m.prepared(4) {
 		t.Error("prepared after the attempt was abandoned")
 	}
 }

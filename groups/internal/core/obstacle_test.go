@@ -8,27 +8,27 @@ import (
 
 // bootstrapsDespite gives a lone member the obstacles for two minutes. It reports whether the member bootstraps a group
 // during that time and, if not, how long it takes once the obstacles are gone.
-func foundedDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwhile bool, after time.Duration) {
+func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwhile bool, after time.Duration) {
 	t.Helper()
 	c := newCluster()
 	n := c.start("a", set)
 	for range 20 {
 		n.eng.SetObstacles(c.now, list)
 		n.flush()
-		c.pass(6 * time.Second)
+		c.advance(6 * time.Second)
 	}
 	if n.status.Role != RoleUnjoined {
 		return true, 0
 	}
 	end := c.now
 	n.eng.SetObstacles(c.now, nil)
-	c.until(time.Minute, func() bool { return n.status.Role != RoleUnjoined })
+	c.runUntil(time.Minute, func() bool { return n.status.Role != RoleUnjoined })
 	return false, c.now - end
 }
 
-func TestObstacles(t *testing.T) {
+func TestObstaclesBlockBootstrap(t *testing.T) {
 	t.Parallel()
-	refused, silent, listed := Obstacle{Text: "refused", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
+	rejected, silent, listed := Obstacle{Text: "refused", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
 	alone := func(c *Config) { c.FoundAlone = true }
 	for _, x := range []struct {
 		name  string
@@ -38,12 +38,12 @@ func TestObstacles(t *testing.T) {
 		after time.Duration // minimum delay after the obstacles are gone
 	}{
 		{"nothing", nil, nil, true, 0},
-		{"rejected", []Obstacle{refused}, nil, false, 3 * time.Second},
+		{"rejected", []Obstacle{rejected}, nil, false, 3 * time.Second},
 		{"silent", []Obstacle{silent}, nil, false, 3 * time.Second},
 		{"listed", []Obstacle{listed}, nil, false, 0},
-		{"FoundAlone", []Obstacle{refused, silent, listed}, alone, true, 0},
+		{"FoundAlone", []Obstacle{rejected, silent, listed}, alone, true, 0},
 	} {
-		while, after := foundedDespite(t, x.list, x.set)
+		while, after := bootstrapsDespite(t, x.list, x.set)
 		if while != x.while || after < x.after || after > x.after+time.Second {
 			t.Errorf("%s: bootstrapped despite obstacles: %v, want %v; delay afterward: %v, want %v", x.name, while, x.while, after, x.after)
 		}
@@ -52,7 +52,7 @@ func TestObstacles(t *testing.T) {
 
 // A quorum of the expected members can bootstrap despite a silent peer, but not despite a rejected peer, which may
 // already have a group.
-func TestObstaclesToVotes(t *testing.T) {
+func TestQuorumOverridesOnlySilentObstacles(t *testing.T) {
 	t.Parallel()
 	for _, o := range []Obstacle{{Text: "the peer"}, {Text: "the peer", Rejected: true}} {
 		c := newCluster()
@@ -60,7 +60,7 @@ func TestObstaclesToVotes(t *testing.T) {
 		a, b := c.start("a", three), c.start("b", three)
 		c.bond(a, b)
 		a.eng.SetObstacles(c.now, []Obstacle{o})
-		c.pass(time.Minute)
+		c.advance(time.Minute)
 		if online := a.status.Online && b.status.Online; online == o.Rejected {
 			t.Errorf("%+v: online: %v", o, online)
 		}

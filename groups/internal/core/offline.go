@@ -38,12 +38,12 @@ type OfflineStatus struct {
 // offlineLog discards all writes except while writable is set, which is during startup and during a fork.
 type offlineLog struct {
 	logstore.Log
-	open bool
-	seq  uint64
+	writable bool
+	seq      uint64
 }
 
 func (l *offlineLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
-	if !l.open {
+	if !l.writable {
 		return l.seq, true, nil
 	}
 	l.seq, safe, err = l.Log.Submit(b)
@@ -54,8 +54,8 @@ func (l *offlineLog) Compact(uint64) error { return nil }
 
 // OpenOffline reads the log of a stopped member. seed seeds the random IDs of a fork. If apply is not nil, it receives
 // the batches that a state machine would: first the committed entries, then the rest of the log.
-func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, take func(*Apply) error) (*Offline, error) {
-	l := &offlineLog{Log: log, open: true}
+func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply func(*Apply) error) (*Offline, error) {
+	l := &offlineLog{Log: log, writable: true}
 	const tick = 100 * time.Millisecond
 	r, err := New(Config{
 		BootNonce: seed, Seed: seed, Durable: true, Saved: saved, Snapshots: len(saved) > 0,
@@ -66,62 +66,62 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, take func
 		return nil, err
 	}
 	o := &Offline{r: r, log: l}
-	l.open = false
+	l.writable = false
 	if r.rn == nil {
 		o.status.Reason = "the member is not part of any history"
 		return o, nil
 	}
 	history := r.historyID
-	if err := o.replay(take); err != nil {
+	if err := o.replay(apply); err != nil {
 		return nil, err
 	}
 	if r.rn == nil {
 		o.status.HistoryID, o.status.Reason = history, "the member has left this history: it was removed, or the history was merged into another one"
 		return o, nil
 	}
-	if err := o.describe(); err != nil || take == nil {
+	if err := o.describe(); err != nil || apply == nil {
 		return o, err
 	}
-	return o, o.rest(take)
+	return o, o.replayUncommitted(apply)
 }
 
 // replay delivers all committed entries to apply.
-func (o *Offline) replay(take func(*Apply) error) error {
+func (o *Offline) replay(apply func(*Apply) error) error {
 	var out Output
 	for {
-		before := o.r.handed
+		before := o.r.delivered
 		o.r.Flush(0, &out)
 		if out.Fatal != nil {
 			return out.Fatal
 		}
 		for i := range out.Apply {
 			a := &out.Apply[i]
-			if take != nil {
-				if err := take(a); err != nil {
+			if apply != nil {
+				if err := apply(a); err != nil {
 					return err
 				}
 			}
 			o.r.Applied(0, a.RaftIndex)
 		}
-		if o.r.rn == nil || o.r.handed == before && len(out.Apply) == 0 {
+		if o.r.rn == nil || o.r.delivered == before && len(out.Apply) == 0 {
 			return nil
 		}
 	}
 }
 
 // maxReadBytes limits how much of the log is read at once.
-const restPiece = 1 << 20
+const maxReadBytes = 1 << 20
 
 // replayUncommitted delivers the entries after the commit index to apply.
-func (o *Offline) rest(take func(*Apply) error) error {
+func (o *Offline) replayUncommitted(apply func(*Apply) error) error {
 	r := o.r
 	last, err := r.log.LastIndex()
 	if err != nil {
 		return fmt.Errorf("core: read the log: %w", err)
 	}
-	end := r.tail()
-	for next := r.handed + 1; next <= last; {
-		entries, err := r.log.Entries(next, last+1, restPiece)
+	end := r.newScanner()
+	for next := r.delivered + 1; next <= last; {
+		entries, err := r.log.Entries(next, last+1, maxReadBytes)
 		if err != nil {
 			return fmt.Errorf("core: read the log: %w", err)
 		}
@@ -131,10 +131,10 @@ func (o *Offline) rest(take func(*Apply) error) error {
 				continue
 			}
 			run := Apply{RaftIndex: e.GetIndex(), Term: e.GetTerm()}
-			if err := end.follow(e, func(_, _ uint64, it Item) { run.Items = append(run.Items, it) }); err != nil {
+			if err := end.scan(e, func(_, _ uint64, it Item) { run.Items = append(run.Items, it) }); err != nil {
 				return err
 			}
-			if err := take(&run); err != nil {
+			if err := apply(&run); err != nil {
 				return err
 			}
 		}
@@ -145,12 +145,12 @@ func (o *Offline) rest(take func(*Apply) error) error {
 // describe fills in the status.
 func (o *Offline) describe() error {
 	r, s := o.r, &o.status
-	_, end, err := r.forking.inherit(r.handed + 1)
+	_, end, err := r.forker.inherit(r.delivered + 1)
 	if err != nil {
 		return fmt.Errorf("core: read the log: %w", err)
 	}
 	s.HistoryID, s.Ancestry, s.Absorbed = r.historyID, r.ancestry, r.mergeState.Absorbed
-	s.Committed, s.Commands = r.index, end.end
+	s.Committed, s.Commands = r.userIndex, end.userIndex
 	st := r.logReport(0)
 	s.Term, s.Last = st.Term, st.Last
 	me := r.table.Get(r.self)
@@ -191,9 +191,9 @@ func (o *Offline) Fork() error {
 	if o.status.Plan == nil || !o.status.Plan.Needed {
 		return errors.New("core: recover: " + o.status.Reason)
 	}
-	o.log.open = true
+	o.log.writable = true
 	lossy := !o.status.Plan.Lossless
-	o.r.guard(func() { o.r.forking.fork(wire.Ordered, o.r.newRound(), lossy) })
-	o.log.open = false
+	o.r.guard(func() { o.r.forker.fork(wire.Ordered, o.r.newRoundID(), lossy) })
+	o.log.writable = false
 	return o.r.fatal
 }

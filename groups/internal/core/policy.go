@@ -76,7 +76,7 @@ func (w *PolicyUpdate) Diff(p Policy) (parts Parts) {
 }
 
 // policy returns the configured policy.
-func (c *Config) wanted() Policy {
+func (c *Config) policy() Policy {
 	return Policy{Expect: c.Expect, MaxVoters: c.MaxVoters, Merge: c.Merge, Available: c.AvailabilityFirst}
 }
 
@@ -90,13 +90,13 @@ func (c *Config) wanted() Policy {
 //
 // c repeats SetPolicy every 0.3 s. If another change becomes revision 5 first, c resends its change on top of that, as
 // revision 6.
-type settings struct{ part }
+type policyManager struct{ component }
 
 // policyRetryInterval is how often a policy change is resent until it is committed.
-const configureEvery = 300 * time.Millisecond
+const policyRetryInterval = 300 * time.Millisecond
 
 // process takes the next step of a policy change.
-func (s *settings) pursue(q *Request) (a Response, done bool) {
+func (s *policyManager) process(q *Request) (a Response, done bool) {
 	a = Response{Request: q}
 	if s.rn != nil && s.policy.Change == q.change {
 		return a, true
@@ -104,23 +104,23 @@ func (s *settings) pursue(q *Request) (a Response, done bool) {
 	if q.sent && s.policy.Revision >= q.revision {
 		q.sent = false // another change came first
 	}
-	leader, there := s.reachableLeader()
+	leader, reachable := s.reachableLeader()
 	switch {
-	case q.done:
+	case q.committed:
 		return a, true
 	case s.fenced():
 		a.Outcome, a.Failure = FailedFenced, "the group no longer accepts commands"
 		return a, true
-	case q.withdrawn:
+	case q.canceled:
 		a.Outcome, a.Failure = q.outcome(FailedCancelled), "the request was canceled"
 		return a, true
-	case !there && s.now-max(q.since, s.r.leaderless()) >= s.cfg.Patience:
-		a.Outcome, a.Failure = q.outcome(FailedOffline), s.r.describing.why()
+	case !reachable && s.now-max(q.since, s.r.leaderlessSince()) >= s.cfg.Patience:
+		a.Outcome, a.Failure = q.outcome(FailedOffline), s.r.reporter.why()
 		return a, true
-	case !there || s.now-q.last < configureEvery:
+	case !reachable || s.now-q.lastAttempt < policyRetryInterval:
 		return a, false
 	}
-	q.last = s.now
+	q.lastAttempt = s.now
 	next := q.Update.ApplyTo(s.policy)
 	next.Revision, next.Change = s.policy.Revision+1, q.change
 	m := &wire.SetPolicy{HistoryID: s.historyID, Policy: next}
@@ -142,22 +142,22 @@ func (q *Request) outcome(f Failure) Failure {
 }
 
 // onSetPolicy appends a policy change to the log, unless another control entry is pending. The requester retries.
-func (s *settings) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
-	if l := &s.r.leading; !s.mayChange() || l.controlAt > s.handed || !m.Policy.Valid() || m.Policy.Revision != s.policy.Revision+1 || m.Policy.Types != s.policy.Types {
+func (s *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
+	if l := &s.r.leader; !s.mayChange() || l.lastControl > s.delivered || !m.Policy.Valid() || m.Policy.Revision != s.policy.Revision+1 || m.Policy.Types != s.policy.Types {
 		return
 	}
-	s.r.leading.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
+	s.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
 }
 
 // mayChange reports whether this member is the leader and its history currently allows policy changes.
-func (s *settings) mayChange() bool {
-	l := &s.r.leading
-	return s.isLeader() && !l.Fresh && s.r.leading.ownTermCommitted() && !s.r.rounds.paused() && l.end.mergeState.Phase == genesis.Active
+func (s *policyManager) mayChange() bool {
+	l := &s.r.leader
+	return s.isLeader() && !l.Fresh && s.r.leader.ownTermCommitted() && !s.r.rounds.paused() && l.tail.mergeState.Phase == genesis.Active
 }
 
 // commit applies a committed policy change. A frozen history ignores changes, so that all its members merge under the
 // same policy.
-func (s *settings) commit(payload []byte) error {
+func (s *policyManager) commit(payload []byte) error {
 	p, err := decodePolicy(payload)
 	if err != nil {
 		return err
@@ -167,21 +167,21 @@ func (s *settings) commit(payload []byte) error {
 	}
 	before := s.policy.Types
 	s.policy = p
-	if err := s.followTypes(before); err != nil {
+	if err := s.onTypesCommitted(before); err != nil {
 		return err
 	}
 	if before != p.Types {
 		s.r.hellos.announce()
 	}
 	s.r.membersChanged()
-	s.r.changes.policyChanged()
-	s.r.asking.policyChanged(p.Change)
+	s.r.confChanger.policyChanged()
+	s.r.requests.policyChanged(p.Change)
 	return nil
 }
 
 // takesEffect reports whether the policy next is a valid successor of the current policy.
-func takesEffect(state *genesis.MergeState, now, next *Policy) bool {
-	return state.Phase == genesis.Active && next.Revision == now.Revision+1
+func takesEffect(state *genesis.MergeState, current, next *Policy) bool {
+	return state.Phase == genesis.Active && next.Revision == current.Revision+1
 }
 
 // decodePolicy decodes the payload of a controlPolicy entry.

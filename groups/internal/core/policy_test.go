@@ -8,13 +8,13 @@ import (
 )
 
 // request submits q and returns it, for use as a key in n.responses.
-func (n *testNode) ask(q *Request) *Request {
+func (n *testNode) request(q *Request) *Request {
 	n.eng.HandleRequest(n.cluster.now, q)
 	n.flush()
 	return q
 }
 
-func wishFor(parts Parts, p Policy) PolicyUpdate { return PolicyUpdate{Parts: parts, Policy: p} }
+func updateOf(parts Parts, p Policy) PolicyUpdate { return PolicyUpdate{Parts: parts, Policy: p} }
 
 // voters returns the number of voters in the member's status.
 func (n *testNode) voters() int { return n.status.Voters }
@@ -23,27 +23,27 @@ func (n *testNode) voters() int { return n.status.Voters }
 // changes both take effect.
 //
 // defects: 21
-func TestPolicyIsTheGroups(t *testing.T) {
+func TestPolicyIsReplicated(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	asks := map[string]int{"a": 5, "b": 3, "c": 4, "d": 5, "e": 5}
-	c.tune = func(cfg *Config) {
-		for name, most := range asks {
+	maxVoters := map[string]int{"a": 5, "b": 3, "c": 4, "d": 5, "e": 5}
+	c.configure = func(cfg *Config) {
+		for name, limit := range maxVoters {
 			if cfg.Self == c.peerID(name) {
-				cfg.MaxVoters = most
+				cfg.MaxVoters = limit
 			}
 		}
 	}
-	for name := range asks {
+	for name := range maxVoters {
 		c.start(name, nil)
 	}
 	c.bondAll()
-	if !c.until(30*time.Second, func() bool { return c.leader() != nil && len(c.leader().status.Members) == 5 }) {
+	if !c.runUntil(30*time.Second, func() bool { return c.leader() != nil && len(c.leader().status.Members) == 5 }) {
 		t.Fatal("no group of five")
 	}
-	c.pass(5 * time.Second)
+	c.advance(5 * time.Second)
 	founder := c.leader()
-	want := Policy{Expect: 1, MaxVoters: asks[founder.name]}
+	want := Policy{Expect: 1, MaxVoters: maxVoters[founder.name]}
 	same := func() bool {
 		for _, n := range c.nodes {
 			have := n.status.Policy
@@ -58,22 +58,22 @@ func TestPolicyIsTheGroups(t *testing.T) {
 		t.Fatalf("%+v on the leader, %+v on another member, want %+v", founder.status.Policy, c.followers()[0].status.Policy, want)
 	}
 	f := c.followers()
-	one := f[0].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartMaxVoters, Policy{MaxVoters: 1})})
-	two := f[1].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartExpect|PartAvailable, Policy{Expect: 5, Available: time.Minute})})
+	one := f[0].request(&Request{Kind: RequestPolicy, Update: updateOf(PartMaxVoters, Policy{MaxVoters: 1})})
+	two := f[1].request(&Request{Kind: RequestPolicy, Update: updateOf(PartExpect|PartAvailable, Policy{Expect: 5, Available: time.Minute})})
 	want.MaxVoters, want.Expect, want.Available = 1, 5, time.Minute
-	if !c.until(20*time.Second, func() bool { return founder.voters() == 1 && same() }) {
+	if !c.runUntil(20*time.Second, func() bool { return founder.voters() == 1 && same() }) {
 		t.Fatalf("%d voters, policy %+v, want 1, %+v", founder.voters(), founder.status.Policy, want)
 	}
 	for _, x := range []struct {
 		n *testNode
 		q *Request
 	}{{f[0], one}, {f[1], two}} {
-		if a := x.n.answers[x.q]; a == nil || a.Failure != "" {
+		if a := x.n.responses[x.q]; a == nil || a.Failure != "" {
 			t.Errorf("response = %+v, want success", a)
 		}
 	}
-	f[2].ask(&Request{Kind: RequestPolicy, Update: wishFor(PartMaxVoters, Policy{MaxVoters: 3})})
-	if !c.until(20*time.Second, func() bool { return founder.voters() == 3 }) {
+	f[2].request(&Request{Kind: RequestPolicy, Update: updateOf(PartMaxVoters, Policy{MaxVoters: 3})})
+	if !c.runUntil(20*time.Second, func() bool { return founder.voters() == 3 }) {
 		t.Errorf("%d voters, want 3 again", founder.voters())
 	}
 }
@@ -82,17 +82,17 @@ func TestPolicyIsTheGroups(t *testing.T) {
 func TestPolicyOutcomes(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l, f := c.leader(), c.followers()
-	wish := wishFor(PartMaxVoters, Policy{MaxVoters: 1})
+	update := updateOf(PartMaxVoters, Policy{MaxVoters: 1})
 
 	// The message is in flight when the caller cancels.
-	q := f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
-	f[0].ask(&Request{Kind: RequestCancel, Target: q})
-	if a := f[0].answers[q]; a == nil || a.Outcome != FailedUnknown {
+	q := f[0].request(&Request{Kind: RequestPolicy, Update: update})
+	f[0].request(&Request{Kind: RequestCancel, Target: q})
+	if a := f[0].responses[q]; a == nil || a.Outcome != FailedUnknown {
 		t.Errorf("canceled after it was sent: %+v", a)
 	}
-	c.pass(time.Second)
+	c.advance(time.Second)
 	if l.status.Policy.MaxVoters != 1 {
 		t.Error("the change that was sent had no effect")
 	}
@@ -100,30 +100,30 @@ func TestPolicyOutcomes(t *testing.T) {
 	// There is no leader to receive the change.
 	c.crash(l, false)
 	c.crash(f[1], false)
-	c.pass(5 * time.Second)
-	q = f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
-	if c.pass(9 * time.Second); f[0].answers[q] != nil {
-		t.Fatalf("failed before Patience expired: %+v", f[0].answers[q])
+	c.advance(5 * time.Second)
+	q = f[0].request(&Request{Kind: RequestPolicy, Update: update})
+	if c.advance(9 * time.Second); f[0].responses[q] != nil {
+		t.Fatalf("failed before Patience expired: %+v", f[0].responses[q])
 	}
-	c.pass(2 * time.Second)
-	if a := f[0].answers[q]; a == nil || a.Outcome != FailedOffline || a.Failure == "" {
+	c.advance(2 * time.Second)
+	if a := f[0].responses[q]; a == nil || a.Outcome != FailedOffline || a.Failure == "" {
 		t.Errorf("without a leader: %+v", a)
 	}
-	q = f[0].ask(&Request{Kind: RequestPolicy, Update: wish})
-	f[0].ask(&Request{Kind: RequestCancel, Target: q})
-	if a := f[0].answers[q]; a == nil || a.Outcome != FailedCancelled {
+	q = f[0].request(&Request{Kind: RequestPolicy, Update: update})
+	f[0].request(&Request{Kind: RequestCancel, Target: q})
+	if a := f[0].responses[q]; a == nil || a.Outcome != FailedCancelled {
 		t.Errorf("canceled before it was sent: %+v", a)
 	}
 }
 
 // If members expect different group sizes, the largest applies, and neither member bootstraps alone.
-func TestLargestExpectationCounts(t *testing.T) {
+func TestLargestExpectWins(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	a := c.start("a", func(cfg *Config) { cfg.Expect = 5 })
 	b := c.start("b", nil)
 	c.bond(a, b)
-	c.pass(20 * time.Second)
+	c.advance(20 * time.Second)
 	if a.status.Role != RoleUnjoined || b.status.Role != RoleUnjoined {
 		t.Fatalf("two members, of which one expects five, have bootstrapped a history: %+v", b.status.Policy)
 	}
@@ -133,7 +133,7 @@ func TestLargestExpectationCounts(t *testing.T) {
 	d := c.start("d", nil)
 	c.bond(b, d)
 	c.bond(a, d)
-	if !c.until(20*time.Second, func() bool { return a.status.Online && b.status.Online && d.status.Online }) {
+	if !c.runUntil(20*time.Second, func() bool { return a.status.Online && b.status.Online && d.status.Online }) {
 		t.Fatal("three members have not bootstrapped a history")
 	}
 	if a.status.HistoryID != b.status.HistoryID || b.status.Policy.Expect != 5 {
@@ -142,7 +142,7 @@ func TestLargestExpectationCounts(t *testing.T) {
 }
 
 // A member does not vote in a bootstrap whose quorum is smaller than the quorum it expects.
-func TestNoVoteForSmallFounding(t *testing.T) {
+func TestNoVoteForSmallerQuorum(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	a := c.start("a", func(cfg *Config) { cfg.Expect = 5 })
@@ -150,18 +150,18 @@ func TestNoVoteForSmallFounding(t *testing.T) {
 	c.bond(a, b)
 	c.settle()
 	sent := len(c.queue)
-	value := founded(wire.HistoryID{1}, 5)
+	value := ancestryOf(wire.HistoryID{1}, 5)
 	for _, m := range []wire.Message{
 		&wire.Prepare{Ballot: wire.Ballot{Round: 1, Who: 1}, Expect: 3}, &wire.Accept{Ballot: wire.Ballot{Round: 1, Who: 1}, Expect: 3, Value: value},
 	} {
 		a.eng.Receive(c.now, b.peer, m)
 		a.flush()
-		if len(c.queue) > sent || a.eng.founding.ballot.Promised.Round != 0 {
+		if len(c.queue) > sent || a.eng.bootstrapper.ballot.Promised.Round != 0 {
 			t.Errorf("%T was answered", m)
 		}
 	}
 	a.eng.Receive(c.now, b.peer, &wire.Accept{Ballot: wire.Ballot{Round: 1, Who: 1}, Expect: 4, Value: value})
-	if a.eng.founding.ballot.Voted.Round != 1 {
+	if a.eng.bootstrapper.ballot.Voted.Round != 1 {
 		t.Error("no vote in a bootstrap with an equal quorum")
 	}
 }
@@ -170,27 +170,27 @@ func TestNoVoteForSmallFounding(t *testing.T) {
 // detects a silent leader.
 //
 // defects: 21
-func TestImpatientMember(t *testing.T) {
+func TestShortElectionTimeoutIsExtended(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	slow := func(cfg *Config) { cfg.Heartbeat, cfg.ElectionTimeout = 20*testTick, 40*testTick }
 	quick := func(cfg *Config) { cfg.Heartbeat, cfg.ElectionTimeout = testTick, 2*testTick }
 	a := c.start("a", slow)
-	c.pass(5 * time.Second)
+	c.advance(5 * time.Second)
 	if !a.status.Online {
 		t.Fatal("the first member has not bootstrapped the group")
 	}
 	term := a.status.Term
 	b, d := c.start("b", quick), c.start("d", quick)
 	c.bondAll()
-	if !c.until(20*time.Second, func() bool { return a.voters() == 3 }) {
+	if !c.runUntil(20*time.Second, func() bool { return a.voters() == 3 }) {
 		t.Fatal("no group of three")
 	}
 	if a.status.Role != RoleLeader || a.status.Term != term {
 		t.Fatalf("the first member lost its leadership: term = %d, was %d", a.status.Term, term)
 	}
 	for end := c.now + time.Minute; c.now < end; {
-		c.pass(testTick)
+		c.advance(testTick)
 		if !b.status.Online || !d.status.Online || a.eng.term != term || b.eng.term != term {
 			t.Fatalf("term %d after %d, online: %v and %v", b.eng.term, term, b.status.Online, d.status.Online)
 		}
@@ -199,7 +199,7 @@ func TestImpatientMember(t *testing.T) {
 		t.Errorf("ExtendedTimeout = %v, want %v", b.status.ExtendedTimeout, want)
 	}
 	c.crash(a, false)
-	if !c.until(10*time.Second, func() bool { return b.status.Online && b.status.Leader != a.peer }) {
+	if !c.runUntil(10*time.Second, func() bool { return b.status.Online && b.status.Leader != a.peer }) {
 		t.Error("no new leader after the old one fell silent")
 	}
 	if b.status.ExtendedTimeout != 0 {

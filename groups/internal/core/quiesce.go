@@ -27,11 +27,11 @@ import (
 
 // quiesceDelay is how long a member must be idle before it quiesces, or two heartbeat intervals if that is longer. It
 // exceeds stablePlanInterval and compactInterval, so that those checks run first.
-const restAfter = 1200 * time.Millisecond
+const quiesceDelay = 1200 * time.Millisecond
 
 // quiescer decides when a group may quiesce.
-type resting struct {
-	part
+type quiescer struct {
+	component
 	busyAt time.Duration // last time there was any work other than heartbeats
 }
 
@@ -40,22 +40,22 @@ type idler interface{ idle() bool }
 
 // quiescence runs at the end of a Flush. It returns the state for the driver if the engine may quiesce, and nil
 // otherwise. busy means that the Flush produced other work.
-func (s *resting) allow(busy bool) *Quiescence {
-	if busy || s.r.ended || s.fatal != nil || !s.settled() {
+func (s *quiescer) quiescence(busy bool) *Quiescence {
+	if busy || s.r.stopped || s.fatal != nil || !s.settled() {
 		s.busyAt = s.now
 		return nil
 	}
-	if s.now-s.busyAt < max(restAfter, 2*s.leaderBeat()) {
+	if s.now-s.busyAt < max(quiesceDelay, 2*s.leaderHeartbeat()) {
 		return nil
 	}
-	every, election := int(s.leaderBeat()/s.cfg.Tick), int(s.leaderTimeout()/s.cfg.Tick)
-	x := &Quiescence{IsLeader: s.isLeader(), Term: s.term, Leader: s.lead, HeartbeatTicks: every, limit: min(2*every, election), hearing: s.r.electing.hearing}
+	every, election := int(s.leaderHeartbeat()/s.cfg.Tick), int(s.leaderTimeout()/s.cfg.Tick)
+	x := &Quiescence{IsLeader: s.isLeader(), Term: s.term, Leader: s.lead, HeartbeatTicks: every, limit: min(2*every, election), contact: s.r.election.contact}
 	for _, row := range s.table.All() {
 		if row.ID != s.self && (x.IsLeader || row.ID == s.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
 		}
 	}
-	x.heard = make([]int, len(x.Peers))
+	x.lastHeard = make([]int, len(x.Peers))
 	return x
 }
 
@@ -77,27 +77,27 @@ func (o *Output) busy() bool {
 }
 
 // settled reports whether all components are idle and this member and its peers are up to date.
-func (s *resting) settled() bool {
+func (s *quiescer) settled() bool {
 	if s.rn == nil || !s.r.session.Idle() || !s.r.reads.Idle() || !s.r.online() || !s.caughtUp() {
 		return false
 	}
 	for _, p := range [...]idler{
-		s.rn, &s.r.asking, &s.r.disk, &s.r.snapshots, &s.r.markers, &s.r.fetching, &s.r.recovering, &s.r.rounds, &s.r.electing.campaign, &s.r.leaving, &s.r.fence,
-		&s.r.merging,
+		s.rn, &s.r.requests, &s.r.disk, &s.r.snapshots, &s.r.markers, &s.r.fetcher, &s.r.recoverer, &s.r.rounds, &s.r.election.schedule, &s.r.departure, &s.r.fencer,
+		&s.r.merger,
 	} {
 		if !p.idle() {
 			return false
 		}
 	}
 	for _, p := range s.peers {
-		if p.up && (p.hello == nil || p.hello.HistoryID != s.historyID || p.heard != s.r.hellos.version || s.table.Get(p.hello.Member) == nil) {
+		if p.up && (p.hello == nil || p.hello.HistoryID != s.historyID || p.ackedVersion != s.r.hellos.version || s.table.Get(p.hello.Member) == nil) {
 			return false
 		}
 	}
 	if s.isLeader() {
-		return s.r.leading.settled()
+		return s.r.leader.settled()
 	}
-	return s.bondedWith(s.leaderPeer()) && s.table.Get(s.self) != nil && s.r.electing.silent() < 2*s.leaderBeat()
+	return s.bondedWith(s.leaderPeer()) && s.table.Get(s.self) != nil && s.r.election.silence() < 2*s.leaderHeartbeat()
 }
 
 // Quiescence is the state with which the driver stands in for a quiescent engine. It is not safe for concurrent use.
@@ -109,17 +109,17 @@ type Quiescence struct {
 	Peers          []id.PeerID // on the leader, all other members; on a follower, the leader
 
 	limit   int // ticks of silence after which the engine is woken
-	hearing hearing
+	contact leaderContact
 	ticks   int // ticks since the engine quiesced
 	// lastHeard holds, for each element of Peers, the value of ticks at its last message.
-	heard   []int
-	members []uint64 // member IDs that correspond to Peers
+	lastHeard []int
+	members   []uint64 // member IDs that correspond to Peers
 }
 
 // Tick counts a tick. It returns true if a peer has been silent for too long. The driver must then wake the engine and
 // pass this tick to it.
 func (x *Quiescence) Tick() bool {
-	silent := x.hearing.ticks // the leader's silence may predate the quiescence
+	silent := x.contact.ticks // the leader's silence may predate the quiescence
 	if x.IsLeader {
 		silent = x.ticks - x.oldest()
 	}
@@ -127,13 +127,13 @@ func (x *Quiescence) Tick() bool {
 		return true
 	}
 	x.ticks++
-	x.hearing.tick()
+	x.contact.tick()
 	return false
 }
 
 func (x *Quiescence) oldest() int {
 	oldest := x.ticks
-	for _, at := range x.heard {
+	for _, at := range x.lastHeard {
 		oldest = min(oldest, at)
 	}
 	return oldest
@@ -157,9 +157,9 @@ func (x *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
 func (x *Quiescence) MarkAlive(from id.PeerID) bool {
 	for i, who := range x.Peers {
 		if who == from {
-			x.heard[i] = x.ticks
+			x.lastHeard[i] = x.ticks
 			if !x.IsLeader {
-				x.hearing.heard(x.Leader, x.Term, x.HeartbeatTicks)
+				x.contact.record(x.Leader, x.Term, x.HeartbeatTicks)
 			}
 			return true
 		}
@@ -170,37 +170,37 @@ func (x *Quiescence) MarkAlive(from id.PeerID) bool {
 // Wake implements Engine.
 func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 	r.advance(now)
-	if r.ended || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
+	if r.stopped || r.fatal != nil || r.rn == nil || r.term != x.Term || x.IsLeader != r.isLeader() {
 		return
 	}
-	r.guard(func() { r.resting.wake(x) })
+	r.guard(func() { r.quiescer.wake(x) })
 }
 
 // wake replays to raft the heartbeats and ticks that it missed during quiescence.
-func (s *resting) wake(x *Quiescence) {
-	s.r.electing.hearing = x.hearing
+func (s *quiescer) wake(x *Quiescence) {
+	s.r.election.contact = x.contact
 	oldest := x.oldest()
 	for i, who := range x.Peers {
-		if p := s.peers[who]; p != nil && p.up && x.heard[i] > 0 {
-			p.seen = max(p.seen, s.now-time.Duration(x.ticks-x.heard[i])*s.cfg.Tick)
+		if p := s.peers[who]; p != nil && p.up && x.lastHeard[i] > 0 {
+			p.lastSeen = max(p.lastSeen, s.now-time.Duration(x.ticks-x.lastHeard[i])*s.cfg.Tick)
 			if !x.IsLeader {
-				s.heardLead = max(s.heardLead, p.seen)
+				s.lastLeaderContact = max(s.lastLeaderContact, p.lastSeen)
 			}
-			s.stepBeat(x.IsLeader, x.members[i])
+			s.stepHeartbeat(x.IsLeader, x.members[i])
 		}
 	}
 	for range x.ticks - oldest {
-		s.r.electing.tickLibrary()
+		s.r.election.tickRaft()
 	}
-	for i, at := range x.heard {
+	for i, at := range x.lastHeard {
 		if x.IsLeader && at > oldest {
-			s.stepBeat(true, x.members[i])
+			s.stepHeartbeat(true, x.members[i])
 		}
 	}
 }
 
 // stepHeartbeat passes raft a synthetic heartbeat or heartbeat response.
-func (s *resting) stepBeat(response bool, from uint64) {
+func (s *quiescer) stepHeartbeat(response bool, from uint64) {
 	typ, to, term := raftpb.MsgHeartbeat, s.self, s.term
 	if response {
 		typ = raftpb.MsgHeartbeatResp
@@ -209,21 +209,21 @@ func (s *resting) stepBeat(response bool, from uint64) {
 }
 
 // onPulse handles a pulse while this member is not quiescent.
-func (s *resting) onPulse(from id.PeerID, m *wire.Pulse) {
+func (s *quiescer) onPulse(from id.PeerID, m *wire.Pulse) {
 	if s.rn == nil {
 		return
 	}
 	typ, to := raftpb.MsgHeartbeat, s.self
-	s.r.gate.onRaft(from, &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
+	s.r.filter.onRaft(from, &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
 }
 
 // onPulsed handles the response to a pulse while this member is not quiescent.
-func (s *resting) onPulsed(from id.PeerID, m *wire.Pulsed) {
+func (s *quiescer) onPulsed(from id.PeerID, m *wire.Pulsed) {
 	if !s.isLeader() || m.Term != s.term {
 		return
 	}
 	for _, row := range s.table.ByPeer(from) {
-		s.stepBeat(true, row.ID)
+		s.stepHeartbeat(true, row.ID)
 	}
 }
 
@@ -242,8 +242,8 @@ type HeartbeatState struct {
 	historyID          wire.HistoryID
 	peer               id.PeerID // on a follower, the leader's node
 	self, leader, term uint64
-	confirmed          uint64 // on a leader, the last read round that needs no more responses
-	direct             direct // on a leader, the parameters of direct rounds
+	confirmed          uint64      // on a leader, the last read round that needs no more responses
+	direct             directState // on a leader, the parameters of direct rounds
 }
 
 // answeredContext replaces the context of a heartbeat that the driver has already responded to. Raft copies it into its
@@ -255,8 +255,8 @@ func isAnswered(m *raftpb.Message) bool {
 }
 
 // heartbeatState returns the state that the driver may use until the next Flush.
-func (s *resting) beats() (b HeartbeatState) {
-	if s.rn == nil || s.lead == 0 || !s.isLeader() && s.target == 0 || s.fatal != nil || s.r.ended || s.mute || s.r.rounds.paused() {
+func (s *quiescer) heartbeatState() (b HeartbeatState) {
+	if s.rn == nil || s.lead == 0 || !s.isLeader() && s.catchUpIndex == 0 || s.fatal != nil || s.r.stopped || s.muted || s.r.rounds.paused() {
 		return b
 	}
 	b = HeartbeatState{historyID: s.historyID, self: s.self, leader: s.lead, term: s.term}
@@ -266,14 +266,14 @@ func (s *resting) beats() (b HeartbeatState) {
 		b.confirmed-- // only one round runs at a time
 	}
 	if s.isLeader() {
-		b.direct = s.r.confirming.direct()
+		b.direct = s.r.confirmer.directState()
 	}
 	return b
 }
 
 // Handle inspects a raft message from a peer and may modify it. It returns the response to send, if any, and whether
 // delivery of the message to the engine can be deferred.
-func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (answer *wire.Raft, later bool) {
+func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Raft, later bool) {
 	if b.term == 0 || m.HistoryID != b.historyID || m.Msg.GetTerm() != b.term || m.Msg.GetTo() != b.self || len(m.Msg.Context) != 8 {
 		return nil, false
 	}
@@ -284,9 +284,9 @@ func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (answer *wire.Raft
 		}
 		// copy, because b may be replaced before the response is encoded
 		typ, self, leader, term := raftpb.MsgHeartbeatResp, b.self, b.leader, b.term
-		answer := &raftpb.Message{Type: &typ, From: &self, To: &leader, Term: &term, Context: m.Msg.Context}
+		response := &raftpb.Message{Type: &typ, From: &self, To: &leader, Term: &term, Context: m.Msg.Context}
 		m.Msg.Context = answeredContext
-		return &wire.Raft{HistoryID: b.historyID, Msg: answer}, true
+		return &wire.Raft{HistoryID: b.historyID, Msg: response}, true
 	case raftpb.MsgHeartbeatResp:
 		return nil, b.leader == b.self && contextValue(m.Msg.Context) <= b.confirmed
 	default:

@@ -9,11 +9,11 @@ import (
 
 // A Quiescence handles only matching pulses and responses, and wakes the engine when a peer has been silent for too
 // long.
-func TestRestPulses(t *testing.T) {
+func TestQuiescenceHandlesPulses(t *testing.T) {
 	t.Parallel()
 	a, b, c := id.PeerID{1}, id.PeerID{2}, id.PeerID{3}
-	follower := &Quiescence{Term: 7, Leader: 70, Peers: []id.PeerID{a}, limit: 5, heard: make([]int, 1), members: []uint64{70}}
-	leader := &Quiescence{IsLeader: true, Term: 7, Leader: 70, Peers: []id.PeerID{b, c}, limit: 5, heard: make([]int, 2), members: []uint64{71, 72}}
+	follower := &Quiescence{Term: 7, Leader: 70, Peers: []id.PeerID{a}, limit: 5, lastHeard: make([]int, 1), members: []uint64{70}}
+	leader := &Quiescence{IsLeader: true, Term: 7, Leader: 70, Peers: []id.PeerID{b, c}, limit: 5, lastHeard: make([]int, 2), members: []uint64{71, 72}}
 	for name, ok := range map[string]bool{
 		"of another peer":             follower.HandlePulse(b, &wire.Pulse{Member: 70, Term: 7}),
 		"of another member":           follower.HandlePulse(a, &wire.Pulse{Member: 71, Term: 7}),

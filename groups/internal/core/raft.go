@@ -18,70 +18,70 @@ const (
 	raftInflight       = 64
 	raftInflightBytes  = 16 << 20
 	raftCommittedBytes = 4 << 20
-	termJumpMost       = 1 << 32 // messages whose term is further ahead are dropped
-	termMost           = 1 << 62 // so are messages above this term, so that terms never overflow
+	maxTermJump        = 1 << 32 // messages whose term is further ahead are dropped
+	maxTerm            = 1 << 62 // so are messages above this term, so that terms never overflow
 )
 
 // raftNode wraps raft.RawNode and tracks whether it may have a Ready, which [Replica.drainRaft] then processes.
-type library struct {
+type raftNode struct {
 	*raft.RawNode
-	stirred bool // raft has received input since HasReady last returned false
+	mayBeReady bool // raft has received input since HasReady last returned false
 }
 
 // touch sets mayBeReady and returns the RawNode.
-func (l *library) told() *raft.RawNode {
-	l.stirred = true
+func (l *raftNode) touch() *raft.RawNode {
+	l.mayBeReady = true
 	return l.RawNode
 }
 
 // The following wrappers ignore errors. Input that raft rejects is dropped, like a message lost in the network.
 
-func (l *library) Step(m *raftpb.Message) { _ = l.told().Step(m) }
+func (l *raftNode) Step(m *raftpb.Message) { _ = l.touch().Step(m) }
 
-func (l *library) Campaign() { _ = l.told().Campaign() }
+func (l *raftNode) Campaign() { _ = l.touch().Campaign() }
 
-func (l *library) ForgetLeader() { _ = l.told().ForgetLeader() }
+func (l *raftNode) ForgetLeader() { _ = l.touch().ForgetLeader() }
 
-func (l *library) Tick() { l.told().Tick() }
+func (l *raftNode) Tick() { l.touch().Tick() }
 
-func (l *library) ReadIndex(context []byte) { l.told().ReadIndex(context) }
+func (l *raftNode) ReadIndex(context []byte) { l.touch().ReadIndex(context) }
 
-func (l *library) TransferLeader(to uint64) { l.told().TransferLeader(to) }
+func (l *raftNode) TransferLeader(to uint64) { l.touch().TransferLeader(to) }
 
-func (l *library) ReportUnreachable(m uint64) { l.told().ReportUnreachable(m) }
+func (l *raftNode) ReportUnreachable(m uint64) { l.touch().ReportUnreachable(m) }
 
 // SnapshotFailed makes raft retry the snapshot for member m after its next heartbeat response.
-func (l *library) SnapshotFailed(m uint64) { l.told().ReportSnapshot(m, raft.SnapshotFailure) }
+func (l *raftNode) SnapshotFailed(m uint64) { l.touch().ReportSnapshot(m, raft.SnapshotFailure) }
 
-func (l *library) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
-	return l.told().ApplyConfChange(c)
+func (l *raftNode) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
+	return l.touch().ApplyConfChange(c)
 }
 
 // Propose appends an entry to the log. It returns false, with no effect, if too much data is uncommitted or a
 // leadership transfer is in progress.
-func (l *library) Propose(data []byte) bool { return l.took(l.RawNode.Propose(data)) }
+func (l *raftNode) Propose(data []byte) bool { return l.accepted(l.RawNode.Propose(data)) }
 
-func (l *library) ProposeConfChange(c raftpb.ConfChangeI) bool {
-	return l.took(l.RawNode.ProposeConfChange(c))
+func (l *raftNode) ProposeConfChange(c raftpb.ConfChangeI) bool {
+	return l.accepted(l.RawNode.ProposeConfChange(c))
 }
 
-func (l *library) took(err error) bool {
-	l.stirred = l.stirred || err == nil
+func (l *raftNode) accepted(err error) bool {
+	l.mayBeReady = l.mayBeReady || err == nil
 	return err == nil
 }
 
-func (l *library) idle() bool { return !l.stirred }
+func (l *raftNode) idle() bool { return !l.mayBeReady }
 
 // drainRaft processes Ready structs until there are none. It does nothing until a fork is durable, because raft
 // considers the fork's whole log committed.
 func (r *Replica) drainRaft() {
-	for r.rn != nil && r.rn.stirred && r.fatal == nil && !r.mute {
+	for r.rn != nil && r.rn.mayBeReady && r.fatal == nil && !r.muted {
 		if !r.rn.HasReady() {
-			r.rn.stirred = false
+			r.rn.mayBeReady = false
 			return
 		}
 		rd := r.rn.Ready()
-		r.noticeSoft(&rd)
+		r.updateSoftState(&rd)
 		for _, s := range rd.ReadStates {
 			if r.isLeader() {
 				r.reads.Confirmed(s.RequestCtx, s.Index, r.offset)
@@ -101,14 +101,14 @@ func (r *Replica) drainRaft() {
 			}
 		}
 		if r.evicted {
-			r.beginAnew()
+			r.rejoin()
 		}
 	}
 }
 
 // syncRaft calls drainRaft for a step that needs an up-to-date log. It returns false if the member has left its history
 // or failed, and the step must then return. Code that drainRaft calls must not call syncRaft.
-func (r *Replica) upToDate() bool {
+func (r *Replica) syncRaft() bool {
 	r.drainRaft()
 	return r.rn != nil && r.fatal == nil
 }
@@ -120,7 +120,7 @@ func (r *Replica) persist(m *raftpb.Message) {
 		b.State = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	}
 	if m.Snapshot != nil {
-		if err := r.fetching.install(m.Snapshot); err != nil {
+		if err := r.fetcher.install(m.Snapshot); err != nil {
 			r.abort(err)
 			return
 		}
@@ -132,9 +132,9 @@ func (r *Replica) persist(m *raftpb.Message) {
 		return
 	}
 	if b.State != nil {
-		r.commits = b.State.GetCommit()
+		r.commitIndex = b.State.GetCommit()
 	}
-	r.respond(r.disk.hold(seq, m.Responses))
+	r.respond(r.disk.holdResponses(seq, m.Responses))
 }
 
 // respond delivers raft's storage responses, locally or to other members.
@@ -156,12 +156,12 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 	}
 	r.applied = max(r.applied, raftIndex-r.offset)
 	r.guard(func() {
-		for len(r.applying) > 0 {
-			m := r.applying[0]
+		for len(r.applyResponses) > 0 {
+			m := r.applyResponses[0]
 			if last := m.Entries[len(m.Entries)-1].GetIndex(); last > r.applied {
 				return
 			}
-			r.applying = r.applying[1:]
+			r.applyResponses = r.applyResponses[1:]
 			r.rn.Step(m)
 		}
 	})
@@ -169,7 +169,7 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 
 // sendRaft sends a raft message to its recipient.
 func (r *Replica) sendRaft(m *raftpb.Message) {
-	if !wire.Exchanged(m.GetType()) || isAnswered(m) || r.rounds.paused() || m.GetType() == raftpb.MsgPreVote && (r.electing.holdBack() || r.leases.promised()) {
+	if !wire.Exchanged(m.GetType()) || isAnswered(m) || r.rounds.paused() || m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised()) {
 		return
 	}
 	to, ok := r.peerOf(m.GetTo())
@@ -183,13 +183,13 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 		}
 		return
 	}
-	if r.confirming.holds(m) {
+	if r.confirmer.intercept(m) {
 		return
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow {
-		r.leases.held.consent = !r.cfg.Bugs.KeepLease
+		r.leases.held.transferring = !r.cfg.Bugs.KeepLease
 	}
-	if !r.supersede(to, m) {
+	if !r.coalesce(to, m) {
 		r.send(to, r.withTime(m))
 	}
 }
@@ -197,7 +197,7 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 // coalesce replaces the last queued message to a peer with m if m supersedes it, and reports whether it did. Under
 // load, a leader advances the commit index and appends the next entry in the same Flush, and a follower receives both
 // together, so one message in each direction is enough.
-func (r *membership) supersede(to id.PeerID, m *raftpb.Message) bool {
+func (r *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
 	typ := m.GetType()
 	if typ != raftpb.MsgApp && typ != raftpb.MsgAppResp {
 		return false
@@ -208,7 +208,7 @@ func (r *membership) supersede(to id.PeerID, m *raftpb.Message) bool {
 			continue
 		}
 		last, is := e.Message.(*wire.Raft)
-		if !is || last.HistoryID != r.historyID || !includes(m, last.Msg) {
+		if !is || last.HistoryID != r.historyID || !supersedes(m, last.Msg) {
 			return false
 		}
 		e.Message = r.withTime(m)
@@ -219,7 +219,7 @@ func (r *membership) supersede(to id.PeerID, m *raftpb.Message) bool {
 
 // supersedes reports whether m makes an earlier message redundant. That holds for an empty append that only carried a
 // commit index, and for an acknowledgment of the same or a lower index.
-func includes(m, earlier *raftpb.Message) bool {
+func supersedes(m, earlier *raftpb.Message) bool {
 	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() || earlier.GetTerm() != m.GetTerm() {
 		return false
 	}
@@ -231,7 +231,7 @@ func includes(m, earlier *raftpb.Message) bool {
 }
 
 // updateSoftState handles a change of role, term or leader.
-func (r *Replica) noticeSoft(rd *raft.Ready) {
+func (r *Replica) updateSoftState(rd *raft.Ready) {
 	role, term, lead := r.role, r.term, r.lead
 	if rd.SoftState != nil {
 		role, lead = rd.RaftState, rd.Lead
@@ -244,7 +244,7 @@ func (r *Replica) noticeSoft(rd *raft.Ready) {
 	}
 	wasLeader := r.role == raft.StateLeader && term == r.term
 	if lead != r.lead {
-		r.leadAt = r.now
+		r.leaderChangedAt = r.now
 	}
 	if lead != r.lead || term != r.term && lead != 0 {
 		r.leaderChanged = true
@@ -252,16 +252,16 @@ func (r *Replica) noticeSoft(rd *raft.Ready) {
 	if wasLeader = wasLeader && role == raft.StateLeader; !wasLeader && r.role == raft.StateLeader {
 		r.stepDown()
 	}
-	stood := role == raft.StateCandidate && (r.role != role || r.term != term)
+	campaigned := role == raft.StateCandidate && (r.role != role || r.term != term)
 	r.role, r.term, r.lead = role, term, lead
 	if lead != 0 {
-		r.electing.campaign = campaigning{}
+		r.election.schedule = campaignSchedule{}
 	}
-	if stood {
-		r.electing.takeTurns(0, 2) // in case of a split vote
+	if campaigned {
+		r.election.scheduleCampaigns(0, 2) // in case of a split vote
 	}
 	if role == raft.StateLeader && !wasLeader {
-		r.takeOver()
+		r.becomeLeader()
 	}
 	r.statusChanged()
 }

@@ -35,11 +35,11 @@ func TestRecordEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		r := new(Replica)
-		r.bootstrap.former = rapid.Bool().Draw(t, "former")
+		r.joiner.removed = rapid.Bool().Draw(t, "former")
 		r.self = rapid.Uint64Range(1, 1<<60).Draw(t, "self")
 		r.cfg.BootNonce = rapid.Uint64().Draw(t, "nonce")
-		for i := range rapid.IntRange(0, goneMost).Draw(t, "gone") {
-			r.addGone(wire.Gone{From: wire.HistoryID{byte(i + 1)}, Into: wire.HistoryID{99}, Round: rapid.Uint64().Draw(t, "round")})
+		for i := range rapid.IntRange(0, maxEndedHistories).Draw(t, "gone") {
+			r.addEnded(wire.Gone{From: wire.HistoryID{byte(i + 1)}, Into: wire.HistoryID{99}, Round: rapid.Uint64().Draw(t, "round")})
 		}
 		var h inheritedSnapshot
 		switch rapid.IntRange(0, 2).Draw(t, "kind") {
@@ -48,30 +48,30 @@ func TestRecordEncoding(t *testing.T) {
 			r.historyID = r.ancestry.HistoryID
 			if rapid.Bool().Draw(t, "inherited") {
 				h = inheritedSnapshot{wire.HistoryID{7}, rapid.Uint64Range(1, 1<<60).Draw(t, "index")}
-				r.snapshots.all = []*snapshot{{index: h.index, of: h.of, written: true}}
+				r.snapshots.all = []*snapshot{{index: h.index, inheritedFrom: h.history, written: true}}
 			}
 		case 2:
-			r.founding.ballot.Promised = wire.Ballot{Round: rapid.Uint64Range(1, 1<<60).Draw(t, "round"), Who: 3}
+			r.bootstrapper.ballot.Promised = wire.Ballot{Round: rapid.Uint64Range(1, 1<<60).Draw(t, "round"), Who: 3}
 			if rapid.Bool().Draw(t, "voted") {
-				r.founding.ballot.Voted, r.founding.ballot.Value = wire.Ballot{Round: 1, Who: 2}, drawAncestry(t, "vote")
+				r.bootstrapper.ballot.Voted, r.bootstrapper.ballot.Value = wire.Ballot{Round: 1, Who: 2}, drawAncestry(t, "vote")
 			}
 		}
 		b := r.record()
 		var got Replica
-		have, err := got.remember(b)
+		have, err := got.loadRecord(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if have != h || got.self != r.self || got.cfg.BootNonce != r.cfg.BootNonce || got.bootstrap.former != r.bootstrap.former || got.historyID != r.historyID ||
-			!reflect.DeepEqual(got.gone, r.gone) || !reflect.DeepEqual(got.ancestry, r.ancestry) || !reflect.DeepEqual(got.founding.ballot, r.founding.ballot) {
+		if have != h || got.self != r.self || got.cfg.BootNonce != r.cfg.BootNonce || got.joiner.removed != r.joiner.removed || got.historyID != r.historyID ||
+			!reflect.DeepEqual(got.endedHistories, r.endedHistories) || !reflect.DeepEqual(got.ancestry, r.ancestry) || !reflect.DeepEqual(got.bootstrapper.ballot, r.bootstrapper.ballot) {
 			t.Fatalf("%+v became %+v", r, &got)
 		}
 		cut := rapid.IntRange(1, len(b)-1).Draw(t, "cut")
 		var none Replica
-		if _, err := none.remember(b[:cut]); !errors.Is(err, logstore.ErrCorrupt) || !reflect.DeepEqual(none, Replica{}) {
+		if _, err := none.loadRecord(b[:cut]); !errors.Is(err, logstore.ErrCorrupt) || !reflect.DeepEqual(none, Replica{}) {
 			t.Fatalf("record truncated to %d of %d bytes: got %v, want ErrCorrupt", cut, len(b), err)
 		}
-		if _, err := none.remember(append(b, 0)); !errors.Is(err, logstore.ErrCorrupt) {
+		if _, err := none.loadRecord(append(b, 0)); !errors.Is(err, logstore.ErrCorrupt) {
 			t.Fatalf("record with a trailing byte: got %v, want ErrCorrupt", err)
 		}
 	})
@@ -91,7 +91,7 @@ func TestUnjoinedResume(t *testing.T) {
 	other := wire.Member{ID: 5, Peer: r.cfg.Self, Nonce: 6}
 	r.peers[other.Peer] = &peer{up: true}
 	prepare := &wire.Prepare{Ballot: wire.Ballot{Round: 4, Who: 9}, Expect: 3}
-	r.founding.onPrepare(other.Peer, prepare)
+	r.bootstrapper.onPrepare(other.Peer, prepare)
 	if len(r.out.Send) != 0 {
 		t.Fatal("the promise was sent before it was durable")
 	}
@@ -99,15 +99,15 @@ func TestUnjoinedResume(t *testing.T) {
 	if len(r.out.Send) != 1 {
 		t.Fatalf("sent %+v", r.out.Send)
 	}
-	value := wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{other}, Policy: cfg.wanted()}
-	r.founding.onAccept(other.Peer, &wire.Accept{Ballot: prepare.Ballot, Expect: 3, Value: value})
+	value := wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{other}, Policy: cfg.policy()}
+	r.bootstrapper.onAccept(other.Peer, &wire.Accept{Ballot: prepare.Ballot, Expect: 3, Value: value})
 	self := r.self
 	cfg.BootNonce, cfg.Seed = 2, 2
 	if r, err = New(cfg, l); err != nil {
 		t.Fatal(err)
 	}
 	want := genesis.Ballot{Promised: prepare.Ballot, Voted: prepare.Ballot, Value: value}
-	if r.self != self || r.cfg.BootNonce != 1 || !r.historyID.IsZero() || !reflect.DeepEqual(r.founding.ballot, want) {
-		t.Errorf("member %x with nonce %d and ballot %+v; was %x, 1, %+v", r.self, r.cfg.BootNonce, r.founding.ballot, self, want)
+	if r.self != self || r.cfg.BootNonce != 1 || !r.historyID.IsZero() || !reflect.DeepEqual(r.bootstrapper.ballot, want) {
+		t.Errorf("member %x with nonce %d and ballot %+v; was %x, 1, %+v", r.self, r.cfg.BootNonce, r.bootstrapper.ballot, self, want)
 	}
 }

@@ -39,17 +39,17 @@ type Request struct {
 	Resolve func(items []Item) []Resolved // like Config.Resolve, for an Update that selects MergeResolve
 
 	// since is the time at which the request was made, and lastAttempt the time at which it was last sent.
-	since time.Duration
-	last  time.Duration
+	since       time.Duration
+	lastAttempt time.Duration
 	// history is this member's history at the time of the request.
-	own HistoryID
+	history HistoryID
 
 	// The following fields track a policy change. A merge uses sent and canceled as well.
 	change    uint64 // identifies the change in the log
 	sent      bool   // the change may be in the log or in flight
 	revision  uint64 // revision of the last attempt
-	done      bool   // the change is committed
-	withdrawn bool
+	committed bool   // the change is committed
+	canceled  bool
 }
 
 // Response is the result of a Request. Failure is an error message, or empty on success.
@@ -68,18 +68,18 @@ type (
 )
 
 const (
-	transferPatience = 3 * time.Second
-	transferEvery    = 300 * time.Millisecond
+	transferTimeout       = 3 * time.Second
+	transferRetryInterval = 300 * time.Millisecond
 )
 
 // requestQueue tracks the pending requests of this member's users.
-type asking struct {
-	part
-	waiting []*Request // requests without a response, oldest first
-	decided bool       // at least one of them can be completed now
+type requestQueue struct {
+	component
+	pending []*Request // requests without a response, oldest first
+	ready   bool       // at least one of them can be completed now
 }
 
-func (a *asking) idle() bool { return len(a.waiting) == 0 }
+func (a *requestQueue) idle() bool { return len(a.pending) == 0 }
 
 // HandleRequest implements Engine.
 func (r *Replica) HandleRequest(now time.Duration, q *Request) {
@@ -89,16 +89,16 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	}
 	switch {
 	case q.Kind == RequestCancel:
-		q.Target.withdrawn, r.asking.decided = true, true
+		q.Target.canceled, r.requests.ready = true, true
 		return
-	case r.ended || r.fatal != nil:
+	case r.stopped || r.fatal != nil:
 		fail("the group is closed on this node")
 		return
 	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference:
-		fail("this member has no history yet: " + r.describing.why())
+		fail("this member has no history yet: " + r.reporter.why())
 		return
 	}
-	q.since, q.last, q.own = r.now, r.now-transferEvery, r.historyID
+	q.since, q.lastAttempt, q.history = r.now, r.now-transferRetryInterval, r.historyID
 	r.guard(func() {
 		switch q.Kind {
 		case RequestTransfer, RequestPolicy, RequestMerge:
@@ -108,43 +108,43 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 			if q.Resolve != nil {
 				r.cfg.Resolve = q.Resolve
 			}
-			r.asking.waiting = append(r.asking.waiting, q)
-			r.asking.tick()
+			r.requests.pending = append(r.requests.pending, q)
+			r.requests.tick()
 		case RequestPlan, RequestRecover:
-			r.asking.askRecovery(q, fail)
+			r.requests.startRecovery(q, fail)
 		case RequestPreference:
 			r.cfg.Preference = q.Preference
 			r.hellos.announce()
 			r.membersChanged()
-			r.answer(Response{Request: q})
+			r.addResponse(Response{Request: q})
 		case RequestRemove:
 			m := &wire.Expel{HistoryID: r.historyID, Peer: q.Peer}
 			to, ok := r.reachableLeader()
 			switch {
 			case !ok:
-				fail(r.describing.why())
+				fail(r.reporter.why())
 				return
 			case r.isLeader():
-				r.changes.onExpel(m)
+				r.confChanger.onExpel(m)
 			default:
 				r.send(to, m)
 			}
-			r.answer(Response{Request: q})
+			r.addResponse(Response{Request: q})
 		}
 	})
 }
 
 // startRecovery starts the recovery round for a RequestPlan or RequestRecover, or fails the request.
-func (a *asking) askRecovery(q *Request, fail func(string)) {
+func (a *requestQueue) startRecovery(q *Request, fail func(string)) {
 	if a.r.rounds.own != nil {
 		fail("a recovery is already in progress")
 		return
 	}
-	if !a.r.upToDate() {
+	if !a.r.syncRaft() {
 		fail("this member has just left its history")
 		return
 	}
-	there := a.r.recovering.survivors()
+	survivors := a.r.recoverer.survivors()
 	if q.Kind == RequestRecover {
 		switch ok, _ := a.view().Majority(); {
 		case q.Plan == nil || q.Plan.HistoryID != a.historyID:
@@ -153,21 +153,21 @@ func (a *asking) askRecovery(q *Request, fail func(string)) {
 		case ok || a.r.online():
 			fail("the group has a quorum")
 			return
-		case !samePeers(q.Plan.Survivors, there, a.cfg.Self):
+		case !samePeers(q.Plan.Survivors, survivors, a.cfg.Self):
 			fail("the survivors have changed since the plan was made")
 			return
 		}
 	}
-	a.r.rounds.begin(wire.Ordered, there, q)
+	a.r.rounds.start(wire.Ordered, survivors, q)
 }
 
 // samePeers reports whether the survivors in plan are exactly the given peers plus self.
-func samePeers(plan []Survivor, there []id.PeerID, self id.PeerID) bool {
-	if len(plan) != len(there)+1 {
+func samePeers(plan []Survivor, peers []id.PeerID, self id.PeerID) bool {
+	if len(plan) != len(peers)+1 {
 		return false
 	}
 	want := map[id.PeerID]bool{self: true}
-	for _, p := range there {
+	for _, p := range peers {
 		want[p] = true
 	}
 	for _, s := range plan {
@@ -179,45 +179,45 @@ func samePeers(plan []Survivor, there []id.PeerID, self id.PeerID) bool {
 	return len(want) == 0
 }
 
-func (e *env) answer(a Response) { e.out.Responses = append(e.out.Responses, a) }
+func (e *env) addResponse(a Response) { e.out.Responses = append(e.out.Responses, a) }
 
 // tick advances pending leadership transfers, merges and policy changes.
-func (a *asking) tick() {
-	kept := a.waiting[:0]
-	for _, q := range a.waiting {
-		if answer, done := a.pursue(q); done {
-			a.answer(answer)
+func (a *requestQueue) tick() {
+	kept := a.pending[:0]
+	for _, q := range a.pending {
+		if response, done := a.process(q); done {
+			a.addResponse(response)
 		} else {
 			kept = append(kept, q)
 		}
 	}
-	clear(a.waiting[len(kept):])
-	a.waiting = kept
+	clear(a.pending[len(kept):])
+	a.pending = kept
 }
 
 // policyChanged records that a policy change was committed.
-func (a *asking) policyChanged(change uint64) {
-	for _, q := range a.waiting {
+func (a *requestQueue) policyChanged(change uint64) {
+	for _, q := range a.pending {
 		if q.Kind == RequestPolicy && q.change == change {
-			q.done, a.decided = true, true
+			q.committed, a.ready = true, true
 		}
 	}
 }
 
 // process takes the next step of a pending request.
-func (a *asking) pursue(q *Request) (answer Response, done bool) {
+func (a *requestQueue) process(q *Request) (response Response, done bool) {
 	switch q.Kind {
 	case RequestPolicy:
-		return a.r.settings.pursue(q)
+		return a.r.policies.process(q)
 	case RequestMerge:
-		return a.r.conflicts.pursue(q)
+		return a.r.conflicts.process(q)
 	}
-	done, failure := a.pursueTransfer(q)
+	done, failure := a.processTransfer(q)
 	return Response{Request: q, Failure: failure}, done
 }
 
 // processTransfer takes the next step of a leadership transfer.
-func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
+func (a *requestQueue) processTransfer(q *Request) (done bool, failure string) {
 	if a.rn == nil {
 		return true, "this member has left its history"
 	}
@@ -234,17 +234,17 @@ func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 		return true, ""
 	case !to.Voter:
 		return true, "the peer does not vote, so it cannot lead"
-	case a.now-q.since >= transferPatience:
-		if why := a.r.describing.why(); a.lead == 0 {
+	case a.now-q.since >= transferTimeout:
+		if why := a.r.reporter.why(); a.lead == 0 {
 			return true, why
 		}
 		return true, "leadership transfer timed out: the peer is lagging or unreachable from the leader"
-	case a.now-q.last < transferEvery:
+	case a.now-q.lastAttempt < transferRetryInterval:
 		return false, ""
 	}
-	q.last = a.now
+	q.lastAttempt = a.now
 	if a.isLeader() {
-		a.r.leading.transferTo(to.ID)
+		a.r.leader.transferTo(to.ID)
 	} else if leader, ok := a.reachableLeader(); ok {
 		a.send(leader, &wire.Transfer{HistoryID: a.historyID, Member: to.ID})
 	}
@@ -252,11 +252,11 @@ func (a *asking) pursueTransfer(q *Request) (done bool, failure string) {
 }
 
 // failAll fails all pending requests.
-func (a *asking) end() {
-	const over = "the group is closed on this node"
-	for _, q := range a.waiting {
-		a.answer(Response{Request: q, Failure: over, Outcome: q.outcome(FailedClosed)})
+func (a *requestQueue) failAll() {
+	const reason = "the group is closed on this node"
+	for _, q := range a.pending {
+		a.addResponse(Response{Request: q, Failure: reason, Outcome: q.outcome(FailedClosed)})
 	}
-	a.waiting = nil
-	a.r.rounds.endQuestion(over)
+	a.pending = nil
+	a.r.rounds.failRequest(reason)
 }

@@ -11,44 +11,44 @@ import (
 
 // The first rejection aborts a recovery round without waiting for other reports, because a paused member ignores
 // leaders.
-func TestRefusalEndsRound(t *testing.T) {
+func TestRejectionAbortsRound(t *testing.T) {
 	t.Parallel()
-	for _, peek := range []bool{false, true} {
+	for _, dryRun := range []bool{false, true} {
 		c := newCluster()
-		c.form("a", "b", "c")
+		c.formGroup("a", "b", "c")
 		one := c.node("a")
 		r := one.eng
 		var q *Request
-		if peek {
+		if dryRun {
 			q = &Request{Kind: RequestPlan}
 		}
 		c.unbond(c.node("b"), c.node("c"), true)
-		r.rounds.begin(wire.Ordered, []id.PeerID{c.node("b").peer, c.node("c").peer}, q)
+		r.rounds.start(wire.Ordered, []id.PeerID{c.node("b").peer, c.node("c").peer}, q)
 		m := r.rounds.own
 		r.Receive(c.now, c.node("b").peer, &wire.LogReport{HistoryID: r.historyID, Round: m.round, Member: c.node("b").eng.self, Refused: true})
-		if goesOn := r.rounds.own == m; goesOn != peek {
-			t.Errorf("dry run = %v: round continues after a rejection = %v", peek, goesOn)
+		if continues := r.rounds.own == m; continues != dryRun {
+			t.Errorf("dry run = %v: round continues after a rejection = %v", dryRun, continues)
 		}
 		if r.rounds.paused() {
-			t.Errorf("dry run = %v: the member is still paused after a rejection", peek)
+			t.Errorf("dry run = %v: the member is still paused after a rejection", dryRun)
 		}
-		told := 0
+		notified := 0
 		for _, out := range r.out.Send {
 			if d, ok := out.Message.(*wire.RecoveryAbort); ok && d.Round == m.round {
-				told++
+				notified++
 			}
 		}
-		if want := len(m.asked); !peek && told != want || peek && told > 0 {
-			t.Errorf("%d of %d participants were sent RecoveryAbort (dry run = %v)", told, want, peek)
+		if want := len(m.asked); !dryRun && notified != want || dryRun && notified > 0 {
+			t.Errorf("%d of %d participants were sent RecoveryAbort (dry run = %v)", notified, want, dryRun)
 		}
 	}
 }
 
 // A participant resumes when a round is aborted, unless another round has paused it too.
-func TestRoundAborted(t *testing.T) {
+func TestAbortedRoundResumesWrites(t *testing.T) {
 	t.Parallel()
 	for _, two := range []bool{false, true} {
-		v := &newParts().rounds
+		v := &newBareReplica().rounds
 		v.r.rounds.pause(1)
 		if two {
 			v.r.rounds.pause(2)
@@ -61,7 +61,7 @@ func TestRoundAborted(t *testing.T) {
 			t.Errorf("second round active = %v: paused after the first was aborted = %v", two, v.r.rounds.paused())
 		}
 		if two {
-			v.now += pauseFor
+			v.now += pauseTimeout
 			v.r.rounds.pause(1)
 			if v.r.rounds.unpause(1); v.r.rounds.paused() {
 				t.Error("an expired round keeps the member paused")
@@ -72,7 +72,7 @@ func TestRoundAborted(t *testing.T) {
 
 // A member pauses for another member's round, unless it knows more of the log and sees no proof, or its own round has
 // priority.
-func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
+func TestBetterInformedMemberRejectsRound(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
 		more    int // how many more entries the coordinator has delivered
@@ -99,7 +99,7 @@ func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster()
-			c.form("a", "b", "c")
+			c.formGroup("a", "b", "c")
 			one, other := c.node("a"), c.node("b")
 			if (one.peer.Compare(other.peer) < 0) != x.first {
 				one, other = other, one
@@ -109,7 +109,7 @@ func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 					c.unbond(n, o, true)
 				}
 			}
-			if !c.until(10*time.Second, func() bool { return one.eng.lead == 0 && other.eng.lead == 0 }) {
+			if !c.runUntil(10*time.Second, func() bool { return one.eng.lead == 0 && other.eng.lead == 0 }) {
 				t.Fatal("there is a leader without a quorum")
 			}
 			c.bond(one, other)
@@ -122,27 +122,27 @@ func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 				}
 			}
 			if x.own {
-				r.rounds.begin(wire.Proven, []id.PeerID{other.peer}, nil)
+				r.rounds.start(wire.Proven, []id.PeerID{other.peer}, nil)
 			}
-			var answer *wire.LogReport
-			c.watch = func(m wire.Message) {
+			var response *wire.LogReport
+			c.onMessage = func(m wire.Message) {
 				if s, is := m.(*wire.LogReport); is {
-					answer = s
+					response = s
 				}
 			}
 			if x.replays {
-				r.commits++
+				r.commitIndex++
 			}
 			if x.unseen {
 				r.table.Apply(member.Op{Kind: member.Remove, Member: wire.Member{ID: r.self}})
 			}
 			const round = 7
-			r.Receive(c.now, other.peer, &wire.RecoveryRound{HistoryID: r.historyID, Round: round, Reason: wire.Proven, Known: r.handed + uint64(x.more)})
+			r.Receive(c.now, other.peer, &wire.RecoveryRound{HistoryID: r.historyID, Round: round, Reason: wire.Proven, Known: r.delivered + uint64(x.more)})
 			one.flush()
-			if answer == nil || answer.Refused != x.refused {
-				t.Fatalf("unexpected report %+v", answer)
+			if response == nil || response.Refused != x.refused {
+				t.Fatalf("unexpected report %+v", response)
 			}
-			if still := r.rounds.takesPart(round); still == x.refused {
+			if still := r.rounds.pausedBy(round); still == x.refused {
 				t.Errorf("paused by the other round = %v", still)
 			}
 			if rounds := r.rounds.own != nil; rounds != (x.own && x.refused) {
@@ -154,10 +154,10 @@ func TestRoundIsRefusedByThoseWhoKnowBetter(t *testing.T) {
 
 // A member with a live leader knows that there is a quorum, even if it has proof to the contrary, because its list of
 // voters may be outdated. It neither starts a round nor pauses for one.
-func TestFollowersBeginNoRound(t *testing.T) {
+func TestFollowersStartNoRound(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c", "d")
+	c.formGroup("a", "b", "c", "d")
 	l := c.leader()
 	f := c.followers()[0]
 	for _, n := range c.nodes {
@@ -165,19 +165,19 @@ func TestFollowersBeginNoRound(t *testing.T) {
 			f.eng.deadMembers[n.eng.self] = "said farewell"
 		}
 	}
-	f.eng.recovering.look = true
+	f.eng.recoverer.recheck = true
 	rounds := 0
-	c.watch = func(m wire.Message) {
+	c.onMessage = func(m wire.Message) {
 		if _, is := m.(*wire.RecoveryRound); is {
 			rounds++
 		}
 	}
-	c.pass(10 * time.Second)
+	c.advance(10 * time.Second)
 	if rounds > 0 || f.eng.rounds.paused() {
 		t.Fatalf("%d rounds, paused: %v", rounds, f.eng.rounds.paused())
 	}
 	refused := false
-	c.watch = func(m wire.Message) {
+	c.onMessage = func(m wire.Message) {
 		if s, is := m.(*wire.LogReport); is {
 			refused = s.Refused
 		}
@@ -194,7 +194,7 @@ func TestFollowersBeginNoRound(t *testing.T) {
 func TestNoRoundWhileReplaying(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	one := c.node("a")
 	for _, n := range c.nodes {
 		if n != one {
@@ -202,27 +202,27 @@ func TestNoRoundWhileReplaying(t *testing.T) {
 			one.eng.deadMembers[n.eng.self] = "said farewell"
 		}
 	}
-	if !c.until(10*time.Second, func() bool { return one.eng.lead == 0 }) {
+	if !c.runUntil(10*time.Second, func() bool { return one.eng.lead == 0 }) {
 		t.Fatal("there is a leader without a quorum")
 	}
 	r, historyID := one.eng, one.eng.historyID
-	r.commits++ // pretend that an entry is left to replay
-	c.pass(10 * time.Second)
+	r.commitIndex++ // pretend that an entry is left to replay
+	c.advance(10 * time.Second)
 	if r.historyID != historyID || r.rounds.own != nil {
 		t.Fatal("the member started a recovery while replaying its log")
 	}
-	r.commits--
-	if !c.until(10*time.Second, func() bool { return r.historyID != historyID }) {
+	r.commitIndex--
+	if !c.runUntil(10*time.Second, func() bool { return r.historyID != historyID }) {
 		t.Fatal("the member did not recover the group")
 	}
 }
 
 // A plan reports that recovery is needed only if the recovery would be accepted. That is not the case while a leader
 // that has just lost its quorum has not stepped down.
-func TestPlanOfALeaderThatLostItsMajority(t *testing.T) {
+func TestPlanOnLeaderWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	ask := func(q *Request) Response {
 		l.eng.HandleRequest(c.now, q)
@@ -244,7 +244,7 @@ func TestPlanOfALeaderThatLostItsMajority(t *testing.T) {
 	if needed, done := recovers(); needed || done {
 		t.Errorf("before stepping down: needed = %v, recovered = %v", needed, done)
 	}
-	if !c.until(10*time.Second, func() bool { return l.eng.lead == 0 }) {
+	if !c.runUntil(10*time.Second, func() bool { return l.eng.lead == 0 }) {
 		t.Fatal("the leader does not step down")
 	}
 	if needed, done := recovers(); !needed || !done {
@@ -257,12 +257,12 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		c := newCluster()
-		c.form(names...)
+		c.formGroup(names...)
 		a := c.node("a")
 		for _, gone := range names[1:] { // silence proves nothing
 			c.unbond(a, c.node(gone), false)
 		}
-		if !c.until(30*time.Second, func() bool { return a.eng.lead == 0 }) {
+		if !c.runUntil(30*time.Second, func() bool { return a.eng.lead == 0 }) {
 			t.Fatal("a leader without a quorum")
 		}
 		ask := func(q *Request) (got Response) {
@@ -292,17 +292,17 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 }
 
 // A member that has left is never chosen as the leader's successor.
-func TestReluctantLeaderSparesLeavers(t *testing.T) {
+func TestSuccessorIsNotLeaving(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	leaver := c.followers()[0].eng.self
-	l.eng.leavers[leaver] = true
+	l.eng.departed[leaver] = true
 	for range 20 {
-		if to, _ := member.Successor(l.eng.watching.states(0)); to == 0 || to == leaver {
+		if to, _ := member.Successor(l.eng.monitor.states(0)); to == 0 || to == leaver {
 			t.Fatalf("successor = %x, want a member other than %x, which is leaving", to, leaver)
 		}
-		c.pass(testTick)
+		c.advance(testTick)
 	}
 }

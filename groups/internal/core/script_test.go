@@ -51,10 +51,10 @@ func TestScripts(t *testing.T) {
 		t.Run(f.Name(), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, 1) // makes raft's election timeouts deterministic
 			s := &script{cluster: newCluster(), calls: make(map[string]*Call), kinds: make(map[string]int)}
-			s.watch = func(m wire.Message) { s.kinds[kindOf(m)]++ }
-			s.watchAll = s.note
+			s.onMessage = func(m wire.Message) { s.kinds[kindOf(m)]++ }
+			s.onSend = s.recordSent
 			s.lost = make(map[string]int)
-			s.lose = func(m wire.Message) bool {
+			s.drop = func(m wire.Message) bool {
 				s.lost[kindOf(m)]--
 				return s.lost[kindOf(m)] >= 0
 			}
@@ -72,8 +72,8 @@ type script struct {
 }
 
 // recordSent records a message for the sent command, unless it is a hello, a heartbeat or an acknowledgment.
-func (s *script) note(from *testNode, e Envelope) {
-	to, text := s.at(e.To), kindOf(e.Message)
+func (s *script) recordSent(from *testNode, e Envelope) {
+	to, text := s.byPeer(e.To), kindOf(e.Message)
 	switch m := e.Message.(type) {
 	case *wire.Hello:
 		return
@@ -197,13 +197,13 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.pass(d)
+		s.advance(d)
 	case "wait":
 		d, err := time.ParseDuration(arg[0])
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.wait(d)
+		s.sleep(d)
 	case "tick":
 		s.now += testTick
 		for _, name := range arg {
@@ -218,7 +218,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 			}
 			p := s.queue[i]
 			s.queue = slices.Delete(s.queue, i, i+1)
-			p.arrive()
+			p.receive()
 			p.to.flush()
 		}
 	case "lose":
@@ -245,10 +245,10 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "read":
 		s.node(arg[0]).read(arg[1])
 	case "hold":
-		s.node(arg[0]).held = true
+		s.node(arg[0]).paused = true
 	case "release":
 		n := s.node(arg[0])
-		n.held = false
+		n.paused = false
 		n.apply()
 		n.flush()
 	case "leave":
@@ -263,10 +263,10 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "done":
 		var b strings.Builder
 		for _, n := range s.nodes {
-			for _, line := range n.done {
+			for _, line := range n.outcomes {
 				fmt.Fprintf(&b, "%s: %s\n", n.name, line)
 			}
-			n.done = nil
+			n.outcomes = nil
 		}
 		return b.String()
 	case "log":
@@ -325,7 +325,7 @@ func (s *script) status() string {
 		if len(st.Members) > 0 {
 			var voters, others []string
 			for _, m := range st.Members {
-				who := s.at(m.Peer).name
+				who := s.byPeer(m.Peer).name
 				if !m.Reachable {
 					who += "?"
 				}
@@ -342,7 +342,7 @@ func (s *script) status() string {
 				fmt.Fprintf(&b, " others=%s", strings.Join(others, ","))
 			}
 		}
-		if l := s.at(st.Leader); l != nil && l != n {
+		if l := s.byPeer(st.Leader); l != nil && l != n {
 			fmt.Fprintf(&b, " led by %s", l.name)
 		}
 		if n.left {

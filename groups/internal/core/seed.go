@@ -38,36 +38,36 @@ const seedIndex = firstIndex + 1
 
 // Backoff between attempts to write a seed.
 const (
-	seedRetry     = time.Second
-	seedRetryMost = 30 * time.Second
+	minSeedBackoff = time.Second
+	maxSeedBackoff = 30 * time.Second
 )
 
 // seeder bootstraps a seeded history.
-type seeding struct {
-	part
+type seeder struct {
+	component
 	seed // cleared when the member enters a history
 }
 
 // seed is the snapshot from which an unjoined member would bootstrap a history.
 type seed struct {
-	marker uint64        // ID of the snapshot; zero if there is none
-	state  *State        // the engine's part of the snapshot; nil while it is being written
-	root   Root          // root of the snapshot, once it is written
-	tries  int           // number of consecutive failed attempts
-	next   time.Duration // earliest time of the next attempt
+	marker    uint64        // ID of the snapshot; zero if there is none
+	state     *State        // the engine's part of the snapshot; nil while it is being written
+	root      Root          // root of the snapshot, once it is written
+	failures  int           // number of consecutive failed attempts
+	notBefore time.Duration // earliest time of the next attempt
 }
 
 // ready reports whether the seed has been written, and requests it from the driver if not.
-func (s *seeding) ready() bool {
-	if s.state != nil && (s.state.Ancestry.Founders[0] == s.voter() && s.state.Policy == s.r.founding.foundingPolicy(s.r.founding.expected()) || s.state.Ancestry.HistoryID == s.r.founding.ballot.Value.HistoryID) {
+func (s *seeder) ready() bool {
+	if s.state != nil && (s.state.Ancestry.Founders[0] == s.selfMember() && s.state.Policy == s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected()) || s.state.Ancestry.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID) {
 		return true
 	}
-	if s.marker != 0 && s.state == nil || s.now < s.next {
+	if s.marker != 0 && s.state == nil || s.now < s.notBefore {
 		return false
 	}
 	s.drop()
 	s.marker = s.r.snapshots.newID()
-	ancestry := wire.Ancestry{HistoryID: s.newHistoryID(), Founders: []wire.Member{s.voter()}, Policy: s.r.founding.foundingPolicy(s.r.founding.expected())}
+	ancestry := wire.Ancestry{HistoryID: s.newHistoryID(), Founders: []wire.Member{s.selfMember()}, Policy: s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected())}
 	state := &State{
 		Ancestry: ancestry, Policy: ancestry.Policy, Index: seedIndex, Term: firstTerm, Conf: firstConf(ancestry.Founders), Table: member.NewTable(ancestry.Founders, member.NewSessions(0)),
 	}
@@ -78,14 +78,14 @@ func (s *seeding) ready() bool {
 
 // SeedState returns the engine's part of the snapshot that Output.Seed requests. source identifies the initial state,
 // and user and at are the index and time of its last command.
-func SeedState(state []byte, of id.ID, user Index, at clock.Time) ([]byte, error) {
+func SeedState(state []byte, source id.ID, user Index, at clock.Time) ([]byte, error) {
 	s, err := DecodeState(state)
 	if err != nil {
 		return nil, err
 	}
 	s.UserIndex, s.Time = user, at
 	s.Ancestry.Parents = []wire.Parent{{
-		HistoryID: wire.HistoryID(of[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm, Commands: user, Reason: wire.Restored,
+		HistoryID: wire.HistoryID(source[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm, Commands: user, Reason: wire.Restored,
 	}}
 	return s.Encode(), nil
 }
@@ -93,8 +93,8 @@ func SeedState(state []byte, of id.ID, user Index, at clock.Time) ([]byte, error
 // SeedWritten implements Engine.
 func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, root Root) {
 	r.advance(now)
-	s := &r.seeding
-	if s.marker != marker || s.state != nil || r.ended || r.fatal != nil {
+	s := &r.seeder
+	if s.marker != marker || s.state != nil || r.stopped || r.fatal != nil {
 		return // the request is obsolete
 	}
 	var err error
@@ -105,15 +105,15 @@ func (r *Replica) SeedWritten(now time.Duration, marker uint64, state []byte, ro
 	}
 	if err != nil {
 		s.marker, s.state = 0, nil
-		s.next = r.now + min(seedRetry<<min(s.tries, 8), seedRetryMost)
-		s.tries++
+		s.notBefore = r.now + min(minSeedBackoff<<min(s.failures, 8), maxSeedBackoff)
+		s.failures++
 		return
 	}
-	s.root, s.tries = root, 0
+	s.root, s.failures = root, 0
 }
 
 // drop deletes the seed unless a history has started from it.
-func (s *seeding) drop() {
+func (s *seeder) drop() {
 	if s.marker != 0 {
 		s.out.Drop = append(s.out.Drop, s.marker)
 		s.marker, s.state = 0, nil
@@ -121,9 +121,9 @@ func (s *seeding) drop() {
 }
 
 // restore adopts the seed of a previous run if this member has voted for its history. It returns the other snapshots.
-func (s *seeding) keep(saved []SavedSnapshot) (others []SavedSnapshot) {
+func (s *seeder) restore(saved []SavedSnapshot) (others []SavedSnapshot) {
 	for _, sn := range saved {
-		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.founding.ballot.Value.HistoryID && o.Founders[0].ID == s.self && s.cfg.Snapshots {
+		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID && o.Founders[0].ID == s.self && s.cfg.Snapshots {
 			s.seed = seed{marker: sn.Marker, state: sn.State, root: sn.Root}
 		} else {
 			others = append(others, sn)
@@ -133,7 +133,7 @@ func (s *seeding) keep(saved []SavedSnapshot) (others []SavedSnapshot) {
 }
 
 // start enters the history that starts from the seed.
-func (s *seeding) start(o wire.Ancestry) {
+func (s *seeder) start(o wire.Ancestry) {
 	x := s.seed
 	if x.state == nil || x.state.Ancestry.HistoryID != o.HistoryID {
 		return
@@ -141,45 +141,45 @@ func (s *seeding) start(o wire.Ancestry) {
 	s.seed = seed{} // the snapshot now belongs to the history
 	index, term := x.state.Index, x.state.Term
 	s.r.enter(o)
-	s.r.bootstrap.former = false
+	s.r.joiner.removed = false
 	if _, ok := s.r.disk.submit(logstore.Batch{
 		Begin: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: x.state.Conf},
 		State: &raftpb.HardState{Term: &term, Commit: &index}, Record: s.r.record(),
 	}); !ok {
 		return
 	}
-	s.adopt(x.state)
-	s.applied, s.commits, s.term = firstIndex, index, term // the driver has not restored the snapshot yet
-	s.r.markers.begin(index)
+	s.restoreState(x.state)
+	s.applied, s.commitIndex, s.term = firstIndex, index, term // the driver has not restored the snapshot yet
+	s.r.markers.startAt(index)
 	s.r.snapshots.restore(snapshot{
-		id: x.marker, index: index, term: term, user: x.state.UserIndex, conf: x.state.Conf, root: x.root, written: true, used: s.now,
+		id: x.marker, index: index, term: term, userIndex: x.state.UserIndex, conf: x.state.Conf, root: x.root, written: true, lastUsed: s.now,
 	})
-	s.r.handOut(Apply{Install: &Install{Saved: x.marker, UserIndex: x.state.UserIndex, Time: x.state.Time}, RaftIndex: s.r.offset + index, Term: term})
-	s.r.run(x.state.Conf)
+	s.r.deliver(Apply{Install: &Install{Saved: x.marker, UserIndex: x.state.UserIndex, Time: x.state.Time}, RaftIndex: s.r.offset + index, Term: term})
+	s.r.startRaft(x.state.Conf)
 }
 
 // awaitingMembers reports whether a seeded history is still waiting for members before it accepts its first command. It
 // does accept the commands of a history that merges into it, because that history's members come with them.
-func (r *membership) fledgling() bool {
-	if r.rn == nil || !r.ancestry.Seeded() || r.index != r.ancestry.Parents[0].Commands {
+func (r *membership) awaitingMembers() bool {
+	if r.rn == nil || !r.ancestry.Seeded() || r.userIndex != r.ancestry.Parents[0].Commands {
 		return false
 	}
-	have, need := r.founded()
+	have, need := r.seedProgress()
 	return have < need || r.table.Voters() < member.Target(need, r.policy.MaxVoters)
 }
 
 // seedProgress returns the number of potential voters that have joined and the size of a bootstrap quorum. It uses the
 // initial policy, because unjoined members do not know of later changes. The leader counts a member only once it has
 // the seed, because until then it may still be unjoined and bootstrap another history.
-func (r *membership) founded() (have, need int) {
-	begun := func(uint64) bool { return true }
+func (r *membership) seedProgress() (have, need int) {
+	started := func(uint64) bool { return true }
 	if r.isLeader() {
 		match := make(map[uint64]uint64)
 		r.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) { match[m] = p.Match })
-		begun = func(m uint64) bool { return match[m] >= seedIndex }
+		started = func(m uint64) bool { return match[m] >= seedIndex }
 	}
 	for _, row := range r.table.All() {
-		if r.preference(row) != member.Observer && begun(row.ID) {
+		if r.preference(row) != member.Observer && started(row.ID) {
 			have++
 		}
 	}

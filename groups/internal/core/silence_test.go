@@ -31,12 +31,12 @@ func TestSilentLeader(t *testing.T) {
 		{"late long ago", ms, 400 * ms, 2 * time.Minute, 1200 * ms, 1300 * ms},
 	} {
 		c := newCluster()
-		c.tune = func(cfg *Config) { cfg.RTT = func(id.PeerID) time.Duration { return x.rtt } }
-		c.form("a", "b", "c")
+		c.configure = func(cfg *Config) { cfg.RTT = func(id.PeerID) time.Duration { return x.rtt } }
+		c.formGroup("a", "b", "c")
 		leader, follower := c.leader(), c.followers()[0].eng
 		beat := func() { // wait for the next heartbeat
 			for _, ticks := range []int{4, 0} {
-				if !c.until(time.Second, func() bool { return follower.electing.hearing.ticks == ticks }) {
+				if !c.runUntil(time.Second, func() bool { return follower.election.contact.ticks == ticks }) {
 					t.Fatalf("%s: no heartbeat from the leader", x.name)
 				}
 			}
@@ -44,9 +44,9 @@ func TestSilentLeader(t *testing.T) {
 		if x.late > 0 {
 			beat()
 			leader.dead = true
-			c.pass(x.late)
+			c.advance(x.late)
 			leader.dead = false
-			c.pass(x.since)
+			c.advance(x.since)
 		}
 		if c.leader() != leader {
 			t.Fatalf("%s: the leader was replaced during its temporary silence", x.name)
@@ -54,7 +54,7 @@ func TestSilentLeader(t *testing.T) {
 		beat()
 		begin := c.now
 		leader.dead = true
-		if !c.until(x.most, func() bool { return c.leader() != nil }) || c.now-begin < x.least {
+		if !c.runUntil(x.most, func() bool { return c.leader() != nil }) || c.now-begin < x.least {
 			t.Errorf("%s: after %v, new leader = %v; want a new leader after %v to %v", x.name, c.now-begin, c.leader() != nil, x.least, x.most)
 		}
 	}
@@ -62,7 +62,7 @@ func TestSilentLeader(t *testing.T) {
 
 // A leader that is partitioned from a quorum is replaced as quickly as a silent leader, even if one follower still
 // hears from it. A leader that keeps a quorum stays.
-func TestLeaderWithoutMajority(t *testing.T) {
+func TestLeaderWithoutQuorumIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		name     string
@@ -76,18 +76,18 @@ func TestLeaderWithoutMajority(t *testing.T) {
 		{"from two", 0, 2, false},
 	} {
 		c := newCluster()
-		c.tune = func(cfg *Config) { cfg.RTT = func(id.PeerID) time.Duration { return time.Millisecond } }
-		c.form("a", "b", "c", "d", "e")
+		c.configure = func(cfg *Config) { cfg.RTT = func(id.PeerID) time.Duration { return time.Millisecond } }
+		c.formGroup("a", "b", "c", "d", "e")
 		leader, fs := c.leader(), c.followers()
 		for _, f := range fs[:x.crashed] {
 			c.crash(f, true)
 		}
-		c.pass(2 * time.Second)
+		c.advance(2 * time.Second)
 		for _, f := range fs[x.crashed : x.crashed+x.cut] {
 			c.unbond(leader, f, false)
 		}
 		begin := c.now
-		replaced := c.until(1600*time.Millisecond, func() bool { return c.leader() != leader && c.leader() != nil })
+		replaced := c.runUntil(1600*time.Millisecond, func() bool { return c.leader() != leader && c.leader() != nil })
 		if replaced != x.replaced {
 			t.Errorf("partitioned %s: replaced after %v: %v, want %v", x.name, c.now-begin, replaced, x.replaced)
 		}
@@ -99,16 +99,16 @@ func TestElectionAfterAPartition(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
 		c := newCluster()
-		c.form(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
+		c.formGroup(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
 		for i, a := range c.nodes {
 			for _, b := range c.nodes[i+1:] {
 				c.unbond(a, b, false)
 			}
 		}
-		c.pass(8 * time.Second)
+		c.advance(8 * time.Second)
 		c.bondAll()
 		begin := c.now
-		if !c.until(1300*time.Millisecond, func() bool { return c.whole(3) }) {
+		if !c.runUntil(1300*time.Millisecond, func() bool { return c.converged(3) }) {
 			t.Errorf("round %d: no leader %v after the partition", round, c.now-begin)
 		}
 	}
@@ -120,7 +120,7 @@ func TestCandidateLacksEntries(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
 		c := newCluster()
-		c.form(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
+		c.formGroup(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
 		leader, ahead, behind := c.leader(), c.followers()[0], c.followers()[1]
 		leader.submit("x", 1, false)
 		for len(c.queue) > 0 { // drop the leader's messages to one follower
@@ -129,15 +129,15 @@ func TestCandidateLacksEntries(t *testing.T) {
 		}
 		leader.dead = true
 		asked := false
-		c.watch = func(m wire.Message) {
+		c.onMessage = func(m wire.Message) {
 			x, is := m.(*wire.Raft)
 			asked = asked || is && x.Msg.GetType() == raftpb.MsgPreVote
 		}
-		if !c.until(5*time.Second, func() bool { return asked }) {
+		if !c.runUntil(5*time.Second, func() bool { return asked }) {
 			t.Fatalf("round %d: no voter campaigned", round)
 		}
 		begin := c.now
-		if !c.until(time.Second, func() bool { return c.leader() == ahead && ahead.status.Online }) {
+		if !c.runUntil(time.Second, func() bool { return c.leader() == ahead && ahead.status.Online }) {
 			t.Errorf("round %d: no leader %v after the first candidate", round, c.now-begin)
 		}
 	}

@@ -13,23 +13,23 @@ import (
 )
 
 const (
-	guardUnheard = 5 * time.Second  // resend a snapshot if its receiver never reports
-	guardStalled = 30 * time.Second // resend it if there is no progress; the receiver may resume
+	snapshotReportTimeout   = 5 * time.Second  // resend a snapshot if its receiver never reports
+	snapshotProgressTimeout = 30 * time.Second // resend it if there is no progress; the receiver may resume
 )
 
 // snapshotSender tracks the snapshots that the leader has in flight. See snapshots.go.
-type receivers struct {
-	part
+type snapshotSender struct {
+	component
 	sent map[uint64]*sentSnapshot // keyed by member ID; allocated lazily
 }
 
 // sentSnapshot is a snapshot in flight to a member.
 type sentSnapshot struct {
-	index uint64        // raft index of its marker
-	heard bool          // the receiver has sent a report
-	done  uint64        // bytes received
-	total uint64        // total bytes; zero while unknown
-	moved time.Duration // time of the last progress, or at which it was sent
+	index      uint64        // raft index of its marker
+	reported   bool          // the receiver has sent a report
+	done       uint64        // bytes received
+	total      uint64        // total bytes; zero while unknown
+	progressAt time.Duration // time of the last progress, or at which it was sent
 }
 
 // raftStorage adapts the log to raft.Storage.
@@ -51,14 +51,14 @@ func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	r := s.r
 	var sn *snapshot
 	if first, err := r.log.FirstIndex(); err == nil {
-		sn = r.snapshots.offer(first, r.conf, r.leading.stuck())
+		sn = r.snapshots.offer(first, r.conf, r.leader.stuck())
 	}
 	if sn == nil {
 		r.markers.want(r.now)
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	r.markers.wanted = false
-	sn.used = r.now
+	sn.lastUsed = r.now
 	index, term := sn.index, sn.term
 	return &raftpb.Snapshot{
 		Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: sn.conf},
@@ -84,18 +84,18 @@ func decodeReference(b []byte) (root Root, forced, ok bool) {
 }
 
 // tick reports lost snapshots to raft, which sends a member nothing else while a snapshot is pending.
-func (v *receivers) tick() {
+func (v *snapshotSender) tick() {
 	pending := v.pending()
 	for _, index := range pending {
-		v.r.snapshots.use(index)
+		v.r.snapshots.markUsed(index)
 	}
-	for _, m := range append(v.watch(pending), v.overtaken()...) {
+	for _, m := range append(v.expire(pending), v.outdated()...) {
 		v.rn.SnapshotFailed(m)
 	}
 }
 
 // pending returns the raft index of the pending snapshot of each member.
-func (v *receivers) pending() (pending map[uint64]uint64) {
+func (v *snapshotSender) pending() (pending map[uint64]uint64) {
 	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.State == tracker.StateSnapshot {
 			if pending == nil {
@@ -108,7 +108,7 @@ func (v *receivers) pending() (pending map[uint64]uint64) {
 }
 
 // expire updates sent from raft's pending snapshots and returns the members whose snapshots have timed out.
-func (v *receivers) watch(pending map[uint64]uint64) (lost []uint64) {
+func (v *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
 	for m := range v.sent {
 		if pending[m] == 0 {
 			delete(v.sent, m)
@@ -120,10 +120,10 @@ func (v *receivers) watch(pending map[uint64]uint64) (lost []uint64) {
 			if v.sent == nil {
 				v.sent = make(map[uint64]*sentSnapshot)
 			}
-			x = &sentSnapshot{index: index, moved: v.now}
+			x = &sentSnapshot{index: index, progressAt: v.now}
 			v.sent[m] = x
 		}
-		if still := v.now - x.moved; still > guardStalled || !x.heard && still > guardUnheard {
+		if idle := v.now - x.progressAt; idle > snapshotProgressTimeout || !x.reported && idle > snapshotReportTimeout {
 			lost = append(lost, m)
 			delete(v.sent, m)
 		}
@@ -134,7 +134,7 @@ func (v *receivers) watch(pending map[uint64]uint64) (lost []uint64) {
 
 // outdated returns the members that have installed their snapshot but need another, because the log has been compacted
 // past it. Raft would otherwise keep waiting.
-func (v *receivers) overtaken() (out []uint64) {
+func (v *snapshotSender) outdated() (out []uint64) {
 	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.State == tracker.StateSnapshot && p.Match >= p.PendingSnapshot {
 			out = append(out, m)
@@ -144,7 +144,7 @@ func (v *receivers) overtaken() (out []uint64) {
 }
 
 // onFetching handles a progress report from the receiver of a snapshot.
-func (v *receivers) onFetching(from id.PeerID, m *wire.Fetching) {
+func (v *snapshotSender) onFetching(from id.PeerID, m *wire.Fetching) {
 	if !v.isLeader() {
 		return
 	}
@@ -153,9 +153,9 @@ func (v *receivers) onFetching(from id.PeerID, m *wire.Fetching) {
 		return
 	}
 	if !m.Failed {
-		v.r.snapshots.isFetched(m.Index)
+		v.r.snapshots.markFetched(m.Index)
 	}
-	known := v.heard(m)
+	known := v.recordProgress(m)
 	if m.Failed && (known || v.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
 		v.rn.SnapshotFailed(m.Member)
 	}
@@ -163,7 +163,7 @@ func (v *receivers) onFetching(from id.PeerID, m *wire.Fetching) {
 
 // recordProgress records a member's report on its pending snapshot or on an earlier snapshot that it is still fetching.
 // It returns false if no such snapshot is known to be in flight.
-func (v *receivers) heard(m *wire.Fetching) bool {
+func (v *snapshotSender) recordProgress(m *wire.Fetching) bool {
 	x := v.sent[m.Member]
 	switch {
 	case x == nil || x.index < m.Index:
@@ -172,11 +172,11 @@ func (v *receivers) heard(m *wire.Fetching) bool {
 		delete(v.sent, m.Member)
 	default:
 		x.total = m.Total
-		if !x.heard || m.Done > x.done {
-			x.heard, x.done, x.moved = true, m.Done, v.now
+		if !x.reported || m.Done > x.done {
+			x.reported, x.done, x.progressAt = true, m.Done, v.now
 		}
 	}
 	return true
 }
 
-func (v *receivers) idle() bool { return len(v.sent) == 0 }
+func (v *snapshotSender) idle() bool { return len(v.sent) == 0 }

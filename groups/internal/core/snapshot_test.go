@@ -20,34 +20,34 @@ func (s *snapshots) ids() (out []uint64) {
 // A new snapshot evicts the oldest, unless a persistent log depends on the oldest and no newer snapshot can replace it.
 func TestSnapshotsAreReplaced(t *testing.T) {
 	t.Parallel()
-	for _, lasting := range []bool{false, true} {
-		s := &snapshots{env: newEnv(), lasting: lasting}
+	for _, persistent := range []bool{false, true} {
+		s := &snapshots{env: newEnv(), persistent: persistent}
 		for index := range uint64(3) {
 			s.add(snapshot{index: 10 * (index + 1)})
 			if index == 0 {
-				s.written(1, Root{1})
+				s.onWritten(1, Root{1})
 				s.agree(10, Root{1})
 			}
 		}
 		want := []uint64{2, 3}
-		if lasting {
+		if persistent {
 			want = []uint64{1, 3}
 		}
 		expect(t, "snapshots", s.ids(), want)
-		s.written(3, Root{3})
+		s.onWritten(3, Root{3})
 		s.agree(30, Root{3})
-		if fetched, saved := s.pins(); lasting && fetched != 10 || saved != 30 {
+		if fetched, saved := s.pins(); persistent && fetched != 10 || saved != 30 {
 			t.Errorf("pins() = %d, %d", fetched, saved)
 		}
-		s.now = snapshotLease
+		s.now = snapshotTTL
 		s.tick()
-		if lasting {
+		if persistent {
 			want = []uint64{3}
 		} else {
 			want = []uint64{2} // still being written
 		}
 		expect(t, "snapshots after their last use", s.ids(), want)
-		if s.idle() != lasting {
+		if s.idle() != persistent {
 			t.Errorf("idle %v, with snapshots %v", s.idle(), s.ids())
 		}
 	}
@@ -57,13 +57,13 @@ func TestSnapshotsAreReplaced(t *testing.T) {
 // another root for that marker.
 func TestInheritedSnapshotStays(t *testing.T) {
 	t.Parallel()
-	s := &snapshots{env: newEnv(), lasting: true}
+	s := &snapshots{env: newEnv(), persistent: true}
 	s.add(snapshot{index: 10})
-	s.written(1, Root{1})
+	s.onWritten(1, Root{1})
 	s.agree(10, Root{1})
-	s.handDown(wire.HistoryID{1}, &raftpb.ConfState{Voters: []uint64{1}})
+	s.inherit(wire.HistoryID{1}, &raftpb.ConfState{Voters: []uint64{1}})
 	s.agree(10, Root{2})
-	s.now = snapshotLease
+	s.now = snapshotTTL
 	s.tick()
 	expect(t, "snapshots", s.ids(), []uint64{1})
 	expect(t, "divergences", len(s.out.Diverged), 0)
@@ -90,7 +90,7 @@ func TestOfferedSnapshot(t *testing.T) {
 	} {
 		s := &snapshots{env: newEnv()}
 		s.add(snapshot{index: 10, conf: conf, forced: x.forced})
-		s.written(1, Root{1})
+		s.onWritten(1, Root{1})
 		if x.agreed {
 			s.agree(10, Root{1})
 		}
@@ -101,61 +101,61 @@ func TestOfferedSnapshot(t *testing.T) {
 }
 
 // A sent snapshot times out if its receiver does not report soon or makes no progress for a long time.
-func TestReceivers(t *testing.T) {
+func TestSentSnapshotTimesOut(t *testing.T) {
 	t.Parallel()
-	v := &newParts().receivers
+	v := &newBareReplica().sender
 	pending := map[uint64]uint64{2: 10, 3: 10}
-	expect(t, "expired immediately", v.watch(pending), []uint64(nil))
-	if !v.heard(&wire.Fetching{Member: 3, Index: 10, Done: 1, Total: 9}) || v.heard(&wire.Fetching{Member: 3, Index: 11}) || v.heard(&wire.Fetching{Member: 4, Index: 10}) {
+	expect(t, "expired immediately", v.expire(pending), []uint64(nil))
+	if !v.recordProgress(&wire.Fetching{Member: 3, Index: 10, Done: 1, Total: 9}) || v.recordProgress(&wire.Fetching{Member: 3, Index: 11}) || v.recordProgress(&wire.Fetching{Member: 4, Index: 10}) {
 		t.Error("recordProgress must accept exactly the reports for sent snapshots")
 	}
-	v.now = guardUnheard + time.Second
-	expect(t, "expired without a report", v.watch(pending), []uint64{2})
+	v.now = snapshotReportTimeout + time.Second
+	expect(t, "expired without a report", v.expire(pending), []uint64{2})
 	delete(pending, 2)
-	v.heard(&wire.Fetching{Member: 3, Index: 10, Done: 2, Total: 9})
-	v.now += guardStalled
-	expect(t, "expired with progress", v.watch(pending), []uint64(nil))
-	v.heard(&wire.Fetching{Member: 3, Index: 10, Done: 2, Total: 9})
+	v.recordProgress(&wire.Fetching{Member: 3, Index: 10, Done: 2, Total: 9})
+	v.now += snapshotProgressTimeout
+	expect(t, "expired with progress", v.expire(pending), []uint64(nil))
+	v.recordProgress(&wire.Fetching{Member: 3, Index: 10, Done: 2, Total: 9})
 	v.now += time.Second
-	expect(t, "expired without progress", v.watch(pending), []uint64{3})
-	v.watch(pending)
-	if v.watch(nil); !v.idle() {
+	expect(t, "expired without progress", v.expire(pending), []uint64{3})
+	v.expire(pending)
+	if v.expire(nil); !v.idle() {
 		t.Errorf("sent = %v after all members installed their snapshots", v.sent)
 	}
 }
 
 // A failed fetch is retried with exponential backoff. An installed snapshot is verified against the root in the log.
-func TestFetching(t *testing.T) {
+func TestFetchBackoffAndVerification(t *testing.T) {
 	t.Parallel()
-	f := &newParts().fetching
+	f := &newBareReplica().fetcher
 	m := &raftpb.Message{}
-	for _, pause := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
-		f.begin(m, Root{1}, false)
-		if f.idle() || f.out.Fetch.ID != f.last {
+	for _, backoff := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
+		f.start(m, Root{1}, false)
+		if f.idle() || f.out.Fetch.ID != f.lastID {
 			t.Fatalf("Output.Fetch = %+v", f.out.Fetch)
 		}
-		f.postpone("no space")
-		expect(t, "backoff", f.notBefore-f.now, pause*time.Second)
+		f.backOff("no space")
+		expect(t, "backoff", f.notBefore-f.now, backoff*time.Second)
 		if *f.out.Fetch != (Fetch{}) {
 			t.Fatalf("Output.Fetch = %+v after a failure", f.out.Fetch)
 		}
 	}
-	f.begin(m, Root{1}, false)
-	f.toldAt = f.now
+	f.start(m, Root{1}, false)
+	f.lastReport = f.now
 	for _, done := range []int64{10, 10, 100} {
 		if f.progress(done, 100) != (done == 100) {
 			t.Errorf("progress(%d, 100): want a report only on completion", done)
 		}
 	}
 	f.state = &State{Index: 20}
-	f.end(true)
-	if f.idle() || !f.agree(19, Root{2}) || f.agree(20, Root{2}) || !f.agree(20, Root{1}) || !f.idle() {
+	f.reset(true)
+	if f.idle() || !f.verifyRoot(19, Root{2}) || f.verifyRoot(20, Root{2}) || !f.verifyRoot(20, Root{1}) || !f.idle() {
 		t.Errorf("wrong result of root verification: %+v", f)
 	}
-	if f.begin(m, Root{1}, false); f.id != 9 {
+	if f.start(m, Root{1}, false); f.id != 9 {
 		t.Errorf("fetch ID = %d, want 9", f.id)
 	}
-	if f.leave(); !f.idle() || f.notBefore != 0 || f.last != 9 {
+	if f.leaveHistory(); !f.idle() || f.notBefore != 0 || f.lastID != 9 {
 		t.Errorf("after leaving the history: %+v", f)
 	}
 }

@@ -70,58 +70,58 @@ type Divergence struct {
 }
 
 const (
-	snapshotsMost = 2                // limits the snapshots that a member keeps
-	snapshotLease = 10 * time.Second // how long a snapshot is kept after its last use
+	maxSnapshots = 2                // limits the snapshots that a member keeps
+	snapshotTTL  = 10 * time.Second // how long a snapshot is kept after its last use
 )
 
 // snapshot is the engine's metadata for one local snapshot.
 type snapshot struct {
-	id       uint64            // see Marker.ID
-	index    uint64            // raft index of the marker
-	term     uint64            // term of the marker
-	user     Index             // number of commands in the snapshot
-	logged   int64             // snapshots.loggedBytes at the marker
-	conf     *raftpb.ConfState // configuration at the marker
-	root     Root              // zero until it is written, or if writing failed
-	written  bool              // the driver has reported success or failure
-	useless  bool              // writing failed, or root differs from agreed
-	agreed   Root              // root in the log, if isAgreed is set
-	isAgreed bool
-	proposed uint64         // term in which this member proposed the root, or zero
-	forced   bool           // taken by this member alone, without a marker
-	replaces bool           // it displaced a snapshot that was still being written
-	of       wire.HistoryID // parent history, if inherited; then it is used only for restarts
-	used     time.Duration  // last time a member needed it
-	fetched  time.Duration  // last time a member reported fetching or restoring it, or zero
+	id            uint64            // see Marker.ID
+	index         uint64            // raft index of the marker
+	term          uint64            // term of the marker
+	userIndex     Index             // number of commands in the snapshot
+	loggedBytes   int64             // snapshots.loggedBytes at the marker
+	conf          *raftpb.ConfState // configuration at the marker
+	root          Root              // zero until it is written, or if writing failed
+	written       bool              // the driver has reported success or failure
+	invalid       bool              // writing failed, or root differs from agreed
+	agreed        Root              // root in the log, if isAgreed is set
+	isAgreed      bool
+	proposed      uint64         // term in which this member proposed the root, or zero
+	forced        bool           // taken by this member alone, without a marker
+	replaces      bool           // it displaced a snapshot that was still being written
+	inheritedFrom wire.HistoryID // parent history, if inherited; then it is used only for restarts
+	lastUsed      time.Duration  // last time a member needed it
+	lastFetched   time.Duration  // last time a member reported fetching or restoring it, or zero
 }
 
-func (sn *snapshot) offerable() bool { return sn.written && sn.isAgreed && !sn.useless }
+func (sn *snapshot) offerable() bool { return sn.written && sn.isAgreed && !sn.invalid }
 
 // snapshots manages the local snapshots. They serve lagging members and, if they are persistent, this member's
 // restarts.
 type snapshots struct {
 	*env
-	lasting bool        // snapshots survive restarts, so the newest agreed snapshot is always kept
-	all     []*snapshot // oldest first
-	last    uint64      // ID of the latest snapshot; IDs are never reused
-	logged  int64       // bytes of committed commands since this member started, joined, or installed a snapshot
-	marked  int64       // loggedBytes at the latest marker, even if this member skipped it
+	persistent    bool        // snapshots survive restarts, so the newest agreed snapshot is always kept
+	all           []*snapshot // oldest first
+	lastID        uint64      // ID of the latest snapshot; IDs are never reused
+	loggedBytes   int64       // bytes of committed commands since this member started, joined, or installed a snapshot
+	bytesAtMarker int64       // loggedBytes at the latest marker, even if this member skipped it
 }
 
 // newID returns the ID for the next snapshot.
 func (s *snapshots) newID() uint64 {
-	s.last++
-	return s.last
+	s.lastID++
+	return s.lastID
 }
 
 // add adds a snapshot, evicting another if there are too many.
 func (s *snapshots) add(sn snapshot) *snapshot {
-	if len(s.all) >= snapshotsMost {
+	if len(s.all) >= maxSnapshots {
 		i := s.leastNeeded()
 		sn.replaces = !s.all[i].written
 		s.drop(i)
 	}
-	sn.id, sn.used, sn.logged = s.newID(), s.now, s.logged
+	sn.id, sn.lastUsed, sn.loggedBytes = s.newID(), s.now, s.loggedBytes
 	s.all = append(s.all, &sn)
 	return &sn
 }
@@ -130,7 +130,7 @@ func (s *snapshots) add(sn snapshot) *snapshot {
 // The member must skip the marker then. Otherwise a member that writes more slowly than the leader would never finish
 // a snapshot, and never compact its log.
 func (s *snapshots) starved() bool {
-	if !s.lasting || len(s.all) < snapshotsMost {
+	if !s.persistent || len(s.all) < maxSnapshots {
 		return false
 	}
 	sn := s.all[s.leastNeeded()]
@@ -151,39 +151,39 @@ func (s *snapshots) find(id uint64) *snapshot {
 }
 
 // markUsed records that a member needs the snapshot at a raft index.
-func (s *snapshots) use(index uint64) {
+func (s *snapshots) markUsed(index uint64) {
 	for _, sn := range s.all {
 		if sn.index == index {
-			sn.used = s.now
+			sn.lastUsed = s.now
 		}
 	}
 }
 
 // markFetched records that a member is fetching or restoring the snapshot at a raft index.
-func (s *snapshots) isFetched(index uint64) {
-	s.use(index)
+func (s *snapshots) markFetched(index uint64) {
+	s.markUsed(index)
 	for _, sn := range s.all {
 		if sn.index == index {
-			sn.fetched = s.now
+			sn.lastFetched = s.now
 		}
 	}
 }
 
 // active reports whether a snapshot is being written or was used recently.
-func (s *snapshots) leased(sn *snapshot) bool {
-	return !sn.useless && (!sn.written || s.now-sn.used < snapshotLease)
+func (s *snapshots) active(sn *snapshot) bool {
+	return !sn.invalid && (!sn.written || s.now-sn.lastUsed < snapshotTTL)
 }
 
 // onWritten records the root of a snapshot, which is zero if writing failed. If the snapshot was dropped before the
 // driver wrote it, it is dropped again.
-func (s *snapshots) written(id uint64, root Root) {
+func (s *snapshots) onWritten(id uint64, root Root) {
 	sn := s.find(id)
 	if sn == nil {
 		s.out.Drop = append(s.out.Drop, id)
 	} else if !sn.written {
-		sn.written, sn.useless = true, root == Root{}
-		sn.root, sn.used = root, s.now
-		s.compare(sn)
+		sn.written, sn.invalid = true, root == Root{}
+		sn.root, sn.lastUsed = root, s.now
+		s.checkRoot(sn)
 		s.statusChanged()
 	}
 }
@@ -192,27 +192,27 @@ func (s *snapshots) written(id uint64, root Root) {
 // skipped, because they contain the parent's history ID and so have a different root for the same state.
 func (s *snapshots) agree(index uint64, root Root) {
 	for _, sn := range s.all {
-		if sn.index == index && !sn.isAgreed && !sn.forced && sn.of.IsZero() {
+		if sn.index == index && !sn.isAgreed && !sn.forced && sn.inheritedFrom.IsZero() {
 			sn.agreed, sn.isAgreed = root, true
-			s.compare(sn)
+			s.checkRoot(sn)
 		}
 	}
 }
 
 // checkRoot reports a divergence to the driver if a successfully written snapshot differs from the agreed root.
-func (s *snapshots) compare(sn *snapshot) {
-	if sn.written && !sn.useless && sn.isAgreed && sn.root != sn.agreed {
-		sn.useless = true
-		s.out.Diverged = append(s.out.Diverged, Divergence{Index: sn.user, Root: sn.root, Agreed: sn.agreed})
+func (s *snapshots) checkRoot(sn *snapshot) {
+	if sn.written && !sn.invalid && sn.isAgreed && sn.root != sn.agreed {
+		sn.invalid = true
+		s.out.Diverged = append(s.out.Diverged, Divergence{Index: sn.userIndex, Root: sn.root, Agreed: sn.agreed})
 	}
 }
 
 // offer returns the snapshot to send to a lagging member, or nil if none is suitable. The log must continue where the
 // snapshot ends, and the snapshot's configuration must include all members, because raft ignores a snapshot that does
 // not list its receiver. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
-func (s *snapshots) offer(logFirst uint64, conf *raftpb.ConfState, alone bool) *snapshot {
+func (s *snapshots) offer(logFirst uint64, conf *raftpb.ConfState, stuck bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
-		ready := sn.offerable() || sn.forced && sn.written && !sn.useless && alone
+		ready := sn.offerable() || sn.forced && sn.written && !sn.invalid && stuck
 		if ready && sn.index+1 >= logFirst && covers(sn.conf, conf) {
 			return sn
 		}
@@ -224,10 +224,10 @@ func (s *snapshots) offer(logFirst uint64, conf *raftpb.ConfState, alone bool) *
 // to which a persistent log may be compacted. Each is zero if there is no such snapshot.
 func (s *snapshots) pins() (fetched, saved uint64) {
 	for _, sn := range s.all {
-		if fetched == 0 && sn.of.IsZero() && s.leased(sn) {
+		if fetched == 0 && sn.inheritedFrom.IsZero() && s.active(sn) {
 			fetched = sn.index
 		}
-		if sn.written && !sn.useless && (sn.isAgreed || sn.forced || !sn.of.IsZero()) {
+		if sn.written && !sn.invalid && (sn.isAgreed || sn.forced || !sn.inheritedFrom.IsZero()) {
 			saved = sn.index
 		}
 	}
@@ -238,7 +238,7 @@ func (s *snapshots) pins() (fetched, saved uint64) {
 // agreed or forced snapshot, so the newest of those must be kept.
 func (s *snapshots) superseded(i int) bool {
 	for _, sn := range s.all[i+1:] {
-		if sn.written && !sn.useless && (sn.isAgreed || sn.forced) {
+		if sn.written && !sn.invalid && (sn.isAgreed || sn.forced) {
 			return true
 		}
 	}
@@ -247,7 +247,7 @@ func (s *snapshots) superseded(i int) bool {
 
 // leastNeeded returns the position of the snapshot to evict: the oldest, unless the log may depend on it.
 func (s *snapshots) leastNeeded() int {
-	if !s.lasting || s.superseded(0) {
+	if !s.persistent || s.superseded(0) {
 		return 0
 	}
 	return len(s.all) - 1
@@ -259,17 +259,17 @@ func (s *snapshots) drop(i int) {
 }
 
 // leaveHistory drops all snapshots of the current history.
-func (s *snapshots) leave() {
+func (s *snapshots) leaveHistory() {
 	for len(s.all) > 0 {
 		s.drop(0)
 	}
-	s.logged, s.marked = 0, 0
+	s.loggedBytes, s.bytesAtMarker = 0, 0
 }
 
 // tick drops snapshots that no member needs.
 func (s *snapshots) tick() {
 	for i := 0; i < len(s.all); {
-		if sn := s.all[i]; sn.written && (sn.useless || !s.leased(sn) && (!s.lasting || s.superseded(i))) {
+		if sn := s.all[i]; sn.written && (sn.invalid || !s.active(sn) && (!s.persistent || s.superseded(i))) {
 			s.drop(i)
 		} else {
 			i++
@@ -278,36 +278,36 @@ func (s *snapshots) tick() {
 }
 
 func (s *snapshots) idle() bool {
-	return !slices.ContainsFunc(s.all, func(sn *snapshot) bool { return !sn.written || s.leased(sn) })
+	return !slices.ContainsFunc(s.all, func(sn *snapshot) bool { return !sn.written || s.active(sn) })
 }
 
 // SnapshotWritten implements Engine.
 func (r *Replica) SnapshotWritten(now time.Duration, marker uint64, root Root) {
 	r.advance(now)
-	r.snapshots.written(marker, root)
+	r.snapshots.onWritten(marker, root)
 }
 
 // SnapshotUsed implements Engine.
 func (r *Replica) SnapshotUsed(now time.Duration, marker uint64) {
 	r.advance(now)
 	if sn := r.snapshots.find(marker); sn != nil {
-		sn.used = r.now
+		sn.lastUsed = r.now
 	}
 }
 
 // inheritedSnapshot identifies a snapshot of a parent of the current history. It also represents the current history at
 // that index, because both have the same log up to there.
 type inheritedSnapshot struct {
-	of    wire.HistoryID
-	index uint64
+	history wire.HistoryID
+	index   uint64
 }
 
 // inherit prepares the snapshots for a fork of history from. It keeps the newest snapshot from which the log can
 // resume, marks it as inherited, and drops the others.
-func (s *snapshots) handDown(from wire.HistoryID, conf *raftpb.ConfState) {
+func (s *snapshots) inherit(from wire.HistoryID, conf *raftpb.ConfState) {
 	keep := -1
 	for i, sn := range s.all {
-		if s.lasting && sn.written && !sn.useless {
+		if s.persistent && sn.written && !sn.invalid {
 			keep = i
 		}
 	}
@@ -317,8 +317,8 @@ func (s *snapshots) handDown(from wire.HistoryID, conf *raftpb.ConfState) {
 		}
 	}
 	for _, sn := range s.all {
-		if sn.of.IsZero() {
-			sn.of = from
+		if sn.inheritedFrom.IsZero() {
+			sn.inheritedFrom = from
 		}
 		sn.conf, sn.isAgreed, sn.forced = conf, false, false
 	}
@@ -327,8 +327,8 @@ func (s *snapshots) handDown(from wire.HistoryID, conf *raftpb.ConfState) {
 // inherited returns the inherited snapshot, or the zero value.
 func (s *snapshots) inherited() (h inheritedSnapshot) {
 	for _, sn := range s.all {
-		if !sn.of.IsZero() {
-			h = inheritedSnapshot{sn.of, sn.index}
+		if !sn.inheritedFrom.IsZero() {
+			h = inheritedSnapshot{sn.inheritedFrom, sn.index}
 		}
 	}
 	return h

@@ -45,7 +45,7 @@ func (s *State) Encode() []byte {
 // DecodeState decodes the result of Encode. A version 1 state has no policy; see fillPolicy.
 func DecodeState(b []byte) (*State, error) {
 	s := &State{Table: member.NewTable(nil, member.NewSessions(0))}
-	if err := wirefmt.Decode(b, s); err != nil || !validFounding(&s.Ancestry) || s.Index == 0 || s.Term == 0 || len(s.Conf.Voters) == 0 {
+	if err := wirefmt.Decode(b, s); err != nil || !validInitialVoters(&s.Ancestry) || s.Index == 0 || s.Term == 0 || len(s.Conf.Voters) == 0 {
 		return nil, errState
 	}
 	return s, nil
@@ -95,7 +95,7 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 // stateAt returns the state after all delivered entries, labeled with the position of an entry that does not change it.
 func (r *membership) stateAt(index, term uint64) *State {
 	return &State{
-		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf, UserIndex: r.index, Time: r.time, Table: r.table,
+		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf, UserIndex: r.userIndex, Time: r.time, Table: r.table,
 	}
 }
 
@@ -108,9 +108,9 @@ func (s *State) inherited(by wire.Ancestry) *State {
 }
 
 // restoreState replaces the state derived from the log with the state from a snapshot.
-func (r *membership) adopt(s *State) {
+func (r *membership) restoreState(s *State) {
 	r.ancestry, r.mergeState, r.policy = s.Ancestry, s.MergeState, s.Policy
-	r.table, r.conf, r.index, r.time, r.handed = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
+	r.table, r.conf, r.userIndex, r.time, r.delivered = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
 	r.clock.Logged(s.Time)
 	if err := r.canApply(r.policy.Types.Last()); err != nil {
 		r.abort(err)
@@ -119,12 +119,12 @@ func (r *membership) adopt(s *State) {
 }
 
 // consistent reports whether the table and the configuration have the same members and voters.
-func (s *State) fits() bool {
+func (s *State) consistent() bool {
 	if s.Table.Len() != len(s.Conf.GetVoters())+len(s.Conf.GetLearners()) {
 		return false
 	}
 	for _, row := range s.Table.All() {
-		if slices.Contains(s.Conf.GetVoters(), row.ID) != row.Voter || !knows(s.Conf, row.ID) {
+		if slices.Contains(s.Conf.GetVoters(), row.ID) != row.Voter || !inConf(s.Conf, row.ID) {
 			return false
 		}
 	}
@@ -153,7 +153,7 @@ func confOK(c *raftpb.ConfState) bool {
 func covers(outer, inner *raftpb.ConfState) bool {
 	for _, list := range [][]uint64{inner.GetVoters(), inner.GetLearners(), inner.GetVotersOutgoing()} {
 		for _, m := range list {
-			if !knows(outer, m) {
+			if !inConf(outer, m) {
 				return false
 			}
 		}
@@ -161,7 +161,7 @@ func covers(outer, inner *raftpb.ConfState) bool {
 	return true
 }
 
-func knows(c *raftpb.ConfState, m uint64) bool {
+func inConf(c *raftpb.ConfState, m uint64) bool {
 	return slices.Contains(c.GetVoters(), m) || slices.Contains(c.GetLearners(), m) || slices.Contains(c.GetVotersOutgoing(), m)
 }
 

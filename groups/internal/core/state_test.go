@@ -100,7 +100,7 @@ func apply(t *member.Table, op member.Op) { t.Apply(op) }
 
 func FuzzDecodeState(f *testing.F) {
 	founder := wire.Member{ID: 7, Peer: id.PeerID{1}}
-	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: &raftpb.ConfState{Voters: []uint64{7}}, UserIndex: 3, Table: tableOf(founder)}
+	s := &State{Ancestry: ancestryOf(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: &raftpb.ConfState{Voters: []uint64{7}}, UserIndex: 3, Table: tableOf(founder)}
 	f.Add(s.Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeState(b)
@@ -137,7 +137,7 @@ func TestConfOK(t *testing.T) {
 	}
 }
 
-func TestStateFits(t *testing.T) {
+func TestStateConsistent(t *testing.T) {
 	t.Parallel()
 	founder := wire.Member{ID: 7, Peer: id.PeerID{1}}
 	table := tableOf(founder)
@@ -151,7 +151,7 @@ func TestStateFits(t *testing.T) {
 		{&raftpb.ConfState{Voters: []uint64{7}}, false},
 		{&raftpb.ConfState{Voters: []uint64{7}, Learners: []uint64{9}}, false},
 	} {
-		if got := (&State{Conf: c.conf, Table: table}).fits(); got != c.want {
+		if got := (&State{Conf: c.conf, Table: table}).consistent(); got != c.want {
 			t.Errorf("%v: %v", c.conf, got)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 )
 
 // The note states for each other history whether it is about to be merged or still needs a leader.
-func TestNoteOnRivals(t *testing.T) {
+func TestNoteDescribesOtherHistories(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	r := c.node("a").eng
 	for seq, led := range []bool{false, true} {
 		h := &wire.Hello{Seq: 1<<20 + uint64(seq), HistoryID: wire.HistoryID{7}, Nonce: 1, Member: 9}
@@ -20,7 +20,7 @@ func TestNoteOnRivals(t *testing.T) {
 			h.Leader = id.PeerID{8}
 		}
 		r.Receive(c.now, c.node("b").peer, h)
-		note := r.describing.note().Text
+		note := r.reporter.note().Text
 		if !strings.Contains(note, "0700000000") || strings.Contains(note, "(will be merged)") != led || strings.Contains(note, "has no leader") == led {
 			t.Errorf("a history with a leader (%v): %q", led, note)
 		}

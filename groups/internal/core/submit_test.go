@@ -14,7 +14,7 @@ import (
 func TestSubmitLimits(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.tune = func(cfg *Config) { cfg.MaxEntryBytes, cfg.MaxPendingCalls, cfg.MaxPendingBytes = 100, 3, 150 }
+	c.configure = func(cfg *Config) { cfg.MaxEntryBytes, cfg.MaxPendingCalls, cfg.MaxPendingBytes = 100, 3, 150 }
 	n := c.start("a", nil)
 	n.submit(strings.Repeat("x", 101), 1, false)
 	n.submit(strings.Repeat("y", 100), 1, false)
@@ -25,24 +25,24 @@ func TestSubmitLimits(t *testing.T) {
 	want := []string{"x too large", "z overloaded", "3 overloaded"}
 	for i, w := range want {
 		first, reason, _ := strings.Cut(w, " ")
-		if i >= len(n.done) || !strings.HasPrefix(n.done[i], first) || !strings.HasSuffix(n.done[i], reason) {
-			t.Fatalf("outcomes %q, want %q", n.done, want)
+		if i >= len(n.outcomes) || !strings.HasPrefix(n.outcomes[i], first) || !strings.HasSuffix(n.outcomes[i], reason) {
+			t.Fatalf("outcomes %q, want %q", n.outcomes, want)
 		}
 	}
-	n.done = nil
+	n.outcomes = nil
 	n.eng.Stop(c.now)
 	n.submit("late", 1, false)
-	if got := strings.Join(n.done, ";"); !strings.Contains(got, "1 failed: closed;2 failed: closed") || !strings.HasSuffix(got, "late failed: closed") {
+	if got := strings.Join(n.outcomes, ";"); !strings.Contains(got, "1 failed: closed;2 failed: closed") || !strings.HasSuffix(got, "late failed: closed") {
 		t.Errorf("outcomes after Stop: %q", got)
 	}
 }
 
 // The leader batches queued calls up to MaxEntryBytes and keeps at most MaxInflight entries uncommitted.
-func TestEntriesUnderWay(t *testing.T) {
+func TestBatchingRespectsLimits(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.tune = func(cfg *Config) { cfg.MaxEntryBytes = 1000 }
-	c.form("a", "b", "c")
+	c.configure = func(cfg *Config) { cfg.MaxEntryBytes = 1000 }
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	last, _ := l.eng.log.LastIndex()
 	for i := range 100 {

@@ -13,13 +13,13 @@ import (
 func TestMessagesUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.tune = func(cfg *Config) { cfg.MaxInflight = 1 }
-	c.form("a", "b", "c")
+	c.configure = func(cfg *Config) { cfg.MaxInflight = 1 }
+	c.formGroup("a", "b", "c")
 	l := c.leader()
 	l.eng.Submit(c.now, &Call{Count: 1, Payload: []byte("first"), Host: "first"})
 	l.flush()
 	sent := make(map[raftpb.MessageType]int)
-	c.watch = func(m wire.Message) {
+	c.onMessage = func(m wire.Message) {
 		if x, is := m.(*wire.Raft); is {
 			sent[x.Msg.GetType()]++
 		}
@@ -27,11 +27,11 @@ func TestMessagesUnderLoad(t *testing.T) {
 	const calls = 100
 	for range calls { // each call waits for the previous one to commit
 		l.eng.Submit(c.now, &Call{Count: 1, Payload: []byte("x"), Host: "x"})
-		c.round()
-		c.round()
+		c.deliverBatch()
+		c.deliverBatch()
 	}
 	for len(c.queue) > 0 {
-		c.round()
+		c.deliverBatch()
 	}
 	if len(l.log) != calls+1 || len(c.followers()[1].log) != calls+1 {
 		t.Fatalf("%d and %d calls are applied", len(l.log), len(c.followers()[1].log))
@@ -41,7 +41,7 @@ func TestMessagesUnderLoad(t *testing.T) {
 	}
 }
 
-func TestIncludes(t *testing.T) {
+func TestSupersedes(t *testing.T) {
 	t.Parallel()
 	type m = raftpb.Message
 	app := func(index, commit uint64, entries int) *m {
@@ -75,7 +75,7 @@ func TestIncludes(t *testing.T) {
 		"after a rejection":                 {ack(7, 3, false), ack(5, 3, true), false},
 		"another type":                      {ack(7, 3, false), app(5, 5, 0), false},
 	} {
-		if got := includes(x.later, x.earlier); got != x.want {
+		if got := supersedes(x.later, x.earlier); got != x.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -13,34 +13,34 @@ import (
 )
 
 // Two of five members survive, and the one that forks lacks an entry that the other knows to be committed.
-func TestSurvivorWithAnotherEntry(t *testing.T) {
+func TestRecoveryWithConflictingEntry(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
 	c := newCluster()
-	c.form("a", "b", "c", "d", "e")
+	c.formGroup("a", "b", "c", "d", "e")
 	a := c.leader()
-	var cut func(m *raftpb.Message) bool
-	c.lose = func(m wire.Message) bool { r, is := m.(*wire.Raft); return is && cut(r.Msg) }
-	of := func(n *testNode, m *raftpb.Message) bool { return n.eng.self == m.GetFrom() || n.eng.self == m.GetTo() }
+	var drop func(m *raftpb.Message) bool
+	c.drop = func(m wire.Message) bool { r, is := m.(*wire.Raft); return is && drop(r.Msg) }
+	involves := func(n *testNode, m *raftpb.Message) bool { return n.eng.self == m.GetFrom() || n.eng.self == m.GetTo() }
 
 	// Only a has the entry. Then f is elected, and only f has the first entry of its term.
-	cut = func(m *raftpb.Message) bool { return of(a, m) || m.GetType() == raftpb.MsgApp }
+	drop = func(m *raftpb.Message) bool { return involves(a, m) || m.GetType() == raftpb.MsgApp }
 	a.submit(strings.Repeat("x", 1<<20), 1, false) // fills a message
-	c.until(time.Minute, func() bool { return c.leader() != a })
+	c.runUntil(time.Minute, func() bool { return c.leader() != a })
 	f, x := c.leader(), c.nodes[0]
 	for x == a || x == f {
 		x = c.nodes[slices.Index(c.nodes, x)+1]
 	}
 	// a is reelected and commits its entry without x. Then x applies that entry and receives nothing else.
-	cut = func(m *raftpb.Message) bool {
+	drop = func(m *raftpb.Message) bool {
 		candidate := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
-		return of(f, m) || m.GetFrom() != a.eng.self && candidate || m.GetTo() == x.eng.self && m.GetType() == raftpb.MsgApp
+		return involves(f, m) || m.GetFrom() != a.eng.self && candidate || m.GetTo() == x.eng.self && m.GetType() == raftpb.MsgApp
 	}
-	c.until(time.Minute, func() bool { return len(a.log) == 1 })
-	cut = func(m *raftpb.Message) bool { return of(f, m) || of(x, m) && len(x.log) == 1 }
-	if !c.until(time.Minute, func() bool { return len(x.log) == 1 }) {
+	c.runUntil(time.Minute, func() bool { return len(a.log) == 1 })
+	drop = func(m *raftpb.Message) bool { return involves(f, m) || involves(x, m) && len(x.log) == 1 }
+	if !c.runUntil(time.Minute, func() bool { return len(x.log) == 1 }) {
 		t.Fatal("x has not applied the entry")
 	}
-	c.lose = nil
+	c.drop = nil
 	for _, n := range c.nodes[:5] {
 		if n != f && n != x {
 			c.crash(n, true)
@@ -48,7 +48,7 @@ func TestSurvivorWithAnotherEntry(t *testing.T) {
 		}
 	}
 	c.bondAll()
-	if !c.until(time.Minute, func() bool { return c.whole(5) }) {
+	if !c.runUntil(time.Minute, func() bool { return c.converged(5) }) {
 		t.Errorf("the group did not converge; %s: %s", x.name, x.status.Reason)
 	}
 }
@@ -59,7 +59,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 	for _, names := range [][]string{{"a", "b", "c"}, {"a", "b", "c", "d", "e"}} {
 		cryptotest.SetGlobalRandom(t, 1)
 		c := newCluster()
-		c.form(names...)
+		c.formGroup(names...)
 		l, left := c.leader(), c.followers()[:len(names)/2]
 		// the first survivor starts the round
 		slices.SortFunc(left, func(a, b *testNode) int { return a.peer.Compare(b.peer) })
@@ -73,7 +73,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 				late = append(late, p)
 				continue
 			}
-			p.arrive()
+			p.receive()
 			p.to.flush()
 		}
 		if len(l.log) != 1 {
@@ -94,7 +94,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 		arrive := func() {
 			for _, p := range late {
 				if p.to == x {
-					p.arrive()
+					p.receive()
 				}
 			}
 			late = nil
@@ -102,7 +102,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 		if len(left) == 1 {
 			arrive() // the next tick is in the same batch
 		}
-		c.watch = nil
+		c.onMessage = nil
 		for range 200 {
 			c.now += testTick
 			for _, s := range left {

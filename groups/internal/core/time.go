@@ -21,7 +21,7 @@ func (r *Replica) SetClocks(at clock.Reading) { r.clocks = at }
 func (r *Replica) LearnTime(t clock.Time) { r.clock.Learn(r.clocks.Steady, t, 0) }
 
 // advanceClock moves the leader's group time toward its wall clock.
-func (l *leading) keepTime() {
+func (l *leaderState) advanceClock() {
 	if l.isLeader() && !l.Fresh {
 		l.clock.Lead(l.clocks, l.Time, l.term)
 	}
@@ -38,7 +38,7 @@ func (e *env) timeNow() clock.Time {
 // withTime wraps a raft message for sending, and adds the group time if its type carries one.
 func (r *membership) withTime(m *raftpb.Message) *wire.Raft {
 	out := &wire.Raft{HistoryID: r.historyID, Msg: m}
-	if leads, votes := tellsTime(m.GetType()); leads || votes {
+	if leads, votes := carriesTime(m.GetType()); leads || votes {
 		out.Time = r.timeNow()
 		if votes && out.Time != 0 {
 			out.TimeTerm = r.clock.Term()
@@ -48,7 +48,7 @@ func (r *membership) withTime(m *raftpb.Message) *wire.Raft {
 }
 
 // carriesTime reports whether a message type carries the time of a leader or the time of a voter.
-func tellsTime(t raftpb.MessageType) (leads, votes bool) {
+func carriesTime(t raftpb.MessageType) (leads, votes bool) {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		return true, false
@@ -60,8 +60,8 @@ func tellsTime(t raftpb.MessageType) (leads, votes bool) {
 }
 
 // observeTime updates the group time from a message.
-func (r *membership) hearTime(m *wire.Raft) {
-	switch leads, votes := tellsTime(m.Msg.GetType()); {
+func (r *membership) observeTime(m *wire.Raft) {
+	switch leads, votes := carriesTime(m.Msg.GetType()); {
 	case leads && m.Msg.GetTerm() >= r.term && !r.isLeader():
 		r.clock.Hear(r.clocks.Steady, m.Time, m.Msg.GetTerm())
 	case votes:

@@ -16,7 +16,7 @@ import (
 // can be decoded.
 func TestLogsWithoutTime(t *testing.T) {
 	t.Parallel()
-	s := &State{Ancestry: founded(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: firstConf([]wire.Member{{ID: 7}}), UserIndex: 3, Table: tableOf(wire.Member{ID: 7})}
+	s := &State{Ancestry: ancestryOf(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: firstConf([]wire.Member{{ID: 7}}), UserIndex: 3, Table: tableOf(wire.Member{ID: 7})}
 	s.Policy = s.Ancestry.Policy
 	raw := s.Encode()
 	if raw[0] != stateTimeless {
@@ -28,10 +28,10 @@ func TestLogsWithoutTime(t *testing.T) {
 	old := calls.AppendRun(nil, &calls.Run{Session: 7, First: 1, Items: []wire.Item{{Count: 1}}})
 	stamped := calls.AppendRun(calls.AppendStamp(nil, 5*clock.Resolution), &calls.Run{Session: 7, First: 2, Items: []wire.Item{{Count: 1}}})
 	later := calls.AppendRun(nil, &calls.Run{Session: 7, First: 3, Items: []wire.Item{{Count: 1}}})
-	end := tail{calls: member.NewSessions(0)}
+	end := logScanner{sessions: member.NewSessions(0)}
 	var times []clock.Time
 	for _, data := range [][]byte{old, stamped, later} {
-		if err := end.follow(&raftpb.Entry{Data: data}, func(_, _ uint64, it Item) { times = append(times, it.Time) }); err != nil {
+		if err := end.scan(&raftpb.Entry{Data: data}, func(_, _ uint64, it Item) { times = append(times, it.Time) }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -47,17 +47,17 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 	led := 0
 	for stopped := range 2 {
 		c := newCluster()
-		c.form("a", "b", "c")
+		c.formGroup("a", "b", "c")
 		for _, n := range c.nodes {
 			n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * day})
 		}
-		c.pass(time.Second) // let all members learn the time
+		c.advance(time.Second) // let all members learn the time
 		fs := c.followers()
 		current := fs[1-stopped]
 		current.eng.SetClocks(clock.Reading{Steady: time.Hour + 5*time.Second})
 		want := current.eng.timeNow()
 		c.crash(c.leader(), true)
-		if !c.until(10*time.Second, func() bool { return c.leader() != nil && c.leader().status.Online }) {
+		if !c.runUntil(10*time.Second, func() bool { return c.leader() != nil && c.leader().status.Online }) {
 			t.Fatal("no new leader")
 		}
 		if got := c.leader().eng.timeNow(); got < want {
@@ -73,19 +73,19 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 }
 
 // The time from a deposed leader is ignored.
-func TestTimeOfAnEarlierLeader(t *testing.T) {
+func TestTimeFromDeposedLeaderIsIgnored(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.form("a", "b", "c")
+	c.formGroup("a", "b", "c")
 	for _, n := range c.nodes {
 		n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * clock.Time(24*time.Hour)})
 	}
-	c.pass(time.Second)
+	c.advance(time.Second)
 	was, f := c.leader(), c.followers()[0]
 	term, want := f.eng.term, f.eng.timeNow()
-	was.eng.leading.transferTo(c.followers()[1].eng.self)
+	was.eng.leader.transferTo(c.followers()[1].eng.self)
 	was.flush()
-	if !c.until(5*time.Second, func() bool { return c.leader() != was && f.eng.term > term }) {
+	if !c.runUntil(5*time.Second, func() bool { return c.leader() != was && f.eng.term > term }) {
 		t.Fatal("no other leader")
 	}
 	typ, from, to := raftpb.MsgHeartbeat, was.eng.self, f.eng.self

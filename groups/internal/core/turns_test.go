@@ -11,7 +11,7 @@ import (
 
 // A leader whose connections close is replaced immediately and without a split vote, even if all members tick at the
 // same instant.
-func TestLeaderIsReplacedAtOnce(t *testing.T) {
+func TestLeaderIsReplacedImmediately(t *testing.T) {
 	t.Parallel()
 	const limit = 300 * time.Millisecond // three ticks; the election timeout is at least two seconds
 	for members := 3; members <= 5; members++ {
@@ -21,10 +21,10 @@ func TestLeaderIsReplacedAtOnce(t *testing.T) {
 			for i := range names {
 				names[i] = fmt.Sprintf("%d %d %d", members, round, i)
 			}
-			c.form(names...)
+			c.formGroup(names...)
 			c.crash(c.leader(), true)
 			begin := c.now
-			if !c.until(limit, func() bool {
+			if !c.runUntil(limit, func() bool {
 				l := c.leader()
 				return l != nil && l.status.Online
 			}) {
@@ -43,14 +43,14 @@ func TestTurnsWithShortTimeouts(t *testing.T) {
 		for members := 3; members <= 5; members++ {
 			for round := range 5 {
 				c := newCluster()
-				c.tune = func(cfg *Config) { cfg.Heartbeat, cfg.ElectionTimeout = testTick, time.Duration(ticks)*testTick }
+				c.configure = func(cfg *Config) { cfg.Heartbeat, cfg.ElectionTimeout = testTick, time.Duration(ticks)*testTick }
 				names := make([]string, members)
 				for i := range names {
 					names[i] = fmt.Sprintf("%d %d %d %d", ticks, members, round, i)
 				}
-				c.form(names...)
+				c.formGroup(names...)
 				c.crash(c.leader(), true)
-				if !c.until(3*time.Second, func() bool {
+				if !c.runUntil(3*time.Second, func() bool {
 					l := c.leader()
 					return l != nil && l.status.Online
 				}) {
@@ -64,10 +64,10 @@ func TestTurnsWithShortTimeouts(t *testing.T) {
 // If the first voter in turn lacks entries, it is rejected and the next voter campaigns.
 func TestSuccessorLacksEntries(t *testing.T) {
 	t.Parallel()
-	refused := 0
+	rejected := 0
 	for round := range 20 {
 		c := newCluster()
-		c.form(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
+		c.formGroup(fmt.Sprint("a", round), fmt.Sprint("b", round), fmt.Sprint("c", round))
 		old := c.leader()
 		behind, ahead := c.followers()[0], c.followers()[1]
 		old.submit("x", 1, false)
@@ -77,14 +77,14 @@ func TestSuccessorLacksEntries(t *testing.T) {
 		}
 		c.crash(old, true)
 		begin := c.now
-		if !c.until(time.Second, func() bool { return ahead.status.Role == RoleLeader && ahead.status.Online }) {
+		if !c.runUntil(time.Second, func() bool { return ahead.status.Role == RoleLeader && ahead.status.Online }) {
 			t.Fatalf("round %d: no leader %v after the old one was gone", round, c.now-begin)
 		}
 		if c.now-begin > testTick {
-			refused++
+			rejected++
 		}
 	}
-	if refused == 0 || refused == 20 {
-		t.Errorf("in %d of 20 rounds the first candidate lacked an entry; the test needs both cases", refused)
+	if rejected == 0 || rejected == 20 {
+		t.Errorf("in %d of 20 rounds the first candidate lacked an entry; the test needs both cases", rejected)
 	}
 }

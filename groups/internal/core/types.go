@@ -32,11 +32,11 @@ func (e *OutdatedProgramError) Unwrap() error { return e.error }
 var errUntyped = errors.New("core: the log starts with untyped commands that another version of the program wrote; start the earlier version")
 
 // canApply returns an error if this member cannot apply commands of the active type.
-func (e *env) canApply(inForce string) error {
-	if e.cfg.Type == "" || inForce == "" {
+func (e *env) canApply(activeType string) error {
+	if e.cfg.Type == "" || activeType == "" {
 		return nil
 	}
-	if err := e.cfg.Covers(e.cfg.Type, inForce); err != nil {
+	if err := e.cfg.Covers(e.cfg.Type, activeType); err != nil {
 		return &OutdatedProgramError{err}
 	}
 	return nil
@@ -45,14 +45,14 @@ func (e *env) canApply(inForce string) error {
 // compatible reports whether a joining peer can decode the active type, which it may not know yet, and can bond with
 // all members. A bond requires that one side's command type covers the other's. Members that reject each other could
 // otherwise both be needed for a quorum.
-func (s *settings) fitsMembers(who id.PeerID) bool {
-	own, inForce := s.peers[who].commands, s.policy.Types.Last()
-	if own != "" && inForce != "" && s.cfg.Covers(own, inForce) != nil {
+func (s *policyManager) compatible(who id.PeerID) bool {
+	own, activeType := s.peers[who].commandType, s.policy.Types.Last()
+	if own != "" && activeType != "" && s.cfg.Covers(own, activeType) != nil {
 		return false
 	}
 	for _, row := range s.table.All() {
 		p := s.peers[row.Peer]
-		if own != "" && p != nil && p.commands != "" && s.cfg.Covers(own, p.commands) != nil && s.cfg.Covers(p.commands, own) != nil {
+		if own != "" && p != nil && p.commandType != "" && s.cfg.Covers(own, p.commandType) != nil && s.cfg.Covers(p.commandType, own) != nil {
 			return false
 		}
 	}
@@ -61,56 +61,56 @@ func (s *settings) fitsMembers(who id.PeerID) bool {
 
 // proposeType makes the leader activate a new command type if one is due. It reports whether commands must wait for a
 // pending change.
-func (s *settings) nameType() (wait bool) {
+func (s *policyManager) proposeType() (wait bool) {
 	types := s.policy.Types
 	if s.cfg.Type == "" || types.Last() == s.cfg.Type {
 		return false
 	}
-	if !s.mayChange() || s.r.leading.controlAt > s.handed {
+	if !s.mayChange() || s.r.leader.lastControl > s.delivered {
 		return true
 	}
-	next := s.typeToName()
+	next := s.nextType()
 	if next == "" || types.Has(next) {
 		return false
 	}
 	p := s.policy
 	p.Types = types.Add(next)
 	p.Revision++
-	s.r.leading.proposeControl(controlPolicy, wire.AppendPolicy(nil, &p))
+	s.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &p))
 	return true
 }
 
 // nextType returns the type that can be activated now, or an empty string. The first type of a history must be readable
 // by all connected peers. Later types must be readable by disconnected members as well.
-func (s *settings) typeToName() string {
-	inForce, types := s.policy.Types.Last(), []string{s.cfg.Type}
-	for _, who := range s.bondedIf(func(p *peer) bool { return !s.r.conflicts.with(p.hello) }) {
-		types = append(types, s.peers[who].commands)
+func (s *policyManager) nextType() string {
+	activeType, types := s.policy.Types.Last(), []string{s.cfg.Type}
+	for _, who := range s.bondedIf(func(p *peer) bool { return !s.r.conflicts.conflictsWith(p.hello) }) {
+		types = append(types, s.peers[who].commandType)
 	}
-	if inForce != "" {
+	if activeType != "" {
 		for _, row := range s.table.All() {
 			switch p := s.peers[row.Peer]; {
 			case row.Peer == s.cfg.Self || p != nil && p.up:
-			case p == nil || p.commands == "":
+			case p == nil || p.commandType == "":
 				return ""
 			default:
-				types = append(types, p.commands)
+				types = append(types, p.commandType)
 			}
 		}
-		if s.canApply(inForce) != nil || !s.allRead(types, s.cfg.Type) {
+		if s.canApply(activeType) != nil || !s.allCanRead(types, s.cfg.Type) {
 			return ""
 		}
 		return s.cfg.Type
 	}
 	for _, t := range types {
-		if s.allRead(types, t) {
+		if s.allCanRead(types, t) {
 			return t
 		}
 	}
 	return s.cfg.Type
 }
 
-func (s *settings) allRead(readers []string, t string) bool {
+func (s *policyManager) allCanRead(readers []string, t string) bool {
 	for _, reader := range readers {
 		if reader != t && s.cfg.Covers(reader, t) != nil {
 			return false
@@ -120,13 +120,13 @@ func (s *settings) allRead(readers []string, t string) bool {
 }
 
 // onTypesCommitted handles a committed change of the types.
-func (s *settings) followTypes(before wire.Types) error {
+func (s *policyManager) onTypesCommitted(before wire.Types) error {
 	now := s.policy.Types
 	if now == before {
 		return nil
 	}
 	if before == "" && s.untyped {
-		if s.typedAt = s.handed + 1; now.Last() != s.cfg.Type && s.cfg.Type != "" {
+		if s.typedAt = s.delivered + 1; now.Last() != s.cfg.Type && s.cfg.Type != "" {
 			return errUntyped
 		}
 	}
@@ -135,14 +135,14 @@ func (s *settings) followTypes(before wire.Types) error {
 
 // mergeBlocker describes what must happen before this history can merge into a history with the given active type. It
 // returns an empty string if that type covers this history's commands and this member can decode it.
-func (r *membership) apart(inForce string) string {
+func (r *membership) mergeBlocker(activeType string) string {
 	own := r.policy.Types.Last()
 	switch {
-	case inForce == own:
+	case activeType == own:
 		return ""
-	case r.canApply(inForce) != nil:
+	case r.canApply(activeType) != nil:
 		return "all members of this history know its commands"
-	case own != "" && (inForce == "" || r.cfg.Covers(inForce, own) != nil):
+	case own != "" && (activeType == "" || r.cfg.Covers(activeType, own) != nil):
 		return "all its members know the commands of this history"
 	default:
 		return ""
@@ -159,7 +159,7 @@ func (r *membership) typesToWrite() wire.Types {
 }
 
 // selfContained returns the payload of a logged call with its type included, so that any other history can decode it.
-func (r *membership) spellOut(at uint64, it *Item) []byte {
+func (r *membership) selfContained(at uint64, it *Item) []byte {
 	if first := r.policy.Types.First(); first != "" && (it.Types == "" || at < r.typedAt) {
 		return append(wire.Types("").Head(first), it.Payload...)
 	}

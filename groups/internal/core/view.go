@@ -17,18 +17,18 @@ func (r *membership) view() recovery.View {
 	rows := r.table.All()
 	v := make(recovery.View, len(rows))
 	for i, row := range rows {
-		v[i] = r.see(row)
+		v[i] = r.viewOf(row)
 	}
 	return v
 }
 
 // viewOf returns the local view of one member.
-func (r *membership) see(row *member.Row) recovery.Member {
+func (r *membership) viewOf(row *member.Row) recovery.Member {
 	m := recovery.Member{ID: row.ID, Peer: row.Peer, Voter: row.Voter, Durable: row.Durable, Dead: r.provenDead(row)}
 	m.Here = row.ID == r.self
 	m.Known = m.Here
 	if p := r.peers[row.Peer]; p != nil {
-		m.Seen = p.seen
+		m.Seen = p.lastSeen
 		m.Here = m.Here || p.up && m.Dead == ""
 		m.Known = m.Known || m.Here && p.hello != nil // a hello for another member ID would have proven it dead
 	}
@@ -43,7 +43,7 @@ func (r *membership) provenDead(row *member.Row) string {
 	if why := r.deadMembers[row.ID]; why != "" {
 		return why
 	}
-	if r.over[row.Nonce] && !row.Durable {
+	if r.exited[row.Nonce] && !row.Durable {
 		return "its process has exited"
 	}
 	if row.Peer == r.cfg.Self {
@@ -69,18 +69,18 @@ func (r *membership) provenDead(row *member.Row) string {
 // membersChanged invalidates everything that depends on the members and their state.
 func (r *Replica) membersChanged() {
 	r.statusChanged()
-	r.recovering.look = true
-	r.changes.due()
+	r.recoverer.recheck = true
+	r.confChanger.schedulePlan()
 }
 
 // isOutsider reports whether a peer is not known to be part of this member's history.
-func (r *membership) outsider(p *peer) bool {
+func (r *membership) isOutsider(p *peer) bool {
 	return p.hello == nil || p.hello.HistoryID != r.historyID
 }
 
 // isVolatile reports whether a member has no durable log and declines to vote if other members have one. It returns
 // false for a member that has never sent a hello.
-func (r *membership) volatile(row *member.Row) bool {
+func (r *membership) isVolatile(row *member.Row) bool {
 	switch p := r.peers[row.Peer]; {
 	case row.Durable:
 		return false
@@ -92,7 +92,7 @@ func (r *membership) volatile(row *member.Row) bool {
 }
 
 // statedPreference is the Preference from a member's last hello.
-type wish struct {
+type statedPreference struct {
 	member     uint64
 	preference uint8
 }
@@ -104,15 +104,15 @@ func (r *membership) preference(row *member.Row) uint8 {
 	switch {
 	case row.ID == r.self:
 		return uint8(r.cfg.Preference)
-	case p != nil && p.wish.member == row.ID:
-		return p.wish.preference
+	case p != nil && p.preference.member == row.ID:
+		return p.preference.preference
 	default:
 		return row.Preference
 	}
 }
 
 // isClosing reports whether a member has announced a graceful shutdown and has not returned since.
-func (r *membership) closing(row *member.Row) bool {
+func (r *membership) isClosing(row *member.Row) bool {
 	p := r.peers[row.Peer]
 	return p != nil && p.condition&wire.Closing != 0
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // All members classify a member by its bond and its hello. The leader also considers how long it has been silent.
-func TestViewOfAMember(t *testing.T) {
+func TestMemberView(t *testing.T) {
 	t.Parallel()
 	const now = time.Hour
 	who, history := id.PeerID{2}, wire.HistoryID{7}
@@ -19,7 +19,7 @@ func TestViewOfAMember(t *testing.T) {
 		if change != nil {
 			change(h)
 		}
-		return &peer{up: true, seen: now, hello: h}
+		return &peer{up: true, lastSeen: now, hello: h}
 	}
 	for name, x := range map[string]struct {
 		link    *peer
@@ -31,21 +31,21 @@ func TestViewOfAMember(t *testing.T) {
 	}{
 		"never seen":                 {out: true},
 		"connected":                  {link: hello(nil), here: true, known: true, healthy: true},
-		"connected, silent for long": {link: &peer{up: true, seen: now - 2*time.Second, hello: hello(nil).hello}, here: true, known: true},
-		"connected, no hello":        {link: &peer{up: true, seen: now}, here: true},
+		"connected, silent for long": {link: &peer{up: true, lastSeen: now - 2*time.Second, hello: hello(nil).hello}, here: true, known: true},
+		"connected, no hello":        {link: &peer{up: true, lastSeen: now}, here: true},
 		"about to enter the history": {link: hello(func(h *wire.Hello) { h.HistoryID = wire.HistoryID{} }), here: true, known: true},
 		"in another history":         {link: hello(func(h *wire.Hello) { h.HistoryID = wire.HistoryID{8} }), dead: true, out: true},
 		"restarted":                  {link: hello(func(h *wire.Hello) { h.Member, h.Nonce = 23, 3 }), dead: true, out: true},
 		"rejoined under a new ID":    {link: hello(func(h *wire.Hello) { h.Member = 23 }), dead: true, out: true},
-		"away for a moment":          {link: &peer{seen: now - time.Second}},
-		"away for long":              {link: &peer{seen: now - 11*time.Second}, out: true},
-		"away for long, on disk":     {link: &peer{seen: now - 11*time.Second}, durable: true},
-		"left":                       {link: &peer{seen: now}, change: func(m *membership) { m.leavers = map[uint64]bool{22: true} }, out: true},
-		"sent Farewell":              {link: &peer{seen: now}, change: func(m *membership) { m.deadMembers = map[uint64]string{22: "said farewell"} }, dead: true, out: true},
-		"its process has exited":     {link: &peer{seen: now}, change: func(m *membership) { m.over = map[uint64]bool{2: true} }, dead: true, out: true},
-		"process exited, on disk":    {link: &peer{seen: now}, durable: true, change: func(m *membership) { m.over = map[uint64]bool{2: true} }},
+		"away for a moment":          {link: &peer{lastSeen: now - time.Second}},
+		"away for long":              {link: &peer{lastSeen: now - 11*time.Second}, out: true},
+		"away for long, on disk":     {link: &peer{lastSeen: now - 11*time.Second}, durable: true},
+		"left":                       {link: &peer{lastSeen: now}, change: func(m *membership) { m.departed = map[uint64]bool{22: true} }, out: true},
+		"sent Farewell":              {link: &peer{lastSeen: now}, change: func(m *membership) { m.deadMembers = map[uint64]string{22: "said farewell"} }, dead: true, out: true},
+		"its process has exited":     {link: &peer{lastSeen: now}, change: func(m *membership) { m.exited = map[uint64]bool{2: true} }, dead: true, out: true},
+		"process exited, on disk":    {link: &peer{lastSeen: now}, durable: true, change: func(m *membership) { m.exited = map[uint64]bool{2: true} }},
 	} {
-		r := newParts()
+		r := newBareReplica()
 		m := &r.membership
 		m.now, m.historyID, m.cfg.DurableRemoval = now, history, time.Minute
 		if x.link != nil {
@@ -60,7 +60,7 @@ func TestViewOfAMember(t *testing.T) {
 			t.Errorf("%s: this member sees itself as %+v", name, me)
 		}
 		got := view[1]
-		healthy, out := r.watching.health(m.table.Get(22))
+		healthy, out := r.monitor.health(m.table.Get(22))
 		if got.Here != x.here || got.Known != x.known || (got.Dead != "") != x.dead || healthy != x.healthy || out != x.out {
 			t.Errorf("%s: %+v, healthy %v, to be removed %v", name, got, healthy, out)
 		}
