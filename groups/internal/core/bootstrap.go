@@ -19,7 +19,7 @@ const ballotTimeout = time.Second
 // The vote is single-decree Paxos; see package genesis. A member with a durable log stores its promises in its record.
 // All fields except lastRound are cleared when the member enters a history.
 //
-// Example: a, b and c are new and expect three members. b has the lowest rank (testdata/example_founding.txt).
+// Example: a, b and c are new and expect three members. b has the lowest rank (testdata/example_bootstrap.txt).
 //
 //	b -> a, c  Prepare    b's ballot 1 asks for promises and earlier votes
 //	a, c -> b  Promise    no earlier votes; lower ballots will be rejected
