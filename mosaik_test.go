@@ -362,7 +362,7 @@ func TestLoggerAndMetrics(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		text := buf.String()
-		return strings.Contains(text, "neighbour up") && strings.Contains(text, `network="metrics one" node="`) && strings.Contains(text, a.ID().Short())
+		return strings.Contains(text, "neighbor up") && strings.Contains(text, `network="metrics one" node="`) && strings.Contains(text, a.ID().Short())
 	})
 }
 

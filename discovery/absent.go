@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// ExpiresAt returns when a peer that gives no further sign of life leaves the catalog.
+// ExpiresAt returns the time at which the peer is purged from the catalog unless another heartbeat arrives.
 func (d *Discovery) ExpiresAt(p PeerInfo) time.Time { return p.SeenAt().Add(d.cfg.PurgeAfter) }
 
 // ExitedLocally implements [agent.Agent].
@@ -29,7 +29,7 @@ func (d inner) ExitedLocally(p PeerAddr) bool {
 	return true
 }
 
-// allOnLoopback reports whether there are addresses, and all are of loopback.
+// allOnLoopback reports whether addrs is non-empty and contains only loopback addresses.
 func allOnLoopback(addrs []string) bool {
 	return len(addrs) > 0 && !slices.ContainsFunc(addrs, func(a string) bool { return !onLoopback(a) })
 }
@@ -39,8 +39,8 @@ func allOnLoopback(addrs []string) bool {
 // Deprecated: Use the Strangers field of [Discovery.Status].
 func (d *Discovery) Strangers() []StrangerStatus { return d.estranged.status(time.Now()) }
 
-// Refusal says why the peer and this node refuse each other, empty if the peer did not answer the last attempt, or
-// was reached.
+// Refusal returns the reason why the contact rejected this node, or this node rejected the contact. It is empty if the
+// last attempt succeeded or got no response.
 func (c ContactStatus) Refusal() string {
 	if closed, ok := errors.AsType[*link.CloseError](c.Err); ok && isRefusal(closed.Code) {
 		return closed.Reason()
@@ -61,8 +61,8 @@ func isDNSError(err error) bool {
 	return is
 }
 
-// Problem says in one sentence why the contact is not reached and, where that is known, what to check. It is empty if
-// the last attempt succeeded, or there was none.
+// Problem explains in one sentence why the contact was not reached and, if possible, what to check. It is empty if the
+// last attempt succeeded or no attempt has been made.
 func (c ContactStatus) Problem() string { return c.problem().Text }
 
 // ProblemCode returns the status code of [ContactStatus.Problem], or an empty code if there is no problem.

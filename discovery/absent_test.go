@@ -6,8 +6,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
-// A peer of this host is gone if the registry has nothing of it. Of one that has been elsewhere the registry knows
-// nothing.
+// A peer with only loopback addresses has exited if the registry does not list it. The registry proves nothing about a
+// peer with other addresses.
 func TestGoneHere(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -17,7 +17,7 @@ func TestGoneHere(t *testing.T) {
 	here := PeerAddr{ID: other, Addrs: []string{"/ip4/127.0.0.1/tcp/1", "/ip6/::1/udp/1/quic-v1"}}
 	far := PeerAddr{ID: other, Addrs: []string{"/ip4/127.0.0.1/tcp/1", "/ip4/10.0.0.1/tcp/1"}}
 	if !a.ExitedLocally(here) || a.ExitedLocally(far) || a.ExitedLocally(PeerAddr{ID: other}) {
-		t.Errorf("not in the registry: here %v, elsewhere %v", a.ExitedLocally(here), a.ExitedLocally(far))
+		t.Errorf("not in the registry: local peer %v, remote peer %v; want true, false", a.ExitedLocally(here), a.ExitedLocally(far))
 	}
 	reg, err := local.Open(dir, w.network, other)
 	if err != nil {
@@ -27,9 +27,9 @@ func TestGoneHere(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a.ExitedLocally(here) {
-		t.Error("its process runs, and it counts as gone")
+		t.Error("a running process is reported as exited")
 	}
 	if w.start(nodeOptions{}).ExitedLocally(here) {
-		t.Error("gone for a node that does not use the registry")
+		t.Error("a node without the registry reports the peer as exited")
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 )
 
-// Changes of the own entry that are announced at once, and then one for each pause. Others allow an origin a little more,
-// so they never have to hold back what an honest node says.
+// Changes to the local entry are rate limited to a burst of announceBurst, then one per announceRefill. Receivers allow
+// slightly more, so they never hold back the updates of a correct node.
 const (
 	announceBurst = contentBurst - 2
 	announcePause = (contentRefill + 100) * time.Millisecond
 )
 
-// runAnnounce tells the neighbours of changes of the own entry, and from time to time that this node lives.
+// runAnnounce gossips changes to the local entry and sends periodic heartbeats.
 func (d *Discovery) runAnnounce() {
 	allowed := rate.NewLimiter(rate.Every(announcePause), announceBurst)
 	timer := time.NewTimer(d.nextBeat())
@@ -36,18 +36,18 @@ func (d *Discovery) runAnnounce() {
 			if allowed.Wait(d.loopCtx) != nil {
 				return
 			}
-			d.neighbours.tell(d.store.local(), PeerID{}) // the latest; what came between is never seen
+			d.neighbours.tell(d.store.local(), PeerID{}) // intermediate versions are skipped
 		}
 	}
 }
 
-// nextBeat returns the pause until the next sign of life.
+// nextHeartbeatDelay returns the jittered delay until the next heartbeat.
 func (d *Discovery) nextBeat() time.Duration {
 	j := d.cfg.AnnounceJitter
 	return stretch(d.cfg.announceEvery(d.store.size()), 1-j+2*j*rand.Float64())
 }
 
-// beat signs a sign of life and passes it on.
+// sendHeartbeat signs a heartbeat and queues it for the neighbors.
 func (d *Discovery) beat() {
 	d.own.lock()
 	defer d.own.unlock()
@@ -62,28 +62,28 @@ func (d *Discovery) beat() {
 	d.neighbours.tellBeat(wire.Update{Beat: b}, PeerID{})
 }
 
-// updateAddrs puts the host's addresses into the own entry.
+// updateAddrs copies the host's current addresses into the local entry.
 func (d *Discovery) updateAddrs() {
 	addrs := d.ownAddr().Addrs
 	if slices.Equal(addrs, d.Me().entry().Addrs) {
 		return
 	}
 	if err := d.changeOwn("update addresses", setAddrs(addrs)); err != nil {
-		d.log.Warn("own addresses not announced", "err", err)
+		d.log.Warn("failed to announce this node's addresses", "err", err)
 	}
 	d.registry.moved()
 	movedAll(d.sources)
 }
 
-// ownAddr returns the addresses that go into the own entry: sorted, and no more than fit. A machine with many interfaces
-// has more than any node needs.
+// localAddr returns the addresses for the local entry, sorted and truncated to the entry's limits. A host with many
+// interfaces can have more addresses than any peer needs.
 func (d *Discovery) ownAddr() PeerAddr {
 	addr := d.host.Addr()
 	if len(addr.Addrs) == 0 {
 		d.noAddress.Do(func() { d.log.Warn(noAddressNote) })
 	}
 	addr.Addrs = slices.DeleteFunc(addr.Addrs, func(a string) bool { return len(a) > wire.MaxAddrBytes })
-	if len(addr.Addrs) > wire.MaxAddrs { // in the host's order, so that each interface keeps its transports together
+	if len(addr.Addrs) > wire.MaxAddrs { // truncate before sorting, to keep each interface's transports together
 		addr.Addrs = addr.Addrs[:wire.MaxAddrs]
 	}
 	slices.Sort(addr.Addrs)

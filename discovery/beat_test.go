@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A beat that arrives while the loop waits for a busy processor is sent as one that is new.
+// A heartbeat that is queued after the loop has read the clock is sent with age zero, not with a negative age.
 func TestBeatNewerThanTheLoop(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		a := w.node()

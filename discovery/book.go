@@ -14,36 +14,46 @@ import (
 	"github.com/mosaik-go/mosaik/internal/agent"
 )
 
-// Times and limits of address books.
+// Timing and limits of address books.
 const (
-	bookFirst   = 5 * time.Second // after the start
-	bookEvery   = time.Minute     // between looks whether something has changed
-	bookRefresh = time.Hour       // writes again though no address has changed
-	bookGrace   = time.Second     // that Close waits for a slow disk
-	bookPeers   = overlay.MaxRemembered
-	bookBytes   = 2 << 20
+	// bookInitialDelay is the time from startup to the first write.
+	bookFirst = 5 * time.Second
+	// bookCheckInterval is the time between checks for changes.
+	bookEvery = time.Minute
+	// bookRefreshInterval is the time after which a book is rewritten even if no address has changed.
+	bookRefresh = time.Hour
+	// bookCloseTimeout is how long Close waits for a slow disk.
+	bookGrace = time.Second
+	bookPeers = overlay.MaxRemembered
+	bookBytes = 2 << 20
 )
 
-// books writes down where the peers of a node are. It does that in a goroutine of its own, so that a disk that hangs does
-// not keep the node from closing.
+// bookWriter saves peer addresses to the address books. It runs in a separate goroutine, so that a hung disk cannot
+// block Close.
 type books struct {
-	d    *Discovery
-	stop chan bool     // capacity one: run is to end; true: after one more write
-	done chan struct{} // closed when run has ended
+	d *Discovery
+	// stop asks run to exit, after a final write if the value is true. Its capacity is one.
+	stop chan bool
+	// done is closed when run has exited.
+	done chan struct{}
 
-	mu  sync.Mutex
-	all []*book // guarded by mu
+	mu sync.Mutex
+	// all holds the books in use. It is guarded by mu.
+	all []*book
 }
 
-// book is an address book in use. Its fields are owned by run.
+// addressBook is an address book in use. Its fields are owned by bookWriter.run.
 type book struct {
 	agent.AddressBook
-	written []bookEntry // what it holds; nil: not known
-	at      time.Time   // of the last write
-	failed  bool        // the last write
+	// written is the content of the last successful write. Nil means that the content is unknown.
+	written []bookEntry
+	// writtenAt is the time of the last write attempt.
+	at time.Time
+	// failed is true if the last write failed.
+	failed bool
 }
 
-// bookEntry is a peer in an address book.
+// bookEntry is the stored form of one peer.
 type bookEntry struct {
 	Peer PeerAddr  `json:"peer"`
 	Seen time.Time `json:"seen"`
@@ -67,7 +77,7 @@ func (d inner) UseAddressBook(b agent.AddressBook) {
 	}
 	peers, err := d.loadPeers(b)
 	if err != nil {
-		d.log.Warn("address book not read; it will be replaced", "err", err)
+		d.log.Warn("failed to read the address book; it will be overwritten", "err", err)
 	}
 	if len(peers) == 0 {
 		return
@@ -79,10 +89,10 @@ func (d inner) UseAddressBook(b agent.AddressBook) {
 	d.neighbours.awaitBookLocked(peers)
 	d.neighbours.mu.Unlock()
 	d.neighbours.wake()
-	d.log.Info("trying to reach the peers of the last run", "peers", len(peers))
+	d.log.Info("dialing peers from the address book", "peers", len(peers))
 }
 
-// add reports whether the book is a new one.
+// add registers a book. It returns false if the book is already registered.
 func (b *books) add(fresh agent.AddressBook) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,17 +111,17 @@ func (d *Discovery) loadPeers(b agent.AddressBook) ([]bookEntry, error) {
 	return decodeBook(data, d.self, time.Now())
 }
 
-// decodeBook reads the content of a book and leaves out what cannot be of use.
+// decodeBook parses a book and drops unusable entries.
 func decodeBook(data []byte, self PeerID, now time.Time) ([]bookEntry, error) {
 	var c bookContent
 	if len(data) > bookBytes {
-		return nil, fmt.Errorf("%d bytes, at most %d are allowed", len(data), bookBytes)
+		return nil, fmt.Errorf("size of %d bytes exceeds the limit of %d", len(data), bookBytes)
 	}
 	if err := json.Unmarshal(data, &c); err != nil {
 		return nil, err
 	}
 	if c.Version != bookVersion {
-		return nil, fmt.Errorf("version %d, this program knows %d", c.Version, bookVersion)
+		return nil, fmt.Errorf("unsupported version %d, want %d", c.Version, bookVersion)
 	}
 	out := slices.DeleteFunc(c.Peers, func(e bookEntry) bool {
 		tooLong := func(a string) bool { return len(a) > wire.MaxAddrBytes }
@@ -126,7 +136,7 @@ func decodeBook(data []byte, self PeerID, now time.Time) ([]bookEntry, error) {
 	return out[:min(len(out), bookPeers)], nil
 }
 
-// run writes the books from time to time, and at the end.
+// run saves the books periodically and on shutdown.
 func (b *books) run() {
 	defer close(b.done)
 	timer := time.NewTimer(bookFirst)
@@ -145,8 +155,8 @@ func (b *books) run() {
 	}
 }
 
-// save writes the books for which there is something new, or always all. An empty list replaces nothing: what the books
-// have is of more use at the next start.
+// save writes each book that is out of date, or every book if force is true. It never writes an empty list, because the
+// previous content is more useful at the next start.
 func (b *books) save(always bool) {
 	b.mu.Lock()
 	all := slices.Clone(b.all)
@@ -160,7 +170,7 @@ func (b *books) save(always bool) {
 	}
 	data, err := json.MarshalIndent(bookContent{bookVersion, peers}, "", " ")
 	if err != nil {
-		panic("discovery: address book: " + err.Error()) // all of it is text
+		panic("discovery: address book: " + err.Error()) // the content always marshals
 	}
 	same := func(x, y bookEntry) bool { return x.Peer.ID == y.Peer.ID && slices.Equal(x.Peer.Addrs, y.Peer.Addrs) }
 	for _, book := range all {
@@ -170,16 +180,17 @@ func (b *books) save(always bool) {
 		book.written, book.at = peers, time.Now()
 		err := book.SavePeers(b.d.env.Network, data)
 		if err != nil && !book.failed {
-			b.d.log.Warn("address book not written: after a restart this node knows only what was written before", "err", err)
+			b.d.log.Warn("failed to write the address book; after a restart this node will know only previously saved peers", "err", err)
 		}
 		if book.failed = err != nil; book.failed {
-			book.written = nil // tries again at the next look
+			book.written = nil // retry at the next check
 		}
 	}
 }
 
-// collect returns the peers that belong into a book: members that groups expect back, then some that are sought, then
-// some of the catalog. Of too many, those nearest by XOR distance stay, as with remembered contacts.
+// collect selects the peers to save, in this order: expected group members, remembered contacts for up to half of the
+// book, peers in the catalog, and the remaining remembered contacts. Within the last three classes it prefers the peers
+// nearest by XOR distance.
 func (b *books) collect() []bookEntry {
 	now := time.Now().UTC()
 	var members, silent []bookEntry
@@ -217,16 +228,16 @@ func (b *books) collect() []bookEntry {
 	return out
 }
 
-// finish has run return, after one more write if the node closes in order.
+// requestStop asks run to exit, after a final write if save is true.
 func (b *books) finish(last bool) { b.stop <- last }
 
-// wait waits for run, unless the disk hangs.
+// wait waits up to bookCloseTimeout for run to exit.
 func (b *books) wait() {
 	timer := time.NewTimer(bookGrace)
 	defer timer.Stop()
 	select {
 	case <-b.done:
 	case <-timer.C:
-		b.d.log.Warn("the address book is still being written; the node closes without waiting for the disk")
+		b.d.log.Warn("the address book is still being written; closing without waiting for the disk")
 	}
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// pad is an address book in memory.
+// memBook is an in-memory address book.
 type pad struct {
 	mu     sync.Mutex
 	data   []byte
 	writes int
 	err    error
-	hang   chan struct{} // SavePeers waits for it, if it is not nil
+	hang   chan struct{} // if not nil, SavePeers blocks on it
 }
 
 func (p *pad) LoadPeers(id.ID) ([]byte, error) {
@@ -42,7 +42,7 @@ func (p *pad) SavePeers(_ id.ID, data []byte) error {
 	return p.err
 }
 
-// now returns what is in the book and how often it was written.
+// state returns the content and the number of writes.
 func (p *pad) now() (text string, writes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +54,7 @@ func (p *pad) has(n *testNode) bool {
 	return strings.Contains(text, n.host.Addr().String())
 }
 
-// A node that is restarted finds its peers without its bootstrap peer, whether it closed or was killed.
+// A restarted node finds its peers without its bootstrap peer, whether it was closed or killed.
 func TestRestartWithoutBootstrap(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("killed %v", killed), func(t *testing.T) {
@@ -82,32 +82,32 @@ func TestAddressBookIsKept(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		book := new(pad)
 		a := w.start(nodeOptions{book: book})
-		a.UseAddressBook(book) // once more, and nothing comes of it
+		a.UseAddressBook(book) // adding the same book again has no effect
 		b := w.node(a)
 		meet(t, time.Second, a, b)
 		time.Sleep(10 * time.Minute)
 		if text, writes := book.now(); writes != 1 || !book.has(b) {
 			t.Errorf("%d writes while nothing changed: %s", writes, text)
 		}
-		late := new(pad) // as that of a store which a group uses
+		late := new(pad) // such as the book of a store that a group opens later
 		a.UseAddressBook(late)
 		time.Sleep(2 * bookEvery)
 		if !late.has(b) {
-			t.Error("a book that was added later has nothing")
+			t.Error("a book that was added later does not list the peer")
 		}
 		c := w.node(a)
 		time.Sleep(2 * bookEvery)
 		if text, writes := book.now(); writes != 2 || !book.has(c) {
 			t.Errorf("%d writes after one change: %s", writes, text)
 		}
-		b.stop() // in order: it is not sought
-		c.kill() // and this one is, and stays in the book
+		b.stop() // a peer that departs gracefully is dropped from the book
+		c.kill() // a crashed peer stays in the book
 		time.Sleep(10 * time.Minute)
 		if text, _ := book.now(); book.has(b) || !book.has(c) {
-			t.Errorf("after one left and one died: %s", text)
+			t.Errorf("book after one departure and one crash: %s", text)
 		}
 		if n := testutil.ToFloat64(a.count.sought.gauge); n != 1 {
-			t.Errorf("the metric says that %v peers are sought, want 1", n)
+			t.Errorf("peers_sought = %v, want 1", n)
 		}
 		if s := a.Status(); len(s.Contacts) != 1 || s.Contacts[0].Origin != "remembered" || s.Contacts[0].Seen.IsZero() ||
 			!strings.Contains(s.String(), "no heartbeat from 1 peer, such as "+c.self.Short()) {
@@ -120,18 +120,19 @@ func TestAddressBookIsKept(t *testing.T) {
 	})
 }
 
-// A damaged book is told of and replaced, and so is one that cannot be written.
+// A corrupt book is logged and replaced. A failing write is logged once and retried, and a hung write does not block
+// Close.
 func TestAddressBookFaults(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		first := w.node()
 		for name, data := range map[string]string{
-			"cut off": `{"version":1,"peers":[{"pe`, "another version": `{"version":7}`, "too long": strings.Repeat(" ", bookBytes+1),
+			"truncated": `{"version":1,"peers":[{"pe`, "another version": `{"version":7}`, "too large": strings.Repeat(" ", bookBytes+1),
 		} {
 			book := &pad{data: []byte(data)}
 			n := w.start(nodeOptions{bootstrap: []*testNode{first}, book: book})
 			time.Sleep(2 * bookFirst)
-			if text, _ := book.now(); !n.log.has("address book not read") || !book.has(first) {
-				t.Errorf("%s: now %s", name, text)
+			if text, _ := book.now(); !n.log.has("failed to read the address book") || !book.has(first) {
+				t.Errorf("%s: book contains %s", name, text)
 			}
 			n.stop()
 		}
@@ -139,7 +140,7 @@ func TestAddressBookFaults(t *testing.T) {
 		n := w.start(nodeOptions{bootstrap: []*testNode{first}, book: full})
 		time.Sleep(5 * bookEvery)
 		_, writes := full.now()
-		if got := n.log.count("address book not written"); got != 1 || writes < 4 {
+		if got := n.log.count("failed to write the address book"); got != 1 || writes < 4 {
 			t.Errorf("%d warnings after %d writes, want one", got, writes)
 		}
 		hung := &pad{hang: make(chan struct{})}
@@ -148,13 +149,13 @@ func TestAddressBookFaults(t *testing.T) {
 		begin := time.Now()
 		n.stop()
 		if d := time.Since(begin); d > 2*bookGrace {
-			t.Errorf("a disk that hangs kept the node from closing for %v", d)
+			t.Errorf("a hung disk blocked Close for %v", d)
 		}
 		close(hung.hang)
 	})
 }
 
-// A book may have been written by any program.
+// A book is untrusted input, so invalid entries are dropped and its size is limited.
 func TestDecodeBook(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)

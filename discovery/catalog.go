@@ -10,27 +10,28 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Catalog is an immutable snapshot of what a node knows of its peers. It is cheap to copy and safe for concurrent use.
+// Catalog is an immutable snapshot of a node's peers. It is cheap to copy and safe for concurrent use. The zero value
+// is empty.
 //
-// It shows the peers that gave a sign of life within PurgeAfter, and of those not the ones that are lost, see
-// [Catalog.Lost], nor the ones whose round-trip time is known to exceed MaxRTT. That one rule holds for every method;
-// Local, Lost, InGroup and WithStream say how they differ. Entries that were inserted by hand, unsigned, come after the
-// signed ones. The zero value is empty.
+// A catalog lists the peers that sent a heartbeat within [Config.PurgeAfter]. It omits lost peers (see [Catalog.Lost])
+// and peers whose measured round-trip time exceeds [Config.MaxRTT]. This applies to every method unless its
+// documentation states otherwise.
 type Catalog struct{ s *snapshot }
 
-// snapshot is the content of a Catalog. Peers are ordered by id, signed ones first.
+// snapshot is the content of a Catalog. Each list is sorted by peer ID.
 type snapshot struct {
 	local    PeerInfo
 	network  id.ID
 	signed   []*catalog.Record
 	unsigned []*catalog.Record
 	lost     []*catalog.Record
-	since    map[id.PeerID]int64 // when a lost peer was lost
-	rtt      map[id.PeerID]time.Duration
-	index    func() index
+	// lostAt holds the time at which each lost peer was lost, in Unix milliseconds.
+	since map[id.PeerID]int64
+	rtt   map[id.PeerID]time.Duration
+	index func() index
 }
 
-// index finds peers by group, stream and function. It is made when first asked for.
+// index maps groups, streams and functions to their peers. It is built on first use.
 type index struct{ groups, streams, functions map[id.ID][]*catalog.Record }
 
 var noPeers = &snapshot{index: func() index { return index{} }}
@@ -72,7 +73,7 @@ func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.D
 	return s
 }
 
-// separate takes the lost peers out of the signed ones.
+// splitLost moves the lost peers from s.signed to s.lost.
 func (s *snapshot) separate(c *catalog.Core) {
 	s.since = make(map[id.PeerID]int64, c.Losses())
 	reached := make([]*catalog.Record, 0, len(s.signed))
@@ -100,7 +101,7 @@ func (c Catalog) snap() *snapshot {
 	return c.s
 }
 
-// Peers returns the other peers, signed ones first, each part in the order of ids.
+// Peers returns all peers, sorted by ID. Unsigned entries, if any, follow the signed entries.
 func (c Catalog) Peers() iter.Seq[PeerInfo] { return c.seq(c.snap().signed, c.snap().unsigned) }
 
 // Signed returns the peers whose entries are signed.
@@ -113,7 +114,7 @@ func (c Catalog) Signed() iter.Seq[PeerInfo] { return c.seq(c.snap().signed) }
 // Deprecated: Add peers with [Discovery.Dial] and list them with [Catalog.Peers].
 func (c Catalog) Unsigned() iter.Seq[PeerInfo] { return c.seq(c.snap().unsigned) }
 
-// All returns this node and then the other peers.
+// All returns this node, followed by its peers.
 func (c Catalog) All() iter.Seq[PeerInfo] {
 	return func(yield func(PeerInfo) bool) {
 		if c.s != nil && !yield(c.s.local) {
@@ -123,30 +124,31 @@ func (c Catalog) All() iter.Seq[PeerInfo] {
 	}
 }
 
-// Lost returns the peers that this node cannot reach at the moment: a connection to them broke, and could not be made
-// again. That is known within seconds, long before PurgeAfter. Whether such a peer has crashed or only the way to it is
-// broken, this node cannot tell; so the peer is remembered until it is silent for PurgeAfter, and this node keeps
-// trying to reach it. It comes back, with an event [Discovered], when it is reached or when another peer passes on a sign
-// of life from after the loss.
+// Lost returns the peers that this node currently cannot reach, because a connection broke and redialing failed. A loss
+// is detected within seconds, long before [Config.PurgeAfter].
+//
+// A node cannot distinguish a crashed peer from a network partition. It therefore keeps the entry until the peer has
+// been silent for PurgeAfter, and keeps dialing. The peer returns, with a [Discovered] event, when a dial succeeds or
+// when another peer forwards a heartbeat that was sent after the loss.
 func (c Catalog) Lost() iter.Seq[PeerInfo] { return c.seq(c.snap().lost) }
 
-// InGroup returns the other peers that say to be members of the group. It includes lost peers, at the end: a group waits
-// for its members.
+// InGroup returns the peers that advertise membership in the group. Lost peers are included, at the end, because a
+// group waits for its members.
 func (c Catalog) InGroup(group id.ID) iter.Seq[PeerInfo] {
 	return c.seq(c.snap().index().groups[group])
 }
 
-// WithStream returns the other peers that say to produce the stream. It includes lost peers, at the end.
+// WithStream returns the peers that advertise the stream. Lost peers are included, at the end.
 func (c Catalog) WithStream(stream id.ID) iter.Seq[PeerInfo] {
 	return c.seq(c.snap().index().streams[stream])
 }
 
-// WithFunction returns the other peers that say to serve the function. It includes lost peers, at the end.
+// WithFunction returns the peers that advertise the function. Lost peers are included, at the end.
 func (c Catalog) WithFunction(function id.ID) iter.Seq[PeerInfo] {
 	return c.seq(c.snap().index().functions[function])
 }
 
-// Tagged returns the other peers that have the tag of this name.
+// Tagged returns the peers that have the named tag.
 func (c Catalog) Tagged(name string) iter.Seq[PeerInfo] {
 	tag := tagID(name)
 	return func(yield func(PeerInfo) bool) {
@@ -170,7 +172,7 @@ func (c Catalog) seq(lists ...[]*catalog.Record) iter.Seq[PeerInfo] {
 	}
 }
 
-// Get returns what is known of a peer. It also knows this node.
+// Get looks up a peer, or this node, by ID.
 func (c Catalog) Get(p PeerID) (PeerInfo, bool) {
 	s := c.snap()
 	if c.s != nil && p == s.local.ID() {
@@ -185,11 +187,11 @@ func (c Catalog) Get(p PeerID) (PeerInfo, bool) {
 	return PeerInfo{}, false
 }
 
-// Len returns the number of other peers.
+// Len returns the number of peers, excluding this node.
 func (c Catalog) Len() int { return len(c.snap().signed) + len(c.snap().unsigned) }
 
-// Local returns this node's own entry.
+// Local returns this node's entry.
 func (c Catalog) Local() PeerInfo { return c.snap().local }
 
-// NetworkID returns the network.
+// NetworkID returns the ID of the network.
 func (c Catalog) NetworkID() id.ID { return c.snap().network }

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// stranger returns the signed entry of a peer that is not on the simulated network.
+// offlineEntry returns the signed entry of a peer that does not run on the simulated network.
 func (w *world) stranger(t *testing.T, n int, tags ...string) SignedPeerEntry {
 	t.Helper()
 	key := numberedKey(n)
@@ -49,7 +49,7 @@ func TestCatalog(t *testing.T) {
 		slices.SortFunc(signed, id.PeerID.Compare)
 		unsigned := NewEntry(w.network, PeerAddr{ID: id.PeerIDOf(numberedKey(99))})
 		if !a.Insert(unsigned) {
-			t.Fatal("an unsigned entry was refused")
+			t.Fatal("an unsigned entry was rejected")
 		}
 		if c.Len() != 0 {
 			t.Error("a snapshot changed")
@@ -82,9 +82,9 @@ func TestCatalog(t *testing.T) {
 			t.Errorf("Get of this node: %v, %v", got, ok)
 		}
 		if _, ok := c.Get(PeerID{1}); ok {
-			t.Error("Get finds a peer that is not there")
+			t.Error("Get found an unknown peer")
 		}
-		for p := range c.Peers() { // stops when asked to
+		for p := range c.Peers() { // the iterator must honor break
 			_ = p
 			break
 		}
@@ -93,7 +93,7 @@ func TestCatalog(t *testing.T) {
 			t.Error("the signature is missing")
 		}
 		if u, _ := c.Get(unsigned.ID()); u.Signed() || u.SeenAt().IsZero() {
-			t.Error("an unsigned entry says it is signed")
+			t.Error("an unsigned entry is reported as signed or has no SeenAt time")
 		}
 		var zero Catalog
 		if _, ok := zero.Get(a.self); ok || zero.Len() != 0 || len(ids(zero.All())) != 0 || len(ids(zero.InGroup(id.ID{}))) != 0 {
@@ -116,26 +116,26 @@ func TestPeerInfo(t *testing.T) {
 			t.Errorf("without samples: %v, %v, below 1 ms: %v", rtt, known, p.RTTBelow(ms))
 		}
 		a.ObserveRTT(s.ID(), 150*ms)
-		a.ObserveRTT(s.ID(), -ms)       // no such thing
-		a.ObserveRTT(PeerID{9}, 150*ms) // unknown
-		eventually(t, time.Second, "it is shown", func() bool {
+		a.ObserveRTT(s.ID(), -ms)       // negative samples are ignored
+		a.ObserveRTT(PeerID{9}, 150*ms) // unknown peers are ignored
+		eventually(t, time.Second, "the round-trip time is published", func() bool {
 			p, _ = a.Catalog().Get(s.ID())
 			_, known := p.RTT()
 			return known
 		})
 		if rtt, _ := p.RTT(); rtt != 150*ms || !p.RTTBelow(200*ms) || p.RTTBelow(100*ms) || p.RTTBelow(150*ms) {
-			t.Errorf("of 150 ms: %v, below 200 %v, below 100 %v", rtt, p.RTTBelow(200*ms), p.RTTBelow(100*ms))
+			t.Errorf("after a sample of 150 ms: %v, below 200 %v, below 100 %v", rtt, p.RTTBelow(200*ms), p.RTTBelow(100*ms))
 		}
 		if !p.HasTag("x") || p.ID() != s.ID() || p.NetworkID() != w.network {
-			t.Errorf("the entry cannot be reached through it: %v", p)
+			t.Errorf("PeerInfo does not expose the entry: %v", p)
 		}
 		if _, lost := p.LostSince(); lost {
-			t.Error("a peer that is there is lost")
+			t.Error("a reachable peer is reported as lost")
 		}
 	})
 }
 
-// Round-trip times come from live connections, and from a few probes.
+// Round-trip times come from live connections and from probes.
 //
 // defects: 61
 func TestRTTIsMeasured(t *testing.T) {
@@ -143,7 +143,7 @@ func TestRTTIsMeasured(t *testing.T) {
 		nodes := w.nodes(3, nodeOptions{})
 		far := w.start(nodeOptions{Config: Config{RTTProbes: -1}, bootstrap: nodes[:1]})
 		meet(t, time.Second, append(nodes, far)...)
-		eventually(t, 2*time.Minute, "all are measured", func() bool {
+		eventually(t, 2*time.Minute, "all peers are measured", func() bool {
 			for p := range nodes[1].Catalog().Peers() {
 				if rtt, ok := p.RTT(); !ok || rtt < time.Millisecond || rtt > 10*time.Millisecond {
 					return false
@@ -154,7 +154,7 @@ func TestRTTIsMeasured(t *testing.T) {
 	})
 }
 
-// Peers that are too far away are hidden, until they come nearer. Those that were never measured are shown.
+// A peer is hidden while its round-trip time exceeds MaxRTT. Unmeasured peers are listed.
 //
 // defects: 62
 func TestMaxRTT(t *testing.T) {
@@ -171,12 +171,12 @@ func TestMaxRTT(t *testing.T) {
 		<-changed
 		c := a.Catalog()
 		if _, ok := c.Get(s.ID()); ok || c.Len() != 2 || slices.Contains(ids(c.Peers()), s.ID()) || slices.Contains(ids(c.Signed()), s.ID()) || len(ids(c.Tagged("x"))) != 1 {
-			t.Errorf("a far peer is shown: %v", ids(c.Peers()))
+			t.Errorf("a peer above MaxRTT is listed: %v", ids(c.Peers()))
 		}
 		for range 40 {
 			a.ObserveRTT(s.ID(), 20*time.Millisecond)
 		}
-		eventually(t, time.Second, "it is shown when it has come nearer", func() bool {
+		eventually(t, time.Second, "the peer is listed after its round-trip time drops", func() bool {
 			_, ok := a.Catalog().Get(s.ID())
 			return ok
 		})

@@ -39,19 +39,19 @@ func TestGracefulDeparture(t *testing.T) {
 				t.Errorf("departed with %+v", e)
 			}
 			if n.sees(b) {
-				t.Error("it is still in the catalog")
+				t.Error("the departed peer is still in the catalog")
 			}
 		}
 		time.Sleep(10 * time.Minute)
 		for _, n := range []*testNode{a, c} {
 			if k := events[n].count(func(e Event) bool { return e.Kind == Departed }); k != 1 {
-				t.Errorf("it departed %d times", k)
+				t.Errorf("got %d Departed events, want 1", k)
 			}
 		}
 	})
 }
 
-// A peer that has left is not brought back by a third that has not heard of it.
+// A departed peer is not resurrected by a node that missed the departure.
 //
 // defects: 55
 func TestDepartedPeerIsNotResurrected(t *testing.T) {
@@ -62,15 +62,16 @@ func TestDepartedPeerIsNotResurrected(t *testing.T) {
 		w.fabric.Isolate(third.self)
 		leaver.stop()
 		if witness.sees(leaver) {
-			t.Fatal("the witness did not hear that it left")
+			t.Fatal("the witness did not receive the departure")
 		}
-		time.Sleep(2 * time.Second) // shorter than it takes to notice the silence
+		time.Sleep(2 * time.Second) // shorter than the failure detection time
 		if !third.sees(leaver) {
-			t.Fatal("the third knows, so nothing is tested")
+			t.Fatal("precondition failed: the third node has already removed the peer")
 		}
 		events := witness.listen(t)
 		w.fabric.Rejoin(third.self)
-		// Whatever way they talk to each other now, the witness stays with what it knows, and the third learns it.
+		// Regardless of who initiates the sync, the witness keeps its tombstone and the third node learns of the
+		// departure.
 		for range 3 {
 			if err := third.SyncWith(context.Background(), witness.host.Addr()); err != nil {
 				t.Fatal(err)
@@ -80,26 +81,27 @@ func TestDepartedPeerIsNotResurrected(t *testing.T) {
 			}
 		}
 		if witness.sees(leaver) || third.sees(leaver) {
-			t.Errorf("it is back: at the witness %v, at the third %v", witness.sees(leaver), third.sees(leaver))
+			t.Errorf("the peer was resurrected: on the witness %v, on the third node %v", witness.sees(leaver), third.sees(leaver))
 		}
 		if got := witness.Feed(leaver.MeSigned()); got != FeedDeparted {
-			t.Errorf("its entry, fed by hand, was %v", got)
+			t.Errorf("Feed(departed entry) = %v, want departed", got)
 		}
 		time.Sleep(4 * time.Minute)
 		if n := events.count(func(e Event) bool { return e.Peer == leaver.self }); n != 0 {
-			t.Errorf("events about it: %v", events)
+			t.Errorf("unexpected events about the departed peer: %v", events)
 		}
 		if n := witness.Status().Tombstones; n != 1 {
 			t.Errorf("%d tombstones, want 1", n)
 		}
-		time.Sleep(4 * time.Minute) // beyond PurgeAfter nothing can bring it back, so nothing needs to be remembered
+		time.Sleep(4 * time.Minute) // after PurgeAfter no update can resurrect the peer, so the tombstones expire
 		if n := witness.Status().Tombstones + third.Status().Tombstones; n != 0 {
 			t.Errorf("%d tombstones are left after eight minutes", n)
 		}
 	})
 }
 
-// A node whose machine was suspended does not bring back peers that have left since, and that all others have forgotten.
+// A node that resumes from suspension does not resurrect peers that left in the meantime and whose tombstones have
+// expired.
 func TestSuspendedNodeBringsNobodyBack(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		begin := time.Now()
@@ -108,8 +110,8 @@ func TestSuspendedNodeBringsNobodyBack(t *testing.T) {
 		leaver, witness, sleeper := nodes[0], nodes[1], nodes[2]
 		w.fabric.Isolate(sleeper.self)
 		leaver.stop()
-		time.Sleep(10 * time.Second)             // the connections end, and with them what was under way
-		suspended.Store(int64(10 * time.Minute)) // virtual time is that in which the sleeper is awake
+		time.Sleep(10 * time.Second)             // the connections close, and messages in flight are lost
+		suspended.Store(int64(10 * time.Minute)) // virtual time excludes the suspension
 		witness.expire()
 		if witness.sees(leaver) || witness.Status().Tombstones != 0 {
 			t.Fatalf("the witness has not forgotten the peer that left: %v", witness.Status())
@@ -121,11 +123,11 @@ func TestSuspendedNodeBringsNobodyBack(t *testing.T) {
 		if witness.sees(leaver) {
 			t.Error("the peer that left is back")
 		}
-		eventually(t, time.Minute, "the sleeper forgets it too", func() bool { return !sleeper.sees(leaver) })
+		eventually(t, time.Minute, "the resumed node purges the peer too", func() bool { return !sleeper.sees(leaver) })
 	})
 }
 
-// A peer that left can come back, in another life.
+// A departed peer can return with a new incarnation.
 func TestReturnAfterDeparture(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(3, nodeOptions{})
@@ -135,7 +137,7 @@ func TestReturnAfterDeparture(t *testing.T) {
 		meet(t, time.Second, nodes[0], nodes[2], again)
 		p, _ := nodes[2].Catalog().Get(again.self)
 		if p.Version().Start <= nodes[1].Me().Version().Start {
-			t.Errorf("the new life is %v, the old was %v", p.Version(), nodes[1].Me().Version())
+			t.Errorf("new version %v is not a later incarnation than %v", p.Version(), nodes[1].Me().Version())
 		}
 	})
 }
@@ -169,7 +171,7 @@ func TestClose(t *testing.T) {
 		}
 		a.ObserveRTT(nodes[1].self, time.Second)
 		if a.Catalog().Len() != 1 || a.Me().ID() != a.self || a.Status().Self.ID != a.self {
-			t.Error("what was known can no longer be read")
+			t.Error("the catalog or the status is unreadable after Close")
 		}
 		for e := range a.Events(ctx) {
 			t.Errorf("event %v after Close", e)
@@ -177,7 +179,7 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// Close does not wait longer than it may for neighbours that do not answer.
+// Close waits for unresponsive neighbors only until the departure window elapses or its context is done.
 func TestCloseWithSilentNeighbours(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(4, nodeOptions{})
@@ -193,7 +195,7 @@ func TestCloseWithSilentNeighbours(t *testing.T) {
 		began = time.Now()
 		nodes[1].Close(ctx)
 		if took := time.Since(began); took > 10*time.Millisecond {
-			t.Errorf("Close with a context that has ended took %v", took)
+			t.Errorf("Close with a canceled context took %v", took)
 		}
 	})
 }
@@ -212,7 +214,7 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// Who asks a node that is just closing is told that it shuts down, which is no refusal and no warning.
+// A sync with a closing node fails with the shutdown code, which is not counted or logged as a rejection.
 func TestAskingANodeThatCloses(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(2, nodeOptions{})
@@ -225,17 +227,17 @@ func TestAskingANodeThatCloses(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		select {
 		case <-closed:
-			t.Fatal("it has closed already")
+			t.Fatal("precondition failed: the node has already closed")
 		default:
 		}
 		err := nodes[0].SyncWith(context.Background(), nodes[1].host.Addr())
 		if !errors.Is(err, &link.CloseError{Code: link.CodeShutdown}) {
-			t.Errorf("asking it ends with %v", err)
+			t.Errorf("SyncWith = %v, want the shutdown code", err)
 		}
 		<-closed
 		time.Sleep(time.Minute)
-		if s := nodes[0].Status(); nodes[0].log.has("refused by a peer") || len(s.RefusedBy) > 0 {
-			t.Errorf("taken for a refusal: %v", s.RefusedBy)
+		if s := nodes[0].Status(); nodes[0].log.has("rejected by a peer") || len(s.RefusedBy) > 0 {
+			t.Errorf("the shutdown was counted as a rejection: %v", s.RefusedBy)
 		}
 	})
 }

@@ -5,52 +5,55 @@ import (
 	"time"
 )
 
-// Config holds the intervals and limits of discovery. Zero fields take their defaults.
+// Config holds the intervals and limits of discovery. The zero value of each field selects its default.
 type Config struct {
-	// AnnounceInterval is the time between two signs of life of this node. Zero means 15 s. It grows with the
-	// network: from 200 peers on in proportion, up to four times the value, but never beyond a sixth of PurgeAfter
-	// unless the value itself is.
+	// AnnounceInterval is the time between this node's heartbeats. Zero means 15 s, and the minimum is 10 ms. Above 200
+	// peers the interval grows in proportion to the network size. The growth stops at four times the configured value
+	// or at a sixth of PurgeAfter, whichever is less.
 	AnnounceInterval time.Duration
-	// AnnounceJitter spreads announcements: each pause is the interval times a random factor between 1-j and 1+j. Zero
-	// means 0.5; a negative value means none. At most 1.
+	// AnnounceJitter randomizes heartbeats. With a value j, each interval is multiplied by a random factor between 1-j
+	// and 1+j. Zero means 0.5, and a negative value disables jitter. The maximum is 1.
 	AnnounceJitter float64
-	// PurgeAfter is how long a peer stays in the catalog without a sign of life. Zero means 300 s. It must exceed
-	// the longest announce pause. Nodes may differ in it; each judges by its own.
+	// PurgeAfter is how long a peer stays in the catalog without a heartbeat. Zero means 300 s. It must exceed the
+	// longest time between heartbeats, including jitter. Nodes may use different values.
 	PurgeAfter time.Duration
-	// SeekFor is how long this node keeps trying to reach a peer that fell silent without a goodbye, at growing
-	// intervals up to 15 minutes. Zero means 7 days; a negative value means not at all, also after a restart.
+	// SeekFor is how long this node keeps dialing a peer that fell silent without announcing its departure. The backoff
+	// grows to 15 minutes. Zero means 7 days. A negative value disables these dials, including those after a restart.
 	SeekFor time.Duration
-	// MaxClockDrift is by how much the wall clocks of a neighbour and of this node may differ before the log and Status
-	// report it. Zero means 30 s. Discovery works with any clocks; the expiry of tickets does not.
+	// MaxClockDrift is the largest difference between a neighbor's wall clock and this node's wall clock that is not
+	// reported in the log and in [Status]. Zero means 30 s. Discovery does not depend on synchronized clocks, but
+	// ticket expiry does.
 	MaxClockDrift time.Duration
-	// MaxRTT hides peers whose round-trip time is known and longer from the catalog. Zero means no limit.
+	// MaxRTT hides peers from the catalog if their measured round-trip time exceeds it. Zero means no limit.
 	MaxRTT time.Duration
-	// RTTProbeInterval is the time between probes of random peers that are not connected, on average. Zero means 30 s.
+	// RTTProbeInterval is the mean time between rounds that measure the latency of random unconnected peers. Zero means
+	// 30 s.
 	RTTProbeInterval time.Duration
-	// RTTProbes is how many peers one round probes. Zero means 4; a negative value means none. At most 1,000. A probe
-	// connects, so no more are made while this node has 32 connections.
+	// RTTProbes is the number of peers probed in each round. Zero means 4, and a negative value disables probes. The
+	// maximum is 1,000. A probe opens a connection, so probes are skipped while this node has 32 or more connections.
 	RTTProbes int
-	// Neighbours is to how many peers this node gossips, roughly: it dials half as many and accepts up to twice as many.
-	// Zero means 6. From 2 to 64.
+	// Neighbours is the approximate number of peers with which this node gossips. The node dials half this number and
+	// accepts up to twice this number. Zero means 6. The valid range is 2 to 64.
 	Neighbours int
-	// SwapInterval is the time between replacements of a neighbour by another random peer. Zero means 60 s.
+	// SwapInterval is how often one neighbor is replaced by another random peer. Zero means 60 s.
 	SwapInterval time.Duration
-	// SyncInterval is the time between comparisons of digests with a random neighbour. Zero means 60 s.
+	// SyncInterval is how often the catalog is synchronized with a random neighbor. Zero means 60 s.
 	SyncInterval time.Duration
-	// MaxPeers bounds the catalog; further peers are refused. Zero means 20,000. At most 200,000.
+	// MaxPeers limits the size of the catalog. Additional peers are rejected. Zero means 20,000. The maximum is
+	// 200,000; near that size, catalogs may be too large to synchronize.
 	MaxPeers int
-	// EventBacklog is how many events wait for a slow subscriber before the oldest are dropped. Zero means 100. At most
-	// 2^20.
+	// EventBacklog is the number of events buffered for each subscriber. When the buffer is full, the oldest events are
+	// dropped. Zero means 100. The maximum is 2^20.
 	EventBacklog int
-	// DepartureWindow is how long Close waits at most for the departure to reach the neighbours. Zero means 500 ms.
+	// DepartureWindow is the maximum time that Close waits for the departure to reach the neighbors. Zero means 500 ms.
 	DepartureWindow time.Duration
-	// RegistryDir is where the same-host registry keeps its files, an absolute path. Empty means what the environment
-	// variable MOSAIK_REGISTRY says, or else two places at once: the directory mosaik in the user's runtime directory
-	// ($XDG_RUNTIME_DIR), if there is one, and mosaik-<uid> in the system's directory of temporary files.
+	// RegistryDir is the absolute path of the same-host registry. If it is empty, the environment variable
+	// MOSAIK_REGISTRY is used. If that is unset too, the node uses two directories: $XDG_RUNTIME_DIR/mosaik, if that
+	// variable is set, and mosaik-<uid> in the system's temporary directory.
 	RegistryDir string
 }
 
-// withDefaults returns the configuration with all fields set, or says which field breaks which rule.
+// withDefaults fills in the defaults and validates the result. An error names the invalid field.
 func (c Config) withDefaults() (Config, error) {
 	for _, d := range []struct {
 		name  string
@@ -105,15 +108,16 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("discovery: AnnounceInterval %v must be at least %v", c.AnnounceInterval, least)
 	}
 	if pause := stretch(c.AnnounceInterval, 1+c.AnnounceJitter); c.PurgeAfter <= pause {
-		return c, fmt.Errorf("discovery: PurgeAfter %v must exceed %v, the longest pause between announcements (AnnounceInterval %v, AnnounceJitter %v)",
+		return c, fmt.Errorf("discovery: PurgeAfter %v must exceed %v, the longest interval between announcements (AnnounceInterval %v, AnnounceJitter %v)",
 			c.PurgeAfter, pause, c.AnnounceInterval, c.AnnounceJitter)
 	}
 	return c, nil
 }
 
+// scale multiplies d by a factor.
 func stretch(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }
 
-// announceEvery returns the mean pause between announcements in a network of n peers.
+// heartbeatInterval returns the mean time between heartbeats in a network of n peers.
 func (c Config) announceEvery(n int) time.Duration {
 	const unscaled = 200
 	d := c.AnnounceInterval

@@ -35,10 +35,10 @@ func TestConfig(t *testing.T) {
 			t.Errorf("%s: %v", field, err)
 		}
 	}
-	// The interval grows with the network, but stays well below the purge age.
+	// The interval grows with the network, but stays well below PurgeAfter.
 	for n, want := range map[int]time.Duration{0: 15 * time.Second, 200: 15 * time.Second, 400: 30 * time.Second, 5000: 50 * time.Second} {
 		if got := c.announceEvery(n); got != want {
-			t.Errorf("with %d peers announced every %v, want %v", n, got, want)
+			t.Errorf("heartbeat interval with %d peers = %v, want %v", n, got, want)
 		}
 	}
 	quick := Config{AnnounceInterval: 2 * time.Second, AnnounceJitter: -1, PurgeAfter: 4 * time.Second}

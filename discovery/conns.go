@@ -10,36 +10,42 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// How a broken connection is judged. The transport gives a silent peer up after 6 s, so that a second attempt has to be
-// short if a dead process shall be noticed within 7 s. A connection that broke all at once is no such strong evidence.
+// Limits for redialing a peer after its last connection closed.
 const (
+	// redialAfterReset bounds the redial after a connection closed abruptly, which is weaker evidence of a crash.
 	retrySilent = 500 * time.Millisecond
 	retryBroken = 3 * time.Second
-	maxRetries  = 64 // at a time; more wait
+	// maxRedials limits concurrent redials. Further redials wait.
+	maxRetries = 64
 
-	// callBack is how long a peer has to dial this node when it cannot be dialled: it may be where only it can dial, and
-	// have lost no more than this connection.
+	// inboundGrace is how long a peer has to dial this node after a redial failed. The peer may be behind a NAT and may
+	// have lost only this connection.
 	callBack = 250 * time.Millisecond
 )
 
-// conns keeps track of which peers this node can reach. It hears of connections from the host, whose callbacks must not
-// block; so they only leave a note, the latest for each peer.
+// connMonitor tracks which peers are reachable. The host's callbacks must not block, so they only record the latest
+// event for each peer, and runConnMonitor processes the events.
 type conns struct {
-	kick  chan struct{} // capacity one: there are notes
-	slots chan struct{} // a token for each attempt
+	// kick signals that events are pending. Its capacity is one.
+	kick chan struct{}
+	// slots is a semaphore that limits concurrent redials.
+	slots chan struct{}
 
+	// mu guards all following fields.
 	mu       sync.Mutex
 	notes    map[PeerID]transport.Event
 	attempts map[PeerID]*attempt
-	refused  map[PeerID]transport.Event // because of the network secret, or of versions
+	// rejected holds the handshakes that failed because of the network secret or the protocol version.
+	refused map[PeerID]transport.Event
 }
 
-// attempt is one to reach a peer again whose last connection ended. It says nothing any more as soon as there is news
-// of a connection to that peer.
+// redial is an attempt to reconnect to a peer whose last connection closed. Any newer connection event for the peer
+// cancels the attempt and invalidates its result.
 type attempt struct {
-	ctx         context.Context
-	stop        context.CancelFunc
-	incarnation transport.Incarnation // of the peer's life that the connection was to
+	ctx  context.Context
+	stop context.CancelFunc
+	// incarnation is the peer's incarnation on the closed connection.
+	incarnation transport.Incarnation
 }
 
 func newConns() *conns {
@@ -53,7 +59,7 @@ func newConns() *conns {
 	}
 }
 
-// begin makes an attempt to reach a peer, the only one that counts.
+// startRedial registers a redial and cancels any earlier redial of the same peer.
 func (c *conns) begin(ctx context.Context, e transport.Event) *attempt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,8 +70,9 @@ func (c *conns) begin(ctx context.Context, e transport.Event) *attempt {
 	return a
 }
 
-// end ends an attempt. If nothing has overtaken it, and there is a verdict, that is passed before anything else is
-// noted. It must not log: the host waits for the mutex, and a log handler may use the network.
+// finishRedial unregisters a redial. If the redial is still current and commit is not nil, it calls commit before any
+// further event is recorded. The callback must not log, because the host waits for the mutex and a log handler may use
+// the network.
 func (c *conns) end(p PeerID, a *attempt, verdict func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +93,7 @@ func (c *conns) overtakeLocked(p PeerID) {
 	}
 }
 
-// note remembers an event of the host.
+// onEvent records an event from the host. It does not block.
 func (c *conns) note(e transport.Event) {
 	switch e.Kind {
 	case transport.Connected, transport.Disconnected, transport.DuplicateIdentity:
@@ -121,7 +128,7 @@ func (c *conns) take() map[PeerID]transport.Event {
 	return notes
 }
 
-// runConns acts on what the host reports.
+// runConnMonitor processes the host's connection events.
 func (d *Discovery) runConns() {
 	cancel := d.host.Watch(d.conns.note)
 	defer cancel()
@@ -155,8 +162,9 @@ func (d *Discovery) runConns() {
 	}
 }
 
-// patienceFor returns how long to try to reach a peer again whose last connection ended with the code; zero if that says
-// nothing against it. A peer that shuts down announces it, but that message may have been lost.
+// redialTimeout returns how long to redial a peer whose last connection closed with the code. It returns zero if the
+// code does not suggest that the peer is down. A peer that shuts down announces its departure, but that message may
+// have been lost.
 func patienceFor(code link.Code) time.Duration {
 	switch code {
 	case link.CodeTimeout:
@@ -168,7 +176,7 @@ func patienceFor(code link.Code) time.Duration {
 	}
 }
 
-// connected records a connection to a peer.
+// onConnected handles a new connection to a peer.
 func (d *Discovery) connected(l life) {
 	p := l.peer
 	d.estranged.forget(p)
@@ -180,7 +188,7 @@ func (d *Discovery) connected(l life) {
 	d.registry.connected(l)
 }
 
-// tryAgain connects to a peer again, or records that it is lost.
+// redial reconnects to a peer, or marks the peer as lost if that fails.
 func (d *Discovery) tryAgain(p PeerID, a *attempt, patience time.Duration) {
 	var verdict func()
 	var lost error
@@ -216,8 +224,8 @@ func (d *Discovery) tryAgain(p PeerID, a *attempt, patience time.Duration) {
 	}
 }
 
-// unreached records an attempt to connect to a peer that was not connected before. Failing proves little: the peer
-// may be where only it can dial. But if it has also been silent for much longer than it should, it counts as lost.
+// onDialFailure handles a failed dial to a peer that was not connected. The failure alone proves little, because the
+// peer may be behind a NAT. The peer is marked as lost only if it has also missed three heartbeats.
 func (d *Discovery) unreached(p PeerID, err error) {
 	if !errors.Is(err, transport.ErrUnreachable) && !errors.Is(err, context.DeadlineExceeded) || answered(err) {
 		return
@@ -231,7 +239,7 @@ func (d *Discovery) unreached(p PeerID, err error) {
 	}
 }
 
-// answered reports whether a failed attempt to connect was turned down by the peer, which lives then.
+// rejectedByPeer reports whether the peer actively rejected a connection, which proves that it is alive.
 func answered(err error) bool {
 	closed, ok := errors.AsType[*link.CloseError](err)
 	return ok && closed.Remote && closed.Code != link.CodeUnexpectedClose && closed.Code != link.CodeTimeout && closed.Code != link.CodeShutdown

@@ -10,12 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// stuck is a host whose dials to one peer hang, until they are let go and fail.
+// blockingHost is a host whose dials to one peer block until they are released, and then fail.
 type stuck struct {
 	transport.Host
-	to      atomic.Pointer[PeerID] // nil: none
-	dialled chan struct{}          // capacity one: a dial hangs
-	fail    chan struct{}          // closed: they fail
+	to      atomic.Pointer[PeerID] // the affected peer, or nil
+	dialled chan struct{}          // signals that a dial is blocked; capacity one
+	fail    chan struct{}          // closed to release the dials
 }
 
 func (s *stuck) Connect(ctx context.Context, addr PeerAddr) error {
@@ -30,9 +30,9 @@ func (s *stuck) Connect(ctx context.Context, addr PeerAddr) error {
 	return fmt.Errorf("test: %w", transport.ErrUnreachable)
 }
 
-// A dial to a life that is over, which ends in vain when a later life is there, does not count against the peer.
+// A dial to an old incarnation that fails after a newer incarnation has appeared does not mark the peer as lost.
 func TestDialToAFormerLife(t *testing.T) {
-	for name, direct := range map[string]bool{"the later life is connected": true, "the later life is known through a third node": false} {
+	for name, direct := range map[string]bool{"new incarnation is connected": true, "new incarnation is known through a third node": false} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				s := &stuck{dialled: make(chan struct{}, 1), fail: make(chan struct{})}
@@ -60,14 +60,14 @@ func TestDialToAFormerLife(t *testing.T) {
 					t.Errorf("events: %v", events)
 				}
 				if !a.sees(again) || a.log.has("peer lost") {
-					t.Error("a peer that lives was lost")
+					t.Error("a live peer was marked as lost")
 				}
 			})
 		})
 	}
 }
 
-// A peer that only it can dial, and that lost no more than a connection, is not lost.
+// A peer that cannot be dialed is not marked as lost if it reconnects after a connection reset.
 func TestPeerThatCannotBeDialled(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		s := &stuck{dialled: make(chan struct{}, 1), fail: make(chan struct{})}

@@ -6,12 +6,12 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 )
 
-// The limits that programs see are those of the encoding.
+// The public limits equal the limits of the wire format.
 func TestConstants(t *testing.T) {
 	t.Parallel()
 	inside := [...]int{wire.MaxEntryBytes, wire.MaxTags, wire.MaxStreams, wire.MaxGroups, wire.MaxFunctions, wire.MaxTickets, wire.MaxTicketBytes}
 	shown := [...]int{MaxEntryBytes, MaxTags, MaxStreams, MaxGroups, MaxFunctions, MaxTickets, MaxTicketBytes}
 	if inside != shown {
-		t.Errorf("the limits are %v inside and %v outside", inside, shown)
+		t.Errorf("wire limits %v differ from public limits %v", inside, shown)
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// resolveTimeout bounds looking up a name.
+// resolveTimeout bounds a DNS lookup.
 const resolveTimeout = 5 * time.Second
 
-// lookAt finds out who is at an address, and reaches those that are not in the catalog.
+// checkSeed resolves a seed address, identifies the nodes behind it, and dials those that are not in the catalog.
 func (d *Discovery) lookAt(a overlay.Address) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, resolveTimeout)
 	sites, err := d.host.Resolve(ctx, a.Text)
@@ -26,7 +26,7 @@ func (d *Discovery) lookAt(a overlay.Address) {
 		spots[i].Addrs = s
 	}
 	if err != nil {
-		spots = a.Spots // a name server that is away keeps no peers apart
+		spots = a.Spots // keep the previous targets, so that a DNS outage does not partition the network
 	}
 	var wait sync.WaitGroup
 	for i := range spots {
@@ -52,14 +52,14 @@ func (d *Discovery) lookAt(a overlay.Address) {
 	}
 }
 
-// found has a peer contacted that was found at an address, unless it is in the catalog.
+// addDiscovered schedules a dial to a discovered peer, unless the peer is in the catalog.
 func (d *Discovery) found(a PeerAddr) {
 	if !d.store.known(a.ID) {
 		d.neighbours.addContact(a, overlay.Found)
 	}
 }
 
-// confirmed is [Discovery.found] for a peer of which there is recent evidence. It ends the backoff of the contact.
+// addConfirmed is like addDiscovered for a peer that has just responded. It also ends the contact's backoff.
 func (d *Discovery) confirmed(a PeerAddr) {
 	if d.store.known(a.ID) {
 		return
@@ -72,7 +72,7 @@ func (d *Discovery) confirmed(a PeerAddr) {
 	h.wake()
 }
 
-// visit finds out who is at a spot and connects to that peer.
+// checkTarget identifies the node at a target and connects to it.
 func (d *Discovery) visit(s *overlay.Spot) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, 4*dialTimeout)
 	defer cancel()
@@ -90,10 +90,10 @@ func (d *Discovery) visit(s *overlay.Spot) {
 	}
 }
 
-// late is how long after the longest pause of a peer a sign of life may arrive.
+// heartbeatSlack is added to the longest heartbeat interval before a heartbeat counts as overdue.
 const late = 2 * time.Second
 
-// presence says what is known of a peer now.
+// presence returns the current liveness of a peer.
 func (d *Discovery) presence(p PeerID) overlay.Presence {
 	switch {
 	case !d.store.known(p):
@@ -105,22 +105,22 @@ func (d *Discovery) presence(p PeerID) overlay.Presence {
 	}
 }
 
-// otherNetworkNote says what is wrong with a contact that refuses this node for its network, and what to check.
+// otherNetworkNote explains that a contact belongs to another network, and what to check.
 const otherNetworkNote = "is in another network: check the network name on both nodes, and the port, because each network on a host has its own port"
 
-// missed logs that a contact was not reached, if that is due.
+// logContactFailure logs a failed attempt to reach a contact if shouldLog allows it. It calls shouldLog with h.mu held.
 func (h *neighbours) missed(contact any, err error, tell func(reason string) bool) {
 	if h.d.loopCtx.Err() != nil {
 		return
 	}
-	reason, text := "", "contact does not answer; it is tried again and again"
+	reason, text := "", "contact does not respond; retrying"
 	if other, ok := errors.AsType[*transport.OtherPeerError](err); ok {
-		reason, text = "other "+other.Peer.String(), "another peer answers at the address of a contact: if its key has changed, name the contact by its address alone"
+		reason, text = "other "+other.Peer.String(), "a different peer responds at the contact's address: if its key has changed, configure only the address"
 	} else if closed, ok := errors.AsType[*link.CloseError](err); ok && isRefusal(closed.Code) {
-		reason, text, err = closed.Code.Label(), "contact refused", closed
+		reason, text, err = closed.Code.Label(), "handshake with contact rejected", closed
 		switch closed.Code {
 		case link.CodeBadProof:
-			return // see estrange
+			return // logged by recordSecretMismatch
 		case link.CodeDifferentNetwork:
 			text = "contact " + otherNetworkNote
 		}
@@ -133,13 +133,13 @@ func (h *neighbours) missed(contact any, err error, tell func(reason string) boo
 	}
 }
 
-// refusedHere reports whether this node turned the peer down.
+// rejectedLocally reports whether this node rejected the peer.
 func refusedHere(err error) bool {
 	closed, ok := errors.AsType[*link.CloseError](err)
 	return ok && !closed.Remote && isRefusal(closed.Code)
 }
 
-// greetMet logs which contacts have come into the catalog.
+// logReachedContacts logs the configured contacts that have entered the catalog since the last call.
 func (h *neighbours) greetMet() {
 	h.mu.Lock()
 	contacts, addresses := h.contacts.Met(), h.addresses.Met()
@@ -156,16 +156,16 @@ func (h *neighbours) greetMet() {
 	}
 }
 
-// checkReach says once that a node which listens on loopback alone was told of other machines.
+// warnIfLoopbackOnly logs one warning if this node listens only on loopback but has a contact on another host.
 func (d *Discovery) checkReach(addrs []string) {
 	away := func(a string) bool { return !onLoopback(a) }
-	open := func(l transport.Listener) bool { return !l.IP.IsLoopback() } // also where there are link-local addresses alone
+	open := func(l transport.Listener) bool { return !l.IP.IsLoopback() } // also covers link-local addresses
 	if d.env.Transient || !slices.ContainsFunc(addrs, away) || slices.ContainsFunc(d.host.Addr().Addrs, away) || slices.ContainsFunc(d.host.Listeners(), open) {
 		return
 	}
 	d.keepsToHost.Do(func() {
-		d.log.Warn("this node listens on loopback only, so that peers on other machines cannot connect to it: "+
-			"open it with mosaik.WithReach(mosaik.LAN), or set MOSAIK_REACH=lan", "contact", addrs[0])
+		d.log.Warn("this node listens on loopback only, so peers on other hosts cannot connect to it: "+
+			"use mosaik.WithReach(mosaik.LAN), or set MOSAIK_REACH=lan", "contact", addrs[0])
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// A contact that the node was opened with is unanswered until the two have met, and not when it goes away later.
+// A bootstrap contact is unanswered until it is first reached. A later outage does not make it unanswered again.
 func TestUnanswered(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		key := w.newKey()
@@ -24,7 +24,7 @@ func TestUnanswered(t *testing.T) {
 		}
 		there = w.start(nodeOptions{key: key, bootstrap: []*testNode{a}}) // at another address
 		meet(t, 10*time.Second, a, there)
-		eventually(t, time.Minute, "the contact has answered", func() bool { return !a.Status().Contacts[0].Answered.IsZero() })
+		eventually(t, time.Minute, "the contact has responded", func() bool { return !a.Status().Contacts[0].Answered.IsZero() })
 		there.kill()
 		eventually(t, time.Minute, "the contact is lost", func() bool { return !a.Status().Contacts[0].Known })
 		if c := a.Unanswered(); len(c) != 0 {
@@ -33,23 +33,23 @@ func TestUnanswered(t *testing.T) {
 	})
 }
 
-// A contact that closes because it is ending has nothing against this node.
+// A contact that closes the connection because it is shutting down is not logged as a rejection.
 func TestMissedContact(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		a := w.start(nodeOptions{})
 		now := func(string) bool { return true }
 		for code, refused := range map[link.Code]bool{link.CodeCancelled: false, link.CodeShutdown: false, link.CodeOverloaded: true} {
-			before := strings.Count(a.log.warnings(), "contact refused")
+			before := strings.Count(a.log.warnings(), "contact rejected")
 			a.neighbours.missed("host", &link.CloseError{Code: code, Remote: true}, now)
-			if got := strings.Count(a.log.warnings(), "contact refused") > before; got != refused {
-				t.Errorf("closed with %v: logged as a refusal: %v", code, got)
+			if got := strings.Count(a.log.warnings(), "contact rejected") > before; got != refused {
+				t.Errorf("closed with %v: logged as a rejection = %v, want %v", code, got, refused)
 			}
 		}
 	})
 }
 
-// One list of addresses serves all nodes, also the one that is named in it, and a node that is opened again with a new
-// key is found where the old one was.
+// All nodes can share one seed list, including the nodes that it names. A node that restarts with a new key is found at
+// its old address.
 func TestAddressesWithoutIdentities(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		list := []string{"/memory/101", "/memory/102", "/memory/103"}
@@ -68,9 +68,9 @@ func TestAddressesWithoutIdentities(t *testing.T) {
 
 		c.kill()
 		eventually(t, time.Minute, "the loss is noticed", func() bool { return !a.sees(c) && !b.sees(c) })
-		again := w.start(nodeOptions{listen: list[2]}) // knows of no address itself
+		again := w.start(nodeOptions{listen: list[2]}) // has no seed addresses
 		if again.self == c.self {
-			t.Fatal("the key is the old one")
+			t.Fatal("the restarted node has the old key")
 		}
 		meet(t, 2*time.Minute, a, b, again)
 		if c := a.Status().Contacts[2]; c.Addr.ID != again.self || !c.Known {
@@ -78,34 +78,34 @@ func TestAddressesWithoutIdentities(t *testing.T) {
 		}
 		for _, n := range []*testNode{a, b} {
 			if got := n.log.count("level=WARN"); got > 2 {
-				t.Errorf("%d warnings, want one for each time that the third node was away:\n%s", got, n.log.warnings())
+				t.Errorf("%d warnings, want at most one per outage of the third node:\n%s", got, n.log.warnings())
 			}
 		}
 	})
 }
 
-// A name is looked up again, and all machines that it stands for are contacts.
+// A DNS name is resolved periodically, and every host behind it becomes a contact.
 func TestNameWithSeveralAddresses(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		const name = "nodes.example"
 		a := w.start(nodeOptions{peers: []string{name}})
 		time.Sleep(10 * time.Second)
 		if c := a.Unanswered(); len(c) != 1 || c[0].Address != name || !hasAll(c[0].Err.Error(), "no such host") {
-			t.Errorf("a name that does not exist: %+v", c)
+			t.Errorf("unanswered contacts for a nonexistent name: %+v", c)
 		}
 		time.Sleep(45 * time.Second)
-		if w := a.log.warnings(); w != "" { // its host may be starting
-			t.Errorf("within the first minute: %s", w)
+		if w := a.log.warnings(); w != "" { // the host may still be starting
+			t.Errorf("unexpected warnings within the first minute: %s", w)
 		}
 		time.Sleep(30 * time.Second)
-		if !a.log.has("contact does not answer") {
-			t.Errorf("the log does not say that a name leads nowhere")
+		if !a.log.has("contact does not respond") {
+			t.Errorf("the unresolvable name was not logged")
 		}
 		addr := func(n *testNode) string { return n.host.Addr().Addrs[0] }
 		w.fabric.SetName(name, addr(a))
 		time.Sleep(time.Minute)
 		if c := a.Unanswered(); len(c) != 0 {
-			t.Errorf("only this node is behind the name: %+v", c)
+			t.Errorf("unanswered = %+v, want none if the name resolves only to this node", c)
 		}
 		b, c := w.node(), w.node()
 		w.fabric.SetName(name, addr(a), addr(b), addr(c))
@@ -113,7 +113,7 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 		d := w.node()
 		w.fabric.SetName(name, addr(a), addr(d))
 		meet(t, 2*lookedAgainWithin, a, b, c, d)
-		w.fabric.SetName(name) // the name server is away
+		w.fabric.SetName(name) // simulate a DNS outage
 		d.kill()
 		back := w.start(nodeOptions{listen: addr(d)})
 		meet(t, 3*time.Minute, a, b, c, back)
@@ -122,17 +122,17 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 
 const lookedAgainWithin = time.Minute
 
-// What keeps a contact away is in the log, once for a long time.
+// The reason for a contact's failure is logged, and is not repeated for a long time.
 func TestContactsThatFailAreLogged(t *testing.T) {
 	for name, c := range map[string]struct {
-		there *nodeOptions // at the address; nil: nothing
-		pin   bool         // the contact is another identity at the address
+		there *nodeOptions // the node at the address, or nil
+		pin   bool         // the contact expects a different identity at the address
 		want  string
 	}{
-		"no answer":     {nil, false, "contact does not answer"},
+		"no response":   {nil, false, "contact does not respond"},
 		"other network": {&nodeOptions{network: id.Of("another")}, false, "contact is in another network"},
 		"other secret":  {&nodeOptions{secret: "another"}, false, "another network secret"},
-		"other peer":    {&nodeOptions{}, true, "another peer answers"},
+		"other peer":    {&nodeOptions{}, true, "a different peer responds"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
@@ -160,7 +160,7 @@ func TestContactsThatFailAreLogged(t *testing.T) {
 	}
 }
 
-// homebody is a host that listens on loopback only, and is told of another machine.
+// loopbackHost listens only on loopback, and resolves every name to another host.
 type homebody struct{ transport.Host }
 
 func (h homebody) Addr() PeerAddr {
@@ -171,7 +171,7 @@ func (h homebody) Resolve(context.Context, string) ([]transport.Site, error) {
 	return []transport.Site{{"/ip4/10.0.0.5/tcp/4001"}}, nil
 }
 
-// A node that others cannot reach logs it once when it is told of other machines. A command, which only dials, does not.
+// A node that listens only on loopback warns once if it has contacts on other hosts. A transient node does not warn.
 func TestContactsBeyondReach(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for passing, want := range map[bool]int{false: 1, true: 0} {
@@ -180,14 +180,14 @@ func TestContactsBeyondReach(t *testing.T) {
 			})
 			time.Sleep(time.Minute)
 			if n := a.log.count("MOSAIK_REACH=lan"); n != want {
-				t.Errorf("passing %v: %d warnings, want %d:\n%s", passing, n, want, a.log.warnings())
+				t.Errorf("transient %v: %d warnings, want %d:\n%s", passing, n, want, a.log.warnings())
 			}
 		}
 	})
 }
 
-// A node that was opened again with a new key, and knows no other, is found soon at its old address, also by those that
-// had no connection to it and still have its former self in their catalog.
+// A node that restarts with a new key and no contacts is soon found at its old address. This also holds for a peer that
+// had no connection to it and still lists the old identity.
 func TestReplacedPeerWithoutConnection(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		const addr = "/memory/101"
@@ -200,7 +200,7 @@ func TestReplacedPeerWithoutConnection(t *testing.T) {
 		a := w.start(nodeOptions{key: key, bootstrap: []*testNode{b}, peers: []string{addr}})
 		meet(t, 10*time.Second, a, b, there)
 		time.Sleep(10 * time.Second)
-		if err := there.AddTags("news"); err != nil { // its entry says where it is
+		if err := there.AddTags("news"); err != nil { // the new entry carries the address
 			t.Fatal(err)
 		}
 		eventually(t, time.Minute, "the address leads to a known peer", func() bool { return a.Status().Contacts[0].Known })
@@ -211,7 +211,7 @@ func TestReplacedPeerWithoutConnection(t *testing.T) {
 	})
 }
 
-// A host that is restarted in order is nothing to warn of, unless it stays away.
+// A graceful restart of a contact causes no warning, but a lasting outage does.
 func TestRestartedContactIsNotLogged(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		list := []string{"/memory/101", "/memory/102", "/memory/103"}
@@ -242,8 +242,8 @@ func TestRestartedContactIsNotLogged(t *testing.T) {
 		}
 		up[0].stop()
 		time.Sleep(10 * time.Minute)
-		if got := up[1].log.count("level=WARN"); got < 1 || got > 2 { // by address and by identity
-			t.Errorf("%d warnings of a host that stays away:\n%s", got, up[1].log.warnings())
+		if got := up[1].log.count("level=WARN"); got < 1 || got > 2 { // one for the address and one for the identity
+			t.Errorf("%d warnings about a lasting outage, want 1 or 2:\n%s", got, up[1].log.warnings())
 		}
 	})
 }

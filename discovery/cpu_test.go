@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// clock measures how long something takes on a machine that other programs use too: it leaves out the time in which
-// threads of this process could have run and waited for a processor. As several threads can wait at once, that is an
-// estimate; the result is at least the time that the computing alone takes.
+// stopwatch measures elapsed time on a shared host. It subtracts the time that this process's threads spent waiting for
+// a CPU. That is an estimate, because several threads can wait at once; the result is never less than the CPU time
+// used.
 type clock struct {
 	began       time.Time
 	ran, queued time.Duration
@@ -22,20 +22,20 @@ func startClock() clock {
 	return clock{time.Now(), ran, queued}
 }
 
-// took returns the time since the start, without what was waited for a processor.
+// elapsed returns the time since the start, excluding CPU wait time.
 func (c clock) took() time.Duration {
 	ran, queued := schedule()
 	return max(time.Since(c.began)-(queued-c.queued), ran-c.ran)
 }
 
-// schedule returns how long threads of this process have run, and have waited for a processor, so far, per processor that
-// the program uses. Where the system does not tell both are zero.
+// schedStats returns the total time that this process's threads have run and have waited for a CPU, divided by
+// GOMAXPROCS. Both results are zero if the system does not report them.
 func schedule() (running, queueing time.Duration) {
 	threads, _ := filepath.Glob("/proc/self/task/*/schedstat")
 	for _, path := range threads {
 		data, err := os.ReadFile(path)
 		if err != nil {
-			continue // the thread has ended
+			continue // the thread has exited
 		}
 		var ran, waited int64
 		if n, _ := fmt.Fscan(bytes.NewReader(data), &ran, &waited); n == 2 {

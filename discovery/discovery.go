@@ -21,7 +21,7 @@ import (
 // ErrClosed reports that discovery is closed.
 var ErrClosed = errors.New("discovery: closed")
 
-// Discovery is a node's part in finding the others. All methods are safe for concurrent use.
+// Discovery finds a node's peers and maintains its catalog. All methods are safe for concurrent use.
 type Discovery struct {
 	env   agent.Env
 	cfg   Config
@@ -38,34 +38,44 @@ type Discovery struct {
 	syncs      *syncs
 	conns      *conns
 	estranged  *strangers
-	registry   *hostRegistry // nil: not used
-	sources    []*source
-	books      *books
+	// registry is nil if the same-host registry is disabled.
+	registry *hostRegistry
+	sources  []*source
+	books    *books
 
 	unreachable unreachable
 	first       firstRound
 
-	keepsToHost sync.Once // see checkReach
-	noAddress   sync.Once // see ownAddr
+	// loopbackWarning and noAddressWarning ensure that each of these warnings is logged only once.
+	keepsToHost sync.Once
+	noAddress   sync.Once
 
-	loopCtx   context.Context // of the loops and what they start; ends first
+	// loopCtx governs the background loops and the goroutines that they start. It is canceled first on shutdown.
+	loopCtx   context.Context
 	stopLoops context.CancelFunc
 	loops     sync.WaitGroup
 
 	measurements *measurements
 
-	mu      sync.Mutex
-	ending  bool // Close or Kill was called
-	closing bool // no more streams
+	// mu guards stopping, closing, streams and perPeer.
+	mu sync.Mutex
+	// stopping is set when Close or Kill is called.
+	ending bool
+	// closing is set when no more streams may be registered.
+	closing bool
 	streams map[transport.Stream]struct{}
-	perPeer map[PeerID]int // streams of one peer
-	tasks   sync.WaitGroup // what handles streams; added to only under mu while not closing
+	// perPeer counts the open streams of each peer.
+	perPeer map[PeerID]int
+	// tasks tracks the stream handlers. Tasks are added only with mu held and closing unset.
+	tasks sync.WaitGroup
 
-	ended    chan struct{} // closed when Close or Kill is done
-	closeErr error         // of later calls; written before ended is closed
+	// done is closed when Close or Kill has finished.
+	ended chan struct{}
+	// closeErr is returned by later calls to Close. It is written before done is closed.
+	closeErr error
 }
 
-// inner is the side of discovery that the node and its services see, see package agent. Programs have a [Discovery].
+// nodeAgent implements [agent.Agent]. It is a separate type so that its methods stay out of the public API.
 type inner struct{ *Discovery }
 
 func init() {
@@ -111,7 +121,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	}
 	first, err := d.firstEntry()
 	if err != nil {
-		return nil, fmt.Errorf("discovery: own entry: %w", err)
+		return nil, fmt.Errorf("discovery: local entry: %w", err)
 	}
 	if env.Registry {
 		if d.registry, err = d.openRegistry(); err != nil {
@@ -147,7 +157,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 		d.host.Handle(protocolGossip, d.serveGossip)
 		d.host.Handle(protocolSync, d.serveSync)
 	}
-	go d.books.run() // ended and waited for by Close and Kill
+	go d.books.run() // stopped and awaited by Close and Kill
 	d.loops.Go(d.runStore)
 	d.loops.Go(d.runHood)
 	d.loops.Go(d.runAnnounce)
@@ -166,7 +176,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	return d, nil
 }
 
-// firstEntry returns the own entry as it is at the start.
+// initialEntry builds and signs the local entry at startup.
 func (d *Discovery) firstEntry() (SignedPeerEntry, error) {
 	e := newEntry(d.env.Network, d.ownAddr(), int64(d.host.Incarnation()))
 	d.env.Names.Set(d.self, names.Clean(d.env.Name))
@@ -177,11 +187,11 @@ func (d *Discovery) firstEntry() (SignedPeerEntry, error) {
 	return e.Sign(d.env.Key)
 }
 
-// maxStreamsPerPeer bounds the streams of discovery with one peer, in both directions together. A correct peer has a few.
+// maxStreamsPerPeer limits the inbound and outbound discovery streams of one peer. A correct peer needs only a few.
 const maxStreamsPerPeer = 64
 
-// enter registers what handles a stream, so that Close can end and wait for it. It reports false when discovery is
-// closing or the peer has too many streams; the stream is aborted then.
+// trackStream registers a stream so that Close can abort it and wait for its handler. If discovery is closing or the
+// peer has too many streams, it aborts the stream and returns false. Otherwise the caller must call untrackStream.
 func (d *Discovery) enter(s transport.Stream) bool {
 	code := d.register(s)
 	switch code {
@@ -219,14 +229,14 @@ func (d *Discovery) leave(s transport.Stream) {
 	d.tasks.Done()
 }
 
-// closed reports whether Close or Kill has begun.
+// closed reports whether Close or Kill has been called.
 func (d *Discovery) closed() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.ending
 }
 
-// begin reports whether the caller is the first to end discovery. Others wait until it has ended.
+// startShutdown returns true for the first caller. Later callers block until the shutdown is complete and get false.
 func (d *Discovery) begin() bool {
 	d.mu.Lock()
 	first := !d.ending
@@ -265,7 +275,7 @@ func (d inner) Kill() {
 	d.closeErr = ErrClosed
 }
 
-// stopBeginning ends all loops and refuses new streams, as a closing node does. Open ones continue.
+// stopAccepting stops the background loops and rejects new streams. Open streams are not affected.
 func (d *Discovery) stopBeginning() {
 	d.host.Handle(protocolGossip, transport.Refuse)
 	d.host.Handle(protocolSync, transport.Refuse)
@@ -273,7 +283,7 @@ func (d *Discovery) stopBeginning() {
 	d.loops.Wait()
 }
 
-// end aborts what is left, waits for it and tells subscribers.
+// finishShutdown aborts the remaining streams, waits for their handlers and closes the subscriptions.
 func (d *Discovery) end() {
 	d.mu.Lock()
 	d.closing = true
@@ -289,8 +299,8 @@ func (d *Discovery) end() {
 	d.count.withdraw()
 }
 
-// background runs fn beside the handler of a stream, and Close waits for it. When discovery is closing already, fn does
-// not run: the stream is about to be aborted.
+// background runs fn in a goroutine that Close waits for. If discovery is already closing, fn is not run, because the
+// stream is about to be aborted.
 func (d *Discovery) background(s transport.Stream, fn func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,7 +1,8 @@
-// Package discovery answers who is on the network, without a server and without lists of addresses.
+// Package discovery maintains the membership list of a network by gossip, without a central server.
 //
-// Every node has a signed, versioned [PeerEntry]: its addresses, and the tags, streams, groups and tickets it shows. All
-// entries of a network spread to all nodes, which keep them in a catalog. A [Catalog] is an immutable snapshot of it:
+// Every node publishes a signed, versioned [PeerEntry] with its addresses, tags, streams, functions, groups and
+// tickets. Every node receives all entries and keeps them in its catalog. A [Catalog] is an immutable snapshot, and
+// [Discovery.Events] reports changes:
 //
 //	for p := range net.Discovery().Catalog().Peers() {
 //		fmt.Println(p.ID(), p.HasTag("storage"))
@@ -10,23 +11,28 @@
 //		fmt.Println(e)
 //	}
 //
-// # How news travels
+// # Protocol
 //
-//	change ──▶ own entry, signed ──▶ about 6 neighbours ──▶ their neighbours …   an update is forwarded if, and only if,
-//	                                                                           it changed the catalog of the forwarder
-//	every 15 s ──▶ beat, signed ──▶ the same way                               a sign of life without the content
-//	link up, every 60 s, overflow ──▶ comparison of digests ──▶ what differs   repairs whatever was missed
-//	Close ──▶ departure, signed ──▶ the same way                               kept as a tombstone: old news cannot revive the peer
+// Each node gossips with about six neighbors. It forwards an update if and only if the update changed its catalog.
+// There are three kinds of update, all signed by the peer that they describe:
 //
-// A peer that was not heard of for PurgeAfter is dropped. One whose connection broke and cannot be made again is hidden
-// within 7 s, and shown again when it is reached, see [Catalog.Lost]. Entries of other networks
-// and entries that exceed the size limits are refused; [Discovery.Status] counts refusals by reason.
+//   - An entry is sent whenever its content changes.
+//   - A heartbeat is sent every 15 s. It shows that the peer is alive without repeating the entry.
+//   - A departure is sent on Close. Receivers keep it as a tombstone, so that stale updates cannot resurrect the peer.
 //
-// # What is promised
+// An anti-entropy sync repairs missed updates by comparing catalog digests. It runs when a link opens, when a send
+// queue overflows, and every 60 s.
 //
-// Nodes that are connected, directly or through others, end up with the same catalog, whatever their clocks show: at
-// once in the usual case, within about a minute when messages were lost. A peer that closed in order disappears
-// everywhere and stays away until it is opened again. What an entry says was signed by its peer, but that is all: tags
-// and times are the peer's own claim. Nothing is promised about the order in which different nodes see news of
-// different peers.
+// A peer is purged after [Config.PurgeAfter] without a heartbeat. If its connection breaks and redialing fails, it is
+// hidden within 7 s and reappears once it is reachable; see [Catalog.Lost]. Entries from other networks and oversized
+// entries are rejected, and [Discovery.Status] counts the rejections by reason.
+//
+// # Guarantees
+//
+// Nodes that are connected, directly or through other nodes, converge on the same catalog regardless of their clocks.
+// This is usually immediate, and takes up to about a minute if messages were lost. A peer that shuts down gracefully is
+// removed everywhere and stays removed until it restarts.
+//
+// A signature proves only that an entry comes from its peer. Its tags and timestamps are unverified claims. Different
+// nodes may see updates about different peers in different orders.
 package discovery

@@ -7,12 +7,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// contest judges news of this node's identity that this life has not signed. A former life is exceeded, which changes the
-// host's incarnation; if the other life is not over, that is reported. It returns whether it was.
+// handleConflict handles an update that carries this node's identity but was not signed by this incarnation. If the
+// update comes from an earlier run, the host raises its incarnation above it. If the other node is still running,
+// handleConflict reports the duplicate and returns true.
 func (d *Discovery) contest(u wire.Update) (rival bool) {
 	known, quiet := transport.Incarnation(u.Start()), milliseconds(u.Age)
 	if known == transport.Incarnation(d.store.local().Start()) {
-		known++ // that life had the same number
+		known++ // the other run had the same incarnation
 	}
 	if u.Depart != nil {
 		quiet = transport.Over
@@ -24,7 +25,8 @@ func (d *Discovery) contest(u wire.Update) (rival bool) {
 	return true
 }
 
-// duplicateReported records another node with this one's identity, opened at start if that is known.
+// reportDuplicate records and logs another node with this node's identity. start is that node's incarnation, or zero if
+// it is unknown.
 func (d *Discovery) duplicateReported(start int64) {
 	if !d.store.noteDuplicate(start) {
 		return
@@ -32,14 +34,14 @@ func (d *Discovery) duplicateReported(start int64) {
 	d.log.Error(duplicateNote)
 }
 
-// duplicateNote says what another node with this one's identity means.
+// duplicateNote explains a duplicate identity to the user.
 const duplicateNote = "another node runs with this node's key, and peers use the node that started last: if a copy of this node's directory is running, stop the copy"
 
-// duplicateStays is how long another node with this one's identity counts after it was last noticed. Peers that refuse
-// this node because of it are asked again more often.
+// duplicateTTL is how long a duplicate is reported after it was last seen. Peers that reject this node because of the
+// duplicate are redialed at shorter intervals, which renews the report.
 const duplicateStays = 3 * time.Minute
 
-// duplicateLocked returns the other node with this one's identity, nil if there is none.
+// duplicateLocked returns the current duplicate, or nil if there is none.
 func (s *store) duplicateLocked() *DuplicateStatus {
 	if s.duplicate != nil && time.Since(s.duplicate.At) > duplicateStays {
 		return nil
@@ -59,11 +61,11 @@ func (d inner) HasDuplicate() bool {
 	return d.store.duplicateLocked() != nil
 }
 
-// goneAfter is for how long a peer that was lost has to stay so until its life counts as over, and an older one with the
-// same identity may take its place: longer than a connection is broken by chance.
+// presumeDeadAfter is how long a peer must stay lost before its incarnation is presumed dead, so that an older node
+// with the same identity may take over. It is longer than a transient connection failure.
 const goneAfter = 15 * time.Second
 
-// gone records that the life of a peer is over, if it is still lost after the time.
+// presumeDead waits for the delay and then declares the incarnation dead if it is still lost.
 func (d *Discovery) gone(l life, after time.Duration) {
 	select {
 	case <-time.After(after):
@@ -75,8 +77,8 @@ func (d *Discovery) gone(l life, after time.Duration) {
 	}
 }
 
-// noteDuplicate records another node with this identity. It reports whether that is worth telling, and has an event
-// tell it.
+// recordDuplicate records another node with this node's identity. It emits an event and returns true, unless the same
+// duplicate was reported recently.
 func (s *store) noteDuplicate(start int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// edit is a change of an entry. It may replace the entry's slices but not write into them, and reports whether it
-// changed anything.
+// edit modifies an entry and reports whether anything changed. It may replace the entry's slices but must not write to
+// their elements.
 type edit func(e *wire.Entry) bool
 
-// field selects one of an entry's id lists.
+// field selects one of an entry's ID lists.
 type field func(e *wire.Entry) *[]wire.Named
 
 func fieldTags(e *wire.Entry) *[]wire.Named      { return &e.Tags }
@@ -40,10 +40,10 @@ func removeTags(tags []string) edit {
 	return removeIDs(fieldTags, remove)
 }
 
-// tagID returns the id of a tag, however its name is written.
+// tagID returns the ID of a tag after normalizing its name.
 func tagID(name string) id.ID { return id.Of(input.Setting(name)) }
 
-// withName returns an id with the name that people read. An id that was given as its hexadecimal digits has none.
+// withName pairs an ID with its display name. A name that is just the ID in hexadecimal is dropped.
 func withName(x id.ID, name string) wire.Named {
 	if name == x.String() {
 		name = ""
@@ -67,7 +67,7 @@ func addIDs(f field, add []id.ID) edit {
 	return addNamed(f, list...)
 }
 
-// addNamed adds to a list. What is there already gets the new name, if there is one.
+// addNamed adds items to a list. An existing item takes the new name unless that name is empty.
 func addNamed(f field, add ...wire.Named) edit {
 	return func(e *wire.Entry) bool {
 		list := f(e)
@@ -113,7 +113,7 @@ func setAddrs(addrs []string) edit {
 	}
 }
 
-// edit returns the changed entry with the next version, or the entry itself when nothing changed.
+// edit returns a modified copy with the next version, or p itself if nothing changed.
 func (p PeerEntry) edit(changes ...edit) (PeerEntry, error) { return p.editAt(time.Now(), changes...) }
 
 func (p PeerEntry) editAt(now time.Time, changes ...edit) (PeerEntry, error) {

@@ -8,45 +8,46 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// watchesMost bounds the processes of this host that are watched at a time.
+// maxExitWatches limits how many local processes are watched at a time.
 const watchesMost = 1024
 
-// ends are the neighbours whose processes run on this host and are watched: the end of one is known at once, and for
-// certain, while a broken connection may come up again.
+// exitWatcher tracks the connected peers on this host whose processes are being watched. A process exit is detected
+// immediately and is conclusive, whereas a broken connection may recover.
 type ends struct {
 	mu      sync.Mutex
 	watched map[life]bool
 }
 
-// life is one incarnation of a peer.
+// peerInstance identifies one incarnation of a peer.
 type life struct {
 	peer        PeerID
 	incarnation transport.Incarnation
 }
 
-// connected says that there is a connection to a peer, which may run on this host.
+// onConnected notifies the registry loop of a connection to a peer that may run on this host.
 func (s *hostRegistry) connected(l life) {
 	if s == nil {
 		return
 	}
 	select {
 	case s.arrived <- l:
-	default: // the next look at the registry finds it
+	default: // the next registry poll finds the peer
 	}
 }
 
-// find watches the process of a peer if the registry has it. It reports whether it does.
+// watchPeer watches the peer's process if the registry lists it. It reports whether the registry has this incarnation
+// or a later incarnation.
 func (s *hostRegistry) find(l life) (found bool) {
 	for _, reg := range s.regs {
 		if f, ok := reg.Find(l.peer); ok {
 			s.watch(f)
-			found = found || f.Life >= int64(l.incarnation) // else it is of a former life
+			found = found || f.Life >= int64(l.incarnation) // otherwise the file is from an earlier run
 		}
 	}
 	return found
 }
 
-// watch waits, beside the caller, for the end of a process that a connected peer runs in.
+// watchProcess starts a goroutine that waits for the process of a connected peer to exit.
 func (s *hostRegistry) watch(f local.Found) {
 	l := life{f.Addr.ID, transport.Incarnation(f.Life)}
 	if l.incarnation == 0 || !f.Watchable() || !s.d.host.Connected(l.peer) || !s.ends.begin(l) {
@@ -60,7 +61,7 @@ func (s *hostRegistry) watch(f local.Found) {
 	})
 }
 
-// begin reports whether this life is not watched yet, and there is room for one more.
+// add registers a watch. It returns false if the instance is already watched or the limit is reached.
 func (e *ends) begin(l life) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -80,8 +81,8 @@ func (e *ends) end(l life) {
 	delete(e.watched, l)
 }
 
-// processEnded records that the process of a peer has ended. The peer stays in the catalog for a moment, since those
-// who use it may have to read what it sent at the end.
+// onProcessExit marks a peer as lost after its process has exited. The peer stays in the catalog briefly, because
+// services may still have to read its last messages.
 func (d *Discovery) processEnded(l life) {
 	d.host.Ended(l.peer, l.incarnation)
 	select {
@@ -90,7 +91,7 @@ func (d *Discovery) processEnded(l life) {
 		return
 	}
 	if d.store.lose(l.peer, l.incarnation) {
-		d.log.Info("peer lost", "peer", l.peer, "err", "its process on this host has ended")
+		d.log.Info("peer lost", "peer", l.peer, "err", "its process on this host has exited")
 		d.gone(l, 0)
 	}
 }

@@ -64,7 +64,7 @@ func TestEntryModifiedUnderASignature(t *testing.T) {
 		t.Fatal(err)
 	}
 	raw, forged := signedBytes(t, e), signedBytes(t, other)
-	copy(forged[len(forged)-64:], raw[len(raw)-64:]) // the signature of the first
+	copy(forged[len(forged)-64:], raw[len(raw)-64:]) // reuse the original signature
 	var s SignedPeerEntry
 	if err := s.UnmarshalBinary(forged); !errors.Is(err, ErrBadSignature) {
 		t.Errorf("other content with an old signature: %v", err)
@@ -124,7 +124,7 @@ func TestVersionIncrements(t *testing.T) {
 	}
 }
 
-// Changes that change nothing make no new version.
+// An edit that changes nothing does not create a new version.
 func TestVersionStays(t *testing.T) {
 	t.Parallel()
 	ticket := tickets.Ticket{Class: id.Of("class"), Data: []byte("x")}
@@ -133,12 +133,12 @@ func TestVersionStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range map[string]func(PeerEntry) (PeerEntry, error){
-		"tags that are there":     func(e PeerEntry) (PeerEntry, error) { return e.WithTags("a", "b") },
-		"tags that are not there": func(e PeerEntry) (PeerEntry, error) { return e.WithoutTags("z") },
-		"the same ticket":         func(e PeerEntry) (PeerEntry, error) { return e.WithTicket(ticket) },
-		"an unknown ticket":       func(e PeerEntry) (PeerEntry, error) { return e.WithoutTicket(id.Of("z")) },
-		"an unknown class":        func(e PeerEntry) (PeerEntry, error) { return e.WithoutTicketsOf(id.Of("z")) },
-		"an unknown group":        func(e PeerEntry) (PeerEntry, error) { return e.WithoutGroups(id.Of("z")) },
+		"existing tags":     func(e PeerEntry) (PeerEntry, error) { return e.WithTags("a", "b") },
+		"missing tags":      func(e PeerEntry) (PeerEntry, error) { return e.WithoutTags("z") },
+		"the same ticket":   func(e PeerEntry) (PeerEntry, error) { return e.WithTicket(ticket) },
+		"an unknown ticket": func(e PeerEntry) (PeerEntry, error) { return e.WithoutTicket(id.Of("z")) },
+		"an unknown class":  func(e PeerEntry) (PeerEntry, error) { return e.WithoutTicketsOf(id.Of("z")) },
+		"an unknown group":  func(e PeerEntry) (PeerEntry, error) { return e.WithoutGroups(id.Of("z")) },
 	} {
 		if after, err := change(e); err != nil || after.Version() != e.Version() {
 			t.Errorf("%s: from version %v to %v, %v", name, e.Version(), after.Version(), err)
@@ -181,12 +181,12 @@ func TestIsNewerThan(t *testing.T) {
 		t.Errorf("%v and %v are ordered wrongly", a, b)
 	}
 	if reborn := (Version{Start: b.Start + 1}); !reborn.NewerThan(b) || reborn.Compare(b) != 1 || b.Compare(reborn) != -1 {
-		t.Error("a later life does not count before a later change")
+		t.Error("the incarnation does not take precedence over the update time")
 	}
 	if got := (Version{1, 7*24*3600*1000 + 5}); got.String() != "1.604800005" || got.Short() != "5" {
 		t.Errorf("%v, short %v", got, got.Short())
 	}
-	// Within one millisecond, and with a clock that was set back.
+	// The version also increases within one millisecond, and after the clock was set back.
 	for _, now := range []time.Time{time.UnixMilli(b.Update), time.UnixMilli(0)} {
 		if next := b.next(now); !next.NewerThan(b) {
 			t.Errorf("the version after %v at %v is %v", b, now, next)
@@ -238,10 +238,10 @@ func TestEntrySays(t *testing.T) {
 	if s := e.String(); !strings.Contains(s, e.ID().Short()) || !strings.Contains(s, "2 tickets") {
 		t.Errorf("printed as %q", s)
 	}
-	// What an entry returns belongs to the caller.
+	// Returned slices are copies.
 	e.Tags()[0], e.Groups()[0], e.Addr().Addrs[0], e.Tickets()[0].Data[0] = id.ID{}, id.ID{}, "", 0
 	if !e.HasTag("a") || !e.HasTag("b") || !e.HasGroup(group) || e.Addr().Addrs[0] == "" || e.Tickets()[0].Data[0] == 0 {
-		t.Error("the entry changed through what it returned")
+		t.Error("modifying a returned slice changed the entry")
 	}
 	if e, err := e.WithoutTicketsOf(one.Class); err != nil || len(e.Tickets()) != 1 {
 		t.Errorf("after removing a class: %v, %v", e.Tickets(), err)
@@ -273,19 +273,19 @@ func TestEntryErrors(t *testing.T) {
 		t.Errorf("with too many tags: %v", err)
 	}
 	if _, err := e.WithTicket(tickets.Ticket{Data: make([]byte, MaxTicketBytes+1)}); err == nil {
-		t.Error("a ticket that is too large was taken")
+		t.Error("an oversize ticket was accepted")
 	}
 	var s SignedPeerEntry
 	if _, err := s.MarshalBinary(); err == nil {
-		t.Error("nothing was marshalled")
+		t.Error("the zero value was marshaled")
 	}
 	for _, raw := range [][]byte{nil, {0}, bytes.Repeat([]byte{0xff}, 100)} {
 		if err := s.UnmarshalBinary(raw); err == nil {
-			t.Errorf("%x was unmarshalled", raw)
+			t.Errorf("%x was unmarshaled", raw)
 		}
 	}
 	if !s.Entry().ID().IsZero() {
-		t.Error("no entry has an identity")
+		t.Error("the zero value has a peer ID")
 	}
 	// The zero value is an entry without a peer, and its methods work.
 	var zero PeerEntry

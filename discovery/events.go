@@ -10,32 +10,32 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Event is a change of the catalog, or something an operator should know.
+// Event is a change to the catalog, or a condition that an operator should know about.
 type Event struct {
 	Kind EventKind
-	// Peer is the peer that the event is about; this node for DuplicateIdentity, zero for Lagged.
+	// Peer is the subject of the event. It is this node for DuplicateIdentity, and zero for Lagged.
 	Peer PeerID
-	// Entry is what the catalog says of the peer: for Discovered and Updated from now on, for Departed before.
+	// Entry is the peer's new entry for Discovered and Updated, and its last entry for Departed.
 	Entry PeerEntry
-	// Reason says why a peer departed.
+	// Reason is the cause of a Departed event.
 	Reason DepartReason
-	// Missed is the number of events that Lagged stands for.
+	// Missed is the number of dropped events that a Lagged event replaces.
 	Missed int
 }
 
-// EventKind tells events apart.
+// EventKind is the type of an [Event].
 type EventKind uint8
 
 const (
-	// Discovered: a peer is in the catalog that was not there, or one that was lost is reached again.
+	// Discovered means that a new peer entered the catalog, or that a lost peer is reachable again.
 	Discovered EventKind = iota + 1
-	// Updated: the entry of a peer changed.
+	// Updated means that a peer's entry changed.
 	Updated
-	// Departed: a peer is no longer in the catalog. Reason says why.
+	// Departed means that a peer was removed from the catalog. [Event.Reason] gives the cause.
 	Departed
-	// Lagged: the subscriber was too slow, and Missed events before this one were dropped.
+	// Lagged means that the subscriber was too slow and [Event.Missed] earlier events were dropped.
 	Lagged
-	// DuplicateIdentity: another node uses this node's private key.
+	// DuplicateIdentity means that another node uses this node's private key.
 	DuplicateIdentity
 )
 
@@ -52,17 +52,17 @@ func (k EventKind) String() string {
 	return fmt.Sprintf("event %d", uint8(k))
 }
 
-// DepartReason says why a peer departed.
+// DepartReason is the cause of a [Departed] event.
 type DepartReason uint8
 
 const (
-	// Left: the peer closed in order and said so.
+	// Left means that the peer shut down gracefully and announced its departure.
 	Left DepartReason = iota + 1
-	// Silent: there was no sign of life for PurgeAfter.
+	// Silent means that no heartbeat arrived for [Config.PurgeAfter].
 	Silent
-	// Lost: a connection to the peer broke and could not be made again, see [Catalog.Lost]. It may come back.
+	// Lost means that a connection broke and redialing failed. The peer may return; see [Catalog.Lost].
 	Lost
-	// Removed: an unsigned entry was removed by hand.
+	// Removed means that the program removed an unsigned entry.
 	Removed
 )
 
@@ -94,13 +94,13 @@ func (e Event) String() string {
 	}
 }
 
-// Events subscribes to what happens from this call on. The sequence waits for the next event and ends when ctx does or
-// the node closes; events that came before the end are still delivered. Breaking off a loop loses nothing: the next loop
-// over the same sequence continues where it stopped. Only one loop may run at a time.
+// Events subscribes to all events that occur after the call. The sequence blocks until the next event. It stops when
+// ctx is done or the node closes, after delivering the events that are already buffered. Breaking out of a loop loses
+// no events: the next loop over the same sequence resumes at the same position. Only one loop may run at a time.
 //
-// A catalog taken after an event was received shows at least what the event says. When more than EventBacklog events
-// wait, the oldest are dropped and one of kind [Lagged] takes their place. A subscription takes memory until ctx ends
-// or the sequence is garbage.
+// A catalog obtained after an event is at least as recent as that event. If more than [Config.EventBacklog] events are
+// buffered, the oldest are replaced by one [Lagged] event. The subscription is released when ctx is done or the
+// sequence is garbage collected.
 func (d *Discovery) Events(ctx context.Context) iter.Seq[Event] {
 	s := d.bus.subscribe(ctx, d.cfg.EventBacklog)
 	return func(yield func(Event) bool) {
@@ -113,11 +113,11 @@ func (d *Discovery) Events(ctx context.Context) iter.Seq[Event] {
 	}
 }
 
-// Watch returns a channel that holds a token after the catalog changed, and a function that ends that. Tokens do not add
-// up: take one, then look at the catalog. Signs of life alone are no change.
+// Watch returns a channel that is signaled when the catalog changes, and a function that cancels the watch. Signals are
+// coalesced, so call [Discovery.Catalog] after each receive. Heartbeats alone do not count as changes.
 func (d *Discovery) Watch() (changed <-chan struct{}, cancel func()) { return d.bus.watch() }
 
-// eventBus tells subscribers and watchers.
+// eventBus delivers events to subscribers and change signals to watchers. Its maps are guarded by mu.
 type eventBus struct {
 	mu       sync.Mutex
 	closed   chan struct{}
@@ -138,7 +138,8 @@ type subscription struct {
 	ctx    context.Context
 	limit  int
 	closed <-chan struct{}
-	wake   chan struct{} // capacity one
+	// wake signals that events were queued. Its capacity is one.
+	wake chan struct{}
 
 	mu     sync.Mutex
 	queue  []Event
@@ -153,7 +154,7 @@ func (b *eventBus) subscribe(ctx context.Context, limit int) *subscription {
 	return s
 }
 
-// publish delivers events and, if the catalog changed, tokens.
+// publish delivers the events, and signals the watchers if the catalog changed.
 func (b *eventBus) publish(events []Event, changed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -177,7 +178,7 @@ func (b *eventBus) publish(events []Event, changed bool) {
 	}
 }
 
-// close ends all subscriptions.
+// close terminates all subscriptions.
 func (b *eventBus) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -227,7 +228,7 @@ func (s *subscription) pop() (Event, bool) {
 	return e, true
 }
 
-// next waits for an event. It prefers events over the end.
+// next blocks until an event is available. After cancellation it drains the queue and then returns false.
 func (s *subscription) next() (Event, bool) {
 	for {
 		if e, ok := s.pop(); ok {

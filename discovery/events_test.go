@@ -17,7 +17,7 @@ func TestEvents(t *testing.T) {
 		for n := range 3 {
 			a.Feed(w.stranger(t, n+1))
 		}
-		// A second loop continues where the first stopped.
+		// A second loop resumes where the first loop stopped.
 		var got []PeerID
 		for e := range quick {
 			got = append(got, e.Peer)
@@ -36,7 +36,7 @@ func TestEvents(t *testing.T) {
 				t.Errorf("event %d is about %v, want %v", n, got[n], want)
 			}
 		}
-		// The slow one has missed some and is told how many.
+		// The slow subscriber receives a Lagged event with the number of dropped events.
 		for n := range 6 {
 			a.Feed(w.stranger(t, n+10))
 		}
@@ -51,9 +51,9 @@ func TestEvents(t *testing.T) {
 			}
 		}
 		if kinds[0] != "lagged, 4 events missed" || !strings.HasPrefix(kinds[1], "discovered ") {
-			t.Errorf("the slow one got %q", kinds)
+			t.Errorf("the slow subscriber got %q", kinds)
 		}
-		// The end of the context ends the sequence, as does that of the node; what came before is delivered.
+		// Canceling the context or closing the node stops the sequence, after the buffered events are delivered.
 		a.Feed(w.stranger(t, 30))
 		cancel()
 		n := 0
@@ -61,7 +61,7 @@ func TestEvents(t *testing.T) {
 			n++
 		}
 		if n != 1 {
-			t.Errorf("%d events after the context ended, want the one that waited", n)
+			t.Errorf("%d events after cancellation, want the 1 buffered event", n)
 		}
 		done := make(chan int)
 		go func() {
@@ -79,7 +79,7 @@ func TestEvents(t *testing.T) {
 	})
 }
 
-// A catalog that is taken after an event shows at least what the event says.
+// A catalog obtained after an event is at least as recent as the event.
 func TestEventsComeAfterTheirCatalog(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		a := w.node()
@@ -94,7 +94,7 @@ func TestEventsComeAfterTheirCatalog(t *testing.T) {
 				p, ok := a.Catalog().Get(e.Peer)
 				switch e.Kind {
 				case Discovered, Updated:
-					if ok && e.Entry.Version().NewerThan(p.Version()) { // it may have left again
+					if ok && e.Entry.Version().NewerThan(p.Version()) { // the peer may have left in the meantime
 						t.Errorf("the catalog does not show %v yet", e)
 					}
 				case Departed:
@@ -108,7 +108,7 @@ func TestEventsComeAfterTheirCatalog(t *testing.T) {
 			b := w.node(a)
 			meet(t, time.Second, a, b)
 			if err := b.AddTags("y", ""); err == nil || b.Me().HasTag("y") {
-				t.Errorf("an empty tag: %v", err)
+				t.Errorf("AddTags with an empty tag = %v, want an error and no change", err)
 			}
 			if err := b.AddTags("x"); err != nil {
 				t.Error(n, err)
@@ -141,7 +141,7 @@ func TestEventNames(t *testing.T) {
 		}
 	}
 	if EventKind(99).String() != "event 99" || DepartReason(99).String() != "" {
-		t.Error("unknown kinds and reasons have odd names")
+		t.Error("unknown kinds and reasons have unexpected names")
 	}
 	if s := (Event{Kind: Departed, Peer: PeerID{1}, Reason: Left}).String(); s != "departed 0100000000 (left)" {
 		t.Errorf("printed as %q", s)
@@ -158,24 +158,24 @@ func TestWatch(t *testing.T) {
 		<-changed
 		select {
 		case <-changed:
-			t.Error("tokens add up")
+			t.Error("signals were not coalesced")
 		default:
 		}
 		if err := a.AddTags("x"); err != nil {
 			t.Fatal(err)
 		}
-		<-changed // changes of the own entry count
+		<-changed // changes to the local entry are signaled too
 		time.Sleep(time.Minute)
 		select {
 		case <-changed:
-			t.Error("the own signs of life are a change")
+			t.Error("a local heartbeat was signaled as a change")
 		default:
 		}
 		cancel()
 		a.Feed(w.stranger(t, 77))
 		select {
 		case <-changed:
-			t.Error("told after the end")
+			t.Error("signaled after cancel")
 		default:
 		}
 	})

@@ -9,7 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 )
 
-// openTwo opens two nodes of one network, usually in programs of their own. They find each other by the network's name.
+// openTwo starts two nodes of one network, which would normally run in separate programs. They find each other by
+// network name.
 func openTwo() (a, b *mosaik.Network, closeBoth func()) {
 	a, err := mosaik.New(context.Background(), "cluster", mosaik.WithName("a"))
 	if err != nil {
@@ -22,7 +23,7 @@ func openTwo() (a, b *mosaik.Network, closeBoth func()) {
 	return a, b, func() { a.Close(); b.Close() }
 }
 
-// Events reports peers that come, change and leave, from the call on. The catalog has those that are there already.
+// Events reports the peers that join, change or leave after the call. Use the catalog for peers that are already known.
 func ExampleDiscovery_Events() {
 	a, b, done := openTwo()
 	defer done()
@@ -48,11 +49,12 @@ func ExampleDiscovery_Events() {
 	// Output: b makes backups
 }
 
-// The catalog is a snapshot of what this node knows of its peers.
+// The catalog is a snapshot of the peers that this node knows.
 func ExampleDiscovery_Catalog() {
 	a, b, done := openTwo()
 	defer done()
-	if err := a.Discovery().Dial(context.Background(), b.Addr()); err != nil { // or wait: nodes of one host find each other
+	// optional: nodes on one host also find each other
+	if err := a.Discovery().Dial(context.Background(), b.Addr()); err != nil {
 		log.Fatal(err)
 	}
 
@@ -66,7 +68,7 @@ func ExampleDiscovery_Catalog() {
 	// b has storage
 }
 
-// A node on another host is reached by its address, here in the text form that an operator copies.
+// Dial reaches a node on another host by its address, which is parsed here from the string that an operator would copy.
 func ExampleDiscovery_Dial() {
 	ctx := context.Background()
 	a, err := mosaik.New(ctx, "cluster", mosaik.WithoutRegistry())

@@ -11,34 +11,37 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// exchange is one comparison of catalogs.
+// exchange is one round of the anti-entropy protocol on one stream.
 //
-//	asks                                     serves
-//	Open{salt, digests, own entry}   ──▶
+//	initiator                                responder
+//	Open{salt, digests, local entry} ──▶
 //	                                 ◀──     Rows of the buckets that differ …, Done
 //	Updates …, Prefixes …, Done      ──▶
 //	                                 ◀──     Updates …, Done
 //
-// The side that serves has taken in everything before it says Done for the last time. A stream that begins with Updates
-// is a notice: it is taken in and answered with Done.
+// The responder applies all updates before it sends the final Done. A stream that starts with Updates is a
+// notification: the responder applies the updates and replies with Done.
 type exchange struct {
 	d      *Discovery
 	stream transport.Stream
 	peer   PeerID
 	r      *link.Reader
 	w      *link.Writer
-	budget int // bytes that may still be read
-	room   int // bytes that may still be sent
+	// readBudget and sendBudget are the numbers of bytes that may still be read and sent.
+	budget int
+	room   int
 	relay  relay
 
-	sent, received int  // updates
-	more           bool // one side had more than fits into one exchange
+	// sent and received count updates.
+	sent, received int
+	// more is true if one side had more updates than fit into this exchange.
+	more bool
 }
 
-// firstFrame is how long a peer may take to say what it wants.
+// firstFrameTimeout is how long the responder waits for the first frame.
 const firstFrame = 5 * time.Second
 
-// batchBytes is the size at which a frame of updates is sent.
+// batchBytes is the size at which a batch of updates is flushed as a frame.
 const batchBytes = 48 << 10
 
 func (d *Discovery) newExchange(s transport.Stream) *exchange {
@@ -60,7 +63,7 @@ func (x *exchange) read() (wire.Frame, error) {
 		return nil, err
 	}
 	if x.budget -= len(body); x.budget < 0 {
-		return nil, violation("more than %d bytes in one comparison", syncBytes)
+		return nil, violation("more than %d bytes in one exchange", syncBytes)
 	}
 	f, err := wire.Decode(body)
 	if err != nil {
@@ -71,10 +74,11 @@ func (x *exchange) read() (wire.Frame, error) {
 
 func (x *exchange) write(ctx context.Context, f wire.Frame) error { return x.w.Append(ctx, f.Append) }
 
-// step is the resolution in which signs of life are compared: a third of the purge age.
+// heartbeatResolution returns the granularity, in milliseconds, at which a sync compares heartbeat times. It is a third
+// of PurgeAfter.
 func (d *Discovery) step() int64 { return max(1, d.cfg.PurgeAfter.Milliseconds()/3) }
 
-// ask is the side that begins.
+// initiate runs the initiator's side of the exchange.
 func (x *exchange) ask(ctx context.Context) error {
 	deadline, _ := ctx.Deadline()
 	x.stream.SetReadDeadline(deadline)
@@ -83,7 +87,7 @@ func (x *exchange) ask(ctx context.Context) error {
 	if !x.d.env.Unlisted {
 		open.Self = x.d.store.local()
 	}
-	rand.Read(open.Salt[:]) // never fails, by its contract
+	rand.Read(open.Salt[:]) // documented never to fail
 	buckets := antientropy.Buckets(len(items))
 	open.Digests = antientropy.Digests(items, open.Salt, open.Step, buckets)
 	if err := x.write(ctx, open); err != nil {
@@ -115,7 +119,7 @@ func (x *exchange) ask(ctx context.Context) error {
 	return err
 }
 
-// readRows reads what the other side has where the digests differ.
+// readRows reads the responder's rows for the buckets whose digests differ.
 func (x *exchange) readRows(buckets int) (differing []uint32, rows []wire.Row, err error) {
 	for first := true; ; first = false {
 		f, err := x.read()
@@ -127,27 +131,27 @@ func (x *exchange) readRows(buckets int) (differing []uint32, rows []wire.Row, e
 			if first {
 				differing = f.Buckets
 			} else if len(f.Buckets) > 0 {
-				return nil, nil, violation("buckets twice")
+				return nil, nil, violation("duplicate bucket list")
 			}
-			rows = append(rows, f.Rows...) // bounded by the budget
+			rows = append(rows, f.Rows...) // bounded by readBudget
 		case wire.Done:
 			if n := len(differing); n > 0 && differing[n-1] >= uint32(buckets) {
-				return nil, nil, violation("bucket %d of %d", differing[n-1], buckets)
+				return nil, nil, violation("bucket %d out of range, have %d", differing[n-1], buckets)
 			}
 			return differing, rows, nil
 		default:
-			return nil, nil, violation("%T instead of rows", f)
+			return nil, nil, violation("got %T, want rows", f)
 		}
 	}
 }
 
-// acceptable returns whether a row of the other side's is worth asking for.
+// acceptable returns a predicate that reports whether a remote row is recent enough to request.
 func (d *Discovery) acceptable() func(*wire.Row) bool {
 	oldest := d.cfg.PurgeAfter.Milliseconds()
 	return func(r *wire.Row) bool { return r.Age <= oldest }
 }
 
-// serve is the side that answers.
+// serve runs the responder's side of the exchange.
 func (x *exchange) serve(ctx context.Context) error {
 	x.stream.SetReadDeadline(time.Now().Add(firstFrame))
 	f, err := x.read()
@@ -165,7 +169,7 @@ func (x *exchange) serve(ctx context.Context) error {
 		}
 		return x.write(ctx, wire.Done{})
 	default:
-		return violation("%T begins an exchange", f)
+		return violation("unexpected first frame %T", f)
 	}
 }
 
@@ -210,7 +214,7 @@ func (x *exchange) answer(ctx context.Context, open *wire.Open) error {
 	return x.write(ctx, wire.Done{})
 }
 
-// named returns the peers that prefixes stand for, each once. Unknown ones are left out.
+// resolvePrefixes maps prefixes to peer IDs, dropping duplicates and unknown prefixes.
 func named(prefixes []wire.Prefix, at map[wire.Prefix]PeerID) []PeerID {
 	var out []PeerID
 	seen := make(map[wire.Prefix]bool, len(prefixes))
@@ -223,7 +227,7 @@ func named(prefixes []wire.Prefix, at map[wire.Prefix]PeerID) []PeerID {
 	return out
 }
 
-// takeAll takes in what the other side sends until it is done, and collects what it asks for.
+// receiveAll applies incoming updates until Done, and returns the prefixes that the peer requested.
 func (x *exchange) takeAll(mayAsk bool) (want wire.Prefixes, err error) {
 	for {
 		f, err := x.read()
@@ -237,14 +241,14 @@ func (x *exchange) takeAll(mayAsk bool) (want wire.Prefixes, err error) {
 			}
 		case *wire.Prefixes:
 			if !mayAsk {
-				return want, violation("asked twice")
+				return want, violation("unexpected request from the responder")
 			}
-			want.Entries = append(want.Entries, f.Entries...) // bounded by the budget
+			want.Entries = append(want.Entries, f.Entries...) // bounded by readBudget
 			want.Beats = append(want.Beats, f.Beats...)
 		case wire.Done:
 			return want, nil
 		default:
-			return want, violation("%T in an exchange", f)
+			return want, violation("unexpected frame %T in an exchange", f)
 		}
 	}
 }
@@ -259,7 +263,8 @@ func (x *exchange) take(updates wire.Updates) error {
 	return nil
 }
 
-// send sends what is known of the peers, as far as it fits. The rest is for the next exchange.
+// send sends the given peers' entries and heartbeats until sendBudget is exhausted. The rest is left for the next
+// exchange.
 func (x *exchange) send(ctx context.Context, entries, beats []PeerID) error {
 	var frame wire.Updates
 	size := 0

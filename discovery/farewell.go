@@ -12,16 +12,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// farewells is how many peers at least are told of the departure, if there are so many.
+// minDepartureFanout is the minimum number of peers that receive the departure directly, if that many exist.
 const farewells = 3
 
-// linger is the part of the departure window for which the links stay open after the departure is on its way. In that
-// time they pass on what neighbours say that close at the same moment: without it those who stay would hear of some of
-// them only after PurgeAfter.
+// lingerFraction is the fraction of the departure window for which links stay open after the departure is sent. During
+// that time the links forward the departures of neighbors that are closing concurrently. Otherwise the remaining nodes
+// would notice some of those departures only after PurgeAfter.
 const linger = 0.2
 
-// sayGoodbye tells the neighbours, or all connected peers if they are few, that this node departs, and waits until they
-// have heard it or ctx ends.
+// announceDeparture sends the departure to all neighbors, and to other peers if there are few neighbors. It waits until
+// they have received it or ctx is done.
 func (d *Discovery) sayGoodbye(ctx context.Context) {
 	if d.registry != nil {
 		d.registry.close()
@@ -48,7 +48,7 @@ func (d *Discovery) sayGoodbye(ctx context.Context) {
 			}
 			n.w.Close(ctx)
 			select {
-			case <-n.done: // the other side has read to the end
+			case <-n.done: // the neighbor has read everything
 			case <-ctx.Done():
 			}
 		})
@@ -59,7 +59,7 @@ func (d *Discovery) sayGoodbye(ctx context.Context) {
 	wg.Wait()
 }
 
-// linger waits while a link may pass on other departures.
+// linger keeps a link open for a short time, so that it can forward other departures.
 func (d *Discovery) linger(ctx context.Context, n *neighbour) {
 	timer := time.NewTimer(stretch(d.cfg.DepartureWindow, linger))
 	defer timer.Stop()
@@ -70,7 +70,7 @@ func (d *Discovery) linger(ctx context.Context, n *neighbour) {
 	}
 }
 
-// close refuses further links and returns those there are.
+// close rejects further links and returns the existing links.
 func (h *neighbours) close() []*neighbour {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -78,7 +78,7 @@ func (h *neighbours) close() []*neighbour {
 	return slices.Collect(maps.Values(h.links))
 }
 
-// strangers returns up to n peers of the catalog that are not neighbours, connected ones first.
+// nonNeighbors returns up to n peers from the catalog that are not neighbors. It prefers connected peers.
 func (d *Discovery) strangers(links []*neighbour, n int) []PeerID {
 	if n <= 0 {
 		return nil
@@ -98,7 +98,7 @@ func (d *Discovery) strangers(links []*neighbour, n int) []PeerID {
 	return out[:min(n, len(out))]
 }
 
-// notify tells a peer that is not a neighbour something, and waits until it has taken it in.
+// notify sends updates to a peer that is not a neighbor and waits for the acknowledgment.
 func (d *Discovery) notify(ctx context.Context, p PeerID, news wire.Updates) {
 	s, err := d.host.Open(ctx, p, protocolSync)
 	if err != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// The first round of discovery ends when every source has looked for peers once, and the first attempt to reach each peer
-// that it found has ended. Until then an empty catalog does not mean that the node is the first of its network.
+// The first round of discovery is complete when every source has searched once and each discovered peer has been dialed
+// once. Until then, an empty catalog does not mean that the node is the first in its network.
 
 const (
-	// maxFirstRound bounds the first round, whatever the sources and the peers do.
+	// maxFirstRound bounds the first round, regardless of how sources and peers behave.
 	maxFirstRound = 45 * time.Second
 	// maxAwaitedFromBook is how many peers of an address book the first round waits for. The book may list many nodes that
 	// have stopped, and one peer is enough to learn of all others.
@@ -26,12 +26,13 @@ const (
 type firstRound struct {
 	registryRead atomic.Bool
 	warn         sync.Once
-	deadline     time.Time // guarded by the mutex of neighbours
+	// deadline is the time at which the round times out. It is guarded by neighborSet.mu.
+	deadline time.Time
 }
 
 // Discovering implements [agent.Agent].
 func (d inner) FirstRoundPending() string {
-	// The sources come first: a source adds its contacts before it reports that it is done.
+	// Check the sources first: a source adds its contacts before it reports that it is done.
 	var pending []string
 	if d.registry != nil && !d.first.registryRead.Load() {
 		pending = append(pending, "the same-host registry")

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// scripted is a source that runs a function.
+// funcSource is a source that runs a function.
 type scripted func(agent.Node)
 
 func (scripted) Name() string { return "script" }
@@ -22,7 +22,7 @@ func (s scripted) Run(ctx context.Context, node agent.Node) {
 	<-ctx.Done()
 }
 
-// slowDials is a host whose lookups and dials take four seconds.
+// slowHost is a host whose lookups and dials take four seconds.
 type slowDials struct{ transport.Host }
 
 func (h slowDials) Resolve(ctx context.Context, address string) ([]transport.Site, error) {
@@ -41,7 +41,7 @@ type fixedBook struct{ data []byte }
 func (b *fixedBook) LoadPeers(id.ID) ([]byte, error) { return b.data, nil }
 func (b *fixedBook) SavePeers(id.ID, []byte) error   { return nil }
 
-// However a node learns of a peer, the first round lasts until the first attempt to reach it has ended.
+// However a node learns of a peer, the first round lasts until the first attempt to reach that peer has finished.
 func TestFirstRound(t *testing.T) {
 	for name, configure := range map[string]func(*nodeOptions, PeerAddr){
 		"seed address":   func(o *nodeOptions, a PeerAddr) { o.peers = a.Addrs[:1] },
@@ -88,7 +88,7 @@ func TestFirstRound(t *testing.T) {
 	}
 }
 
-// A peer that a source finds again at the same address is dialed at once, however long its backoff has become.
+// If a source finds a peer again at the same address, the peer is dialed immediately, regardless of its backoff.
 func TestSourceEndsBackoff(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		seeker := make(chan agent.Node, 1)

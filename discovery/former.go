@@ -11,24 +11,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Limits of looking where peers were.
+// Limits for probing the addresses of departed peers.
 const (
-	formerMost = 16        // places, the latest
-	formerFor  = time.Hour // after the peer departed: an address may go to another machine
-	formerMin  = time.Second
-	formerMax  = 20 * time.Second // between attempts
+	// maxFormerAddrs is the number of most recent addresses that are kept.
+	formerMost = 16
+	// formerAddrTTL is how long an address is kept after the departure. It may be reassigned to another host later.
+	formerFor = time.Hour
+	// minFormerBackoff and maxFormerBackoff bound the delay between probes.
+	formerMin = time.Second
+	formerMax = 20 * time.Second
 )
 
-// former is where a peer was that has departed.
+// formerAddr is the last known address of a departed peer.
 type former struct {
 	peer  PeerID
 	site  transport.Site
 	until time.Time
 }
 
-// runFormer looks where departed peers were, while this node is alone. The nodes of a service are restarted one after the
-// other, without a key file each with another identity, and the one address that all were given may be down: then who
-// comes back knows no other node, and only those that stayed know where it is.
+// runFormerProbes probes the addresses of departed peers while this node has no neighbors.
+//
+// This covers a rolling restart while the only seed address is down. Without a key file, a restarted node has a new
+// identity and knows no other node. Only the nodes that stayed up know its address, so they have to dial it.
 func (d *Discovery) runFormer() {
 	events := d.bus.subscribe(d.loopCtx, 4*formerMost)
 	pauses := backoff.Exponential(formerMin, formerMax)
@@ -49,7 +53,7 @@ func (d *Discovery) runFormer() {
 		case now := <-timer.C:
 			places = slices.DeleteFunc(places, func(f former) bool { return now.After(f.until) })
 			if len(places) == 0 {
-				continue // until the next event
+				continue // the next event restarts the timer
 			}
 			if d.alone() {
 				d.lookAtFormer(places)
@@ -60,12 +64,12 @@ func (d *Discovery) runFormer() {
 	}
 }
 
-// remember takes in what an event says of where peers were.
+// updateFormerAddrs applies an event to the list of former addresses.
 func remember(places []former, e Event, now time.Time) []former {
 	if e.Kind != Departed && e.Kind != Discovered || e.Reason == Removed {
 		return places
 	}
-	// Processes of this machine are found in the registry.
+	// Ignore loopback addresses, because the registry finds processes on this host.
 	site := slices.DeleteFunc(slices.Clone(e.Entry.Addr().Addrs), onLoopback)
 	places = slices.DeleteFunc(places, func(f former) bool {
 		return f.peer == e.Peer || slices.ContainsFunc(f.site, func(a string) bool { return slices.Contains(site, a) })
@@ -76,7 +80,7 @@ func remember(places []former, e Event, now time.Time) []former {
 	return places[max(0, len(places)-formerMost):]
 }
 
-// lookAtFormer asks who is at the places now.
+// probeFormerAddrs identifies the nodes that now listen at the addresses and adds them as contacts.
 func (d *Discovery) lookAtFormer(places []former) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, dialTimeout)
 	defer cancel()

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The node whose address all know is down. The others restart one after the other, each with a new identity at its old
-// address, and find each other; when the first one comes back, it is found, too.
+// While the only seed node is down, the other nodes restart one by one with new identities at their old addresses, and
+// still find each other. The seed node is found too when it returns.
 func TestRestartWithoutTheKnownNode(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		open := func(n int) *testNode {
@@ -44,12 +44,14 @@ func TestFormerPlaces(t *testing.T) {
 		places = remember(places, event(Departed, n, fmt.Sprintf("/ip4/10.0.0.%d/tcp/4001", n), "/ip4/127.0.0.1/tcp/1"), now)
 	}
 	if len(places) != formerMost || len(places[0].site) != 1 || places[formerMost-1].peer != (id.PeerID{99, 0, 1}) {
-		t.Errorf("remembered are %v", places)
+		t.Errorf("former addresses = %v", places)
 	}
-	places = remember(places, event(Discovered, 200, "/ip4/10.0.0.99/tcp/4001"), now) // another one is there
-	places = remember(places, event(Discovered, 98, "/ip4/10.0.0.7/tcp/4001"), now)   // that one is elsewhere
+	// another peer took over the address
+	places = remember(places, event(Discovered, 200, "/ip4/10.0.0.99/tcp/4001"), now)
+	// the peer returned at another address
+	places = remember(places, event(Discovered, 98, "/ip4/10.0.0.7/tcp/4001"), now)
 	places = remember(places, event(Departed, 300, "/ip6/::1/tcp/4001"), now)
 	if len(places) != formerMost-2 {
-		t.Errorf("left are %v", places)
+		t.Errorf("remaining addresses = %v", places)
 	}
 }

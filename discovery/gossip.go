@@ -16,19 +16,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// protocolGossip is the protocol of links between neighbours.
+// protocolGossip is the protocol ID of links between neighbors.
 const protocolGossip = "discovery/gossip/4"
 
 const greetTimeout = 5 * time.Second
 
-// How much work one neighbour may make in a second, and at once: updates to verify, entries to look up. More make it
-// wait, and only it.
+// Rate limit for the work that one neighbor can cause, in signature checks and entry lookups per second. Exceeding it
+// delays only that neighbor's link.
 const (
 	workRate  = 1000
 	workBurst = 4000
 )
 
-// dialLink opens a link to a peer.
+// dialLink opens a gossip link to a peer.
 func (d *Discovery) dialLink(p PeerID) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, dialTimeout)
 	defer cancel()
@@ -41,7 +41,7 @@ func (d *Discovery) dialLink(p PeerID) {
 		d.neighbours.dialFailed(p, &link.CloseError{Code: link.CodeOverloaded})
 		return
 	}
-	go func() { // ended and waited for through enter
+	go func() { // Close waits for this goroutine through trackStream
 		defer d.leave(s)
 		n, r, err := d.greetDialled(s)
 		if err != nil {
@@ -53,7 +53,7 @@ func (d *Discovery) dialLink(p PeerID) {
 	}()
 }
 
-// greetDialled does the dialler's part of the greeting.
+// greetOutbound exchanges greetings on an outbound stream and registers the link.
 func (d *Discovery) greetDialled(s transport.Stream) (*neighbour, *link.Reader, error) {
 	s.SetReadDeadline(time.Now().Add(greetTimeout))
 	n := d.newNeighbour(s, true)
@@ -102,7 +102,7 @@ func (d *Discovery) newNeighbour(s transport.Stream, dialled bool) *neighbour {
 	}
 }
 
-// readGreet reads the other side's greeting and takes in its entry.
+// readGreeting reads the peer's greeting and applies the entry in it.
 func (d *Discovery) readGreet(s transport.Stream, r *link.Reader) (*wire.Greet, error) {
 	f, err := d.readFrame(r)
 	if err != nil {
@@ -110,7 +110,7 @@ func (d *Discovery) readGreet(s transport.Stream, r *link.Reader) (*wire.Greet, 
 	}
 	g, ok := f.(*wire.Greet)
 	if !ok {
-		return nil, violation("%T instead of a greeting", f)
+		return nil, violation("got %T, want a greeting", f)
 	}
 	if err := d.takeSelf(g.Self, s.Peer()); err != nil {
 		return nil, err
@@ -119,7 +119,8 @@ func (d *Discovery) readGreet(s transport.Stream, r *link.Reader) (*wire.Greet, 
 	return g, nil
 }
 
-// takeSelf takes in the entry with which a peer introduces itself, and says whether to continue.
+// applySenderEntry applies the entry with which a peer introduces itself. An error means that the stream must be
+// closed.
 func (d *Discovery) takeSelf(u wire.Update, from PeerID) error {
 	if u.Peer() != from {
 		return violation("introduced itself as %s", u.Peer().Short())
@@ -131,11 +132,11 @@ func (d *Discovery) takeSelf(u wire.Update, from PeerID) error {
 	return introduced(out)
 }
 
-// introduced says whether a peer whose own entry had this outcome can be talked to.
+// checkSenderOutcome returns an error if the outcome of applying a peer's entry rules out a link to that peer.
 func introduced(out catalog.Outcome) error {
 	switch out.Verdict {
 	case catalog.Outdated:
-		return violation("introduced itself with old news")
+		return violation("introduced itself with an outdated entry")
 	case catalog.Gone:
 		return &link.CloseError{Code: link.CodeDeparted}
 	case catalog.Foreign:
@@ -144,7 +145,7 @@ func introduced(out catalog.Outcome) error {
 	return nil
 }
 
-// errViolation is what a peer did that no correct peer does.
+// violationError describes behavior that a correct peer never shows.
 type errViolation struct{ what string }
 
 func (e *errViolation) Error() string { return "protocol violation: " + e.what }
@@ -166,7 +167,7 @@ func (d *Discovery) readFrame(r *link.Reader) (wire.Frame, error) {
 	return f, nil
 }
 
-// fail ends a stream because of err and, if the peer is to blame, holds that against it.
+// abortStream aborts a stream because of err. If the peer is at fault, it also penalizes the peer.
 func (d *Discovery) fail(s transport.Stream, err error) {
 	code := link.CodeOf(err)
 	blame, isViolation := errors.AsType[*errViolation](err)
@@ -204,10 +205,10 @@ func isTimeout(err error) bool {
 	return ok && t.Timeout()
 }
 
-// runLink reads a link until it ends.
+// runLink reads from a link until the link closes, and then unregisters it.
 func (d *Discovery) runLink(n *neighbour, r *link.Reader) {
 	d.host.Protect(n.peer, protocolGossip)
-	d.log.Debug("neighbour up", "peer", n.peer, "dialled", n.dialled)
+	d.log.Debug("neighbor up", "peer", n.peer, "dialled", n.dialled)
 	r.LimitIdle(n.stream, linkIdle)
 	err := d.readLink(n, r)
 	if errors.Is(err, io.EOF) {
@@ -223,7 +224,7 @@ func (d *Discovery) runLink(n *neighbour, r *link.Reader) {
 	if d.neighbours.down(n, !errors.Is(err, io.EOF)) {
 		d.host.Unprotect(n.peer, protocolGossip)
 	}
-	d.log.Debug("neighbour down", "peer", n.peer, "reason", err)
+	d.log.Debug("neighbor down", "peer", n.peer, "reason", err)
 }
 
 func (d *Discovery) readLink(n *neighbour, r *link.Reader) error {
@@ -237,11 +238,11 @@ func (d *Discovery) readLink(n *neighbour, r *link.Reader) error {
 		case wire.Updates:
 			err = d.takeFrom(n, f, allowed)
 		case wire.Wants:
-			allowed.WaitN(d.loopCtx, len(f)) // fails only when closing, and then it does not matter
+			allowed.WaitN(d.loopCtx, len(f)) // fails only during shutdown
 			d.answerWants(n, f)
 		case wire.Alive:
 		default:
-			err = violation("%T on a gossip link", f)
+			err = violation("unexpected frame %T on a gossip link", f)
 		}
 		if err != nil {
 			return err
@@ -249,7 +250,7 @@ func (d *Discovery) readLink(n *neighbour, r *link.Reader) error {
 	}
 }
 
-// takeFrom takes in what a neighbour says, and asks it for entries of which only a sign of life came.
+// applyGossip applies a neighbor's updates. If a heartbeat refers to an unknown entry, it requests that entry.
 func (d *Discovery) takeFrom(n *neighbour, updates wire.Updates, allowed *rate.Limiter) error {
 	var wants wire.Wants
 	for _, u := range updates {
@@ -286,7 +287,7 @@ func (d *Discovery) answerWants(n *neighbour, wants wire.Wants) {
 	}
 }
 
-// greet queues the own greeting as the first frame of a link.
+// greet queues this node's greeting as the first frame of a link.
 func (h *neighbours) greet(n *neighbour) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -298,7 +299,7 @@ func (h *neighbours) greetLocked(n *neighbour) {
 	h.send(n, time.Now(), g.Append(nil))
 }
 
-// admit makes a stream that a peer opened a link, or says why not.
+// admit turns an inbound stream into a link. If it rejects the stream, it returns nil and a close code.
 func (h *neighbours) admit(s transport.Stream, lonely bool) (*neighbour, link.Code) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -321,14 +322,15 @@ func (h *neighbours) admit(s transport.Stream, lonely bool) (*neighbour, link.Co
 	return n, 0
 }
 
-// up makes a dialled stream a link, unless there is one that takes precedence.
+// addOutbound turns an outbound stream into a link. It returns false if an existing link takes precedence or the node
+// is closing.
 func (h *neighbours) up(n *neighbour) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closing || !h.core.Replaces(n.peer, true) {
 		return false
 	}
-	n.compare = true // the dialler asks what was missed
+	n.compare = true // the dialer initiates a sync to catch up
 	h.upLocked(n)
 	return true
 }
@@ -343,7 +345,7 @@ func (h *neighbours) upLocked(n *neighbour) {
 	h.wake()
 }
 
-// down forgets a link. It reports false if another has taken its place.
+// remove unregisters a link. It returns false if another link has already replaced it.
 func (h *neighbours) down(n *neighbour, failed bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -357,11 +359,11 @@ func (h *neighbours) down(n *neighbour, failed bool) bool {
 	return true
 }
 
-// dialFailed records that no link came of a dial.
+// dialFailed records a dial that did not result in a link.
 func (h *neighbours) dialFailed(p PeerID, err error) {
 	h.d.unreached(p, err)
 	if h.d.loopCtx.Err() == nil {
-		h.d.log.Debug("no link", "peer", p, "err", err)
+		h.d.log.Debug("failed to open a gossip link", "peer", p, "err", err)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

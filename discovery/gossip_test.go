@@ -24,14 +24,14 @@ func TestTwoNodesMeet(t *testing.T) {
 	})
 }
 
-// All nodes of a network hear of each other though each has only a few neighbours, news reach all within a second, and
-// when many close at once those who stay hear of all of them.
+// All nodes discover each other although each has only a few neighbors. An update reaches all nodes within a second. If
+// many nodes close at once, the remaining nodes receive every departure.
 func TestFiftyNodes(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	inWorld(t, func(t *testing.T, w *world) {
 		began := time.Now()
 		nodes := w.nodes(50, nodeOptions{})
-		t.Logf("all see all after %v of virtual time", time.Since(began))
+		t.Logf("converged after %v of virtual time", time.Since(began))
 		time.Sleep(10 * time.Second)
 		for i, n := range nodes {
 			if got := len(n.Status().Neighbours); got < 3 || got > 15 {
@@ -41,7 +41,7 @@ func TestFiftyNodes(t *testing.T) {
 		if err := nodes[17].AddTags("fresh"); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Second, "all have the tag", func() bool {
+		eventually(t, time.Second, "all nodes have the tag", func() bool {
 			for _, n := range nodes {
 				if p, _ := n.Catalog().Get(nodes[17].self); !p.HasTag("fresh") {
 					return false
@@ -56,16 +56,16 @@ func TestFiftyNodes(t *testing.T) {
 		}
 		wg.Wait()
 		for _, n := range stay {
-			eventually(t, time.Second, "only one other is left", func() bool { return n.Catalog().Len() == 1 })
+			eventually(t, time.Second, "only one peer is left", func() bool { return n.Catalog().Len() == 1 })
 		}
 	})
 }
 
-// A quiet network stays together: signs of life travel, contents do not, and no peer departs.
+// In an idle network, only heartbeats are gossiped and no peer departs.
 func TestQuietTime(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(5, nodeOptions{})
-		time.Sleep(time.Second) // until what was said at first has been heard
+		time.Sleep(time.Second) // let the initial updates settle
 		version := nodes[1].Me().Version()
 		l := nodes[0].listen(t)
 		time.Sleep(10 * time.Minute)
@@ -75,13 +75,13 @@ func TestQuietTime(t *testing.T) {
 			t.Errorf("version %v became %v though nothing changed", version, p.Version())
 		}
 		if quiet := time.Since(p.SeenAt()); quiet > time.Minute {
-			t.Errorf("the latest sign of life is %v old", quiet)
+			t.Errorf("the latest heartbeat is %v old", quiet)
 		}
 		if n := l.count(func(Event) bool { return true }); n != 0 {
-			t.Errorf("events in quiet time: %v", l)
+			t.Errorf("events in an idle network: %v", l)
 		}
 		if len(nodes[0].Status().Refused) != 0 {
-			t.Errorf("refused: %v", nodes[0].Status().Refused)
+			t.Errorf("unexpected rejections: %v", nodes[0].Status().Refused)
 		}
 	})
 }
@@ -96,9 +96,9 @@ func TestChangesSpread(t *testing.T) {
 		at := func(what string, check func(PeerInfo) bool) {
 			t.Helper()
 			if self, _ := a.Catalog().Get(a.self); !check(self) || !check(a.Catalog().Local()) {
-				t.Errorf("%s: the own catalog does not show it at once", what)
+				t.Errorf("%s: the local catalog does not reflect the change immediately", what)
 			}
-			eventually(t, 3*time.Second, what, func() bool { // many changes in a row are slowed down
+			eventually(t, 3*time.Second, what, func() bool { // consecutive changes are rate limited
 				p, ok := b.Catalog().Get(a.self)
 				return ok && check(p)
 			})
@@ -109,7 +109,7 @@ func TestChangesSpread(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		at("the tag it was opened with", func(p PeerInfo) bool { return p.HasTag("first") })
+		at("the initial tag", func(p PeerInfo) bool { return p.HasTag("first") })
 		do(a.AddTags("x", "y"))
 		at("two tags", func(p PeerInfo) bool { return p.HasTag("x") && p.HasTag("y") })
 		do(a.RemoveTags("x", "first"))
@@ -160,18 +160,18 @@ func TestChangesSpread(t *testing.T) {
 		do(a.RemoveTags("unknown"))
 		do(a.RemoveTicket(id.Of("unknown")))
 		if now := a.Me().Version(); now != before {
-			t.Errorf("changes of nothing made version %v of %v", now, before)
+			t.Errorf("no-op changes: version %v, want %v", now, before)
 		}
 		do(a.AddTicket(ticket))
 		before = a.Me().Version()
 		do(a.ReplaceTicket(ticket))
 		if now := a.Me().Version(); now != before {
-			t.Errorf("a ticket replaced by itself made version %v of %v", now, before)
+			t.Errorf("replacing a ticket with itself: version %v, want %v", now, before)
 		}
 	})
 }
 
-// Changes beyond the limits fail with an error and change nothing.
+// A change that exceeds a limit fails and leaves the entry unchanged.
 //
 // defects: 65
 func TestChangesBeyondTheLimits(t *testing.T) {
@@ -186,7 +186,7 @@ func TestChangesBeyondTheLimits(t *testing.T) {
 			t.Errorf("too many tags: %v", a.AddTags(many...))
 		}
 		if l, ok := errors.AsType[*LimitError](a.AddTicket(tickets.Ticket{Data: make([]byte, MaxTicketBytes+1)})); !ok || l.Max != MaxTicketBytes {
-			t.Error("a ticket that is too large was taken")
+			t.Error("an oversize ticket was accepted")
 		}
 		var last error
 		n := 0
@@ -202,7 +202,7 @@ func TestChangesBeyondTheLimits(t *testing.T) {
 	})
 }
 
-// A program that changes its entry all the time does not flood the network, and its last word arrives.
+// A program that changes its entry continuously does not flood the network, and its last change arrives.
 //
 // defects: 59
 func TestManyChangesAreCoalesced(t *testing.T) {
@@ -227,7 +227,7 @@ func TestManyChangesAreCoalesced(t *testing.T) {
 			t.Errorf("%d updates for a second of changes", n)
 		}
 		if r := nodes[2].Status().Refused; len(r) != 0 {
-			t.Errorf("an honest node was held back: %v", r)
+			t.Errorf("an honest node was rate limited: %v", r)
 		}
 	})
 }
@@ -249,7 +249,7 @@ func TestAddressesAreAnnounced(t *testing.T) {
 	})
 }
 
-// On a network that loses every fifth packet everything arrives all the same.
+// All updates arrive on a network with 20% packet loss.
 func TestLossyNetwork(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.fabric.SetLinks(simnet.Link{Delay: 20 * time.Millisecond, Jitter: 10 * time.Millisecond, Loss: 0.2})
@@ -263,7 +263,7 @@ func TestLossyNetwork(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		eventually(t, time.Minute, "all have all tags", func() bool {
+		eventually(t, time.Minute, "all nodes have all tags", func() bool {
 			for _, n := range nodes {
 				for i, o := range nodes {
 					if p, _ := n.Catalog().Get(o.self); !p.HasTag(fmt.Sprint("tag", i)) {

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// attacker speaks the protocols of discovery by hand. Its connections and its identity are in order.
+// attacker sends handcrafted discovery frames. Its identity and its connections are valid.
 type attacker struct {
 	t    *testing.T
 	w    *world
@@ -32,7 +32,7 @@ func (w *world) attacker(t *testing.T) *attacker {
 	return &attacker{t, w, h, key, h.ID()}
 }
 
-// entry returns an entry of the attacker's, signed.
+// entry returns the attacker's signed entry after applying change.
 func (a *attacker) entry(change func(e *wire.Entry)) *wire.Signed {
 	start := int64(a.host.Incarnation())
 	e := &wire.Entry{Network: a.w.network, Peer: a.self, Start: start, Update: start, Addrs: a.host.Addr().Addrs}
@@ -54,7 +54,7 @@ func (a *attacker) open(victim *testNode, protocol string) transport.Stream {
 	return s
 }
 
-// frame frames a body.
+// frame prefixes a body with its length.
 func frame(body []byte) []byte {
 	n := len(body)
 	return append([]byte{byte(n >> 24), byte(n >> 16), byte(n >> 8), byte(n)}, body...)
@@ -62,26 +62,26 @@ func frame(body []byte) []byte {
 
 func framed(f wire.Frame) []byte { return frame(f.Append(nil)) }
 
-// verdict reads a stream until the victim ends it, and returns with which code.
+// readCloseCode reads a stream until the victim aborts it, and returns the close code.
 func verdict(t *testing.T, s transport.Stream) link.Code {
 	t.Helper()
 	s.SetReadDeadline(time.Now().Add(2 * time.Minute))
 	_, err := io.Copy(io.Discard, s)
 	if err == nil {
-		t.Error("the stream ended as if all were well")
+		t.Error("the stream closed normally, want an abort")
 	}
 	return link.CodeOf(err)
 }
 
-// unharmed checks that honest nodes see each other, not the attacker, and still talk.
+// checkUnharmed checks that the honest nodes still gossip with each other and do not list the attacker.
 func unharmed(t *testing.T, nodes []*testNode, a *attacker) {
 	t.Helper()
 	meet(t, time.Second, nodes...)
-	tag := "still talking " + id.Random().Short()
+	tag := "still gossiping " + id.Random().Short()
 	if err := nodes[0].AddTags(tag); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 3*time.Second, "the honest nodes talk", func() bool {
+	eventually(t, 3*time.Second, "the honest nodes gossip", func() bool {
 		for _, n := range nodes {
 			if p, _ := n.Catalog().Get(nodes[0].self); !p.HasTag(tag) {
 				return false
@@ -96,7 +96,7 @@ func unharmed(t *testing.T, nodes []*testNode, a *attacker) {
 	}
 }
 
-// A signature that is not valid is never an accident: the peer is banned at once.
+// A peer that sends an invalid signature is banned immediately.
 //
 // defects: 52, 60
 func TestBadSignatures(t *testing.T) {
@@ -106,12 +106,12 @@ func TestBadSignatures(t *testing.T) {
 		return &bad
 	}
 	for name, attack := range map[string]func(a *attacker, victim *testNode) transport.Stream{
-		"of the own entry in a greeting": func(a *attacker, victim *testNode) transport.Stream {
+		"sender's entry in a greeting": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
 			s.Write(framed(&wire.Greet{Self: wire.Update{Entry: forge(a.entry(nil))}}))
 			return s
 		},
-		"of another's entry in gossip": func(a *attacker, victim *testNode) transport.Stream {
+		"third-party entry in gossip": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
 			other := numberedKey(1)
 			now := time.Now().UnixMilli()
@@ -120,7 +120,7 @@ func TestBadSignatures(t *testing.T) {
 			s.Write(framed(wire.Updates{{Entry: forge(e)}}))
 			return s
 		},
-		"of a sign of life": func(a *attacker, victim *testNode) transport.Stream {
+		"heartbeat": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
 			e := a.entry(nil)
 			b := &wire.Beat{Peer: a.self, Start: e.Start, Content: e.Entry.Update, At: e.Entry.Update + 1000}
@@ -129,19 +129,19 @@ func TestBadSignatures(t *testing.T) {
 			s.Write(framed(wire.Updates{{Beat: b}}))
 			return s
 		},
-		"of a departure of another": func(a *attacker, victim *testNode) transport.Stream {
+		"third-party departure": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
 			var someone *wire.Entry
 			for p := range victim.Catalog().Peers() {
 				someone = p.e
 			}
 			d := &wire.Depart{Peer: someone.Peer, Start: someone.Start, At: time.Now().UnixMilli()}
-			d.Sign(a.w.network, a.key) // signed, but not by the one who departs
+			d.Sign(a.w.network, a.key) // signed with the wrong key
 			s.Write(framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}}))
 			s.Write(framed(wire.Updates{{Depart: d}}))
 			return s
 		},
-		"in a comparison": func(a *attacker, victim *testNode) transport.Stream {
+		"entry in a sync": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolSync)
 			s.Write(framed(&wire.Open{Step: 1000, Digests: make([]uint64, 16), Self: wire.Update{Entry: forge(a.entry(nil))}}))
 			return s
@@ -153,17 +153,17 @@ func TestBadSignatures(t *testing.T) {
 				events := nodes[2].listen(t)
 				a := w.attacker(t)
 				if code := verdict(t, attack(a, nodes[0])); code != link.CodeProtocolViolation && code != link.CodeBanned {
-					t.Errorf("the stream ended with %v", code)
+					t.Errorf("close code = %v, want a violation or a ban", code)
 				}
 				err := a.host.Connect(context.Background(), nodes[0].host.Addr())
 				if !errors.Is(err, &link.CloseError{Code: link.CodeBanned}) {
-					t.Errorf("another connection ends with %v", err)
+					t.Errorf("reconnecting returned %v, want a ban", err)
 				}
 				if got := nodes[0].Status().Refused; got["banned"] != 1 || got["signature"] != 1 {
-					t.Errorf("refused: %v", got)
+					t.Errorf("rejections = %v, want one ban and one signature", got)
 				}
 				if !nodes[0].log.has("peer banned") {
-					t.Error("it is not in the log")
+					t.Error("the ban was not logged")
 				}
 				meet(t, time.Second, nodes...)
 				if n := events.count(func(e Event) bool { return e.Kind == Departed && e.Peer != a.self }); n != 0 {
@@ -174,7 +174,7 @@ func TestBadSignatures(t *testing.T) {
 	}
 }
 
-// What no correct peer says ends the link with a reason, and the third time within ten minutes the peer is banned.
+// A protocol violation closes the link with a reason, and the third violation within ten minutes bans the peer.
 //
 // defects: 60
 func TestViolations(t *testing.T) {
@@ -185,7 +185,7 @@ func TestViolations(t *testing.T) {
 		return wire.Update{Entry: wire.SignEntry(&wire.Entry{Network: a.w.network, Peer: id.PeerIDOf(key), Start: now, Update: now}, key)}
 	}
 	oversize := func(a *attacker) *wire.Signed {
-		return a.entry(func(e *wire.Entry) { // every part is within its limit, the whole is not
+		return a.entry(func(e *wire.Entry) { // each list is within its limit, but the whole entry is not
 			for n := range byte(wire.MaxGroups / 256) {
 				for m := range 256 {
 					e.Groups = append(e.Groups, wire.Named{ID: id.ID{n, byte(m), 1}})
@@ -202,7 +202,7 @@ func TestViolations(t *testing.T) {
 		"no greeting":               {protocolGossip, func(a *attacker) []byte { return framed(wire.Alive{}) }, link.CodeProtocolViolation},
 		"random bytes":              {protocolGossip, func(*attacker) []byte { return frame(bytes.Repeat([]byte{0xa5}, 500)) }, link.CodeProtocolViolation},
 		"an empty frame":            {protocolGossip, func(*attacker) []byte { return frame(nil) }, link.CodeProtocolViolation},
-		"a frame that is too long":  {protocolGossip, func(*attacker) []byte { return []byte{0x7f, 0xff, 0xff, 0xff, 1} }, link.CodeFrameTooLarge},
+		"an oversize frame":         {protocolGossip, func(*attacker) []byte { return []byte{0x7f, 0xff, 0xff, 0xff, 1} }, link.CodeFrameTooLarge},
 		"the entry of another peer": {protocolGossip, func(a *attacker) []byte { return framed(&wire.Greet{Self: other(a)}) }, link.CodeProtocolViolation},
 		"garbage after a greeting":  {protocolGossip, func(a *attacker) []byte { return append(greet(a), frame([]byte{99})...) }, link.CodeProtocolViolation},
 		"a frame of the other protocol": {protocolGossip, func(a *attacker) []byte {
@@ -219,19 +219,19 @@ func TestViolations(t *testing.T) {
 		"a name that clears the terminal": {protocolGossip, func(a *attacker) []byte {
 			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) { e.Name = "\x1b[2Jroot" })}})
 		}, link.CodeProtocolViolation},
-		"a tag with a line of its own in the log": {protocolGossip, func(a *attacker) []byte {
+		"a tag that injects a log line": {protocolGossip, func(a *attacker) []byte {
 			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) {
 				e.Tags = []wire.Named{{ID: id.Of("t"), Name: "t\nlevel=ERROR"}}
 			})}})
 		}, link.CodeProtocolViolation},
-		"an oversize entry in a comparison":  {protocolSync, func(a *attacker) []byte { return framed(wire.Updates{{Entry: oversize(a)}}) }, link.CodeProtocolViolation},
-		"a comparison that begins with rows": {protocolSync, func(a *attacker) []byte { return framed(&wire.Rows{}) }, link.CodeProtocolViolation},
-		"half a frame":                       {protocolSync, func(a *attacker) []byte { return greet(a)[:20] }, link.CodeTimeout},
-		"nothing at all":                     {protocolGossip, func(*attacker) []byte { return []byte{0} }, link.CodeTimeout},
+		"an oversize entry in a sync":  {protocolSync, func(a *attacker) []byte { return framed(wire.Updates{{Entry: oversize(a)}}) }, link.CodeProtocolViolation},
+		"a sync that starts with rows": {protocolSync, func(a *attacker) []byte { return framed(&wire.Rows{}) }, link.CodeProtocolViolation},
+		"half a frame":                 {protocolSync, func(a *attacker) []byte { return greet(a)[:20] }, link.CodeTimeout},
+		"nothing at all":               {protocolGossip, func(*attacker) []byte { return []byte{0} }, link.CodeTimeout},
 		"an entry of another network": {protocolGossip, func(a *attacker) []byte {
 			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) { e.Network = id.Of("another") })}})
 		}, link.CodeDifferentNetwork},
-		"a greeting of long ago": {protocolGossip, func(a *attacker) []byte {
+		"an outdated greeting": {protocolGossip, func(a *attacker) []byte {
 			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil), Age: 3_600_000}})
 		}, link.CodeProtocolViolation},
 	} {
@@ -246,7 +246,7 @@ func TestViolations(t *testing.T) {
 				}
 				blamed := c.code == link.CodeProtocolViolation || c.code == link.CodeFrameTooLarge
 				if code := attempt(); code != c.code && !(blamed && code == link.CodeProtocolViolation) {
-					t.Errorf("the stream ended with %v, want %v", code, c.code)
+					t.Errorf("close code = %v, want %v", code, c.code)
 				}
 				if got := nodes[0].Status().Refused["violation"]; (got == 1) != blamed {
 					t.Errorf("%d violations were counted", got)
@@ -254,11 +254,11 @@ func TestViolations(t *testing.T) {
 				if blamed {
 					attempt()
 					if code := attempt(); code != link.CodeBanned && code != link.CodeProtocolViolation {
-						t.Errorf("the third time the stream ended with %v", code)
+						t.Errorf("third close code = %v, want a violation or a ban", code)
 					}
 					err := a.host.Connect(context.Background(), nodes[0].host.Addr())
 					if !errors.Is(err, &link.CloseError{Code: link.CodeBanned}) {
-						t.Errorf("another connection ends with %v", err)
+						t.Errorf("reconnecting returned %v, want a ban", err)
 					}
 				}
 				meet(t, time.Second, nodes...)
@@ -267,7 +267,8 @@ func TestViolations(t *testing.T) {
 	}
 }
 
-// Peers cannot replace what a node says of itself, not even with its key; the node notices and reports it.
+// A peer cannot replace a node's local entry, even with the node's key. The node reports the attempt as a duplicate
+// identity.
 //
 // defects: 54
 func TestOwnEntryIsNeverReplaced(t *testing.T) {
@@ -286,13 +287,13 @@ func TestOwnEntryIsNeverReplaced(t *testing.T) {
 		s.CloseWrite()
 		s.SetReadDeadline(time.Now().Add(time.Minute))
 		if reply, err := io.ReadAll(s); err != nil || !bytes.Equal(reply, framed(wire.Done{})) {
-			t.Errorf("the notice was answered with %x, %v", reply, err)
+			t.Errorf("reply to the notification = %x, %v; want Done", reply, err)
 		}
 		if !victim.Me().Equal(before) {
-			t.Errorf("the own entry is now %v", victim.Me())
+			t.Errorf("the local entry changed to %v", victim.Me())
 		}
 		if got := victim.Feed(SignedPeerEntry{stolen}); got != FeedSelf {
-			t.Errorf("fed by hand it was %v", got)
+			t.Errorf("Feed = %v, want self", got)
 		}
 		events.got(t, time.Second, DuplicateIdentity, victim)
 		if d := victim.Status().Duplicate; d == nil || d.Start.UnixMilli() != stolen.Start {
@@ -304,7 +305,7 @@ func TestOwnEntryIsNeverReplaced(t *testing.T) {
 	})
 }
 
-// A thousand streams on which a peer says half a word cost the others nothing.
+// A thousand streams that stall in the middle of a frame do not delay other peers.
 //
 // defects: 49
 func TestSilentStreams(t *testing.T) {
@@ -324,7 +325,7 @@ func TestSilentStreams(t *testing.T) {
 		}
 		began := time.Now()
 		if err := nodes[1].SyncWith(context.Background(), nodes[0].host.Addr()); err != nil {
-			t.Errorf("an honest comparison meanwhile: %v", err)
+			t.Errorf("concurrent sync by an honest node: %v", err)
 		}
 		unharmed(t, nodes, a)
 		if took := time.Since(began); took > time.Second {
@@ -335,15 +336,15 @@ func TestSilentStreams(t *testing.T) {
 			codes[verdict(t, s)]++
 		}
 		if codes[link.CodeOverloaded] < 900 || codes[link.CodeTimeout] < maxStreamsPerPeer-1 {
-			t.Errorf("the streams ended with %v", codes)
+			t.Errorf("close codes = %v", codes)
 		}
 		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("the last stream ended after %v", took)
+			t.Errorf("the last stream closed after %v", took)
 		}
 	})
 }
 
-// A peer that changes its entry without end is held back, and costs its neighbours' neighbours nothing.
+// A peer that changes its entry continuously is rate limited, so the flood does not spread beyond its neighbors.
 //
 // defects: 59
 func TestFloodOfChanges(t *testing.T) {
@@ -363,13 +364,13 @@ func TestFloodOfChanges(t *testing.T) {
 			t.Errorf("%d of 2000 changes reached another node", n)
 		}
 		if nodes[0].Status().Refused["held"] < 1000 {
-			t.Errorf("refused: %v", nodes[0].Status().Refused)
+			t.Errorf("rejections = %v, want at least 1000 held", nodes[0].Status().Refused)
 		}
 		meet(t, time.Second, nodes...)
 	})
 }
 
-// A peer that asks for entries or makes signs of life up gets only its share of work done.
+// A peer that floods a link with entry requests is rate limited.
 func TestFloodOfQuestions(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(3, nodeOptions{})
@@ -386,12 +387,12 @@ func TestFloodOfQuestions(t *testing.T) {
 				wants[i] = nodes[1].self
 			}
 			s.SetWriteDeadline(time.Now().Add(10 * time.Second))
-			for range 100_000 { // it is made to wait
+			for range 100_000 { // backpressure must block these writes
 				if _, err := s.Write(framed(wants)); err != nil {
 					return
 				}
 			}
-			t.Error("6,400,000 questions were taken in ten seconds")
+			t.Error("6,400,000 requests were accepted in ten seconds")
 		}()
 		for range 5 {
 			time.Sleep(time.Second)
@@ -401,7 +402,7 @@ func TestFloodOfQuestions(t *testing.T) {
 	})
 }
 
-// Whatever numbers peers give as their reasons to turn a node down, they count as one.
+// All unknown close codes are counted under one label.
 func TestMadeUpReasons(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(2, nodeOptions{})
@@ -414,13 +415,13 @@ func TestMadeUpReasons(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if got := nodes[0].Status().RefusedBy; len(got) != 1 || got[link.Code(70_000).Label()] != 3 {
-			t.Errorf("refused by peers: %v", got)
+			t.Errorf("rejections by peers = %v, want 3 under one label", got)
 		}
 		unharmed(t, nodes, a)
 	})
 }
 
-// However many peers misbehave, they cannot fill the log.
+// Misbehaving peers cannot flood the log, however many there are.
 func TestManyViolators(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(2, nodeOptions{})
@@ -429,7 +430,7 @@ func TestManyViolators(t *testing.T) {
 			s := w.attacker(t).open(nodes[0], protocolGossip)
 			s.Write(framed(wire.Alive{}))
 			if got := verdict(t, s); got != link.CodeProtocolViolation {
-				t.Errorf("refused with %v", got)
+				t.Errorf("close code = %v, want a violation", got)
 			}
 		}
 		if got := nodes[0].Status().Refused["violation"]; got != many {
@@ -442,7 +443,7 @@ func TestManyViolators(t *testing.T) {
 	})
 }
 
-// A comparison that does not end is ended.
+// An exchange that exceeds the read budget is aborted.
 //
 // defects: 50
 func TestEndlessComparison(t *testing.T) {
@@ -452,7 +453,8 @@ func TestEndlessComparison(t *testing.T) {
 		s := a.open(nodes[0], protocolSync)
 		s.Write(framed(&wire.Open{Step: 1000, Digests: make([]uint64, 16), Self: wire.Update{Entry: a.entry(nil)}}))
 		go io.Copy(io.Discard, s)
-		big := frame(append([]byte{7, 0x80, 0x20}, bytes.Repeat([]byte{1}, 8*4096+1)...)) // prefixes: 4096 entries, no beats
+		// prefixes: 4096 entries, no heartbeats
+		big := frame(append([]byte{7, 0x80, 0x20}, bytes.Repeat([]byte{1}, 8*4096+1)...))
 		big[len(big)-1] = 0
 		var sent int
 		var err error
@@ -462,15 +464,15 @@ func TestEndlessComparison(t *testing.T) {
 			sent += n
 		}
 		if err == nil || sent > 24<<20 {
-			t.Errorf("%d bytes were taken in one comparison: %v", sent, err)
+			t.Errorf("%d bytes were accepted in one exchange: %v", sent, err)
 		}
 		if got := nodes[0].Status().Refused["violation"]; got != 1 {
-			t.Errorf("%d violations", got)
+			t.Errorf("%d violations, want 1", got)
 		}
 	})
 }
 
-// Random frames, in random order, of random length, never do more than end the stream.
+// Random frames can close a stream, but have no other effect.
 //
 // defects: 37
 func TestRandomFrames(t *testing.T) {
@@ -507,8 +509,8 @@ func TestRandomFrames(t *testing.T) {
 		}
 		meet(t, time.Second, nodes...)
 		for _, n := range nodes {
-			if strings.Contains(n.Status().String(), "no neighbour") {
-				t.Error("an honest node lost its neighbours")
+			if strings.Contains(n.Status().String(), "no neighbor") {
+				t.Error("an honest node lost its neighbors")
 			}
 		}
 	})

@@ -9,16 +9,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// A process that is killed and started again with the same identity, at another address, takes the place of the old one
-// at once.
+// A node that is killed and restarted with the same identity at another address supersedes its old incarnation
+// immediately.
 func TestRestartWithTheSameIdentity(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(3, nodeOptions{})
-		w.fabric.Isolate(nodes[2].self) // its connections do not even break
+		w.fabric.Isolate(nodes[2].self) // the peers do not even see the connections break
 		nodes[2].kill()
 		w.fabric.Rejoin(nodes[2].self)
 		again := w.start(nodeOptions{key: nodes[2].key, bootstrap: nodes[:1], tags: []string{"again"}})
-		eventually(t, time.Second, "the new life is known everywhere", func() bool {
+		eventually(t, time.Second, "the new incarnation is known everywhere", func() bool {
 			for _, n := range nodes[:2] {
 				if p, ok := n.Catalog().Get(again.self); !ok || !p.HasTag("again") {
 					return false
@@ -27,13 +27,13 @@ func TestRestartWithTheSameIdentity(t *testing.T) {
 			return true
 		})
 		if d := again.Status().Duplicate; d != nil {
-			t.Errorf("taken for a duplicate: %+v", d)
+			t.Errorf("the restart was reported as a duplicate: %+v", d)
 		}
 	})
 }
 
-// Two nodes with one identity: the one opened first is told, by an event, in the log and in Status; neither own entry is
-// replaced.
+// If two nodes share an identity, the older node reports it in an event, the log and the status. Neither node's local
+// entry is replaced.
 //
 // defects: 54
 func TestDuplicateIdentity(t *testing.T) {
@@ -44,29 +44,29 @@ func TestDuplicateIdentity(t *testing.T) {
 		events := first.listen(t)
 		time.Sleep(time.Minute)
 		second := w.start(nodeOptions{key: first.key, bootstrap: []*testNode{a}, tags: []string{"second"}})
-		eventually(t, time.Minute, "the first is told", func() bool { return first.Status().Duplicate != nil })
+		eventually(t, time.Minute, "the older node detects the duplicate", func() bool { return first.Status().Duplicate != nil })
 		events.got(t, 0, DuplicateIdentity, first)
 		if !first.log.has("another node runs with this node's key") {
-			t.Error("it is not in the log")
+			t.Error("the duplicate was not logged")
 		}
 		if s := first.Status(); !hasAll(s.String(), "another node runs with this node's key") {
-			t.Errorf("in words: %v", s)
+			t.Errorf("status lacks the duplicate: %v", s)
 		}
 		time.Sleep(5 * time.Minute)
 		if !first.Me().HasTag("first") || first.Me().HasTag("second") || !second.Me().HasTag("second") {
-			t.Error("an own entry was replaced")
+			t.Error("a local entry was replaced")
 		}
 		if p, _ := a.Catalog().Get(second.self); !p.HasTag("second") {
-			t.Error("others do not keep to the one opened last")
+			t.Error("the peer does not list the newer node")
 		}
 		if n := events.count(func(e Event) bool { return e.Kind == DuplicateIdentity }); n > 7 {
-			t.Errorf("told %d times in five minutes", n)
+			t.Errorf("%d duplicate events in five minutes, want at most 7", n)
 		}
 	})
 }
 
-// A node whose copy has run for a moment comes back as soon as the copy is known to be gone, and Status no longer speaks
-// of the copy. A connection of the copy that breaks for ten seconds is no reason.
+// A superseded node returns, and stops reporting the duplicate, as soon as its copy is known to have exited. A
+// ten-second outage of the copy is not enough.
 func TestCopyThatEnds(t *testing.T) {
 	for name, c := range map[string]struct {
 		end    func(*testNode)
@@ -86,28 +86,28 @@ func TestCopyThatEnds(t *testing.T) {
 					})
 				}
 				time.Sleep(6 * time.Second)
-				w.fabric.Isolate(original.self) // both
+				w.fabric.Isolate(original.self) // isolates the original and the copy
 				time.Sleep(10 * time.Second)
 				w.fabric.Rejoin(original.self)
 				time.Sleep(goneAfter)
 				if isBack() || original.Status().Duplicate == nil {
-					t.Errorf("the original does not give way to its copy: %v", original.Status())
+					t.Errorf("the copy does not supersede the original: %v", original.Status())
 				}
 				c.end(double)
 				eventually(t, c.within, "the original is back", isBack)
 				if s := original.Status(); s.Duplicate != nil || original.Contested() {
-					t.Errorf("a copy that is gone is still spoken of: %v", s)
+					t.Errorf("the copy is still reported after it exited: %v", s)
 				}
 			})
 		})
 	}
 }
 
-// off returns a wall clock that is wrong.
+// skewedClock returns a wall clock with a constant offset.
 func off(by time.Duration) func() time.Time { return func() time.Time { return time.Now().Add(by) } }
 
-// Nodes whose clocks differ by hours see each other, for as long as they live and no longer. Both sides of a link say
-// that the clocks differ.
+// Nodes whose clocks differ by hours list each other for exactly as long as they run. Both sides of a link report the
+// drift.
 //
 // defects: 53
 func TestClocksThatDiffer(t *testing.T) {
@@ -137,40 +137,40 @@ func TestClocksThatDiffer(t *testing.T) {
 		}
 		s := ahead.Status()
 		if s.Drift == nil || s.Drift.Ahead || s.Drift.Off < 23*time.Hour || !hasAll(s.String(), "the clock of peer", "behind this node's") {
-			t.Errorf("the node that is ahead says %v", s)
+			t.Errorf("status of the node that is ahead: %v", s)
 		}
-		if !ahead.log.has("clocks of a peer and of this node differ") || !behind.log.has("clocks of a peer and of this node differ") {
-			t.Error("the clocks are not in the log")
+		if !ahead.log.has("clock drift between a peer and this node") || !behind.log.has("clock drift between a peer and this node") {
+			t.Error("the drift was not logged")
 		}
 		if n := slices.IndexFunc(right, func(n *testNode) bool { return n.Status().Drift != nil }); n < 0 {
-			t.Error("no node with the right clock reports it")
+			t.Error("no node with a correct clock reports the drift")
 		}
 
 		ahead.kill()
 		behind.stop()
-		eventually(t, 6*time.Minute, "they are gone everywhere", func() bool {
+		eventually(t, 6*time.Minute, "both nodes are removed everywhere", func() bool {
 			return !slices.ContainsFunc(right, func(n *testNode) bool { return n.sees(ahead) || n.sees(behind) })
 		})
-		time.Sleep(6 * time.Minute) // and nothing remembers them
+		time.Sleep(6 * time.Minute) // the lost record and the tombstone expire too
 		for _, n := range right {
 			if s := n.Status(); n.sees(ahead) || s.Lost != 0 || s.Tombstones != 0 {
-				t.Errorf("one is still remembered: %v", s)
+				t.Errorf("a removed node is still remembered: %v", s)
 			}
 		}
 	})
 }
 
-// A machine whose clock was ahead once, or that boots in the past, is let in at once in its next life: after a crash,
-// after a departure, and when only a third node remembers the former life.
+// A node whose clock was set back between runs is accepted immediately. This holds after a crash, after a departure,
+// and if only a third node remembers the earlier incarnation.
 //
 // defects: 53
 func TestClockThatWasWrongOnce(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
-	const same = -1 // the clock shows exactly what it showed when the former life began
+	const same = -1 // the clock reads exactly the start time of the earlier run
 	for name, test := range map[string]struct {
 		former, next time.Duration
 		end          func(*testNode)
-		apart        bool // the next life's bootstrap peer has never been connected to the former one
+		apart        bool // the new run's bootstrap peer was never connected to the earlier run
 	}{
 		"ahead once, crashed":          {24 * time.Hour, 0, (*testNode).kill, false},
 		"ahead once, departed":         {24 * time.Hour, 0, (*testNode).stop, false},
@@ -199,7 +199,7 @@ func TestClockThatWasWrongOnce(t *testing.T) {
 					clock = func() time.Time { return former.Me().StartedAt() }
 				}
 				again := w.start(nodeOptions{key: key, bootstrap: nodes[1:2], clock: clock, tags: []string{"again"}})
-				eventually(t, 5*time.Second, "the new life is known everywhere", func() bool {
+				eventually(t, 5*time.Second, "the new incarnation is known everywhere", func() bool {
 					return !slices.ContainsFunc(nodes, func(n *testNode) bool {
 						p, ok := n.Catalog().Get(again.self)
 						return !ok || !p.HasTag("again")
@@ -208,7 +208,7 @@ func TestClockThatWasWrongOnce(t *testing.T) {
 				time.Sleep(6 * time.Minute)
 				meet(t, 0, append(nodes, again)...)
 				if d := again.Status().Duplicate; d != nil || again.log.has("another node uses") {
-					t.Errorf("the former life was taken for a duplicate: %+v", d)
+					t.Errorf("the earlier incarnation was reported as a duplicate: %+v", d)
 				}
 			})
 		})

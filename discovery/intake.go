@@ -8,14 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// relay bounds how much of what one exchange brought is passed on piece by piece. Beyond that the neighbours compare
-// digests instead, which costs little if they know it already.
+// forwardBudget limits how many updates from one exchange are gossiped individually. Beyond the limit, the node syncs
+// with its neighbors instead, which is cheap if they already have the updates.
 type relay struct{ left int }
 
 const relayMax = 64
 
-// take takes in an update that came from a peer, or, with the zero id, from the program. The error is that of a bad
-// signature, for which the sender is to blame. What is no news is not verified.
+// applyUpdate applies an update from a peer, or from the program if from is zero. It returns an error only for an
+// invalid signature, which is the sender's fault. Updates that would change nothing are not verified.
 func (d *Discovery) take(u wire.Update, from PeerID, r *relay) (catalog.Outcome, error) {
 	out := catalog.Outcome{Verdict: d.judge(&u)}
 	if !out.Verdict.Changed() && out.Verdict != catalog.Conflict {
@@ -35,7 +35,7 @@ func (d *Discovery) take(u wire.Update, from PeerID, r *relay) (catalog.Outcome,
 	switch {
 	case out.Verdict == catalog.Held:
 		d.store.refuse("held")
-		d.log.Debug("update held back", "peer", u.Peer(), "reason", "changes too often")
+		d.log.Debug("update held back", "peer", u.Peer(), "reason", "rate limit exceeded")
 	case out.Verdict == catalog.Conflict && !d.contest(u):
 	case out.Verdict.Refused():
 		d.refuse(u, out.Verdict, from)
@@ -44,7 +44,8 @@ func (d *Discovery) take(u wire.Update, from PeerID, r *relay) (catalog.Outcome,
 	return out, nil
 }
 
-// judge says what an update would do, and takes off it what need not be verified.
+// classify predicts the effect of an update. If only the heartbeat is new, it removes the entry from u, so that the
+// entry is not verified again.
 func (d *Discovery) judge(u *wire.Update) catalog.Verdict {
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
@@ -57,12 +58,13 @@ func (d *Discovery) judge(u *wire.Update) catalog.Verdict {
 
 func (d *Discovery) refuse(u wire.Update, v catalog.Verdict, from PeerID) {
 	d.store.refuse(v.String())
-	d.log.Debug("update refused", "peer", u.Peer(), "from", from, "reason", v.String(), "age", milliseconds(u.Age))
+	d.log.Debug("update rejected", "peer", u.Peer(), "from", from, "reason", v.String(), "age", milliseconds(u.Age))
 }
 
 func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// after does what follows from a change outside the catalog: tell the host, pass it on, look for neighbours.
+// propagate carries out the side effects of a catalog change: it informs the host, updates the contacts and forwards
+// the update.
 func (d *Discovery) after(out catalog.Outcome, from PeerID, r *relay) {
 	if !out.Verdict.Changed() {
 		return
@@ -71,7 +73,8 @@ func (d *Discovery) after(out catalog.Outcome, from PeerID, r *relay) {
 		d.host.Supersede(gone.Peer, transport.Incarnation(gone.Start), transport.Over)
 	}
 	if a := out.After; a != nil && out.WasLost && !out.Lost {
-		d.host.Supersede(a.Entry.Peer, transport.Incarnation(a.Entry.Start), milliseconds(out.Tell.Age)) // it is not over
+		// the incarnation is alive after all
+		d.host.Supersede(a.Entry.Peer, transport.Incarnation(a.Entry.Start), milliseconds(out.Tell.Age))
 	}
 	if a := out.After; a != nil && out.Verdict != catalog.Refreshed {
 		p := a.Entry.Peer

@@ -15,13 +15,13 @@ func TestFeed(t *testing.T) {
 		events := b.listen(t)
 		s := w.stranger(t, 1)
 		if got := a.Feed(s); got != FeedAdded || !got.Changed() {
-			t.Errorf("a new entry: %v", got)
+			t.Errorf("Feed(new entry) = %v, want added", got)
 		}
 		if _, ok := a.Catalog().Get(s.ID()); !ok {
-			t.Error("the catalog does not show it when Feed returns")
+			t.Error("entry is not in the catalog when Feed returns")
 		}
 		if got := a.Feed(s); got != FeedKnown || got.Changed() {
-			t.Errorf("the same entry: %v", got)
+			t.Errorf("Feed(same entry) = %v, want known", got)
 		}
 		newer, err := s.Entry().WithTags("x")
 		if err != nil {
@@ -32,28 +32,28 @@ func TestFeed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := a.Feed(signed); got != FeedUpdated {
-			t.Errorf("a newer entry: %v", got)
+			t.Errorf("Feed(newer entry) = %v, want updated", got)
 		}
 		if got := a.Feed(s); got != FeedKnown {
-			t.Errorf("an older entry: %v", got)
+			t.Errorf("Feed(older entry) = %v, want known", got)
 		}
 		if got := a.Feed(SignedPeerEntry{}); got != FeedInvalid {
-			t.Errorf("nothing: %v", got)
+			t.Errorf("Feed(zero value) = %v, want invalid", got)
 		}
 		if got := a.Feed(a.MeSigned()); got != FeedSelf {
-			t.Errorf("the own entry: %v", got)
+			t.Errorf("Feed(local entry) = %v, want self", got)
 		}
 		a.Feed(w.stranger(t, 2))
 		a.Feed(w.stranger(t, 3))
 		if got := a.Feed(w.stranger(t, 4)); got != FeedFull {
-			t.Errorf("a fifth peer: %v", got)
+			t.Errorf("Feed(fifth peer) = %v, want full", got)
 		}
-		eventually(t, time.Second, "neighbours hear of it", func() bool {
+		eventually(t, time.Second, "the entry reaches the neighbor", func() bool {
 			p, ok := b.Catalog().Get(s.ID())
 			return ok && p.HasTag("x")
 		})
 		if n := events.count(func(e Event) bool { return e.Peer == s.ID() }); n == 0 {
-			t.Error("no event tells of it")
+			t.Error("the neighbor emitted no event for the entry")
 		}
 		for r := FeedAdded; r <= FeedInvalid; r++ {
 			if r.String() == "" || r.String() == "unknown" {
@@ -61,7 +61,7 @@ func TestFeed(t *testing.T) {
 			}
 		}
 		if FeedResult(0).String() != "unknown" {
-			t.Error("no result has a name")
+			t.Error("the zero result has a name")
 		}
 	})
 }
@@ -74,42 +74,42 @@ func TestUnsignedEntries(t *testing.T) {
 		c := w.node() // unknown to the others
 		events := a.listen(t)
 		if !a.InsertAddr(c.host.Addr()) {
-			t.Fatal("refused")
+			t.Fatal("InsertAddr returned false")
 		}
 		if a.Insert(b.Me()) || a.Insert(a.Me()) || a.Insert(NewEntry(id.Of("another"), PeerAddr{ID: PeerID{1}})) || a.Insert(PeerEntry{}) {
-			t.Error("an entry was taken that should not be")
+			t.Error("Insert accepted an invalid entry")
 		}
 		events.got(t, time.Second, Discovered, c)
 		time.Sleep(10 * time.Second)
 		if b.sees(c) || b.Catalog().Len() != 1 {
-			t.Error("an unsigned entry was passed on")
+			t.Error("an unsigned entry was gossiped")
 		}
-		// A signed one replaces it.
+		// A signed entry replaces the unsigned entry.
 		if err := a.SyncWith(context.Background(), PeerAddr{ID: c.self}); err != nil {
 			t.Fatal(err)
 		}
 		if len(ids(a.Catalog().Unsigned())) != 0 || !a.sees(c) {
-			t.Error("the signed entry did not replace it")
+			t.Error("the signed entry did not replace the unsigned entry")
 		}
 		events.got(t, time.Second, Updated, c)
 		if n := events.count(func(e Event) bool { return e.Kind == Discovered && e.Peer == c.self }); n != 1 {
-			t.Errorf("discovered %d times", n)
+			t.Errorf("got %d Discovered events, want 1", n)
 		}
 		if a.Remove(c.self) {
-			t.Error("a signed entry was removed by hand")
+			t.Error("Remove removed a signed entry")
 		}
 
 		x, y := PeerAddr{ID: PeerID{1}}, PeerAddr{ID: PeerID{2}}
 		a.InsertAddr(x)
 		a.InsertAddr(y)
 		if !a.Remove(x.ID) || a.Remove(x.ID) || !a.ClearUnsigned() || a.ClearUnsigned() {
-			t.Error("Remove and ClearUnsigned do not say what was there")
+			t.Error("Remove and ClearUnsigned do not report whether entries existed")
 		}
 		time.Sleep(time.Second)
 		if n := events.count(func(e Event) bool { return e.Kind == Departed && e.Reason == Removed }); n != 2 {
-			t.Errorf("%d removals were told: %v", n, events)
+			t.Errorf("got %d removal events, want 2: %v", n, events)
 		}
-		// No peer confirms it, so it does not stay for ever.
+		// An unsigned entry that is never confirmed expires.
 		a.InsertAddr(x)
 		time.Sleep(6 * time.Minute)
 		if len(ids(a.Catalog().Unsigned())) != 0 {

@@ -29,13 +29,13 @@ func TestStalePeersArePurged(t *testing.T) {
 			t.Errorf("%d and %d peers, want 0 and 1", quick.Catalog().Len(), slow.Catalog().Len())
 		}
 		events.clear()
-		events.got(t, time.Until(began.Add(13*time.Second)), Discovered, slow) // with its next sign of life
+		events.got(t, time.Until(began.Add(13*time.Second)), Discovered, slow) // with its next heartbeat
 		meet(t, 0, quick, slow)
 	})
 }
 
-// A crash is noticed soon when connections break, and within 7 s when everything just falls silent. No node waits for
-// PurgeAfter, and none brings the peer back.
+// A crash is detected almost immediately if connections break, and within 7 s if the peer falls silent. No node waits
+// for PurgeAfter, and no node resurrects the peer.
 func TestCrashesAreNoticed(t *testing.T) {
 	for name, crash := range map[string]func(w *world, n *testNode) (within time.Duration){
 		"killed": func(w *world, n *testNode) time.Duration { n.kill(); return 300 * time.Millisecond },
@@ -54,7 +54,7 @@ func TestCrashesAreNoticed(t *testing.T) {
 				within := crash(w, nodes[3])
 				began := time.Now()
 				for _, n := range nodes[:3] {
-					eventually(t, within-time.Since(began), "the crash is noticed", func() bool { return !n.sees(nodes[3]) })
+					eventually(t, within-time.Since(began), "the crash is detected", func() bool { return !n.sees(nodes[3]) })
 				}
 				e := events.got(t, 0, Departed, nodes[3])
 				if e.Reason != Lost {
@@ -72,17 +72,17 @@ func TestCrashesAreNoticed(t *testing.T) {
 				}
 				time.Sleep(10 * time.Minute)
 				if n := events.count(func(e Event) bool { return e.Peer == nodes[3].self }); n != 1 {
-					t.Errorf("events about it: %v", events)
+					t.Errorf("events = %v, want one about the crashed peer", events)
 				}
 				if s := nodes[0].Status(); s.Lost != 0 {
-					t.Errorf("%d are still remembered after PurgeAfter", s.Lost)
+					t.Errorf("%d lost peers are still remembered after PurgeAfter", s.Lost)
 				}
 			})
 		})
 	}
 }
 
-// A process that was stopped is found again when it continues.
+// A paused process is rediscovered when it resumes.
 func TestStoppedProcessComesBack(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(3, nodeOptions{})
@@ -96,8 +96,8 @@ func TestStoppedProcessComesBack(t *testing.T) {
 	})
 }
 
-// Peers that this node was never connected to, and that died unseen, vanish when it tries to reach them in vain, as
-// soon as they have been silent for longer than they should.
+// A crashed peer to which this node had no connection is marked as lost once its heartbeats are overdue and a dial
+// fails.
 func TestStrangersThatDiedUnseen(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(40, nodeOptions{})
@@ -106,6 +106,6 @@ func TestStrangersThatDiedUnseen(t *testing.T) {
 			n.kill()
 		}
 		last := nodes[0]
-		eventually(t, 3*time.Minute, "the last one sees that it is alone", func() bool { return last.Catalog().Len() == 0 })
+		eventually(t, 3*time.Minute, "the survivor's catalog is empty", func() bool { return last.Catalog().Len() == 0 })
 	})
 }

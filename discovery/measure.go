@@ -6,20 +6,24 @@ import (
 	"time"
 )
 
-// Limits of measurements that services ask for.
+// Limits for the round-trip measurements that services request.
 const (
 	measureAtOnce = 32
-	measureAgain  = time.Minute // after a peer could not be reached
+	// measureRetryDelay is how long an unreachable peer is skipped.
+	measureAgain = time.Minute
 )
 
-// measurements are the peers whose round-trip times services want to know soon.
+// measurements holds the pending requests for round-trip times.
 type measurements struct {
-	kick chan struct{} // capacity one: wanted has changed
+	// kick signals that wanted has changed. Its capacity is one.
+	kick chan struct{}
 
-	mu     sync.Mutex // guards all following fields
+	// mu guards all following fields.
+	mu     sync.Mutex
 	wanted []PeerID
 	busy   map[PeerID]bool
-	failed map[PeerID]time.Time // those not reached lately
+	// failed holds the time of each recent failure.
+	failed map[PeerID]time.Time
 }
 
 func newMeasurements() *measurements {
@@ -38,7 +42,7 @@ func (d inner) Measure(peers []PeerID) {
 	}
 }
 
-// runMeasurements begins measurements as they are asked for.
+// runMeasurements starts measurements as they are requested.
 func (d *Discovery) runMeasurements() {
 	for {
 		select {
@@ -50,7 +54,7 @@ func (d *Discovery) runMeasurements() {
 	}
 }
 
-// measureWanted begins what was asked for.
+// startMeasurements starts the requested measurements that are not already known, in flight or recently failed.
 func (d *Discovery) measureWanted(now time.Time) {
 	m := d.measurements
 	m.mu.Lock()
@@ -70,7 +74,7 @@ func (d *Discovery) measureWanted(now time.Time) {
 	m.wanted = m.wanted[:0]
 }
 
-// measure connects to a peer, by which the host learns the round-trip time.
+// measure connects to a peer, which makes the host measure the round-trip time.
 func (d *Discovery) measure(p PeerID) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, probeTimeout)
 	defer cancel()
@@ -82,7 +86,7 @@ func (d *Discovery) measure(p PeerID) {
 	}
 	m.mu.Unlock()
 	if err == nil {
-		d.sample(p) // which tells services, if it is news
+		d.sample(p) // notifies the watchers of a first measurement
 	} else if d.loopCtx.Err() == nil {
 		d.unreached(p, err)
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/metric"
 )
 
-// metrics are the counters of one node. Nodes of one network that share a registerer share them, and they add up.
+// metrics holds one node's metrics. Nodes with the same network and registerer share the series, and their values are
+// summed.
 type metrics struct {
 	catalogSize *share
 	neighbours  *share
@@ -28,23 +29,23 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	part := metric.Of(reg, "discovery", network)
 	gauge := func(name, help string) *share { return &share{gauge: part.Gauge(name, help)} }
 	m := &metrics{
-		catalogSize: gauge("catalog_size", "Peers in the catalog, this node not counted."),
+		catalogSize: gauge("catalog_size", "Peers in the catalog, excluding this node."),
 		neighbours:  gauge("gossip_neighbors", "Peers to which this node gossips."),
 		lost:        gauge("peers_lost", "Known peers that this node cannot reach."),
 		sought:      gauge("peers_sought", "Peers that are not in the catalog and that this node tries to reach."),
-		unreached:   gauge("addresses_unreached", "Addresses that this node was given and at which no peer of its network is."),
-		discovered:  part.Counter("peers_discovered_total", "Peers that came into the catalog, those that were found again included."),
-		updated:     part.Counter("peers_updated_total", "Entries that changed."),
+		unreached:   gauge("addresses_unreached", "Seed addresses at which no peer of this network was reached."),
+		discovered:  part.Counter("peers_discovered_total", "Peers added to the catalog, including rediscovered peers."),
+		updated:     part.Counter("peers_updated_total", "Changes to peer entries."),
 		departed:    part.Counter("peers_departed_total", "Peers that left, fell silent or were lost."),
-		syncs:       part.Counter("catalog_syncs_total", "Comparisons of catalogs that this node began and that succeeded."),
-		syncsFailed: part.Counter("catalog_syncs_failed_total", "Comparisons of catalogs that this node began and that failed."),
-		dropped:     part.Counter("gossip_dropped_total", "Frames dropped because a neighbour was slow; digests are compared instead."),
-		refused:     part.CounterVec("refused_total", "Updates, peers and requests turned down, by reason.", "reason"),
+		syncs:       part.Counter("catalog_syncs_total", "Successful catalog syncs initiated by this node."),
+		syncsFailed: part.Counter("catalog_syncs_failed_total", "Failed catalog syncs initiated by this node."),
+		dropped:     part.Counter("gossip_dropped_total", "Frames dropped because a neighbor was slow. A catalog sync repairs the loss."),
+		refused:     part.CounterVec("refused_total", "Rejected updates, peers and requests, by reason.", "reason"),
 	}
 	return m, part.Err()
 }
 
-// share is a node's share in a gauge.
+// gaugeShare is one node's contribution to a shared gauge.
 type share struct {
 	gauge prometheus.Gauge
 	mu    sync.Mutex
@@ -58,7 +59,7 @@ func (s *share) set(value int) {
 	s.value = value
 }
 
-// withdraw takes the shares of a node that ends out of the gauges.
+// withdraw subtracts a stopping node's contributions from the gauges.
 func (m *metrics) withdraw() {
 	for _, s := range []*share{m.catalogSize, m.neighbours, m.lost, m.sought, m.unreached} {
 		s.set(0)

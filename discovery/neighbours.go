@@ -12,55 +12,68 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Times and limits of the neighbourhood.
+// Timing and limits of gossip links.
 const (
-	beatPack     = 100 * time.Millisecond // signs of life travel together
+	// heartbeatBatchDelay is how long heartbeats are collected before they are sent in one frame.
+	beatPack     = 100 * time.Millisecond
 	beatsInFrame = 256
-	aliveEvery   = 20 * time.Second // a link says something at least so often
-	linkIdle     = 60 * time.Second // and is given up after so long
-	linkBuffer   = 1 << 20          // bytes that wait for a slow neighbour
-	compareGap   = time.Second      // between comparisons with one neighbour
-	maxCompares  = 4                // at a time
-	maxContacts  = 8                // attempts at a time
-	dialTimeout  = 5 * time.Second
-	retireGrace  = 2 * time.Second // for the last frames of a link that is no longer needed
+	// keepAliveInterval is how long a link may be idle before a keepalive is sent.
+	aliveEvery = 20 * time.Second
+	// linkIdleTimeout is how long a link may receive nothing before it is closed.
+	linkIdle = 60 * time.Second
+	// linkBufferBytes is the size of the send queue of each link.
+	linkBuffer = 1 << 20
+	// minSyncGap is the minimum time between syncs with one neighbor.
+	compareGap = time.Second
+	// maxConcurrentSyncs limits the syncs with neighbors that are in progress.
+	maxCompares = 4
+	// maxConcurrentDials limits the dials to contacts that are in flight.
+	maxContacts = 8
+	dialTimeout = 5 * time.Second
+	// linkCloseTimeout is how long a link that is closing gracefully may take to deliver its last frames.
+	retireGrace = 2 * time.Second
 )
 
-// neighbour is a link that is up.
+// neighbor is an established gossip link.
 type neighbour struct {
 	peer    PeerID
 	dialled bool
 	stream  transport.Stream
 	w       *link.Writer
-	done    chan struct{} // closed when the link is gone
+	// done is closed when the link has closed.
+	done chan struct{}
 
-	// Guarded by the mutex of neighbours.
-	compare   bool // digests should be compared
+	// The remaining fields are guarded by neighborSet.mu.
+	compare   bool // a sync is needed
 	comparing bool
-	compared  time.Time // end of the last comparison
-	said      time.Time // when something was last sent
-	retired   bool      // ended by this side in order
+	compared  time.Time // when the last sync finished
+	said      time.Time // when the last frame was queued
+	retired   bool      // this side is closing the link gracefully
 }
 
-// packed is a beat that waits to travel, and who need not be told.
+// pendingHeartbeat is a heartbeat that is waiting to be forwarded. It is not sent back to the neighbor that it came
+// from.
 type packed struct {
 	wire.Update
 	since time.Time
 	from  PeerID
 }
 
-// neighbours is the peers that a node exchanges entries with, and those that it tries to reach.
+// neighborSet manages a node's gossip links and the contacts that it is trying to reach.
 type neighbours struct {
-	d    *Discovery
-	kick chan struct{} // capacity one: something may be due
+	d *Discovery
+	// kick wakes runNeighbors. Its capacity is one.
+	kick chan struct{}
 
-	mu          sync.Mutex // guards all following fields
-	core        *overlay.Core
-	contacts    *overlay.Contacts
-	addresses   *overlay.Addresses
-	links       map[PeerID]*neighbour
-	beats       map[PeerID]packed
-	beatsDue    time.Time // zero: none waits
+	// mu guards all following fields.
+	mu        sync.Mutex
+	core      *overlay.Core
+	contacts  *overlay.Contacts
+	addresses *overlay.Addresses
+	links     map[PeerID]*neighbour
+	beats     map[PeerID]packed
+	// heartbeatsDue is when the pending heartbeats are sent. It is zero if there are none.
+	beatsDue    time.Time
 	nextCompare time.Time
 	compares    int
 	closing     bool
@@ -92,7 +105,7 @@ func (h *neighbours) wake() {
 	}
 }
 
-// addContact remembers a peer to reach out to.
+// addContact adds a peer to the contacts.
 func (h *neighbours) addContact(a PeerAddr, from overlay.Origin) {
 	if a.ID == h.d.self || a.ID.IsZero() {
 		return
@@ -103,7 +116,7 @@ func (h *neighbours) addContact(a PeerAddr, from overlay.Origin) {
 	h.wake()
 }
 
-// claim remembers a peer that the caller reaches out to itself; it ends that with reached.
+// startAttempt adds a contact that the caller dials itself. The caller must then call finishAttempt.
 func (h *neighbours) claim(a PeerAddr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,7 +126,7 @@ func (h *neighbours) claim(a PeerAddr) {
 	}
 }
 
-// reached records how an attempt to reach a contact ended.
+// finishAttempt records the result of an attempt to reach a contact.
 func (h *neighbours) reached(p PeerID, err error) {
 	h.mu.Lock()
 	before, _ := h.contacts.Get(p)
@@ -127,7 +140,8 @@ func (h *neighbours) reached(p PeerID, err error) {
 	h.missed(p, err, func(reason string) bool { return h.contacts.Tell(p, reason, time.Now()) })
 }
 
-// hurry says that the peer was reached: it may be wanted as a neighbour.
+// resetBackoff clears the backoff of a peer that was just reached, and wakes the loop, which may choose the peer as a
+// neighbor.
 func (h *neighbours) hurry(p PeerID) {
 	h.mu.Lock()
 	h.contacts.Hurry(p)
@@ -135,7 +149,7 @@ func (h *neighbours) hurry(p PeerID) {
 	h.wake()
 }
 
-// runHood keeps the neighbourhood as it should be.
+// runNeighbors maintains the gossip links and dials the contacts.
 func (d *Discovery) runHood() {
 	h := d.neighbours
 	timer := time.NewTimer(0)
@@ -153,7 +167,7 @@ func (d *Discovery) runHood() {
 	}
 }
 
-// step does what is due and returns when something is due again.
+// step performs all work that is due and returns the time of the next step.
 func (h *neighbours) step(now time.Time) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -178,7 +192,7 @@ func (h *neighbours) step(now time.Time) time.Time {
 	h.d.count.sought.set(h.contacts.Sought() + unreached)
 	h.d.count.unreached.set(unreached)
 	if h.d.env.Unlisted {
-		return next // it has no neighbours
+		return next // an unlisted node has no neighbors
 	}
 	plan := h.core.Step(now, h.d.store.candidates)
 	sooner(plan.Next)
@@ -201,7 +215,7 @@ func (h *neighbours) step(now time.Time) time.Time {
 	return next
 }
 
-// stepCompare starts comparisons that are due.
+// stepSyncs starts the syncs that are due and returns when the next sync is due.
 func (h *neighbours) stepCompare(now time.Time) (next time.Time) {
 	if !now.Before(h.nextCompare) {
 		h.nextCompare = now.Add(h.d.cfg.SyncInterval)
@@ -221,7 +235,7 @@ func (h *neighbours) stepCompare(now time.Time) (next time.Time) {
 			continue
 		}
 		if h.compares >= maxCompares {
-			continue // the end of one of them wakes the loop
+			continue // a finishing sync wakes the loop
 		}
 		h.compares++
 		n.compare, n.comparing = false, true
@@ -244,7 +258,7 @@ func (h *neighbours) compare(n *neighbour) {
 	h.wake()
 }
 
-// compareAll has digests compared with all neighbours but one.
+// scheduleSyncAll schedules a sync with every neighbor except the given peer.
 func (h *neighbours) compareAll(except PeerID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -260,7 +274,7 @@ func (h *neighbours) compareAll(except PeerID) {
 	}
 }
 
-// tell passes an update on to all neighbours but the one it came from and the one it is about.
+// broadcast sends an update to all neighbors except its sender and its subject.
 func (h *neighbours) tell(u wire.Update, from PeerID) {
 	body := wire.Updates{u}.Append(nil)
 	h.mu.Lock()
@@ -273,8 +287,8 @@ func (h *neighbours) tell(u wire.Update, from PeerID) {
 	}
 }
 
-// send queues a frame. If the neighbour is so slow that there is no room, the frame is dropped, and digests are compared
-// later instead.
+// send queues a frame. If the neighbor's queue is full, send drops the frame and schedules a sync instead. The caller
+// holds h.mu.
 func (h *neighbours) send(n *neighbour, now time.Time, body []byte) {
 	if n.retired {
 		return
@@ -288,7 +302,7 @@ func (h *neighbours) send(n *neighbour, now time.Time, body []byte) {
 	n.said = now
 }
 
-// tellBeat passes on a sign of life, together with others that come within a moment. A newer one replaces an older one.
+// queueHeartbeat adds a heartbeat to the next batch, replacing any pending heartbeat of the same peer.
 func (h *neighbours) tellBeat(b wire.Update, from PeerID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -308,7 +322,7 @@ func (h *neighbours) sendBeats(now time.Time) {
 			if k.from == p || k.Peer() == p {
 				continue
 			}
-			k.Age += max(0, now.Sub(k.since).Milliseconds()) // a beat may have come after now was taken
+			k.Age += max(0, now.Sub(k.since).Milliseconds()) // the heartbeat may have been queued after now was read
 			frame = append(frame, k.Update)
 			if len(frame) == beatsInFrame {
 				h.send(n, now, frame.Append(nil))
@@ -322,7 +336,8 @@ func (h *neighbours) sendBeats(now time.Time) {
 	clear(h.beats)
 }
 
-// retire ends a link in order. The other side, when it has read everything, ends its own part.
+// closeLink closes a link gracefully. The neighbor closes its side after reading the remaining frames. The caller holds
+// h.mu.
 func (h *neighbours) retire(n *neighbour) {
 	if n == nil || n.retired {
 		return

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// describeOutlook says in a sentence whether others can reach a node, how, and if not, why. It is empty for a simulated
-// network.
+// describeReachability explains in one sentence whether and how other nodes can reach this node. It returns an empty
+// string on a simulated network.
 func describeOutlook(o transport.Outlook, table *names.Table) string {
 	at := strings.Join(o.At, " and ")
 	wall := "a firewall blocks inbound connections"

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// The sentence says whether a node can be reached, and how, and what to do if it cannot.
+// The description states whether and how a node is reachable, and what to do if it is not.
 func TestDescribeOutlook(t *testing.T) {
 	t.Parallel()
 	table, relay := names.NewTable(), PeerID{7}

@@ -12,19 +12,21 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// maxLead is how far versions may run ahead of the clock. Each change makes the version at least one millisecond newer,
-// so a program that changes its entry more than once a millisecond for long has to wait a little.
+// maxVersionLead is how far the entry version may run ahead of the clock. Each change adds at least a millisecond, so a
+// program that sustains more than one change per millisecond is throttled.
 const maxLead = time.Second
 
-// ownEntry is who may change the node's own entry, which itself is in the store. One goroutine at a time does; it may
-// have to wait while it holds the turn, so the turn is a token and not a mutex.
+// localEntry serializes changes to this node's entry. The entry itself is kept in the store. The lock is a channel
+// instead of a mutex because its holder may sleep.
 type ownEntry struct {
-	turn    chan struct{} // capacity one
-	changed chan struct{} // capacity one: there is something to announce
+	// sem is the lock. Its capacity is one.
+	turn chan struct{}
+	// changed signals that there is a version to announce. Its capacity is one.
+	changed chan struct{}
 
-	// Guarded by the turn.
-	start int64 // the incarnation of the entry
-	since int64 // when it began, by the store's clock
+	// The remaining fields are guarded by sem.
+	start int64 // the entry's incarnation
+	since int64 // when the incarnation started, by the store's clock
 }
 
 func newOwnEntry(start, now int64) *ownEntry {
@@ -34,8 +36,8 @@ func newOwnEntry(start, now int64) *ownEntry {
 func (o *ownEntry) lock()   { o.turn <- struct{}{} }
 func (o *ownEntry) unlock() { <-o.turn }
 
-// stamp returns the time to put into versions and signs of life: it counts on from the incarnation, whatever happens to
-// the wall clock.
+// timestamp returns the time to use in versions and heartbeats. It is the incarnation plus the elapsed time, so changes
+// to the wall clock do not affect it.
 func (o *ownEntry) stamp(now int64) int64 { return o.start + now - o.since }
 
 func (o *ownEntry) announce() {
@@ -45,7 +47,7 @@ func (o *ownEntry) announce() {
 	}
 }
 
-// Me returns this node's own entry.
+// Me returns this node's entry.
 func (d *Discovery) Me() PeerEntry { return d.Catalog().Local().PeerEntry }
 
 // MeSigned returns the local entry with its signature.
@@ -54,10 +56,13 @@ func (d *Discovery) Me() PeerEntry { return d.Catalog().Local().PeerEntry }
 // node's [Discovery.Dial].
 func (d *Discovery) MeSigned() SignedPeerEntry { return SignedPeerEntry{d.Catalog().Local().signed} }
 
-// AddTags puts tags on this node's entry. Like all changes of it, it shows in the local catalog before it returns,
-// spreads to the network at once, and makes no new version if it changes nothing. It waits while another change is
-// made, and up to a second when there were more than a thousand within the last one. It fails with a [*LimitError] when
-// the entry would become too large or a tag is empty, without changing it, and with [ErrClosed].
+// AddTags adds tags to this node's entry. It returns an error if a tag is empty.
+//
+// The following applies to all methods that change the entry. The change is visible in the local catalog when the
+// method returns, and is gossiped immediately, subject to a rate limit. A call that changes nothing creates no new
+// version. The method blocks while another change is in progress, and for up to a second after more than a thousand
+// changes within one second. It returns a [*LimitError] and leaves the entry unchanged if a limit would be exceeded,
+// and [ErrClosed] after the node has closed.
 func (d *Discovery) AddTags(names ...string) error {
 	for _, name := range names {
 		clean := input.Setting(name)
@@ -69,25 +74,25 @@ func (d *Discovery) AddTags(names ...string) error {
 	return d.changeOwn("add tags", addTags(names))
 }
 
-// RemoveTags takes tags off this node's entry.
+// RemoveTags removes tags from this node's entry.
 func (d *Discovery) RemoveTags(names ...string) error {
 	return d.changeOwn("remove tags", removeTags(names))
 }
 
-// AddTicket puts a ticket on this node's entry, where all nodes of the network can read it.
+// AddTicket adds a ticket to this node's entry. Every node in the network can read the ticket.
 func (d *Discovery) AddTicket(t tickets.Ticket) error { return d.changeOwn("add ticket", addTicket(t)) }
 
-// RemoveTicket takes the ticket of this id off this node's entry.
+// RemoveTicket removes the ticket with the given ID from this node's entry.
 func (d *Discovery) RemoveTicket(ticket id.ID) error {
 	return d.changeOwn("remove ticket", removeTickets(func(t tickets.Ticket) bool { return t.ID() == ticket }))
 }
 
-// RemoveTicketsOf takes all tickets of a class off this node's entry.
+// RemoveTicketsOf removes all tickets of a class from this node's entry.
 func (d *Discovery) RemoveTicketsOf(class id.ID) error {
 	return d.changeOwn("remove tickets", ofClass(class))
 }
 
-// ReplaceTicket takes all tickets of the ticket's class off this node's entry and puts this one on it, in one change.
+// ReplaceTicket atomically replaces all tickets of t's class in this node's entry with t.
 func (d *Discovery) ReplaceTicket(t tickets.Ticket) error {
 	return d.changeOwn("replace ticket", func(e *wire.Entry) bool {
 		if len(e.Tickets) > 0 && onlyOfClass(e.Tickets, t) {
@@ -103,7 +108,7 @@ func ofClass(class id.ID) edit {
 	return removeTickets(func(t tickets.Ticket) bool { return t.Class == class })
 }
 
-// onlyOfClass reports whether t is there and no other ticket of its class is.
+// onlyOfClass reports whether t is in the list and is the only ticket of its class.
 func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
 	there := false
 	for _, o := range all {
@@ -118,7 +123,7 @@ func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
 	return there
 }
 
-// AddGroup implements [agent.Agent], as do the following.
+// AddGroup and the following methods implement [agent.Agent].
 func (d inner) AddGroup(group id.ID, name string) error {
 	return d.changeOwn("add a group", addNamed(fieldGroups, withName(group, name)))
 }
@@ -143,7 +148,7 @@ func (d inner) RemoveFunctions(functions ...id.ID) error {
 	return d.changeOwn("remove functions", removeIDs(fieldFunctions, functions))
 }
 
-// changeOwn changes the own entry, signs and shows it, and has it announced.
+// updateLocal applies an edit to the local entry, signs and publishes the result, and schedules its announcement.
 func (d *Discovery) changeOwn(what string, change edit) error {
 	d.own.lock()
 	defer d.own.unlock()
@@ -171,7 +176,7 @@ func (d *Discovery) changeOwn(what string, change edit) error {
 	return nil
 }
 
-// renew signs the own entry again when the host has taken a higher incarnation.
+// adoptIncarnation signs the local entry again if the host has raised its incarnation.
 func (d *Discovery) renew() {
 	start := int64(d.host.Incarnation())
 	if d.store.local().Start() >= start {
@@ -184,7 +189,7 @@ func (d *Discovery) renew() {
 	signed := wire.SignEntry(&e, d.env.Key)
 	d.store.change(func(c *catalog.Core, now int64) noise {
 		d.own.start, d.own.since = start, now
-		d.store.duplicate = nil // this node has taken its place; if it still runs, it is noticed again
+		d.store.duplicate = nil // this node has superseded the duplicate, which is detected again if it still runs
 		c.SetLocal(&catalog.Record{Entry: signed.Entry, Signed: signed, Heard: now})
 		return urgent
 	})
@@ -193,7 +198,7 @@ func (d *Discovery) renew() {
 	movedAll(d.sources)
 }
 
-// pace waits while versions run too far ahead of the time.
+// throttle sleeps until the version is at most maxVersionLead ahead of the clock.
 func (d *Discovery) pace(version int64) {
 	if ahead := time.Duration(version-d.own.stamp(d.store.now()))*time.Millisecond - maxLead; ahead > 0 {
 		select {

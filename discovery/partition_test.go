@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// A connection that breaks while the peer lives is no news.
+// A connection reset causes no events if the peer is still alive.
 func TestResetConnections(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(3, nodeOptions{})
@@ -23,8 +23,8 @@ func TestResetConnections(t *testing.T) {
 	})
 }
 
-// While a partition lasts each side sees itself; after it all nodes see all, however long it lasted and whether or
-// not the sides have forgotten each other.
+// During a partition, each side lists only its own nodes. Afterward all catalogs converge, whether or not the sides
+// have purged each other.
 func TestPartitionAndHeal(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	for name, length := range map[string]time.Duration{
@@ -33,7 +33,7 @@ func TestPartitionAndHeal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				nodes := w.nodes(12, nodeOptions{})
-				left, right := nodes[:6], nodes[6:] // the bootstrap peer of all is on the left
+				left, right := nodes[:6], nodes[6:] // the only bootstrap peer is on the left
 				time.Sleep(10 * time.Second)
 				events := nodes[0].listen(t)
 				var side []id.PeerID
@@ -42,7 +42,7 @@ func TestPartitionAndHeal(t *testing.T) {
 				}
 				w.fabric.Partition(side)
 				time.Sleep(length)
-				for _, n := range nodes { // the nodes that are connected to the other side have noticed
+				for _, n := range nodes { // nodes with connections to the other side have detected the loss
 					if got := n.Catalog().Len(); length > 10*time.Second && got >= 11 {
 						t.Errorf("a node sees %d others during the partition", got)
 					}
@@ -56,13 +56,13 @@ func TestPartitionAndHeal(t *testing.T) {
 						}
 					}
 				}
-				for i, n := range nodes { // news of both sides
+				for i, n := range nodes { // change entries on both sides
 					if err := n.AddTags("during"); err != nil {
 						t.Fatal(i, err)
 					}
 				}
 				w.fabric.Heal()
-				eventually(t, 2*time.Minute, "all see all, and what was said meanwhile", func() bool {
+				eventually(t, 2*time.Minute, "all nodes have the changes made during the partition", func() bool {
 					for _, n := range nodes {
 						for _, o := range nodes {
 							if p, ok := n.Catalog().Get(o.self); !ok || !p.HasTag("during") {
@@ -74,7 +74,7 @@ func TestPartitionAndHeal(t *testing.T) {
 				})
 				if length < 5*time.Second {
 					if n := events.count(func(e Event) bool { return e.Kind == Departed }); n != 0 {
-						t.Errorf("a hiccup made peers depart: %v", events)
+						t.Errorf("a short partition caused departures: %v", events)
 					}
 				}
 			})
@@ -82,8 +82,8 @@ func TestPartitionAndHeal(t *testing.T) {
 	}
 }
 
-// When two nodes cannot reach each other but a third reaches both, they learn through it that the other lives, and do not
-// change their minds all the time.
+// If two nodes cannot reach each other but a third node reaches both, the forwarded heartbeats keep them listed without
+// flapping.
 func TestPartialPartition(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(3, nodeOptions{})
@@ -93,7 +93,7 @@ func TestPartialPartition(t *testing.T) {
 		w.fabric.Block(b.self, a.self)
 		time.Sleep(5 * time.Minute)
 		if !a.sees(b) || !b.sees(a) {
-			t.Error("the third does not make up for the broken way")
+			t.Error("the nodes do not see each other through the third node")
 		}
 		if n := events.count(func(e Event) bool { return e.Kind == Departed }); n > 1 {
 			t.Errorf("%d departures in five minutes: %v", n, events)
@@ -101,13 +101,13 @@ func TestPartialPartition(t *testing.T) {
 		if err := b.AddTags("x"); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Second, "news arrive through the third", func() bool {
+		eventually(t, time.Second, "updates arrive through the third node", func() bool {
 			p, _ := a.Catalog().Get(b.self)
 			return p.HasTag("x")
 		})
-		// Now the peer dies for good, and the third notices; this one learns from its silence.
+		// When b crashes, c sees its connection break, and a detects the missing heartbeats.
 		b.kill()
-		eventually(t, time.Second, "the third notices", func() bool { return !c.sees(b) })
-		eventually(t, 6*time.Minute, "the other learns it", func() bool { return !a.sees(b) })
+		eventually(t, time.Second, "c detects the crash", func() bool { return !c.sees(b) })
+		eventually(t, 6*time.Minute, "a detects the crash", func() bool { return !a.sees(b) })
 	})
 }

@@ -6,8 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 )
 
-// PeerInfo is a peer's entry and what this node knows about the peer beside it, at the time of the snapshot that it
-// comes from.
+// PeerInfo is a peer's entry together with this node's observations of the peer, as of one [Catalog] snapshot.
 type PeerInfo struct {
 	PeerEntry
 	rtt      time.Duration
@@ -17,8 +16,8 @@ type PeerInfo struct {
 	lost     int64
 }
 
-// RTT returns the smoothed round-trip time between this node and the peer, and false when it was never measured. It is
-// the estimator of TCP (RFC 6298) over times measured on live connections.
+// RTT returns the smoothed round-trip time to the peer, or false if it has not been measured. It applies TCP's
+// estimator (RFC 6298) to samples from live connections.
 func (p PeerInfo) RTT() (time.Duration, bool) { return p.rtt, p.measured }
 
 // RTTBelow reports whether the round-trip time is below the limit or unknown.
@@ -37,12 +36,11 @@ func (p PeerInfo) SignedEntry() (SignedPeerEntry, bool) {
 	return SignedPeerEntry{p.signed}, p.signed != nil
 }
 
-// ObservePublicIP returns when the peer gave the latest sign of life that this node knows of, by this node's clock. It is
-// updated with about a second's delay.
+// SeenAt returns the time of the peer's latest known heartbeat or update, according to this node's clock. The value
+// lags by up to about a second.
 func (p PeerInfo) SeenAt() time.Time { return time.UnixMilli(p.alive) }
 
-// LostSince returns since when this node has been unable to reach the peer, and false when it is not lost, see
-// [Catalog.Lost].
+// LostSince returns the time at which the peer became unreachable, or false if it is not lost. See [Catalog.Lost].
 func (p PeerInfo) LostSince() (time.Time, bool) {
 	if p.lost == 0 {
 		return time.Time{}, false
@@ -50,7 +48,6 @@ func (p PeerInfo) LostSince() (time.Time, bool) {
 	return time.UnixMilli(p.lost), true
 }
 
-// Describe returns how a peer is shown to people, here and in logs and errors: the name that it gives itself and the
-// beginning of its id, such as "db1/prices (4f3a91c20b)". Without a known name that is the beginning of the id alone.
-// Peers that have left keep their names.
+// Describe formats a peer as logs and errors do: its name followed by a prefix of its ID, such as "db1/prices
+// (4f3a91c20b)". If the name is unknown, it returns only the prefix. The names of departed peers are remembered.
 func (d *Discovery) Describe(p PeerID) string { return d.env.Names.Describe(p) }

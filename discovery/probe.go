@@ -10,11 +10,13 @@ import (
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
 )
 
-// Times and limits of round-trip measurement.
+// Timing and limits of round-trip measurement.
 const (
-	sampleEvery  = 5 * time.Second // of connections that exist
+	// sampleInterval is the time between samples of existing connections.
+	sampleEvery  = 5 * time.Second
 	probeTimeout = 5 * time.Second
-	probeConns   = 32 // with so many connections there are no probes of further peers
+	// maxConnsForProbe is the number of connections at which probes of further peers stop.
+	probeConns = 32
 )
 
 // runProbes measures round-trip times.
@@ -50,7 +52,7 @@ func (s *store) measured(p PeerID) bool {
 	return ok
 }
 
-// sample takes in what the host measured on a connection.
+// sampleRTT records the round-trip time that the host has measured for a peer.
 func (d *Discovery) sample(p PeerID) {
 	if rtt, ok := d.host.RTT(p); ok {
 		inner{d}.ObserveRTT(p, rtt)
@@ -77,7 +79,7 @@ func (d inner) ObserveRTT(p PeerID, rtt time.Duration) {
 	})
 }
 
-// probe connects to a few random peers, so that the host can measure the way to them.
+// probe connects to a few random peers, so that the host measures their round-trip times.
 func (d *Discovery) probe() {
 	connected := d.host.Peers()
 	n := min(d.cfg.RTTProbes, probeConns-len(connected))

@@ -7,10 +7,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// tellAgain is the least time between two warnings of the same kind in the log. The counters count each case.
+// warnRepeatInterval is the minimum time between two warnings of the same kind. The counters still record every
+// occurrence.
 const tellAgain = time.Minute
 
-// refuse counts a refusal.
+// countRejection counts a rejection in the metrics and the status.
 func (s *store) refuse(reason string) {
 	s.count.refused.WithLabelValues(reason).Inc()
 	s.mu.Lock()
@@ -18,7 +19,8 @@ func (s *store) refuse(reason string) {
 	s.refused[reason]++
 }
 
-// isRefusal reports whether a peer that closes with the code has something against this node.
+// isRejection reports whether a close code means that the peer was rejected, as opposed to a normal close or a
+// connection failure.
 func isRefusal(code link.Code) bool {
 	switch code {
 	case link.CodeSuccess, link.CodeShutdown, link.CodeUnneeded, link.CodeUnexpectedClose, link.CodeCancelled, link.CodeTimeout:
@@ -28,8 +30,8 @@ func isRefusal(code link.Code) bool {
 	}
 }
 
-// refusedBy records that a peer turned this node down. All releases know the protocols of discovery, by the names that
-// they had then.
+// onRejected records that a peer rejected this node. An unknown protocol implies an incompatible release, because every
+// release serves some version of the discovery protocols.
 func (d *Discovery) refusedBy(p PeerID, why *link.CloseError) {
 	s := d.store
 	s.mu.Lock()
@@ -39,30 +41,32 @@ func (d *Discovery) refusedBy(p PeerID, why *link.CloseError) {
 	switch {
 	case !warn:
 	case why.Code == link.CodeUnknownProtocol:
-		d.log.Warn("a peer runs a release of mosaik that does not work with this one: update the older program", "peer", p, "reason", why.Reason())
+		d.log.Warn("a peer runs an incompatible release of mosaik: update the older program", "peer", p, "reason", why.Reason())
 	default:
-		d.log.Warn("refused by a peer", "peer", p, "reason", why.Reason())
+		d.log.Warn("rejected by a peer", "peer", p, "reason", why.Reason())
 	}
 }
 
-// outdated records a peer without a common version.
+// warnIncompatible logs a peer that has no protocol version in common with this node.
 func (d *Discovery) outdated(p PeerID, versions string) {
 	d.store.mu.Lock()
 	warn := d.store.tellLocked("version")
 	d.store.mu.Unlock()
 	if warn {
-		d.log.Warn("a peer runs a release of mosaik that does not work with this one", "peer", p, "why", versions)
+		d.log.Warn("a peer runs an incompatible release of mosaik", "peer", p, "why", versions)
 	}
 }
 
-// comeBack is called when a peer takes this node for one that has departed: a former life did, with the same incarnation.
+// raiseIncarnation is called when a peer treats this node as departed. That happens if an earlier run departed with the
+// same incarnation.
 func (d *Discovery) comeBack() {
 	if !d.closed() {
 		d.host.Outlive(transport.Incarnation(d.store.local().Start()+1), transport.Over)
 	}
 }
 
-// compareClocks records a peer whose wall clock differs too much. Each side does so by itself.
+// checkClockDrift records a peer whose wall clock differs by more than MaxClockDrift. Both sides of a link run this
+// check.
 func (d *Discovery) compareClocks(p PeerID, theirs time.Time) {
 	off := theirs.Sub(d.env.Clock())
 	ahead := off > 0
@@ -75,13 +79,13 @@ func (d *Discovery) compareClocks(p PeerID, theirs time.Time) {
 	warn := s.tellLocked("drift")
 	s.mu.Unlock()
 	if warn {
-		d.log.Warn("the clocks of a peer and of this node differ; tickets may expire too early or too late",
+		d.log.Warn("clock drift between a peer and this node; tickets may expire too early or too late",
 			"peer", p, "off", off, "ahead", ahead)
 	}
 }
 
-// tellLocked reports whether a warning of this kind may be logged now. Kinds are few: they are not made of what peers
-// say.
+// shouldWarnLocked reports whether a warning of this kind may be logged now. The set of kinds is bounded, because kinds
+// never contain data from peers.
 func (s *store) tellLocked(kind string) bool {
 	now := time.Now()
 	if last, ok := s.told[kind]; ok && now.Sub(last) < tellAgain {

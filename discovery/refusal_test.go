@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Nodes of releases that do not work together both say which versions met, in the log and in Status.
+// Nodes with incompatible versions report both version ranges in the log and in the status.
 func TestReleasesThatDoNotWorkTogether(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		old := w.start(nodeOptions{speaks: transport.Versions{Min: 1, Max: 2}})
@@ -18,16 +18,16 @@ func TestReleasesThatDoNotWorkTogether(t *testing.T) {
 			})
 		}
 		if s := young.Status().String(); !hasAll(s, "incompatible version", "versions 1 to 2", "versions 3 to 4") {
-			t.Errorf("Status does not say why: %s", s)
+			t.Errorf("status lacks the versions: %s", s)
 		}
 	})
 }
 
-// A peer that does not know the protocols of discovery runs another release, whatever version it tells.
+// A peer that does not serve the discovery protocols is reported as incompatible, whatever version it claims.
 func TestReleaseWithOtherProtocols(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		other := w.raw(w.newKey())
 		node := w.start(nodeOptions{pinned: []PeerAddr{other.Addr()}})
-		eventually(t, time.Minute, "the log names the cause", func() bool { return node.log.has("a release of mosaik that does not work with this one") })
+		eventually(t, time.Minute, "the log names the cause", func() bool { return node.log.has("an incompatible release of mosaik") })
 	})
 }

@@ -10,32 +10,39 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
-// Times between looks into the same-host registry.
+// Poll intervals of the same-host registry, without and with neighbors.
 const (
 	lookAlone     = time.Second
 	lookInCompany = 30 * time.Second
 )
 
-// hostRegistry is a node's use of the same-host registry. A nil hostRegistry does nothing.
+// hostRegistry publishes this node in the same-host registry and finds peers there. A nil hostRegistry does nothing.
 type hostRegistry struct {
-	d       *Discovery
-	regs    []*local.Registry // those that could be used at the start
-	readdr  chan struct{}     // capacity one: the addresses or the incarnation changed
-	missing chan PeerID       // peers that were listed and did not answer
-	arrived chan life         // peers to which a connection is up
+	d *Discovery
+	// regs holds the directories that were usable at startup.
+	regs []*local.Registry
+	// addrsChanged signals that the addresses or the incarnation changed. Its capacity is one.
+	readdr chan struct{}
+	// missing receives the contacts that did not respond.
+	missing chan PeerID
+	// arrived receives newly connected peers.
+	arrived chan life
 	ends    ends
-	stopped chan struct{} // closed when runRegistry has ended
+	// stopped is closed when runRegistry has exited.
+	stopped chan struct{}
 
-	mu   sync.Mutex // guards all following fields
-	dirs []string   // of regs; without regs, those that were tried
-	errs []error    // why each of them cannot be used now; nil: it can
+	// mu guards all following fields.
+	mu sync.Mutex
+	// dirs holds the paths of regs or, if regs is empty, the paths that were tried.
+	dirs []string
+	// errs holds the current error of each directory, or nil if it is usable.
+	errs []error
 }
 
-// ErrIdentityInUse reports that this process or another on this host runs a node with the same identity on the same
-// network.
+// ErrIdentityInUse reports that a process on this host already runs a node with the same identity in the same network.
 var ErrIdentityInUse = errors.New("the identity is in use")
 
-// holderGrace is how long the end of another node with this node's identity is waited for: it may just be ending.
+// claimTimeout is how long to wait for another node with this identity to exit, since it may be shutting down.
 const holderGrace = time.Second
 
 func (d *Discovery) openRegistry() (*hostRegistry, error) {
@@ -71,12 +78,12 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 		s.dirs, s.errs = wanted, errs
 		d.log.Warn("same-host registry not used", "err", errors.Join(errs...))
 	} else if len(errs) > 0 {
-		d.log.Info("same-host registry used in part", "dirs", s.dirs, "err", errors.Join(errs...))
+		d.log.Info("same-host registry only partly usable", "dirs", s.dirs, "err", errors.Join(errs...))
 	}
 	return s, nil
 }
 
-// claim makes sure that no other process of this host runs this node.
+// claim ensures that no other process on this host runs a node with this identity.
 func claim(reg *local.Registry) error {
 	for end := time.Now().Add(holderGrace); ; time.Sleep(10 * time.Millisecond) {
 		pid, ok := reg.Claim()
@@ -89,7 +96,7 @@ func claim(reg *local.Registry) error {
 	}
 }
 
-// runRegistry publishes this node and finds others.
+// runRegistry publishes this node and polls for other nodes.
 func (d *Discovery) runRegistry() {
 	s := d.registry
 	defer close(s.stopped)
@@ -112,7 +119,7 @@ func (d *Discovery) runRegistry() {
 			}
 		case l := <-s.arrived:
 			if !s.find(l) {
-				timer.Reset(lookAlone) // it may be about to publish itself
+				timer.Reset(lookAlone) // the peer may be about to publish itself
 			}
 		case <-timer.C:
 			s.visit(false)
@@ -125,7 +132,8 @@ func (d *Discovery) runRegistry() {
 	}
 }
 
-// visit makes sure that this node's file is in all directories, with what changed if there is news, and looks for others.
+// poll ensures that this node's file exists in every directory, rewriting it if republish is true, and lists the other
+// nodes.
 func (s *hostRegistry) visit(news bool) {
 	for i, reg := range s.regs {
 		var unpublished error
@@ -144,8 +152,8 @@ func (s *hostRegistry) visit(news bool) {
 	}
 }
 
-// note records whether a directory can be used, and logs when that changes. The runtime directory of a user goes when the
-// user logs out, while the node runs on and has the other one.
+// setDirError records whether a directory is usable, and logs each transition. A user's runtime directory is removed at
+// logout; the node then continues with the other directory.
 func (s *hostRegistry) note(i int, err error) {
 	s.mu.Lock()
 	before := s.errs[i]
@@ -155,15 +163,15 @@ func (s *hostRegistry) note(i int, err error) {
 	switch {
 	case (before == nil) == (err == nil):
 	case err == nil:
-		s.d.log.Info("a directory of the same-host registry can be used again", "dir", s.regs[i].Path())
+		s.d.log.Info("a same-host registry directory is usable again", "dir", s.regs[i].Path())
 	case none:
-		s.d.log.Warn("same-host registry not used any more; it is tried again and again", "err", err)
+		s.d.log.Warn("same-host registry not used because no directory is usable; retrying", "err", err)
 	default:
-		s.d.log.Info("a directory of the same-host registry cannot be used any more; there is another", "err", err)
+		s.d.log.Info("a same-host registry directory has become unusable; using the other directory", "err", err)
 	}
 }
 
-// moved says that the node's addresses or incarnation changed.
+// notifyAddrsChanged signals that the node's addresses or incarnation changed.
 func (s *hostRegistry) moved() {
 	if s == nil {
 		return
@@ -174,18 +182,18 @@ func (s *hostRegistry) moved() {
 	}
 }
 
-// reached records an attempt to reach a contact, which may have come from here.
+// onAttempt reports the result of dialing a contact, which may have come from the registry.
 func (s *hostRegistry) reached(p PeerID, err error) {
 	if s == nil || err == nil {
 		return
 	}
 	select {
 	case s.missing <- p:
-	default: // it will fail again
+	default: // the next failure is reported instead
 	}
 }
 
-// close removes this node from the registry. The loop must have ended.
+// close removes this node from the registry. The registry loop must have been stopped.
 func (s *hostRegistry) close() {
 	if s == nil {
 		return
@@ -193,23 +201,23 @@ func (s *hostRegistry) close() {
 	<-s.stopped
 	for _, reg := range s.regs {
 		if err := reg.Withdraw(); err != nil {
-			s.d.log.Warn("not removed from the same-host registry", "err", err)
+			s.d.log.Warn("failed to remove this node from the same-host registry", "err", err)
 		}
 	}
 }
 
-// abandon gives the registry up before the loop has begun.
+// abandon withdraws from the registry if startup fails before the loop has started.
 func (s *hostRegistry) abandon() {
 	if s == nil {
 		return
 	}
 	for _, reg := range s.regs {
-		reg.Withdraw() // a file that stays is in the way of other processes only while this one runs
+		reg.Withdraw() // a leftover file blocks other processes only until this process exits
 	}
 	s.release()
 }
 
-// release lets others run this node. Nothing is published any more.
+// release allows other processes to use this identity. Nothing may be published afterward.
 func (s *hostRegistry) release() {
 	if s == nil {
 		return
@@ -237,7 +245,7 @@ func (s *hostRegistry) status() RegistryStatus {
 	return RegistryStatus{Dirs: usable}
 }
 
-// alone reports whether there is no neighbour.
+// alone reports whether the node has no neighbors.
 func (d *Discovery) alone() bool {
 	d.neighbours.mu.Lock()
 	defer d.neighbours.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// These tests use real files, whose times are of the real clock, so they run in real time.
+// These tests run in real time, because they depend on the modification times of real files.
 
 func registryDir(t *testing.T) string {
 	t.Helper()
@@ -47,13 +47,13 @@ func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 	}
 	b.stop()
 	if n := files(); n != 2 {
-		t.Errorf("%d files after one closed, want 2", n)
+		t.Errorf("%d files after a node closed, want 2", n)
 	}
 	c.kill()
 	if n := files(); n != 2 {
-		t.Errorf("%d files after one was killed, which cannot tidy up, want 2", n)
+		t.Errorf("%d files after a node was killed without cleanup, want 2", n)
 	}
-	// A moved node is found where it is now.
+	// A node that changes its address is found at the new address.
 	w.fabric.Readdress(a.self)
 	eventually(t, time.Minute, "the new address is in the registry", func() bool {
 		d := w.start(o)
@@ -69,7 +69,7 @@ func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 	})
 }
 
-// A directory that cannot be used is said, and the node works without it.
+// An unusable registry directory is reported, and the node works without it.
 func TestRegistryThatCannotBeUsed(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -85,12 +85,12 @@ func TestRegistryThatCannotBeUsed(t *testing.T) {
 		t.Errorf("status %v", s)
 	}
 	if !b.log.has("same-host registry not used") {
-		t.Error("it is not in the log")
+		t.Error("the unusable registry was not logged")
 	}
 }
 
-// When a user logs out, the runtime directory goes and cannot be made again, and the node uses the other one. The log says
-// it once for each change, and Status has what is in use.
+// When a user logs out, the runtime directory is removed and cannot be recreated, so the node uses the other directory.
+// Each transition is logged once, and the status lists the directories in use.
 func TestRegistryAfterLogout(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	run, temp := t.TempDir(), t.TempDir()
@@ -103,14 +103,14 @@ func TestRegistryAfterLogout(t *testing.T) {
 		return func() bool { s := node.Status().Registry; return s.Err == nil && len(s.Dirs) == n }
 	}
 	eventually(t, time.Minute, "both directories are in use", usable(2))
-	eventually(t, time.Minute, "the directory is gone, and a file keeps the node from making it again", func() bool {
+	eventually(t, time.Minute, "the directory is replaced by a file", func() bool {
 		os.Rename(session, filepath.Join(t.TempDir(), "gone"))
 		return os.WriteFile(session, nil, 0o600) == nil
 	})
-	eventually(t, time.Minute, "one is in use", usable(1))
+	eventually(t, time.Minute, "one directory is in use", usable(1))
 	time.Sleep(2 * lookAlone)
 	if n := node.log.count("same-host registry"); n != 1 || node.log.has("level=WARN") {
-		t.Errorf("%d lines about the registry after a logout, want one that is no warning:\n%s", n, node.log.warnings())
+		t.Errorf("%d lines about the registry after a logout, want one line below warning level:\n%s", n, node.log.warnings())
 	}
 	if err := os.Remove(session); err != nil {
 		t.Fatal(err)

@@ -21,8 +21,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Nodes that know the address of one of them and start at once all see all within five seconds. There are 100, or as many
-// as MOSAIK_NODES says: docs/performance.md has the figures that the test logs for 1,000.
+// Nodes that start together with one seed address converge within five seconds. The test runs 100 nodes, or the number
+// in MOSAIK_NODES. docs/performance.md has the figures that it logs for 1,000 nodes.
 func TestManyNodesFromOneAddress(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -73,31 +73,31 @@ func TestManyNodesFromOneAddress(t *testing.T) {
 				for _, d := range nodes {
 					fewest = min(fewest, d.Catalog().Len())
 				}
-				t.Fatalf("after %v a node sees %d of %d", time.Since(began), fewest, n-1)
+				t.Fatalf("after %v a node sees %d of %d peers", time.Since(began), fewest, n-1)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
 		took := time.Since(began)
 		joined := usage().sub(before)
-		t.Logf("%d nodes: all see all after %v; each: %d KB sent, %v of a processor, %d KB of memory, %d connections",
+		t.Logf("%d nodes: converged after %v; per node: %d KB sent, %v of CPU time, %d KB of memory, %d connections",
 			n, took, sent.Load()/int64(n)/1000, (joined.cpu / time.Duration(n)).Round(time.Millisecond/10), joined.heap/int64(n)/1000, connections(hosts)/n)
 		if took > 5*time.Second {
-			t.Errorf("all see all after %v only", took)
+			t.Errorf("converged after %v, want at most 5s", took)
 		}
 		if n < 400 {
 			return
 		}
-		time.Sleep(20 * time.Second) // what belongs to the start is over then
+		time.Sleep(20 * time.Second) // let the startup traffic subside
 		before, first := usage(), sent.Load()
 		const quiet = 50 * time.Second
 		time.Sleep(quiet)
 		idle := usage().sub(before)
-		t.Logf("idle, each: %.1f KB/s sent, %.2f %% of a processor, %d connections",
+		t.Logf("idle, per node: %.1f KB/s sent, %.2f %% CPU, %d connections",
 			float64(sent.Load()-first)/float64(n)/quiet.Seconds()/1000, 100*idle.cpu.Seconds()/float64(n)/quiet.Seconds(), connections(hosts)/n)
 	})
 }
 
-// bare opens a host at an address of its own.
+// numberedHost opens a host at the i-th fixed address.
 func (w *world) bare(key ed25519.PrivateKey, i int) transport.Host {
 	h, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key, Listen: []string{"/memory/" + strconv.Itoa(1_000_000+i)}})
 	if err != nil {
@@ -113,7 +113,7 @@ func connections(hosts []transport.Host) (n int) {
 	return n
 }
 
-// used is what this process has taken.
+// resourceUsage is the CPU time and memory used by this process.
 type used struct {
 	cpu  time.Duration
 	heap int64
@@ -132,7 +132,7 @@ func usage() used {
 
 func (u used) sub(o used) used { return used{u.cpu - o.cpu, u.heap - o.heap} }
 
-// countingHost counts what is written to its streams.
+// countingHost counts the bytes written to its streams.
 type countingHost struct {
 	transport.Host
 	sent *atomic.Int64

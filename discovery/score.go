@@ -10,26 +10,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// What happens to peers that misbehave. A forged signature is never an accident; a message that makes no sense may be
-// one.
+// Penalties for misbehaving peers. A forged signature is never accidental and causes an immediate ban. A malformed
+// message may be accidental and counts as a strike.
 const (
 	banFor       = 10 * time.Minute
 	strikesToBan = 3
-	strikeFor    = 10 * time.Minute // after which a strike is forgotten
+	// strikeTTL is the time after which strikes are forgotten.
+	strikeFor = 10 * time.Minute
 )
 
-// Comparisons that one peer may ask for: a few at once, then one every half second.
+// Rate limit for the syncs that one peer may request, per second.
 const (
 	serveRate  = rate.Limit(2)
 	serveBurst = 20
 )
 
-// maxScores bounds the memory of misbehaviour and of what peers asked for; the oldest goes first.
+// maxScores limits the number of peers that are tracked. The least recently seen peer is evicted first.
 const maxScores = 1024
 
-// scores remembers how peers behave.
+// scoreboard tracks each peer's protocol violations and sync requests.
 type scores struct {
-	warnings *rate.Limiter // of warnings in the log
+	// warnings rate-limits the log messages about violations.
+	warnings *rate.Limiter
 
 	mu    sync.Mutex
 	peers map[PeerID]*record
@@ -45,7 +47,7 @@ func newScores() *scores {
 	return &scores{warnings: rate.NewLimiter(rate.Every(warnEvery), warnBurst), peers: make(map[PeerID]*record)}
 }
 
-// of returns the record of a peer. The mutex is held.
+// getLocked returns a peer's score, creating it if necessary.
 func (c *scores) of(p PeerID, now time.Time) *record {
 	r := c.peers[p]
 	if r == nil {
@@ -73,7 +75,7 @@ func (c *scores) forgetOldest() {
 	delete(c.peers, oldest)
 }
 
-// strike notes misbehaviour and reports whether it was once too often.
+// strike records a violation and reports whether the peer should be banned.
 func (c *scores) strike(p PeerID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,21 +88,21 @@ func (c *scores) strike(p PeerID, now time.Time) bool {
 	return true
 }
 
-// mayAsk reports whether a peer may ask for a comparison now.
+// allowSync reports whether the peer's rate limit permits a sync now.
 func (c *scores) mayAsk(p PeerID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.of(p, now).serves.AllowN(now, 1)
 }
 
-// Warnings about misbehaviour that are logged at once, and then one each second; identities cost nothing, so there may be
-// any number. Those beyond are for the debug level, and the counters count all.
+// Rate limit for warnings about misbehaving peers. Identities are free, so the number of such peers is unbounded.
+// Excess warnings are logged at debug level, and the counters record all of them.
 const (
 	warnBurst = 20
 	warnEvery = time.Second
 )
 
-// warn logs what was done about a peer that misbehaved.
+// logPenalty logs the action taken against a misbehaving peer.
 func (d *Discovery) warn(what string, p PeerID, reason string) {
 	level := slog.LevelWarn
 	if !d.scores.warnings.Allow() {
@@ -109,7 +111,7 @@ func (d *Discovery) warn(what string, p PeerID, reason string) {
 	d.log.Log(d.loopCtx, level, what, "peer", p, "reason", reason)
 }
 
-// blame holds a violation against a peer: its connections are closed, and at the third within ten minutes it is banned.
+// penalize closes the connections of a peer that violated the protocol, and bans the peer on its third strike.
 func (d *Discovery) blame(p PeerID, what string) {
 	d.store.refuse("violation")
 	if d.scores.strike(p, time.Now()) {

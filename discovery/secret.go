@@ -14,20 +14,25 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Limits of what is remembered and logged of strangers. Any program that knows the network's name can be one, under any
-// number of identities.
+// Limits for tracking and logging peers with a different network secret. Any program that knows the network name can
+// cause a mismatch, under any number of identities.
 const (
-	strangersMost  = 64
-	strangersNoted = 64               // refusals that wait to be looked at
-	strangerStays  = 3 * time.Minute  // after the last refusal; nodes in company try a missing peer more often
-	strangerAgain  = 10 * time.Minute // between warnings about one
-	strangersBurst = 8                // warnings at once, and one a minute after that
+	strangersMost = 64
+	// maxPendingRejections limits the rejected handshakes that are waiting to be processed.
+	strangersNoted = 64
+	// mismatchTTL is how long a peer is kept after its last rejection. Nodes redial a missing peer more often than
+	// this, even if they have neighbors.
+	strangerStays = 3 * time.Minute
+	// mismatchWarnInterval is the minimum time between warnings about one peer.
+	strangerAgain = 10 * time.Minute
+	// mismatchWarnBurst is the number of warnings logged before the limit of one per minute applies.
+	strangersBurst = 8
 )
 
-// strangers are the peers that show the id of this network and are refused, or refuse this node, because their network
-// secret is not this node's.
+// mismatchTable tracks the peers that have this network's ID but a different network secret.
 type strangers struct {
-	mu    sync.Mutex // guards all following fields
+	// mu guards all following fields.
+	mu    sync.Mutex
 	loud  *rate.Limiter
 	peers map[PeerID]*stranger
 }
@@ -41,7 +46,7 @@ func newStrangers() *strangers {
 	return &strangers{loud: rate.NewLimiter(rate.Every(time.Minute), strangersBurst), peers: make(map[PeerID]*stranger)}
 }
 
-// refused records a refusal and reports whether it is to be logged.
+// record records a rejected handshake and reports whether to log it.
 func (s *strangers) refused(p PeerID, now time.Time) (warn bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +68,7 @@ func (s *strangers) refused(p PeerID, now time.Time) (warn bool) {
 	return true
 }
 
-// forget records that a peer is no stranger.
+// forget removes a peer after a successful handshake.
 func (s *strangers) forget(p PeerID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +83,7 @@ func (s *strangers) expireLocked(now time.Time) {
 	}
 }
 
-// count returns how many there are. From strangersMost on there may be more.
+// count returns the number of tracked peers. If the result is maxMismatches, there may be more.
 func (s *strangers) count(now time.Time) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +103,7 @@ func (s *strangers) status(now time.Time) []StrangerStatus {
 	return out
 }
 
-// noteRefused remembers that the host reports a refusal in the hello.
+// onRejectedHandshake queues a handshake that failed because of the secret or the version.
 func (c *conns) noteRefused(e transport.Event) {
 	if e.Code != link.CodeBadProof && e.Code != link.CodeIncompatibleVersion {
 		return
@@ -111,7 +116,7 @@ func (c *conns) noteRefused(e transport.Event) {
 	c.wake()
 }
 
-// takeRefused returns the peers of noteRefused since the last call.
+// drainRejected returns and clears the events queued by onRejectedHandshake.
 func (c *conns) takeRefused() map[PeerID]transport.Event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,16 +136,16 @@ func (d inner) SecretMismatches() (out []agent.SecretMismatch) {
 	return out
 }
 
-// estrange records a peer with another network secret.
+// recordSecretMismatch records and logs a peer with a different network secret.
 func (d *Discovery) estrange(p PeerID) {
 	if d.estranged.refused(p, time.Now()) {
-		d.log.Warn("peer of this network refused: it has another network secret, or only one of the two nodes has one", "peer", p)
+		d.log.Warn("rejected a peer of this network: it has another network secret, or only one of the two nodes has one", "peer", p)
 	}
 }
 
-// Note says what keeps peers of this network away and only this node knows, empty most of the time: that another node
-// uses this node's key, or that there are peers of the same network name with another network secret. The Status of
-// groups and streams has it too.
+// Note describes a problem that keeps peers away and that only this node can see: either another node uses this node's
+// key, or some peers have the same network name but a different secret. It is normally empty. The status of groups and
+// streams includes this note.
 func (d *Discovery) Note() string {
 	if (inner{d}).HasDuplicate() {
 		return duplicateNote
@@ -152,7 +157,7 @@ func (d *Discovery) Note() string {
 	return strangersNote(n)
 }
 
-// strangersNote says that n peers are refused.
+// mismatchNote describes n peers that were rejected because of their secret.
 func strangersNote(n int) string {
 	text := humanize.Count(n, "peer") + " of this network"
 	switch {

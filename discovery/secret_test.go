@@ -9,12 +9,12 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// However many strangers there are, few are remembered, and fewer logged. They are forgotten when they are gone.
+// The number of secret mismatches that are tracked and logged is bounded, and old mismatches expire.
 func TestStrangersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &Discovery{estranged: newStrangers(), store: new(store)}
 		if d.Note() != "" {
-			t.Errorf("note without strangers: %q", d.Note())
+			t.Errorf("note without mismatches = %q, want none", d.Note())
 		}
 		warned := 0
 		stranger := func(n int) {
@@ -31,10 +31,10 @@ func TestStrangersAreBounded(t *testing.T) {
 			stranger(n)
 		}
 		if n := d.estranged.count(time.Now()); n != strangersMost || len(d.estranged.status(time.Now())) != strangersMost {
-			t.Errorf("%d strangers", n)
+			t.Errorf("%d mismatches tracked, want %d", n, strangersMost)
 		}
 		if !strings.HasPrefix(d.Note(), "64 peers of this network or more are rejected") {
-			t.Errorf("note of many: %q", d.Note())
+			t.Errorf("note at the limit = %q", d.Note())
 		}
 		if warned != strangersBurst {
 			t.Errorf("warned %d times at once, want %d", warned, strangersBurst)
@@ -50,11 +50,11 @@ func TestStrangersAreBounded(t *testing.T) {
 		}
 		d.estranged.forget(id.PeerIDOf(numberedKey(0)))
 		if n := len(d.estranged.status(time.Now())); n != 19 {
-			t.Errorf("%d strangers are left, want 19", n)
+			t.Errorf("%d mismatches are left, want 19", n)
 		}
 		time.Sleep(strangerStays + time.Second)
 		if d.Note() != "" {
-			t.Errorf("note of strangers that are gone: %q", d.Note())
+			t.Errorf("note after expiry = %q, want none", d.Note())
 		}
 	})
 }

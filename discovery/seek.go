@@ -28,7 +28,7 @@ func (d inner) SetExpectedMembers(group id.ID, members []PeerID) {
 	d.neighbours.wake()
 }
 
-// remember keeps trying to reach peers that fell silent.
+// remember adds expired peers to the contacts, so that the node keeps dialing them.
 func (h *neighbours) remember(silent []catalog.Expired) {
 	silent = slices.DeleteFunc(silent, func(x catalog.Expired) bool { return x.Signed == nil })
 	if len(silent) == 0 || h.d.cfg.SeekFor < 0 {
@@ -45,7 +45,7 @@ func (h *neighbours) remember(silent []catalog.Expired) {
 		"such_as", silent[0].Entry.Peer, "for", h.d.cfg.SeekFor)
 }
 
-// left records that a peer said goodbye.
+// onDeparture records that a peer announced its departure.
 func (h *neighbours) left(p PeerID) {
 	h.mu.Lock()
 	h.contacts.Left(p)
@@ -53,7 +53,7 @@ func (h *neighbours) left(p PeerID) {
 	h.wake()
 }
 
-// learned records a peer's latest entry.
+// onEntry updates the contacts with the addresses from a peer's latest entry.
 func (h *neighbours) learned(a PeerAddr) {
 	h.mu.Lock()
 	h.contacts.Learn(a)
@@ -63,7 +63,7 @@ func (h *neighbours) learned(a PeerAddr) {
 	h.wake()
 }
 
-// reachedAgain logs that a peer was reached that had been missing.
+// logReconnected logs that a remembered peer or an expected member was reached after failed attempts.
 func (h *neighbours) reachedAgain(k overlay.Contact) {
 	if k.Retry.Fails > 0 && k.Origin != overlay.Bootstrap && (k.Member || k.Origin == overlay.Remembered) {
 		h.d.log.Info("reached a peer that was missing", "peer", k.Addr.ID, "why", k.Why(), "failed_attempts", k.Retry.Fails)

@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A partition outlasts PurgeAfter, and the bootstrap peer that all nodes know ends meanwhile. The two sides find each
-// other after it all the same.
+// A partition outlasts PurgeAfter, and the only bootstrap peer crashes in the meantime. The two sides still reconnect
+// after the partition heals.
 func TestPartitionOutlivesBootstrap(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(5, nodeOptions{})
@@ -25,7 +25,7 @@ func TestPartitionOutlivesBootstrap(t *testing.T) {
 		}
 		w.fabric.Heal()
 		rest := append([]*testNode{replacement}, nodes[1:]...)
-		for range 20 * 60 { // a little more than the longest pause between attempts
+		for range 20 * 60 { // slightly more than the maximum backoff
 			if nodes[4].sees(replacement) {
 				break
 			}

@@ -18,7 +18,7 @@ type SignedPeerEntry struct{ s *wire.Signed }
 // IsZero reports whether s is the zero value.
 func (s SignedPeerEntry) IsZero() bool { return s.s == nil }
 
-// Entry returns what was signed.
+// Entry returns the entry without its signature.
 func (s SignedPeerEntry) Entry() PeerEntry {
 	if s.s == nil {
 		return PeerEntry{}
@@ -29,16 +29,16 @@ func (s SignedPeerEntry) Entry() PeerEntry {
 // ID returns the peer's identity.
 func (s SignedPeerEntry) ID() id.PeerID { return s.Entry().ID() }
 
-// MarshalBinary returns the encoding that travels between nodes. It never fails, except on the zero value.
+// MarshalBinary returns the wire encoding. It fails only for the zero value.
 func (s SignedPeerEntry) MarshalBinary() ([]byte, error) {
 	if s.s == nil {
-		return nil, errors.New("discovery: marshal signed entry: there is none")
+		return nil, errors.New("discovery: marshal signed entry: zero value")
 	}
 	return s.s.Append(nil), nil
 }
 
-// UnmarshalBinary reads what MarshalBinary returned. It refuses anything but the one encoding of a valid entry, and with
-// [ErrBadSignature] an entry that its peer did not sign.
+// UnmarshalBinary decodes the result of MarshalBinary. It accepts only the canonical encoding of a valid entry, and
+// returns [ErrBadSignature] if the signature is invalid.
 func (s *SignedPeerEntry) UnmarshalBinary(data []byte) error {
 	d, err := wire.DecodeSigned(data)
 	if err != nil {

@@ -10,13 +10,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// source is one way to find peers by the network's name alone. It is the [agent.Seeker] of that way.
+// source wraps an [agent.Source] and implements the [agent.Node] that is passed to it.
 type source struct {
 	agent.Source
-	d       *Discovery
-	readdr  chan struct{} // capacity one: the addresses changed
-	mu      sync.Mutex
-	trouble error // why it cannot do all its work; guarded by mu
+	d *Discovery
+	// addrsChanged signals that the node's addresses changed. Its capacity is one.
+	readdr chan struct{}
+	mu     sync.Mutex
+	// err is the error last passed to SetError. It is guarded by mu.
+	trouble error
 
 	firstRoundDone atomic.Bool
 }
@@ -28,7 +30,7 @@ func newSources(d *Discovery, all []agent.Source) (out []*source) {
 	return out
 }
 
-// movedAll tells all sources that the node's addresses changed.
+// notifySources signals all sources that the node's addresses changed.
 func movedAll(all []*source) {
 	for _, s := range all {
 		select {
@@ -74,16 +76,19 @@ func (s *source) SetError(err error) {
 	s.mu.Unlock()
 	switch {
 	case err != nil && (before == nil || before.Error() != err.Error()):
-		s.d.log.Warn("a way to find peers does not work", "way", s.Name(), "err", err)
+		s.d.log.Warn("discovery source failed", "way", s.Name(), "err", err)
 	case err == nil && before != nil:
-		s.d.log.Info("a way to find peers works again", "way", s.Name())
+		s.d.log.Info("discovery source recovered", "way", s.Name())
 	}
 }
 
-// WayStatus is one way in which this node finds peers by the network's name alone, besides the same-host registry.
+// WayStatus is the state of a discovery source, which finds peers by network name alone. The same-host registry is
+// reported separately.
 type WayStatus struct {
-	Name string // lan or dht
-	Err  error  // why it does not work, or not fully; nil: it does
+	// Name is "lan" for mDNS or "dht" for the DHT.
+	Name string
+	// Err is nil if the source is fully working.
+	Err error
 }
 
 func waysOf(all []*source) (out []WayStatus) {

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/agent"
 )
 
-// noticeboard is a source whose nodes tell each other where they are.
+// channelSource is a source that exchanges addresses through a shared channel.
 type noticeboard struct {
 	board chan id.PeerAddr
 	wrong error
@@ -29,7 +29,8 @@ func (b *noticeboard) Run(ctx context.Context, node agent.Node) {
 	<-ctx.Done()
 }
 
-// Nodes that know nothing of each other meet where a source brings them together.
+// Nodes without any contacts find each other through a source, and the source's error appears in the status and the
+// log.
 func TestSources(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		board := make(chan id.PeerAddr)
@@ -37,10 +38,10 @@ func TestSources(t *testing.T) {
 		b := w.start(nodeOptions{sources: []agent.Source{&noticeboard{board: board, wrong: errors.New("half of it is missing")}}})
 		meet(t, 10*time.Second, a, b)
 		if got := a.Status().Ways; len(got) != 1 || got[0] != (WayStatus{Name: "board"}) {
-			t.Errorf("ways of the first node: %v", got)
+			t.Errorf("sources of the first node = %v, want one without an error", got)
 		}
 		if s := b.Status(); !hasAll(s.String(), "board: half of it is missing") || !hasAll(b.log.warnings(), "half of it is missing") {
-			t.Errorf("the second node says %v\n%s", s, b.log.warnings())
+			t.Errorf("source error missing from the second node's status or log: %v\n%s", s, b.log.warnings())
 		}
 	})
 }

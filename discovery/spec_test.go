@@ -16,18 +16,18 @@ import (
 // atMost scales a limit for an idle host to this tier. Only the long tier assumes an idle host.
 func atMost(d time.Duration) time.Duration { return tier.Pick(6*d, 6*d, d) }
 
-// Scenarios of the inventory on real nodes over loopback.
+// These scenarios run on real nodes over loopback.
 
 // discovery: catalog/converge_with_bootstrap
 //
-// The test is not parallel: it measures.
+// The test is not parallel because it measures time.
 func TestConvergeWithBootstrap(t *testing.T) {
 	net := testnet.Loopback(t, 1, testnet.Patience(3*time.Minute))
 	clock := startClock()
 	for range 10 {
 		net.Add(mosaik.WithBootstrap(net.Node(0).Addr()))
 	}
-	net.WaitUntil("each of the ten sees exactly ten others", func() error {
+	net.WaitUntil("each new node sees exactly ten peers", func() error {
 		for i, n := range net.Nodes()[1:] {
 			if got := n.Discovery().Catalog().Len(); got != 10 {
 				return fmt.Errorf("node %d sees %d", i+1, got)
@@ -67,10 +67,10 @@ func TestManualSyncTrigger(t *testing.T) {
 	}
 	expect("at first", [3]int{}, [3]int{})
 	if !n1.Insert(n0.Me()) {
-		t.Fatal("the unsigned entry was refused")
+		t.Fatal("the unsigned entry was rejected")
 	}
 	expect("after an unsigned insert", [3]int{}, [3]int{1, 0, 1})
-	net.WaitUntil("a sync", func() error { // a busy machine can be too slow for a dial
+	net.WaitUntil("a sync", func() error { // a dial can time out on a busy host
 		return n1.SyncWith(t.Context(), discovery.PeerAddr{ID: net.Node(0).ID()})
 	})
 	expect("after the sync", [3]int{1, 1, 0}, [3]int{1, 1, 0})
@@ -78,8 +78,7 @@ func TestManualSyncTrigger(t *testing.T) {
 
 // discovery: catalog/different_networks_are_isolated
 //
-// Unlike in the original, an exchange across networks does not succeed and have no effect: it is refused, with the
-// reason.
+// A sync across networks is rejected with a reason instead of succeeding without effect.
 func TestDifferentNetworksAreIsolated(t *testing.T) {
 	t.Parallel()
 	a, b := testnet.Loopback(t, 2), testnet.Loopback(t, 3)
@@ -95,7 +94,7 @@ func TestDifferentNetworksAreIsolated(t *testing.T) {
 			wg.Go(func() {
 				same := x.NetworkID() == y.NetworkID()
 				err := x.Discovery().SyncWith(ctx, y.Addr())
-				for same && err != nil && ctx.Err() == nil { // a busy machine can be too slow for a dial
+				for same && err != nil && ctx.Err() == nil { // a dial can time out on a busy host
 					time.Sleep(50 * time.Millisecond)
 					err = x.Discovery().SyncWith(ctx, y.Addr())
 				}
@@ -114,7 +113,7 @@ func TestDifferentNetworksAreIsolated(t *testing.T) {
 			}
 			for p := range n.Discovery().Catalog().Peers() {
 				if net.IndexOf(p.ID()) < 0 {
-					t.Errorf("node %d sees %v, who is not of its network", i, p)
+					t.Errorf("node %d sees %v, which belongs to another network", i, p)
 				}
 			}
 		}
@@ -123,13 +122,13 @@ func TestDifferentNetworksAreIsolated(t *testing.T) {
 	check(b, 2)
 }
 
-// Fifty nodes that know one bootstrap address all see all in less than five seconds. The test is not parallel: it
-// measures.
+// Fifty nodes with one bootstrap address converge in less than five seconds. The test is not parallel because it
+// measures time.
 func TestFiftyNodesFromOneBootstrapAddress(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	nodes := 50
 	if raceDetector {
-		nodes = 15 // so many handshakes under the race detector are no measure of anything
+		nodes = 15 // the race detector makes handshakes too slow for 50 nodes
 	}
 	net := testnet.Loopback(t, 1, testnet.Patience(3*time.Minute))
 	clock := startClock()
@@ -137,7 +136,7 @@ func TestFiftyNodesFromOneBootstrapAddress(t *testing.T) {
 		net.Add(mosaik.WithBootstrap(net.Node(0).Addr()))
 	}
 	opened := clock.took()
-	net.WaitUntil("all see all", func() error {
+	net.WaitUntil("all catalogs converge", func() error {
 		for i, n := range net.Nodes() {
 			if got := n.Discovery().Catalog().Len(); got != nodes-1 {
 				return fmt.Errorf("node %d sees %d others", i, got)
@@ -146,8 +145,8 @@ func TestFiftyNodesFromOneBootstrapAddress(t *testing.T) {
 		return nil
 	})
 	took := clock.took()
-	t.Logf("all see all after %v, of which opening the nodes took %v; with other programs on the machine %v", took, opened, time.Since(clock.began))
+	t.Logf("converged after %v, including %v to start the nodes; wall time %v", took, opened, time.Since(clock.began))
 	if took > atMost(5*time.Second) {
-		t.Errorf("all see all after %v, want less than %v", took, atMost(5*time.Second))
+		t.Errorf("converged after %v, want less than %v", took, atMost(5*time.Second))
 	}
 }

@@ -16,119 +16,167 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Status explains the state of discovery on a node.
+// Status is a snapshot of the state of discovery, for diagnostics.
 type Status struct {
-	Self       PeerAddr          // with the addresses at which others can reach this node now
-	Reach      string            // in a sentence: whether others can reach this node, how, and if not, why
-	Version    Version           // of this node's entry
-	Peers      int               // in the catalog, without this node
-	Lost       int               // known peers that this node cannot reach, see [Catalog.Lost]
-	Tombstones int               // departed peers that are remembered
-	Neighbours []NeighbourStatus // by peer id
-	// Connections are this node's own, by peer id: to its neighbours, and to peers that anything else needs.
+	// Self is this node's identity and its current dialable addresses.
+	Self PeerAddr
+	// Reach explains in one sentence whether and how other nodes can reach this node.
+	Reach string
+	// Version is the version of this node's entry.
+	Version Version
+	// Peers is the number of peers in the catalog, excluding this node.
+	Peers int
+	// Lost is the number of known peers that this node cannot reach. See [Catalog.Lost].
+	Lost int
+	// Tombstones is the number of departed peers that are still remembered.
+	Tombstones int
+	// Neighbours lists the gossip links, sorted by peer ID.
+	Neighbours []NeighbourStatus
+	// Connections lists this node's connections for all services, sorted by peer ID.
 	Connections []ConnectionStatus
-	AloneSince  time.Time       // zero while there is a neighbour
-	Contacts    []ContactStatus // peers this node was told of, in that order
-	LastSync    SyncStatus      // the latest comparison that this node began; At is zero before the first
-	Announce    time.Duration   // mean pause between signs of life at the present size of the network
-	// Refused counts what this node turned down, by reason: gone, outdated, foreign, full, held, conflict,
-	// signature, violation, banned, overloaded.
+	// AloneSince is the time since which the node has had no neighbors. It is zero while there is a neighbor.
+	AloneSince time.Time
+	// Contacts lists the seed addresses and then the other dial targets, in the order in which they were added.
+	Contacts []ContactStatus
+	// LastSync is the latest catalog sync that this node initiated. Its At field is zero before the first sync.
+	LastSync SyncStatus
+	// Announce is the mean time between heartbeats at the current network size.
+	Announce time.Duration
+	// Refused counts what this node rejected, by reason: gone, outdated, foreign, full, held, conflict, signature,
+	// violation, banned or overloaded.
 	Refused map[string]uint64
-	// RefusedBy counts what peers turned this node down for, by their close code's name.
+	// RefusedBy counts how often peers rejected this node, by the name of the close code.
 	RefusedBy map[string]uint64
-	// Strangers are the peers that show the id of this network and are refused, or refuse this node, because of another
-	// network secret: the first 64 of those seen within the last minutes, in that order.
+	// Strangers lists the peers that have this network's ID but a different network secret. It holds the first 64 that
+	// were seen in the last three minutes, oldest first.
 	Strangers []StrangerStatus
-	Drift     *DriftStatus     // the latest peer whose clock differs too much; nil: none
-	Duplicate *DuplicateStatus // another node with this identity; nil: none was noticed within the last minutes
-	Registry  RegistryStatus   // the same-host registry
-	Ways      []WayStatus      // other ways to find peers by the network's name; empty with mosaik.Host
-	// Unreachable are the addresses that these ways have found and at which no node was reached: the latest 64 that were
-	// dialed within the last minutes, oldest first.
+	// Drift describes the latest peer whose clock differed too much. It is nil if there was none.
+	Drift *DriftStatus
+	// Duplicate describes another node with this node's identity. It is nil if none was seen in the last three minutes.
+	Duplicate *DuplicateStatus
+	// Registry is the state of the same-host registry.
+	Registry RegistryStatus
+	// Ways lists the other discovery sources. It is empty with reach mosaik.Host.
+	Ways []WayStatus
+	// Unreachable lists the addresses that these sources found but at which no node was reached. It holds the latest 64
+	// that were dialed recently, oldest first.
 	Unreachable []UnreachableStatus
 
-	names    *names.Table
-	secluded bool // others cannot reach this node, and need to
-	isolated bool // Unreachable is not empty, and the node knows no peer on another host
+	names *names.Table
+	// unreachableSelf is true if other nodes cannot reach this node although they need to.
+	secluded bool
+	// isolated is true if Unreachable is not empty and the node knows no peer on another host.
+	isolated bool
 }
 
-// NeighbourStatus is a link to a neighbour.
+// NeighbourStatus describes a gossip link.
 type NeighbourStatus struct {
-	Peer    PeerID
-	Dialled bool      // by this node
-	Since   time.Time // when the link came up
-	Waiting int       // bytes that are queued for the neighbour
+	Peer PeerID
+	// Dialled is true if this node opened the link.
+	Dialled bool
+	// Since is the time at which the link was established.
+	Since time.Time
+	// Waiting is the number of bytes queued for the neighbor.
+	Waiting int
 }
 
-// ConnectionStatus is the connection in use to a peer.
+// ConnectionStatus describes the active connection to a peer.
 type ConnectionStatus struct {
-	Peer      PeerID
-	Transport string // "tcp" or "quic"; "sim" on a simulated network
-	Dialled   bool   // by this node
-	Since     time.Time
-	Relay     PeerID // the peer through which the connection leads; zero: it is direct
+	Peer PeerID
+	// Transport is "tcp" or "quic", or "sim" on a simulated network.
+	Transport string
+	// Dialled is true if this node opened the connection.
+	Dialled bool
+	Since   time.Time
+	// Relay is the peer that relays the connection. It is zero for a direct connection.
+	Relay PeerID
 }
 
-// ContactStatus is a peer that this node was told of.
+// ContactStatus describes a contact: an address or peer that this node dials while the peer is missing from the
+// catalog.
 type ContactStatus struct {
-	// Address is how the node was told of the contact, if that was an address and not a peer's identity. One DNS name can
-	// stand for several contacts.
+	// Address is the configured seed address, or empty if the contact was added with an identity. One DNS name can
+	// resolve to several contacts.
 	Address string
-	Addr    PeerAddr // the addresses that are tried; without an id until the peer there is known
-	Own     bool     // it is this node
-	Origin  string   // bootstrap, dialled, found, remembered or member; see docs/network.md
-	Known   bool     // it is in the catalog
-	// Answered is when this node last reached the peer or had it in its catalog. Zero means never: if the contact was
-	// given to the node, the two may be parts of one network that have not met.
+	// Addr holds the addresses that are dialed. Its ID is zero until the peer has been identified.
+	Addr PeerAddr
+	// Own is true if the address leads to this node.
+	Own bool
+	// Origin is why the node dials the contact: "bootstrap" (configured at startup), "dialled" (passed to
+	// [Discovery.Dial]), "found" (reported by the registry or a source), "remembered" (known earlier) or "member"
+	// (expected by a group).
+	Origin string
+	// Known is true if the peer is in the catalog.
+	Known bool
+	// Answered is the last time that this node reached the peer or had it in the catalog. Zero means never. For a
+	// configured contact, zero can indicate two parts of one network that have not met yet.
 	Answered time.Time
-	Seen     time.Time // last sign of life of a remembered peer
-	Fails    int       // attempts in a row that came to nothing
-	Next     time.Time // no attempt before this; zero: as soon as it is needed
-	Err      error     // of the last attempt
+	// Seen is the time of the last heartbeat of a remembered peer.
+	Seen time.Time
+	// Fails is the number of consecutive failed attempts.
+	Fails int
+	// Next is the earliest time of the next attempt. Zero means as soon as an attempt is needed.
+	Next time.Time
+	// Err is the error of the last attempt.
+	Err error
 }
 
-// Name returns the address that the node was told, or the beginning of the peer's id.
+// Name returns the seed address, or a prefix of the peer's ID if there is none.
 func (c *ContactStatus) Name() string { return cmp.Or(c.Address, c.Addr.ID.Short()) }
 
-// SyncStatus is a comparison of catalogs.
+// SyncStatus describes a catalog sync.
 type SyncStatus struct {
-	Peer           PeerID
-	At             time.Time // when it began
-	Took           time.Duration
-	Sent, Received int   // updates
-	Err            error // nil: both catalogs show what the other had
+	Peer PeerID
+	// At is the time at which the sync started.
+	At   time.Time
+	Took time.Duration
+	// Sent and Received count updates.
+	Sent, Received int
+	// Err is nil if each catalog now contains everything that the other catalog had.
+	Err error
 }
 
-// StrangerStatus is a peer of this network with another network secret.
+// StrangerStatus describes a peer that has this network's ID but a different network secret.
 type StrangerStatus struct {
-	Peer        PeerID
-	Since, Last time.Time // of the first refusal and the latest
-	Times       int
+	Peer PeerID
+	// Since and Last are the times of the first and the latest rejected handshake.
+	Since, Last time.Time
+	// Times is the number of rejected handshakes.
+	Times int
 }
 
-// DriftStatus is a peer's clock that differs from this node's by more than MaxClockDrift. One of the two is wrong.
-// Nothing but the expiry of tickets depends on it.
+// DriftStatus describes a peer whose clock differs from this node's clock by more than [Config.MaxClockDrift]. Either
+// clock may be wrong. Only ticket expiry is affected.
 type DriftStatus struct {
-	Peer  PeerID
-	Off   time.Duration // by how much
-	Ahead bool          // the peer's clock is ahead of this node's
-	At    time.Time     // when it was noticed
+	Peer PeerID
+	// Off is the absolute difference.
+	Off time.Duration
+	// Ahead is true if the peer's clock is ahead of this node's clock.
+	Ahead bool
+	// At is the time at which the drift was detected.
+	At time.Time
 }
 
-// DuplicateStatus is another node that uses this node's identity.
+// DuplicateStatus describes another node that uses this node's identity.
 type DuplicateStatus struct {
-	Start time.Time // when that node was opened, by its clock; zero if that is not known
-	At    time.Time // when it was last noticed
-	Times int       // how often
+	// Start is the time at which that node started, according to its clock. It is zero if unknown.
+	Start time.Time
+	// At is the time at which the duplicate was last detected.
+	At time.Time
+	// Times is the number of detections.
+	Times int
 }
 
-// RegistryStatus is the same-host registry as this node uses it.
+// RegistryStatus describes this node's use of the same-host registry.
 type RegistryStatus struct {
-	Dirs []string // empty: this node was told not to use it
-	Err  error    // why none of them can be used
+	// Dirs lists the usable directories or, if Err is set, the directories that were tried. It is empty if the registry
+	// is disabled.
+	Dirs []string
+	// Err is set if no directory is usable.
+	Err error
 }
 
-// Status returns the present state.
+// Status returns a snapshot of the current state.
 func (d *Discovery) Status() Status {
 	c := d.Catalog()
 	out := Status{
@@ -176,8 +224,8 @@ func (d *Discovery) Status() Status {
 	return out
 }
 
-// Unanswered returns the contacts that the node was opened with and that were never on the network together with it, as
-// far as it knows. Package groups founds no group while there are any.
+// Unanswered returns the contacts that were configured at startup and that this node has never seen in the network.
+// Package groups does not bootstrap a group while there are any.
 func (d *Discovery) Unanswered() []ContactStatus {
 	d.neighbours.mu.Lock()
 	defer d.neighbours.mu.Unlock()
@@ -186,7 +234,7 @@ func (d *Discovery) Unanswered() []ContactStatus {
 	})
 }
 
-// contactStatus returns the contacts. The caller holds the mutex.
+// contactStatusLocked returns the status of all seed addresses and contacts.
 func (h *neighbours) contactStatus() (out []ContactStatus) {
 	_, alone := h.core.Alone()
 	for _, a := range h.addresses.All() {
@@ -214,10 +262,10 @@ func (h *neighbours) contactStatus() (out []ContactStatus) {
 	return out
 }
 
-// String explains the status in a few lines.
+// String formats the status as a few lines of text.
 func (s Status) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s\n", humanize.Count(s.Peers, "peer"), humanize.Count(len(s.Neighbours), "neighbour"))
+	fmt.Fprintf(&b, "%s, %s\n", humanize.Count(s.Peers, "peer"), humanize.Count(len(s.Neighbours), "neighbor"))
 	over := make(map[string]int)
 	for _, c := range s.Connections {
 		over[c.Transport]++
@@ -226,7 +274,7 @@ func (s Status) String() string {
 		fmt.Fprintf(&b, "%s over %s\n", humanize.Count(over[transport], "connection"), transport)
 	}
 	if !s.AloneSince.IsZero() {
-		fmt.Fprintf(&b, "no neighbour since %s\n", s.AloneSince.Format(time.TimeOnly))
+		fmt.Fprintf(&b, "no neighbor since %s\n", s.AloneSince.Format(time.TimeOnly))
 	}
 	if s.Lost > 0 {
 		fmt.Fprintf(&b, "%s cannot be reached\n", humanize.Count(s.Lost, "known peer"))
@@ -246,20 +294,20 @@ func (s Status) String() string {
 	return b.String()
 }
 
-// foundFails is from how many failures on a peer of the same-host registry is worth a note. Processes that were killed
-// stay there for a moment.
+// minFailsForNote is the number of failures after which a discovered contact appears in the notes. A killed process
+// stays in the same-host registry for a short time.
 const foundFails = 3
 
-// noAddressNote is for a node that listens on all interfaces of a machine that does not tell which it has.
+// noAddressNote applies to a node that listens on all interfaces but cannot enumerate them.
 const noAddressNote = "the addresses of this host are unknown, so other nodes cannot dial this node: set an address with mosaik.WithAdvertise"
 
-// departs reports whether a comparison ended because the peer left in order.
+// isDeparture reports whether a sync failed because the peer shut down gracefully.
 func departs(err error) bool {
 	code := link.CodeOf(err)
 	return code == link.CodeShutdown || code == link.CodeDeparted
 }
 
-// Notes says what is wrong or may keep peers away, one sentence each.
+// Notes returns one sentence for each problem that may keep peers away.
 func (s Status) Notes() []string { return s.notes().Texts() }
 
 // NoteCodes returns the status code of each note, in the order of [Status.Notes].
@@ -270,11 +318,12 @@ func (s Status) notes() (out reason.List) {
 	for _, c := range s.Contacts {
 		switch {
 		case c.Known || c.Own || c.Err == nil:
-		case link.CodeOf(c.Err) == link.CodeBadProof: // has a note of its own, see Strangers
+		case link.CodeOf(c.Err) == link.CodeBadProof: // reported with Strangers below
 		case c.Origin == overlay.Found.String() && c.Fails < foundFails:
 		case c.Origin == overlay.Remembered.String():
 			silent = append(silent, c)
-		case !c.Answered.IsZero() && s.Peers > 0 && c.Refusal() == "": // it was there, and those that miss it report it
+		// reached before; the services that need the peer report its absence
+		case !c.Answered.IsZero() && s.Peers > 0 && c.Refusal() == "":
 		default:
 			c.Address = cmp.Or(c.Address, s.names.Describe(c.Addr.ID))
 			if r := c.problem(); !slices.Contains(out, r) {
@@ -282,7 +331,7 @@ func (s Status) notes() (out reason.List) {
 			}
 		}
 	}
-	if len(silent) > 0 && s.Peers == 0 { // a node in company does without them: they may have been replaced
+	if len(silent) > 0 && s.Peers == 0 { // with other peers present, the silent peers may simply have been replaced
 		c := silent[0]
 		out.Addf(status.CodeAlone, "no heartbeat from %s, such as %s, last seen %s",
 			humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), humanize.Moment(c.Seen))

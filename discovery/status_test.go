@@ -34,20 +34,20 @@ func TestStatus(t *testing.T) {
 			t.Errorf("contacts %+v", s.Contacts)
 		}
 		if s.Drift != nil || s.Duplicate != nil || s.Registry.Err != nil || s.Registry.Dirs != nil {
-			t.Errorf("troubles in a quiet network: %+v", s)
+			t.Errorf("problems reported in a healthy network: %+v", s)
 		}
-		if text := s.String(); text != "2 peers, 2 neighbours\n2 connections over sim\n" {
-			t.Errorf("in words: %q", text)
+		if text := s.String(); text != "2 peers, 2 neighbors\n2 connections over sim\n" {
+			t.Errorf("Status.String() = %q", text)
 		}
 	})
 }
 
-// homeless is a host that does not know where it can be dialled.
+// addresslessHost is a host that does not know any of its addresses.
 type homeless struct{ transport.Host }
 
 func (h homeless) Addr() id.PeerAddr { return id.PeerAddr{ID: h.ID()} }
 
-// A node that others cannot dial has a note about it, with what helps.
+// A node without addresses reports the problem and its remedy, in a note and once in the log.
 func TestNoAddress(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		a := w.node()
@@ -57,10 +57,10 @@ func TestNoAddress(t *testing.T) {
 			t.Errorf("notes: %q", notes)
 		}
 		if n := b.log.count("mosaik.WithAdvertise"); n != 1 {
-			t.Errorf("the log says it %d times", n)
+			t.Errorf("logged %d times, want 1", n)
 		}
 		if notes := a.Status().Notes(); len(notes) != 0 {
-			t.Errorf("notes of the other: %q", notes)
+			t.Errorf("notes of the peer = %q, want none", notes)
 		}
 	})
 }
@@ -75,7 +75,7 @@ func TestMetrics(t *testing.T) {
 		if err := b.AddTags("x"); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Second, "the tag is there", func() bool {
+		eventually(t, time.Second, "the tag arrives", func() bool {
 			p, _ := a.Catalog().Get(b.self)
 			return p.HasTag("x")
 		})
@@ -125,13 +125,14 @@ func TestMetrics(t *testing.T) {
 			"mosaik_discovery_catalog_syncs_failed_total": 0,
 		})
 		if n := testutil.ToFloat64(a.count.syncs); n < 1 {
-			t.Errorf("%v comparisons", n)
+			t.Errorf("%v syncs, want at least 1", n)
 		}
 		b.stop()
 		time.Sleep(time.Second)
 		check(map[string]float64{"mosaik_discovery_catalog_size": 1, "mosaik_discovery_peers_departed_total": 1, "mosaik_discovery_gossip_neighbors": 1})
 
-		// Another node on the same registerer adds to the same series, and takes its share away when it closes.
+		// A second node with the same registerer adds to the same series, and withdraws its contribution when it
+		// closes.
 		second := w.start(nodeOptions{metrics: reg, bootstrap: []*testNode{a}})
 		meet(t, time.Second, a, second)
 		time.Sleep(time.Second)
@@ -142,7 +143,7 @@ func TestMetrics(t *testing.T) {
 	})
 }
 
-// Errors at the start name what is wrong and leave nothing behind.
+// A startup error names the invalid setting, and no instance is returned.
 func TestStartFails(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		host := w.raw(w.newKey())
@@ -166,7 +167,7 @@ func TestStartFails(t *testing.T) {
 	})
 }
 
-// A peer that leaves in the middle of a comparison is no trouble. Other failures are.
+// A sync that fails because the peer departed causes no note, but other failures do.
 func TestNotesOfComparisons(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[link.Code]int{link.CodeShutdown: 0, link.CodeDeparted: 0, link.CodeOverloaded: 1} {

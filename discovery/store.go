@@ -13,47 +13,58 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// How long changes may wait before they show in the snapshot. Making one costs time in proportion to the number of peers,
-// so with many peers it is not done for each change; with few it is done at once.
+// Delays before changes appear in the snapshot. Building a snapshot takes time proportional to the number of peers, so
+// large catalogs batch changes, while small catalogs publish them almost immediately.
 const (
 	flushPerPeer = 10 * time.Microsecond
 	flushMax     = 50 * time.Millisecond
-	flushQuiet   = time.Second // what no caller waits for: signs of life, better estimates
-	eventsMax    = 4096        // of events that wait for the snapshot
+	// lazyFlushDelay applies to changes that no caller waits for, such as heartbeats and refined round-trip times.
+	flushQuiet = time.Second
+	// maxPendingEvents is the number of unpublished events that forces a flush.
+	eventsMax = 4096
 )
 
-// Changes of content that an origin may make at once, and then one for each refill.
+// Rate limit for changes to one peer's entry: a burst of contentBurst, then one per contentRefill.
 const (
 	contentBurst  = 10
-	contentRefill = 1000 // ms
+	contentRefill = 1000 // milliseconds
 )
 
-// store owns the catalog: the pure core, the snapshot that readers see, and the order in which snapshot and events become
-// visible.
+// store owns the catalog. It guards the pure core, publishes snapshots to readers, and ensures that a snapshot is
+// visible before its events.
 type store struct {
-	opened  int64                // what now counts from, milliseconds since the Unix epoch
-	elapsed func() time.Duration // see agent.Env
+	// epoch is the base of the store's clock, in Unix milliseconds.
+	opened int64
+	// elapsed is agent.Env.Elapsed.
+	elapsed func() time.Duration
 	maxRTT  time.Duration
 	bus     *eventBus
 	count   *metrics
 	current atomic.Pointer[snapshot]
-	kick    chan struct{} // capacity one: something is due earlier than before
+	// kick signals that a deadline has moved earlier. Its capacity is one.
+	kick chan struct{}
 
-	mu       sync.Mutex // guards all following fields
-	core     *catalog.Core
-	rtt      rtt.Table
-	events   []Event // happened, not yet shown
-	dirty    bool    // the snapshot lacks something
-	loud     bool    // something that watchers are told of
-	flushed  time.Time
-	flushDue time.Time // zero: not due
+	// mu guards all following fields.
+	mu   sync.Mutex
+	core *catalog.Core
+	rtt  rtt.Table
+	// events holds the events that have not been published yet.
+	events []Event
+	// dirty is true if the snapshot is out of date.
+	dirty bool
+	// notify is true if the next flush must signal the watchers.
+	loud    bool
+	flushed time.Time
+	// flushDue is the deadline of the next flush. It is zero if no flush is pending.
+	flushDue time.Time
 
-	// What Status tells.
+	// The remaining fields hold diagnostics for Status and the log.
 	refused        map[string]uint64
 	refusedByPeers map[string]uint64
 	drift          *DriftStatus
 	duplicate      *DuplicateStatus
-	told           map[string]time.Time // when the log was last warned, by kind
+	// warnedAt holds the time of the last warning of each kind.
+	told map[string]time.Time
 }
 
 func newStore(d *Discovery, first SignedPeerEntry) *store {
@@ -82,16 +93,16 @@ func newStore(d *Discovery, first SignedPeerEntry) *store {
 	return s
 }
 
-// now returns the time by which the catalog judges, in milliseconds. It begins as the wall clock and then runs by one
-// that cannot be set: peers do not grow old because the wall clock is set. They do while the system is suspended. Else
-// this node would bring back peers that left meanwhile.
+// now returns the catalog's clock in Unix milliseconds. The clock starts at the wall time and then advances
+// monotonically, so setting the wall clock does not age peers. It does advance while the system is suspended; otherwise
+// this node would resurrect peers that left in the meantime.
 func (s *store) now() int64 { return s.opened + s.elapsed().Milliseconds() }
 
-// Catalog returns a snapshot of what this node knows now. It never blocks. Changes that this node makes to its own entry
-// show at once, those of others within 50 ms.
+// Catalog returns a snapshot of the catalog. It never blocks. Changes to this node's entry appear immediately, and
+// received changes appear within 50 ms.
 func (d *Discovery) Catalog() Catalog { return Catalog{d.store.current.Load()} }
 
-// change runs fn on the core, and shows what it changed as soon as that is due. fn says how much it changed.
+// change runs fn on the core with the mutex held. The result of fn determines how soon the change is published.
 func (s *store) change(fn func(c *catalog.Core, now int64) noise) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,14 +113,14 @@ func (s *store) change(fn func(c *catalog.Core, now int64) noise) {
 	}
 }
 
-// noise says how soon a change must show.
+// urgency determines how soon a change is published.
 type noise uint8
 
 const (
 	silent noise = iota // nothing changed
-	quiet               // within a second
-	loud                // soon, and watchers are told
-	urgent              // before the call returns
+	quiet               // within lazyFlushDelay
+	loud                // within maxFlushDelay, and watchers are signaled
+	urgent              // before the call returns, and watchers are signaled
 )
 
 func (s *store) note(n noise) {
@@ -138,7 +149,7 @@ func (s *store) wakeLocked() {
 	}
 }
 
-// flush shows everything that has changed.
+// flush publishes all pending changes.
 func (s *store) flush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +158,7 @@ func (s *store) flush() {
 	}
 }
 
-// flushLocked makes the snapshot, then delivers the events that it shows, then the tokens of watchers.
+// flushLocked publishes a new snapshot, then its events, and then signals the watchers.
 func (s *store) flushLocked() {
 	estimates := make(map[id.PeerID]time.Duration, len(s.rtt))
 	for p, e := range s.rtt {
@@ -164,7 +175,7 @@ func (s *store) flushLocked() {
 	s.flushed, s.flushDue = time.Now(), time.Time{}
 }
 
-// runStore shows changes and forgets peers when it is time.
+// runStore flushes changes and expires peers when their deadlines pass.
 func (d *Discovery) runStore() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -180,14 +191,14 @@ func (d *Discovery) runStore() {
 	}
 }
 
-// untilDue returns how long nothing is due.
+// flushIfDue flushes if a flush is due, and returns the time until the next deadline.
 func (s *store) untilDue() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.flushDue.IsZero() && !s.flushDue.After(time.Now()) {
 		s.flushLocked()
 	}
-	wait := time.Minute // timers stop while the system is suspended
+	wait := time.Minute // bounded because timers stop while the system is suspended
 	if next := s.core.Next() - s.now(); next < wait.Milliseconds() {
 		wait = time.Duration(next) * time.Millisecond
 	}
@@ -197,7 +208,7 @@ func (s *store) untilDue() time.Duration {
 	return max(wait, time.Millisecond)
 }
 
-// expire forgets the peers that have been silent too long, and applies updates that were held back.
+// expire purges the peers that have been silent for too long, and applies rate-limited updates that are due.
 func (d *Discovery) expire() {
 	var released []catalog.Outcome
 	var expired []catalog.Expired
@@ -207,7 +218,7 @@ func (d *Discovery) expire() {
 		expired, forgotten = c.Expire(now)
 		for _, x := range expired {
 			if x.WasLost {
-				d.store.rtt.Remove(x.Entry.Peer) // that it departed was said when it was lost
+				d.store.rtt.Remove(x.Entry.Peer) // the Departed event was emitted when the peer was lost
 			} else {
 				d.store.departedLocked(x.Record, Silent)
 			}
@@ -231,19 +242,19 @@ func (d *Discovery) expire() {
 	}
 }
 
-// outcomeLocked records what an update did, and says how soon that must show.
+// recordOutcomeLocked queues the events for an applied update and returns how soon to publish them.
 func (s *store) outcomeLocked(out catalog.Outcome) noise {
 	switch out.Verdict {
 	case catalog.Added:
 		s.discoveredLocked(out.After)
-		if out.Before != nil { // it was known from an unsigned entry
+		if out.Before != nil { // the peer had an unsigned entry
 			s.events[len(s.events)-1].Kind = Updated
 		}
 		return loud
 	case catalog.Updated, catalog.Refreshed:
 		switch {
 		case out.Lost:
-			return quiet // it is not shown
+			return quiet // lost peers are hidden
 		case out.WasLost:
 			s.discoveredLocked(out.After)
 			return loud
@@ -281,7 +292,7 @@ func (s *store) departedLocked(r *catalog.Record, why DepartReason) {
 	}
 }
 
-// items lists everything that is told to others, for comparison.
+// items returns the catalog's contents in the form used for anti-entropy.
 func (s *store) items() []antientropy.Item {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,21 +301,21 @@ func (s *store) items() []antientropy.Item {
 	return out
 }
 
-// lookup returns what to tell others about a peer.
+// lookup returns the update to gossip for a peer.
 func (s *store) lookup(p PeerID) (wire.Update, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.Lookup(p, s.now())
 }
 
-// local returns what to tell others about this node.
+// local returns the update to gossip for this node.
 func (s *store) local() wire.Update {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.Introduction()
 }
 
-// candidates returns the peers that could be neighbours. Lost ones are among them, so that they are found again.
+// candidates returns the peers that could become neighbors. It includes lost peers, so that they are redialed.
 func (s *store) candidates() []PeerID {
 	s.mu.Lock()
 	records := s.core.Signed()
@@ -323,14 +334,14 @@ func (s *store) known(p PeerID) bool {
 	return s.core.Get(p) != nil && s.core.LostSince(p) == 0
 }
 
-// record returns the signed record of a peer, lost or not; nil if there is none.
+// record returns a peer's signed record, even if the peer is lost. It returns nil if there is none.
 func (s *store) record(p PeerID) *catalog.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.Get(p)
 }
 
-// silence returns how long ago the latest sign of life of a peer was; zero for peers that are not in the catalog.
+// silence returns the time since a peer's latest heartbeat, or zero if the peer is not in the catalog.
 func (s *store) silence(p PeerID) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -341,8 +352,8 @@ func (s *store) silence(p PeerID) time.Duration {
 	return time.Duration(s.now()-r.Heard) * time.Millisecond
 }
 
-// lose records that a peer cannot be reached, unless a later life of it is known than the one that was meant. Zero means
-// the one that is known.
+// markLost marks a peer as lost, unless the catalog has a later incarnation than the given incarnation. Zero matches
+// any incarnation.
 func (s *store) lose(p PeerID, meant transport.Incarnation) (lost bool) {
 	s.change(func(c *catalog.Core, now int64) noise {
 		if r := c.Get(p); r != nil && meant != 0 && r.Entry.Start > int64(meant) {
@@ -359,7 +370,7 @@ func (s *store) lose(p PeerID, meant transport.Incarnation) (lost bool) {
 	return lost
 }
 
-// lostLife reports whether a peer is lost, in the latest incarnation that is known.
+// isLost reports whether the instance is the peer's latest known incarnation and is lost.
 func (s *store) lostLife(l life) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -367,7 +378,7 @@ func (s *store) lostLife(l life) bool {
 	return r != nil && r.Entry.Start == int64(l.incarnation) && s.core.LostSince(l.peer) != 0
 }
 
-// find records that a peer is reached.
+// markReachable clears a peer's lost state and reports whether the peer was lost.
 func (s *store) find(p PeerID) (found bool) {
 	s.change(func(c *catalog.Core, now int64) noise {
 		r := c.Find(p)

@@ -12,30 +12,36 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// protocolSync is the protocol of comparisons, and of notices to peers that are not neighbours.
+// protocolSync is the protocol ID of catalog syncs, and of notifications to peers that are not neighbors.
 const protocolSync = "discovery/sync/4"
 
-// Limits of comparisons.
+// Limits of catalog syncs.
 const (
-	syncTimeout  = 30 * time.Second
-	syncBytes    = 16 << 20 // that one side reads; more is a violation
-	syncSend     = 8 << 20  // of updates that one side sends; the rest goes into another exchange
-	syncRounds   = 16       // exchanges in a row with one peer
-	syncsServed  = 16       // at a time; more wait
+	syncTimeout = 30 * time.Second
+	// maxSyncReadBytes limits what one side reads in an exchange. Exceeding it is a protocol violation.
+	syncBytes = 16 << 20
+	// maxSyncSendBytes limits the updates that one side sends in an exchange. The rest goes into the next exchange.
+	syncSend = 8 << 20
+	// maxSyncRounds limits the consecutive exchanges in one sync.
+	syncRounds = 16
+	// maxServedSyncs limits concurrent inbound syncs. Further syncs wait for up to syncQueueTimeout.
+	syncsServed  = 16
 	syncPatience = 5 * time.Second
 )
 
 // ErrSelf reports an attempt to reach the node itself.
 var ErrSelf = errors.New("discovery: the peer is this node")
 
-// errUnfinished reports that two catalogs differ by more than one comparison may move. What was moved stays.
-var errUnfinished = errors.New("the catalogs differ by too much")
+// errUnfinished reports that a sync reached maxSyncRounds. The updates transferred so far remain applied.
+var errUnfinished = errors.New("catalogs differ too much for one sync")
 
-// syncs bounds the comparisons in progress.
+// syncLimiter limits the syncs in progress, in total and per peer.
 type syncs struct {
-	serving chan struct{} // a token for each that is served
+	// serving is a semaphore for inbound syncs.
+	serving chan struct{}
 
-	mu     sync.Mutex // guards all following fields
+	// mu guards all following fields.
+	mu     sync.Mutex
 	asking map[PeerID]chan struct{}
 	served map[PeerID]bool
 	last   SyncStatus
@@ -49,7 +55,7 @@ func newSyncs() *syncs {
 	}
 }
 
-// ask waits until no other comparison with the peer that this node began is in progress.
+// acquireOutbound waits until this node has no other outbound sync with the peer.
 func (s *syncs) ask(ctx context.Context, p PeerID) (done func(), err error) {
 	for {
 		s.mu.Lock()
@@ -74,7 +80,8 @@ func (s *syncs) ask(ctx context.Context, p PeerID) (done func(), err error) {
 	}
 }
 
-// serve waits for a place to serve the peer. It fails if the peer is being served already, or when none becomes free.
+// acquireInbound waits for a slot to serve the peer. It fails if the peer is already being served or the wait times
+// out.
 func (s *syncs) serve(ctx context.Context, p PeerID) (done func(), ok bool) {
 	s.mu.Lock()
 	if s.served[p] {
@@ -100,10 +107,11 @@ func (s *syncs) serve(ctx context.Context, p PeerID) (done func(), ok bool) {
 	return nil, false
 }
 
-// Dial tells this node of peers: their addresses are remembered, each is connected to and asked for what it knows. It
-// returns when all have answered or failed, or ctx ends; the error joins the failures. Peers that could not be reached
-// are tried again, with growing pauses, until they are in the catalog. Eight are reached at a time. Also without a
-// deadline in ctx an attempt to connect ends after about 10 s, and an exchange after 30 s.
+// Dial adds the peers as contacts, connects to each peer and synchronizes catalogs with it. It dials up to eight peers
+// concurrently, and returns when all attempts have finished or ctx is done. The error joins all failures. Unreachable
+// peers are retried in the background, with backoff, until they are in the catalog.
+//
+// Even if ctx has no deadline, a connection attempt times out after about 10 s, and an exchange after 30 s.
 func (d *Discovery) Dial(ctx context.Context, peers ...PeerAddr) error {
 	if d.closed() {
 		return ErrClosed
@@ -127,9 +135,9 @@ func (d *Discovery) Dial(ctx context.Context, peers ...PeerAddr) error {
 	return errors.Join(errs...)
 }
 
-// SyncWith compares catalogs with one peer and exchanges what differs, in both directions. When it returns nil both
-// catalogs show everything that the other had. Without addresses the peer is reached by what this node already knows. It
-// waits while another comparison with the peer is in progress. The node itself fails with [ErrSelf].
+// SyncWith synchronizes catalogs with one peer, in both directions. When it returns nil, each catalog contains
+// everything that the other catalog had. If peer has no addresses, the addresses already known are used. SyncWith waits
+// for any sync with the same peer that is in progress. It returns [ErrSelf] if peer is this node.
 func (d *Discovery) SyncWith(ctx context.Context, peer PeerAddr) error {
 	switch {
 	case d.closed():
@@ -140,7 +148,7 @@ func (d *Discovery) SyncWith(ctx context.Context, peer PeerAddr) error {
 	return d.reach(ctx, peer)
 }
 
-// reach connects to a peer and compares catalogs.
+// connectAndSync connects to a peer and synchronizes catalogs with it.
 func (d *Discovery) reach(ctx context.Context, a PeerAddr) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -154,7 +162,7 @@ func (d *Discovery) reach(ctx context.Context, a PeerAddr) error {
 	return d.compareWith(ctx, a.ID)
 }
 
-// reachOut tries to reach a contact.
+// dialContact makes one attempt to reach a contact and records the result.
 func (d *Discovery) reachOut(a PeerAddr) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, 2*dialTimeout)
 	defer cancel()
@@ -169,7 +177,7 @@ func (d *Discovery) reachOut(a PeerAddr) {
 	}
 }
 
-// compareWith compares catalogs with a peer, as the side that asks.
+// runSync synchronizes catalogs with a peer, as the initiator.
 func (d *Discovery) compareWith(ctx context.Context, p PeerID) error {
 	done, err := d.syncs.ask(ctx, p)
 	if err != nil {
@@ -181,7 +189,7 @@ func (d *Discovery) compareWith(ctx context.Context, p PeerID) error {
 	for round := 1; ; round++ {
 		x, err := d.exchangeWith(ctx, p)
 		if again && x != nil && broke(err) && ctx.Err() == nil {
-			again = false // the connection was from before the peer restarted, for example; the next one is new
+			again = false // retry once, because the connection may predate a restart of the peer
 			continue
 		}
 		if x != nil {
@@ -202,11 +210,11 @@ func (d *Discovery) compareWith(ctx context.Context, p PeerID) error {
 		return fmt.Errorf("discovery: sync with %s: %w", d.Describe(p), status.Err)
 	}
 	d.count.syncs.Inc()
-	d.log.Debug("catalogs compared", "peer", p, "sent", status.Sent, "received", status.Received, "took", status.Took)
+	d.log.Debug("catalogs synchronized", "peer", p, "sent", status.Sent, "received", status.Received, "took", status.Took)
 	return nil
 }
 
-// broke reports whether an exchange ended because its connection did, and not because of what a side said.
+// isConnectionLoss reports whether an exchange failed because its connection broke, rather than because of a message.
 func broke(err error) bool {
 	_, isViolation := errors.AsType[*errViolation](err)
 	if err == nil || isViolation || errors.Is(err, wire.ErrBadSignature) || isTimeout(err) {
@@ -241,8 +249,8 @@ func (d *Discovery) exchangeWith(ctx context.Context, p PeerID) (*exchange, erro
 	return x, d.finish(ctx, x, x.ask(ctx))
 }
 
-// finish ends the stream of an exchange. An exchange that has run to its end is a success, whatever closing says: the
-// other side may have closed the stream first.
+// closeExchange closes the stream of an exchange. A completed exchange succeeds even if closing fails, because the peer
+// may have closed the stream first.
 func (d *Discovery) finish(ctx context.Context, x *exchange, err error) error {
 	d.store.flush()
 	if err == nil {
@@ -258,7 +266,7 @@ func (d *Discovery) finish(ctx context.Context, x *exchange, err error) error {
 	return err
 }
 
-// serveSync handles a comparison or a notice that a peer began.
+// serveSync handles an inbound sync or notification.
 func (d *Discovery) serveSync(s transport.Stream) {
 	if !d.enter(s) {
 		return

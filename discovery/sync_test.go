@@ -18,13 +18,13 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// A neighbour that does not read loses frames, and gets what they said in a comparison when it reads again.
+// Frames to a slow neighbor are dropped, and a later sync delivers their content.
 func TestSlowNeighbourCatchesUp(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		nodes := w.nodes(2, nodeOptions{Config: Config{SyncInterval: time.Hour}})
 		a, b := nodes[0], nodes[1]
 		w.fabric.SetLink(a.self, b.self, simnet.Link{Delay: time.Millisecond, Bandwidth: 200_000})
-		for n := range 80 { // 80 times up to 50 KB; the queue holds 1 MiB
+		for n := range 80 { // 80 entries of about 50 KB overflow the 1 MiB queue
 			key := numberedKey(n)
 			e, err := NewEntry(w.network, PeerAddr{ID: id.PeerIDOf(key)}).WithTicket(tickets.Ticket{Data: make([]byte, MaxTicketBytes)})
 			for c := range byte(2) {
@@ -44,18 +44,18 @@ func TestSlowNeighbourCatchesUp(t *testing.T) {
 			}
 		}
 		if testutil.ToFloat64(a.count.dropped) == 0 {
-			t.Error("nothing was dropped, so nothing is tested")
+			t.Error("precondition failed: no frame was dropped")
 		}
-		eventually(t, 2*time.Minute, "the slow one has everything", func() bool { return b.Catalog().Len() == 81 })
+		eventually(t, 2*time.Minute, "the slow neighbor has all entries", func() bool { return b.Catalog().Len() == 81 })
 	})
 }
 
-// Catalogs that differ by more than fits into one exchange are compared in several.
+// Catalogs that differ by more than fits into one exchange are synchronized in several exchanges.
 func TestLargeCatalogs(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	inWorld(t, func(t *testing.T, w *world) {
 		a, b := w.node(), w.node()
-		const n = 360 // times 48 KB
+		const n = 360 // entries of 48 KB each
 		for i := range n {
 			key := numberedKey(i)
 			e := NewEntry(w.network, PeerAddr{ID: id.PeerIDOf(key)})
@@ -86,7 +86,7 @@ func TestLargeCatalogs(t *testing.T) {
 			t.Errorf("%d and %d peers, want %d", x, y, n+1)
 		}
 		if r := a.Status().Refused; len(r) != 0 {
-			t.Errorf("refused: %v", r)
+			t.Errorf("unexpected rejections: %v", r)
 		}
 	})
 }
@@ -102,9 +102,9 @@ func TestSyncWith(t *testing.T) {
 			t.Errorf("without an address: %v", err)
 		}
 		if err := a.SyncWith(ctx, PeerAddr{ID: b.self, Addrs: []string{"/memory/9999"}}); !errors.Is(err, transport.ErrUnreachable) {
-			t.Errorf("where no node is: %v", err)
+			t.Errorf("unreachable address: %v", err)
 		}
-		// Several at once, in both directions, with one peer.
+		// Concurrent syncs between the same two nodes succeed in both directions.
 		var wg sync.WaitGroup
 		for range 5 {
 			wg.Go(func() {
@@ -120,16 +120,16 @@ func TestSyncWith(t *testing.T) {
 		}
 		wg.Wait()
 		if !a.sees(b) || !b.sees(a) {
-			t.Error("they do not see each other when the call returns")
+			t.Error("the nodes do not see each other when the call returns")
 		}
 		last := a.Status().LastSync
 		if last.Peer != b.self || last.Err != nil || last.At.IsZero() {
-			t.Errorf("the last comparison was %+v", last)
+			t.Errorf("LastSync = %+v", last)
 		}
 		short, cancel := context.WithCancel(ctx)
 		cancel()
 		if err := a.SyncWith(short, b.host.Addr()); !errors.Is(err, context.Canceled) {
-			t.Errorf("with a context that has ended: %v", err)
+			t.Errorf("with a canceled context: %v", err)
 		}
 		a.stop()
 		if err := a.SyncWith(ctx, b.host.Addr()); !errors.Is(err, ErrClosed) {
@@ -147,11 +147,11 @@ func TestDial(t *testing.T) {
 		}
 		meet(t, time.Second, a, b, c)
 
-		// One that is not there yet is tried again until it is.
+		// A peer that is not running yet is retried until it starts.
 		key := w.newKey()
 		addr := PeerAddr{ID: id.PeerIDOf(key), Addrs: []string{"/memory/77"}}
 		if err := a.Dial(ctx, addr); !errors.Is(err, transport.ErrUnreachable) {
-			t.Errorf("where no node is: %v", err)
+			t.Errorf("unreachable address: %v", err)
 		}
 		contacts := a.Status().Contacts
 		if last := contacts[len(contacts)-1]; last.Addr.ID != addr.ID || last.Origin != "dialled" || last.Known || last.Err == nil || last.Fails == 0 {
@@ -175,7 +175,7 @@ func TestDial(t *testing.T) {
 	})
 }
 
-// A node whose bootstrap peers are all away finds them when they come, and its Status says meanwhile what is missing.
+// A node whose bootstrap peers are all down finds them when they start. Until then, its status reports them.
 //
 // defects: 57
 func TestBootstrapPeersThatComeLater(t *testing.T) {
@@ -187,10 +187,10 @@ func TestBootstrapPeersThatComeLater(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s := b.Status()
 		if s.AloneSince.IsZero() || len(s.Contacts) != 1 || s.Contacts[0].Fails < 3 || s.Contacts[0].Origin != "bootstrap" {
-			t.Errorf("status of a node alone: %+v", s)
+			t.Errorf("status of an isolated node: %+v", s)
 		}
-		if text := s.String(); text == "" || !hasAll(text, "no neighbour since", "does not respond") {
-			t.Errorf("in words: %q", text)
+		if text := s.String(); text == "" || !hasAll(text, "no neighbor since", "does not respond") {
+			t.Errorf("Status.String() = %q", text)
 		}
 		host, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key, Listen: addr.Addrs})
 		if err != nil {
@@ -206,7 +206,7 @@ func TestBootstrapPeersThatComeLater(t *testing.T) {
 	})
 }
 
-// discovery: catalog/different_networks_are_isolated, as far as discovery is concerned
+// discovery: catalog/different_networks_are_isolated, at the level of this package
 //
 // defects: 52
 func TestForeignNetworks(t *testing.T) {
@@ -220,7 +220,7 @@ func TestForeignNetworks(t *testing.T) {
 					t.Errorf("across networks: %v", err)
 				}
 				if got := x.Feed(y.MeSigned()); got != FeedForeign {
-					t.Errorf("an entry of another network was %v", got)
+					t.Errorf("Feed(foreign entry) = %v, want foreign", got)
 				}
 			}
 		}

@@ -14,16 +14,17 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Limits of the record of unreachable addresses. Any host can announce any number of addresses.
+// Limits for tracking unreachable addresses. Any host can announce any number of addresses.
 const (
 	maxUnreachable      = 64
 	maxUnreachableNotes = 4
 	maxOwnIPs           = 8
-	unreachableAfter    = time.Second // an attempt that is in flight for this long is reported
+	// unreachableAfter is how long an attempt may be in flight before it is reported.
+	unreachableAfter = time.Second
 )
 
-// unreachableFor returns how long an address is kept after the last attempt. Within that time a source dials the address
-// again if it is still announced.
+// unreachableTTL returns how long an address is kept after the last attempt. A source redials the address within that
+// time if it is still announced.
 func unreachableFor(way string) time.Duration {
 	if way == "lan" {
 		return 3 * time.Minute
@@ -31,16 +32,20 @@ func unreachableFor(way string) time.Duration {
 	return 15 * time.Minute
 }
 
-// UnreachableStatus is an address that is announced for this network, on the LAN or in the DHT, and at which this node
-// reaches no node. Announcements are not authenticated, and the DHT keeps them for some time after a node has stopped.
+// UnreachableStatus describes an address that is announced for this network, on the LAN or in the DHT, but at which no
+// node was reached. Announcements are not authenticated, and the DHT keeps them for some time after a node has stopped.
 type UnreachableStatus struct {
-	Way   string    // where the address is announced: lan or dht
-	Addrs []string  // multiaddrs of one IP address
-	Since time.Time // when the first attempt started
-	Err   error     // of the last attempt; nil if the first attempt has been in flight for more than a second
+	// Way is the source that found the address: "lan" or "dht".
+	Way string
+	// Addrs holds the multiaddrs of one IP address.
+	Addrs []string
+	// Since is the time at which the first attempt started.
+	Since time.Time
+	// Err is the error of the last attempt. It is nil if the first attempt has been in flight for more than a second.
+	Err error
 }
 
-// Problem says in one sentence which address is not reached, and names the likely cause.
+// Problem describes the unreachable address and the likely cause in one sentence.
 func (u UnreachableStatus) Problem() string {
 	problem := transport.DialProblem(transport.Endpoint(u.Addrs[0]), u.Err)
 	if u.Way == "lan" {
@@ -51,11 +56,13 @@ func (u UnreachableStatus) Problem() string {
 		": the node has stopped, or a firewall or NAT router blocks that port"
 }
 
-// unreachable records the announced addresses that were dialed without success. It is safe for concurrent use.
+// unreachableSet records the announced addresses that were dialed without success. It is safe for concurrent use.
 type unreachable struct {
-	mu       sync.Mutex
-	attempts []*announcedDial // oldest first
-	own      []netip.Addr     // the latest public addresses of this host, oldest first
+	mu sync.Mutex
+	// attempts holds the dials that failed or are in flight, oldest first.
+	attempts []*announcedDial
+	// own holds the latest public addresses of this host, oldest first.
+	own []netip.Addr
 }
 
 // addOwn records a public address of this host. It ignores the zero address.
@@ -70,10 +77,11 @@ func (u *unreachable) addOwn(ip netip.Addr) {
 // announcedDial is the latest dial of an announced address.
 type announcedDial struct {
 	UnreachableStatus
-	last time.Time // when it started
+	// last is the time at which the latest attempt started.
+	last time.Time
 }
 
-// begin records that a dial starts. The caller passes its result to the returned function.
+// startDial records the start of a dial. The caller passes the result to the returned function.
 func (u *unreachable) begin(way string, site transport.Site, now time.Time) (done func(error)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -96,8 +104,8 @@ func (u *unreachable) begin(way string, site transport.Site, now time.Time) (don
 	}
 }
 
-// status returns the addresses that are not reached. It forgets those that have expired, those of this host, and those for
-// which known is true.
+// status returns the unreachable addresses. It first removes expired addresses, this host's addresses, and addresses
+// for which known returns true.
 func (u *unreachable) status(now time.Time, known func(addr string) bool) (out []UnreachableStatus) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -115,7 +123,7 @@ func (u *unreachable) status(now time.Time, known func(addr string) bool) (out [
 	return out
 }
 
-// identifyAnnounced asks who is at an address that a source has found, and records the result for the status.
+// identifyAnnounced identifies the node at an address that a source has found, and records the result for the status.
 func (d *Discovery) identifyAnnounced(ctx context.Context, way string, site transport.Site) (PeerID, error) {
 	if len(site) == 0 {
 		return d.host.Identify(ctx, site)

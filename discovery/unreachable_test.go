@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// announcements is a source that dials each address that it receives.
+// dialingSource is a source that dials each address that it receives.
 type announcements struct {
 	way   string
 	sites chan transport.Site
@@ -34,7 +34,7 @@ func (a *announcements) Run(ctx context.Context, node agent.Node) {
 	}
 }
 
-// The status names an announced address that does not respond, until the cause is gone.
+// The status reports an announced address that does not respond, until the cause is gone.
 func TestUnreachableAnnouncement(t *testing.T) {
 	for name, c := range map[string]struct {
 		way, want string
@@ -63,7 +63,7 @@ func TestUnreachableAnnouncement(t *testing.T) {
 				noted := func() bool {
 					return hasAll(strings.Join(a.Status().Notes(), "\n"), c.want, b.host.Addr().Addrs[0]+" does not respond")
 				}
-				eventually(t, 2*time.Second, "the dial in flight is noted", noted)
+				eventually(t, 2*time.Second, "the dial in flight is reported", noted)
 				eventually(t, time.Minute, "the dial fails", func() bool { return a.Status().Unreachable[0].Err != nil })
 				if !noted() {
 					t.Errorf("the status after the failure:\n%v", a.Status())
@@ -75,7 +75,7 @@ func TestUnreachableAnnouncement(t *testing.T) {
 	}
 }
 
-// A stale announcement is not worth a note on a node that has a peer on another host.
+// A stale announcement causes no note on a node that has a peer on another host.
 func TestUnreachableAnnouncementInWorkingNetwork(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		source := &announcements{"dht", make(chan transport.Site)}

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 
-// world is a simulated network and the id of the mosaik network on it.
+// simNetwork is a simulated network and the ID of the mosaik network that runs on it.
 type world struct {
 	t       *testing.T
 	fabric  *simnet.Fabric
@@ -47,7 +47,7 @@ type testNode struct {
 	log  *logBuffer
 }
 
-// inWorld runs a test in virtual time with a simulated network.
+// runSim runs a test in virtual time on a simulated network.
 func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	t.Helper()
 	t.Parallel()
@@ -58,7 +58,7 @@ func newWorld(t *testing.T) *world {
 	return &world{t: t, fabric: simnet.New(simnet.Options{Seed: 1}), network: id.Of("discovery test")}
 }
 
-// newKey returns a key that this world has not given out before.
+// newKey returns a key that has not been used on this network yet.
 func (w *world) newKey() ed25519.PrivateKey {
 	w.keys++
 	return keyOf(w.keys)
@@ -68,7 +68,7 @@ func keyOf(n byte) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{n}, ed25519.SeedSize))
 }
 
-// numberedKey returns a key that no node of a world has.
+// numberedKey returns a deterministic key that differs from every result of newKey.
 func numberedKey(n int) ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
 	binary.BigEndian.PutUint64(seed, uint64(n))
@@ -76,7 +76,7 @@ func numberedKey(n int) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(seed)
 }
 
-// hasAll reports whether a text has all parts.
+// containsAll reports whether text contains all parts.
 func hasAll(text string, parts ...string) bool {
 	for _, p := range parts {
 		if !strings.Contains(text, p) {
@@ -86,7 +86,7 @@ func hasAll(text string, parts ...string) bool {
 	return true
 }
 
-// nodeOptions says how a test node differs from an ordinary one.
+// nodeOptions configures a test node. The zero value gives a default node.
 type nodeOptions struct {
 	Config
 	key       ed25519.PrivateKey
@@ -94,7 +94,7 @@ type nodeOptions struct {
 	bootstrap []*testNode
 	pinned    []PeerAddr
 	peers     []string
-	listen    string // /memory/N; empty: the next free one
+	listen    string // /memory/N, or empty for the next free address
 	secret    string
 	tags      []string
 	registry  bool
@@ -143,13 +143,14 @@ func (w *world) start(o nodeOptions) *testNode {
 	return n
 }
 
-// node starts an ordinary node.
+// node starts a default node.
 func (w *world) node(bootstrap ...*testNode) *testNode {
 	w.t.Helper()
 	return w.start(nodeOptions{bootstrap: bootstrap})
 }
 
-// nodes starts n nodes of which all but the first have the first as bootstrap peer, and waits until all see all.
+// nodes starts n nodes, with the first node as the bootstrap peer of the others, and waits until their catalogs
+// converge.
 func (w *world) nodes(n int, o nodeOptions) []*testNode {
 	w.t.Helper()
 	out := []*testNode{w.start(o)}
@@ -161,7 +162,7 @@ func (w *world) nodes(n int, o nodeOptions) []*testNode {
 	return out
 }
 
-// raw opens a host without discovery on it, for a test that speaks the protocols itself.
+// rawHost opens a host without discovery, for tests that send frames directly.
 func (w *world) raw(key ed25519.PrivateKey) transport.Host {
 	w.t.Helper()
 	h, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key})
@@ -172,19 +173,19 @@ func (w *world) raw(key ed25519.PrivateKey) transport.Host {
 	return h
 }
 
-// stop closes the node in order.
+// stop shuts the node down gracefully.
 func (n *testNode) stop() {
 	n.Close(context.Background())
 	n.host.Close()
 }
 
-// kill ends the node like a crash: peers see their connections break.
+// kill simulates a crash: peers see their connections break.
 func (n *testNode) kill() {
 	n.host.Kill()
 	n.Kill()
 }
 
-// sees reports whether a node has a signed entry of another in its catalog.
+// sees reports whether n has a signed entry of o in its catalog.
 func (n *testNode) sees(o *testNode) bool {
 	p, ok := n.Catalog().Get(o.self)
 	return ok && p.Signed()
@@ -196,16 +197,16 @@ func eventually(t *testing.T, within time.Duration, what string, holds func() bo
 	deadline := time.Now().Add(within)
 	for !holds() {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", within, what)
+			t.Fatalf("timed out after %v waiting until %s", within, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// meet waits until all nodes see all.
+// waitConverged waits until every node sees every other node.
 func meet(t *testing.T, within time.Duration, nodes ...*testNode) {
 	t.Helper()
-	eventually(t, within, "all see all", func() bool {
+	eventually(t, within, "all catalogs converge", func() bool {
 		for _, n := range nodes {
 			for _, o := range nodes {
 				if !n.sees(o) {
@@ -217,14 +218,14 @@ func meet(t *testing.T, within time.Duration, nodes ...*testNode) {
 	})
 }
 
-// listener collects the events of a node.
+// eventRecorder collects the events of a node.
 type listener struct {
 	mu     sync.Mutex
 	events []Event
 	times  []time.Time
 }
 
-// listen subscribes to a node's events until the test ends.
+// recordEvents subscribes to a node's events for the rest of the test.
 func (n *testNode) listen(t *testing.T) *listener {
 	l := new(listener)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -243,7 +244,7 @@ func (n *testNode) listen(t *testing.T) *listener {
 	return l
 }
 
-// count returns how many events there were that match.
+// count returns the number of matching events.
 func (l *listener) count(match func(Event) bool) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -255,7 +256,7 @@ func (l *listener) count(match func(Event) bool) (n int) {
 	return n
 }
 
-// got waits until there was an event of the kind about the node.
+// waitFor waits for an event of the given kind about a node, and returns it.
 func (l *listener) got(t *testing.T, within time.Duration, kind EventKind, about *testNode) Event {
 	t.Helper()
 	var out Event
@@ -273,7 +274,7 @@ func (l *listener) got(t *testing.T, within time.Duration, kind EventKind, about
 	return out
 }
 
-// clear forgets the events so far.
+// clear discards the recorded events.
 func (l *listener) clear() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -286,7 +287,7 @@ func (l *listener) String() string {
 	return fmt.Sprint(l.events)
 }
 
-// logBuffer is a log that a test can look into.
+// logBuffer captures log output. It is safe for concurrent use.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

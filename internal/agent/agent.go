@@ -1,6 +1,6 @@
-// Package agent is the side of discovery that belongs to the node and its services: how it is started and ended, and
-// what it announces for them. Package discovery implements it and shows programs the other side, which they cannot
-// break.
+// Package agent is the internal interface of discovery. The node and its services use it to start and stop discovery
+// and to advertise what they run. Package discovery implements it, and exports a separate API through which programs
+// cannot interfere with these operations.
 package agent
 
 import (
@@ -16,71 +16,91 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Env is what discovery runs on.
+// Env holds the dependencies and per-node settings of discovery.
 type Env struct {
-	Host        transport.Host        // ended by its owner, after discovery
-	Key         ed25519.PrivateKey    // of the host's identity
-	Network     id.ID                 // as the host's
-	NetworkName string                // the network's name, for metrics; empty if unknown
-	Name        string                // of the first entry
-	Names       *names.Table          // is told what peers call themselves; nil: made by Start
-	Bootstrap   []id.PeerAddr         // peers to contact first
-	Peers       []string              // addresses to contact first, of any peer: host:port, DNS names or multiaddrs
-	Tags        []string              // of the first entry
-	Registry    bool                  // use the same-host registry
-	Sources     []Source              // other ways to find peers
-	Unlisted    bool                  // learn of others, and tell them nothing: no catalog and no registry lists this node
-	Transient   bool                  // it is no matter that other machines cannot connect to this node
-	Book        AddressBook           // where the addresses of peers are kept; nil: nowhere, until UseAddressBook
-	Clock       func() time.Time      // the wall clock; nil: time.Now
-	Elapsed     func() time.Duration  // a clock that runs on while the system is suspended; nil: package steady
-	Logger      *slog.Logger          // nil: log nowhere
-	Metrics     prometheus.Registerer // nil: metrics are kept but not exported
+	// Host is the node's transport. Its owner closes it after discovery has stopped.
+	Host transport.Host
+	// Key is the private key of the host's identity.
+	Key ed25519.PrivateKey
+	// Network is the network ID. It must match the host's network ID.
+	Network id.ID
+	// NetworkName labels metrics. It is empty if the name is unknown.
+	NetworkName string
+	// Name is the node's name in its initial entry.
+	Name string
+	// Names receives the names of peers. If it is nil, Start creates a table.
+	Names *names.Table
+	// Bootstrap lists the peers to dial at startup.
+	Bootstrap []id.PeerAddr
+	// Peers lists seed addresses to dial at startup, without identities: host:port, DNS names or multiaddrs.
+	Peers []string
+	// Tags are the tags in the initial entry.
+	Tags []string
+	// Registry enables the same-host registry.
+	Registry bool
+	// Sources are additional discovery mechanisms, such as mDNS.
+	Sources []Source
+	// Unlisted makes the node learn of its peers without appearing in any catalog or registry.
+	Unlisted bool
+	// Transient marks a node that only dials out, such as a command. It does not warn that other hosts cannot reach it.
+	Transient bool
+	// Book persists peer addresses. If it is nil, nothing is persisted until UseAddressBook is called.
+	Book AddressBook
+	// Clock is the wall clock. Nil means time.Now.
+	Clock func() time.Time
+	// Elapsed is a monotonic clock that also advances while the system is suspended. Nil means package monotime.
+	Elapsed func() time.Duration
+	// Logger receives log records. Nil discards them.
+	Logger *slog.Logger
+	// Metrics registers the metrics. If it is nil, metrics are recorded but not exported.
+	Metrics prometheus.Registerer
 }
 
-// Agent announces what runs on a node, and ends discovery with it. It is safe for concurrent use.
+// Agent advertises a node's services and controls the shutdown of discovery. It is safe for concurrent use.
 type Agent interface {
-	// AddGroup announces that this node is a member of the group, and the group's readable name.
+	// AddGroup advertises that this node is a member of the group. The name is for display.
 	AddGroup(group id.ID, name string) error
+	// RemoveGroups stops advertising the groups.
 	RemoveGroups(groups ...id.ID) error
 
-	// AddStream announces that this node produces the stream, and the stream's readable name.
+	// AddStream advertises that this node produces the stream. The name is for display.
 	AddStream(stream id.ID, name string) error
+	// RemoveStreams stops advertising the streams.
 	RemoveStreams(streams ...id.ID) error
 
-	// AddFunction announces that this node serves the function, and the function's readable name.
+	// AddFunction advertises that this node serves the function. The name is for display.
 	AddFunction(function id.ID, name string) error
+	// RemoveFunctions stops advertising the functions.
 	RemoveFunctions(functions ...id.ID) error
 
-	// SetExpectedMembers names the members of a group that are expected back whenever they are away, even if they said
-	// goodbye. While such a peer is not in the catalog its last known addresses are dialled, at least every 40 s and
-	// without end. Each call replaces the earlier list of the group. Package groups calls it with the voters that have
-	// their log on disk.
+	// SetExpectedMembers sets the members of a group that are expected to return, even after a graceful shutdown. While
+	// such a peer is missing from the catalog, its last known addresses are dialed indefinitely, at least every 40 s.
+	// Each call replaces the group's previous list. Package groups passes the voters that keep their log on disk.
 	SetExpectedMembers(group id.ID, members []id.PeerID)
 
-	// ExitedLocally reports whether a peer without a connection to this node ran on this host, and its process has ended: it
-	// has no address but those of loopback, and the registry of this host does not know it.
+	// ExitedLocally reports whether the peer ran on this host and its process has exited. That is the case if the peer is
+	// not connected, has only loopback addresses, and has no running process in the same-host registry.
 	ExitedLocally(p id.PeerAddr) bool
 
-	// OnThisHost reports whether a peer is known to run on this host: the same-host registry lists it, or all its IP
-	// addresses other than loopback are also this node's.
+	// OnThisHost reports whether the peer is known to run on this host. That is the case if the same-host registry lists
+	// it, or if all of its non-loopback IP addresses are also addresses of this node.
 	OnThisHost(p id.PeerAddr) bool
 
-	// Discovering names what the first round of discovery still waits for: sources that have not looked for peers yet, and
-	// first attempts to reach seed addresses and the peers that were found. It returns an empty string once the catalog has
-	// the result of the round, or after 45 seconds.
+	// FirstRoundPending describes what the first round of discovery is waiting for: sources that have not searched yet,
+	// and first attempts to reach seed addresses and discovered peers. It returns an empty string once the catalog
+	// reflects the result of the round, or after 45 s.
 	FirstRoundPending() string
 
 	// ObserveRTT records a round-trip time that a service has measured. Peers that are not in the catalog are ignored.
 	ObserveRTT(p id.PeerID, rtt time.Duration)
 
-	// Measure asks for the round-trip times to peers that were not measured yet. It does not wait: the times show in the
-	// catalog, which tells its watchers. A measurement connects to the peer, so only the first 32 count, and peers that
-	// cannot be reached are left out for a minute. Call it again for more.
+	// Measure requests the round-trip times of peers that have not been measured yet. It does not block. The results
+	// appear in the catalog, which notifies its watchers. Each measurement opens a connection, so only the first 32 peers
+	// are considered, and an unreachable peer is skipped for a minute. Call Measure again for more peers.
 	Measure(peers []id.PeerID)
 
-	// UseAddressBook dials the peers in the book, and writes this node's peers into it from now on: when they change,
-	// within a minute, and on Close.
+	// UseAddressBook dials the peers in b. From then on it saves this node's peers to b within a minute of each change,
+	// and on Close.
 	UseAddressBook(b AddressBook)
 
 	// HasDuplicate reports whether another node uses this node's identity.
@@ -100,11 +120,12 @@ type Agent interface {
 	// It fails if the data is invalid or discovery is closed.
 	ApplyEntry(data []byte) error
 
-	// Close tells the neighbours that this node departs, waits until they have heard it, but no longer than the
-	// departure window and ctx, and ends discovery. It is idempotent; every call waits for the one close.
+	// Close announces this node's departure to its neighbors and stops discovery. It waits until they have received the
+	// departure, the departure window has elapsed, or ctx is done. Close is idempotent, and every call returns only after
+	// discovery has stopped.
 	Close(ctx context.Context) error
 
-	// Kill ends discovery without a goodbye, as if the process had died. The registry keeps what it has.
+	// Kill stops discovery as if the process had crashed. It announces no departure and leaves the registry file in place.
 	Kill()
 }
 
@@ -117,11 +138,11 @@ type SecretMismatch struct {
 	Times int
 }
 
-// AddressBook keeps the addresses of a node's peers from one start to the next. Its methods may block. Its dynamic type
-// should be a pointer, so that the same book is recognized when it is used again.
+// AddressBook persists peer addresses across restarts. Its methods may block. Its dynamic type should be a pointer, so
+// that UseAddressBook recognizes a book that is already in use.
 type AddressBook interface {
-	// LoadPeers returns what was last saved for the network, nothing if nothing was.
+	// LoadPeers returns the data last saved for the network. The result is empty if nothing was saved.
 	LoadPeers(network id.ID) ([]byte, error)
-	// SavePeers replaces it. After a crash either the old content is there or the new one.
+	// SavePeers replaces the data atomically: after a crash, the book holds either the old or the new data.
 	SavePeers(network id.ID, data []byte) error
 }

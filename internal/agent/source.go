@@ -8,48 +8,51 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Source is a way to find peers by the network's id alone, such as questions to the LAN. What it finds are hints: the
-// peer that answers there must still prove to belong to the network.
+// Source is a mechanism that finds peers by network ID alone, such as mDNS or the DHT. Its results are only hints: each
+// peer must still prove in the handshake that it belongs to the network.
 type Source interface {
-	// Name says in one word what the way is, for logs and the status.
+	// Name returns a one-word name for logs and the status.
 	Name() string
-	// Run makes the node known to others and looks for them until ctx ends. It returns after everything that it started has
-	// ended, and not before ctx ends: where it cannot work it says why, with Trouble, and tries again.
+	// Run advertises the node and searches for peers until ctx is done. It returns after all of its goroutines have
+	// exited. It must not return early: on failure it calls [Node.SetError] and retries.
 	Run(ctx context.Context, node Node)
 }
 
-// Seeker is the node that a [Source] works for. All methods are safe for concurrent use, and only Identify blocks.
+// Node is the local node as a [Source] sees it. All methods are safe for concurrent use, and only Identify blocks.
 type Node interface {
-	// Self returns the node's identity and the addresses at which others can dial it now.
+	// Self returns the node's identity and its current dialable addresses.
 	Self() id.PeerAddr
 	// Listeners returns the sockets on which the node accepts connections.
 	Listeners() []transport.Listener
-	// Silent reports whether the node only looks for others and is not to be made known.
+	// Unlisted reports whether the source must only search, without advertising the node.
 	Unlisted() bool
-	// Moved returns a channel of capacity one, of this source alone, that holds a token after the addresses changed.
+	// AddrsChanged returns a channel that is signaled when the node's addresses change. Each source has a separate
+	// channel, and signals are coalesced.
 	AddrsChanged() <-chan struct{}
-	// Alone reports whether the node has no neighbour, which is when to look harder.
+	// Alone reports whether the node has no neighbors. A source should then search more often.
 	Alone() bool
-	// Size returns how many peers the node knows.
+	// NumPeers returns the number of peers that the node knows.
 	NumPeers() int
-	// Lost returns how many of these peers have become unreachable without a goodbye.
+	// NumLost returns how many of those peers became unreachable without announcing their departure.
 	NumLost() int
 	// Knows reports whether the peer is in the catalog.
 	Knows(id.PeerID) bool
-	// Found hands over where a peer may be reached. It is tried a few times, if it is not in the catalog.
+	// Found reports a possible address of a peer. Unless the peer is in the catalog, the node dials it a limited number
+	// of times.
 	Found(id.PeerAddr)
-	// Learn adds addresses to those at which a peer in the catalog is dialled. It is for those that its entry cannot have,
-	// and only after Identify has found the peer there.
+	// AddAddrs adds dial addresses for a peer in the catalog. It is meant for addresses that the peer's entry cannot
+	// contain. Call it only after Identify has found the peer at these addresses.
 	AddAddrs(id.PeerAddr)
-	// Identify asks who answers at a site, see [transport.Host].
+	// Identify returns the identity of the node that listens at a site. See [transport.Host].
 	Identify(ctx context.Context, site transport.Site) (id.PeerID, error)
-	// ObservePublicIP reports a public IP address of this host. A failed dial to it is not reported in the status, because many
-	// routers do not let a host dial its own public address.
+	// ObservePublicIP reports a public IP address of this host. A failed dial to it is not reported in the status,
+	// because many routers do not let a host dial its own public address.
 	ObservePublicIP(netip.Addr)
-	// FirstRoundDone reports that the source has looked for peers once and has passed all that responded to Found, or that
-	// it cannot work. Every source must call it, because groups are not bootstrapped before, see [Agent.Discovering].
+	// FirstRoundDone reports that the source has searched once and has passed all peers that responded to Found, or
+	// that it cannot work. Every source must call it, because no group is bootstrapped until then. See
+	// [Agent.FirstRoundPending].
 	FirstRoundDone()
-	// Trouble says why the source cannot do all its work now; nil: it can. The error is a sentence for the user that
-	// names what is missing.
+	// SetError reports why the source is not fully working. Nil clears the error. The error is shown to users and
+	// should name what is missing.
 	SetError(error)
 }

@@ -26,7 +26,7 @@ var network = id.Of("anti-entropy test")
 func entry(p id.PeerID, start, update int64, content byte) *wire.Signed {
 	e := &wire.Entry{Network: network, Peer: p, Start: start, Update: update, Tags: []wire.Named{{ID: id.ID{content}}}}
 	s := &wire.Signed{Entry: e, Body: e.Append(nil)}
-	copy(s.Sig[:], id.Of(string(s.Body)).String()) // stands for a signature, which also depends on the content
+	copy(s.Sig[:], id.Of(string(s.Body)).String()) // a fake signature that depends on the content
 	return s
 }
 
@@ -49,7 +49,8 @@ func items(c *catalog.Core) []Item {
 	return out
 }
 
-// exchange plays the whole comparison between two catalogs, as the driver does over a stream, and returns what travelled.
+// exchange runs a complete sync between two catalogs, as the driver does over a stream, and returns the amounts
+// transferred.
 func exchange(asks, serves *catalog.Core, salt wire.Salt) (rows, sent, wanted int) {
 	mine, theirs := items(asks), items(serves)
 	n := Buckets(len(mine))
@@ -80,8 +81,8 @@ func exchange(asks, serves *catalog.Core, salt wire.Salt) (rows, sent, wanted in
 	return len(answer), len(plan.Send) + len(plan.SendBeats), len(plan.Want.Entries) + len(plan.Want.Beats)
 }
 
-// genUpdate draws something about one of a few dozen peers: contents of several versions, two contents of one version,
-// signs of life a whole step apart, departures.
+// genUpdate draws an update about one of a few dozen peers. It covers several versions, one version with two contents,
+// heartbeats that are whole steps apart, and departures.
 func genUpdate(t *rapid.T) wire.Update {
 	p := id.PeerID{100 + rapid.ByteRange(0, 50).Draw(t, "peer")}
 	start := t0 + 1000*rapid.Int64Range(0, 1).Draw(t, "life")
@@ -97,7 +98,7 @@ func genUpdate(t *rapid.T) wire.Update {
 	return u
 }
 
-// One comparison makes two catalogs equal, whatever each of them had heard; the next finds nothing.
+// One sync makes any two catalogs equal, and a second sync transfers nothing.
 //
 // defects: 52
 func TestOneComparisonIsEnough(t *testing.T) {
@@ -105,7 +106,7 @@ func TestOneComparisonIsEnough(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newCore(1), newCore(2)
 		for _, u := range rapid.SliceOfN(rapid.Custom(genUpdate), 0, 60).Draw(t, "news") {
-			switch rapid.IntRange(0, 2).Draw(t, "heard by") {
+			switch rapid.IntRange(0, 2).Draw(t, "received by") {
 			case 0:
 				a.Apply(u, t0)
 			case 1:
@@ -118,15 +119,15 @@ func TestOneComparisonIsEnough(t *testing.T) {
 		salt := wire.Salt(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "salt"))
 		exchange(a, b, salt)
 		if x, y := describe(a), describe(b); x != y {
-			t.Fatalf("one has\n%s\nthe other\n%s", x, y)
+			t.Fatalf("a has\n%s\nbut b has\n%s", x, y)
 		}
 		if rows, sent, wanted := exchange(a, b, wire.Salt{9}); rows+sent+wanted != 0 {
-			t.Fatalf("a second comparison moved %d rows, sent %d and wanted %d", rows, sent, wanted)
+			t.Fatalf("a second sync transferred %d rows, sent %d and wanted %d", rows, sent, wanted)
 		}
 	})
 }
 
-// describe tells all that counts, sorted by peer.
+// describe formats the state that a sync must equalize, sorted by peer.
 func describe(c *catalog.Core) string {
 	all := items(c)
 	slices.SortFunc(all, func(a, b Item) int { return bytes.Compare(a.Prefix[:], b.Prefix[:]) })
@@ -138,7 +139,7 @@ func describe(c *catalog.Core) string {
 	return out
 }
 
-// The digests agree exactly when the lists do, in whatever order they are.
+// The digests are equal if and only if the lists have the same items, in any order.
 func TestDigests(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -165,7 +166,7 @@ func TestDigests(t *testing.T) {
 			it.Update += 1000
 		default:
 			if it.Departed {
-				return // its time does not count
+				return // the departure time is irrelevant
 			}
 			it.Alive += step
 		}
@@ -174,7 +175,7 @@ func TestDigests(t *testing.T) {
 			t.Fatalf("buckets %v differ, want %v", d, want)
 		}
 		if d := Differing(digests, Digests(list, wire.Salt{1, 2, 3}, step, n)); len(d) == 0 {
-			t.Fatal("the salt does not matter")
+			t.Fatal("the digests do not depend on the salt")
 		}
 	})
 }
@@ -188,13 +189,12 @@ func TestBuckets(t *testing.T) {
 	}
 	for n := range 5000 {
 		if b := Buckets(n); b&(b-1) != 0 {
-			t.Fatalf("%d items in %d buckets, which is no power of two", n, b)
+			t.Fatalf("%d items in %d buckets, which is not a power of two", n, b)
 		}
 	}
 }
 
-// A row that the other side sends twice, or for two peers with one prefix, is harmless; and what is not acceptable is not
-// asked for.
+// Duplicate rows and prefix collisions are harmless, and unacceptable rows are not requested.
 func TestCompareOddities(t *testing.T) {
 	t.Parallel()
 	p := id.PeerID{1}
@@ -203,16 +203,16 @@ func TestCompareOddities(t *testing.T) {
 	newer.Update++
 	all := func(*wire.Row) bool { return true }
 	if plan := Compare(mine, []wire.Row{newer, newer, newer}, step, all); len(plan.Want.Entries) != 1 || len(plan.Send) != 0 {
-		t.Errorf("of one row three times: %+v", plan)
+		t.Errorf("plan for a repeated row: %+v", plan)
 	}
 	stranger := wire.Row{Prefix: wire.Prefix{9}, Start: 1, Update: 1, Alive: 1}
 	none := func(*wire.Row) bool { return false }
 	if plan := Compare(mine, []wire.Row{newer, stranger}, step, none); len(plan.Want.Entries)+len(plan.Want.Beats) != 0 {
-		t.Errorf("asks for what it would refuse: %+v", plan)
+		t.Errorf("requests an unacceptable row: %+v", plan)
 	}
 	fresher := mine[0].Row
 	fresher.Alive += 5 * step
 	if plan := Compare(mine, []wire.Row{fresher}, step, none); len(plan.Want.Beats) != 0 || len(plan.SendBeats) != 0 {
-		t.Errorf("asks for a sign of life that it would refuse: %+v", plan)
+		t.Errorf("requests an unacceptable heartbeat: %+v", plan)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// In returns the items that are in one of the given buckets of n.
+// In returns the items that fall into the given buckets, out of n buckets in total.
 func In(items []Item, buckets []uint32, n int) []Item {
 	chosen := make(map[uint32]bool, len(buckets))
 	for _, b := range buckets {
@@ -22,15 +22,18 @@ func In(items []Item, buckets []uint32, n int) []Item {
 	return out
 }
 
-// Plan is what the side that has both lists does next.
+// Plan lists what the initiator must send and request.
 type Plan struct {
-	Send      []id.PeerID // everything about these peers
-	SendBeats []id.PeerID // only the latest beat
-	Want      wire.Prefixes
+	// Send lists the peers whose entry or departure must be sent.
+	Send []id.PeerID
+	// SendHeartbeats lists the peers for which only the latest heartbeat must be sent.
+	SendBeats []id.PeerID
+	// Want lists the entries and heartbeats to request.
+	Want wire.Prefixes
 }
 
-// Compare plans the exchange between mine and theirs, which are from the same buckets. Rows of theirs that accept turns
-// down are not asked for.
+// Compare plans the exchange between local items and remote rows from the same buckets. It requests only rows for which
+// accept returns true.
 func Compare(mine []Item, theirs []wire.Row, step int64, accept func(*wire.Row) bool) Plan {
 	var plan Plan
 	at := make(map[wire.Prefix]int, len(mine))
@@ -48,7 +51,7 @@ func Compare(mine []Item, theirs []wire.Row, step int64, accept func(*wire.Row) 
 			continue
 		}
 		if met[j] {
-			continue // a row twice: the first counts
+			continue // ignore a duplicate row
 		}
 		met[j] = true
 		plan.settle(&mine[j], t, step, accept)
@@ -61,11 +64,11 @@ func Compare(mine []Item, theirs []wire.Row, step int64, accept func(*wire.Row) 
 	return plan
 }
 
-// settle plans the exchange about one peer that both sides know.
+// reconcile plans the exchange for a peer that both sides know.
 func (p *Plan) settle(m *Item, t *wire.Row, step int64, accept func(*wire.Row) bool) {
 	newer := cmp.Or(cmp.Compare(m.Start, t.Start), cmp.Compare(rank(&m.Row), rank(t)), cmp.Compare(m.Update, t.Update))
-	// Equal versions with different contents: the peer has signed both. Each side gets the other's, and both choose
-	// alike.
+	// Equal versions with different content mean that the peer has signed both. The sides exchange them and then choose
+	// the same winner.
 	twins := newer == 0 && !m.Departed && m.Check != t.Check
 	send, want := newer > 0 || twins, newer < 0 || twins
 	if send {
@@ -77,7 +80,8 @@ func (p *Plan) settle(m *Item, t *wire.Row, step int64, accept func(*wire.Row) b
 	if m.Start != t.Start || m.Departed || t.Departed {
 		return
 	}
-	// An entry takes the latest beat along. But the side with the older content may have the younger sign of life.
+	// An entry carries the latest heartbeat with it. However, the side with the older entry may have the newer
+	// heartbeat.
 	switch fresher := cmp.Compare(age(&m.Row, step), age(t, step)); {
 	case fresher > 0 && !send:
 		p.SendBeats = append(p.SendBeats, m.Peer)

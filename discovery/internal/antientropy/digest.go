@@ -1,12 +1,13 @@
-// Package antientropy finds out what differs between two catalogs while sending little when little differs.
+// Package antientropy finds the differences between two catalogs, with little traffic if the differences are small.
 //
-// Both sides sort what they know by peer id into the same number of buckets and hash each bucket. One side sends its
-// hashes; the other answers with the rows, versions without content, of the buckets that differ; the first then knows
-// what to send and what to ask for. The hash of a bucket is the XOR of the keyed hashes of its rows, so the order does
-// not matter, and the key is new each time, so no peer can prepare rows that cancel out.
+// Both sides partition their items by peer ID into the same number of buckets, and hash each bucket. The initiator
+// sends its hashes. The responder replies with the rows (versions without content) of the buckets that differ. The
+// initiator then knows what to send and what to request. A bucket's hash is the XOR of the keyed hashes of its rows, so
+// it does not depend on their order. Each exchange uses a new key, so a peer cannot craft rows that cancel out.
 //
-// It is a comparison of one level of a Merkle tree (Demers et al., "Epidemic algorithms for replicated database
-// maintenance", 1987, §1.3, compare checksums; the buckets keep one difference from costing everything).
+// This amounts to comparing one level of a Merkle tree. It refines the checksum comparison in Demers et al., "Epidemic
+// algorithms for replicated database maintenance" (1987), §1.3: with buckets, a single difference does not require a
+// full transfer.
 package antientropy
 
 import (
@@ -19,13 +20,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Item is one thing that a catalog tells others: a row and the peer that it is about.
+// Item is one catalog row together with the full ID of its peer.
 type Item struct {
 	Peer id.PeerID
 	wire.Row
 }
 
-// ItemOf describes an update, which is not a beat alone.
+// ItemOf returns the item for an update, which must contain an entry or a departure.
 func ItemOf(u wire.Update) Item {
 	it := Item{Peer: u.Peer(), Row: wire.Row{Prefix: wire.PrefixOf(u.Peer()), Start: u.Start(), Age: u.Age}}
 	if u.Depart != nil {
@@ -42,13 +43,13 @@ func ItemOf(u wire.Update) Item {
 	return it
 }
 
-// Buckets returns how many buckets suit n items: about eight items in each.
+// Buckets returns the number of buckets for n items: a power of two that gives about eight items per bucket.
 func Buckets(n int) int {
 	want := max(16, n/8)
 	return min(wire.MaxBuckets, 1<<bits.Len(uint(want-1)))
 }
 
-// bucket returns which of n buckets a prefix belongs to; n is a power of two.
+// bucket returns the bucket of a prefix. The number of buckets n must be a power of two.
 func bucket(p wire.Prefix, n int) uint32 {
 	return binary.BigEndian.Uint32(p[:]) & uint32(n-1)
 }
@@ -60,7 +61,7 @@ func Digests(items []Item, salt wire.Salt, step int64, n int) []uint64 {
 	copy(key[:], salt[:])
 	h, err := blake3.NewKeyed(key[:])
 	if err != nil {
-		panic("antientropy: " + err.Error()) // the key has the right length
+		panic("antientropy: " + err.Error()) // unreachable: the key has the right length
 	}
 	var buf [id.Size + 3*8 + 1 + 4]byte
 	var sum [32]byte
@@ -80,7 +81,7 @@ func Digests(items []Item, salt wire.Salt, step int64, n int) []uint64 {
 	return out
 }
 
-// age returns the sign of life in the resolution in which it counts. That of a departure does not.
+// aliveStep returns a row's heartbeat time in units of step. It returns zero for a departure, whose time is irrelevant.
 func age(r *wire.Row, step int64) int64 {
 	if r.Departed {
 		return 0
@@ -95,7 +96,7 @@ func rank(r *wire.Row) int {
 	return 0
 }
 
-// Differing returns the numbers of the buckets whose hashes differ, in ascending order.
+// Differing returns the indexes of the buckets whose hashes differ, in ascending order.
 func Differing(a, b []uint64) []uint32 {
 	var out []uint32
 	for i := range a {

@@ -1,13 +1,13 @@
-// Package catalog decides what a node believes of its peers. It is a pure state machine: it takes updates and the
-// time and returns what changed, and has no clock, goroutine, lock or socket.
+// Package catalog holds the merge rules for peer entries. It is a pure state machine without clocks, goroutines, locks
+// or I/O: it takes updates and the current time, and returns what changed.
 //
-// What is known of one peer only ever moves up in this order, whatever the order in which updates arrive:
+// The state of each peer only advances, in the following lexicographic order:
 //
 //	incarnation  ▸  alive < departed  ▸  version  ▸  bytes of the entry
 //
-// so nodes that have seen the same updates believe the same. Time enters only at the edges: what is older than the purge
-// age is forgotten, and an origin that changes too often is slowed down. The times in updates order the news of one peer
-// and are never compared with a clock: each update travels with its age instead, so clocks need not agree.
+// Nodes that have seen the same updates therefore converge, regardless of delivery order. Local time is used only to
+// purge old state and to rate-limit changes. The timestamps in updates order the updates of one peer and are never
+// compared with a local clock. Each update carries its age instead, so clocks need not be synchronized.
 package catalog
 
 import (
@@ -19,28 +19,35 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Config is what a [Core] is made with. Times are in milliseconds.
+// Config holds the parameters of a [Core]. Durations are in milliseconds.
 type Config struct {
 	Self       id.PeerID
 	Network    id.ID
 	PurgeAfter int64
-	MaxPeers   int // bounds records and unsigned entries; records and tombstones together are at most twice as many
-	Burst      int // content changes that an origin may make at once
-	Refill     int64
+	// MaxPeers limits the signed records and, separately, the unsigned records. Signed records and tombstones together
+	// are limited to twice this number.
+	MaxPeers int
+	// Burst is the number of entry changes that a peer may make at once. After that it may make one change per Refill.
+	Burst  int
+	Refill int64
 }
 
-// BeatGap is the least time between two beats of one origin that count, in milliseconds.
+// MinHeartbeatGap is the minimum time between two accepted heartbeats of one peer, in milliseconds.
 const BeatGap = 200
 
-// Record is what is known of a live peer. It is immutable.
+// Record is the state of a live peer. It is immutable.
 type Record struct {
-	Entry  *wire.Entry
-	Signed *wire.Signed // nil: unsigned, nothing vouches for it
-	Beat   *wire.Beat   // latest, of the same incarnation; nil: none
-	Heard  int64        // when the peer gave the latest sign of life, by this node's clock; of an unsigned entry, when it was inserted
+	Entry *wire.Entry
+	// Signed is nil for an unsigned entry.
+	Signed *wire.Signed
+	// Heartbeat is the latest heartbeat of this incarnation, or nil.
+	Beat *wire.Beat
+	// LastSeen is the time of the latest heartbeat or update, according to this node's clock. For an unsigned entry it
+	// is the time of insertion.
+	Heard int64
 }
 
-// Alive returns the time of the latest sign of life, by the peer's clock.
+// LastAlive returns the time of the latest heartbeat or update, according to the peer's clock.
 func (r *Record) Alive() int64 {
 	if r.Beat != nil {
 		return max(r.Entry.Update, r.Beat.At)
@@ -48,22 +55,23 @@ func (r *Record) Alive() int64 {
 	return r.Entry.Update
 }
 
-// update returns the record as it is told to others.
+// update returns the record in the form in which it is gossiped.
 func (r *Record) update(now int64) wire.Update {
 	return wire.Update{Entry: r.Signed, Beat: r.Beat, Age: max(0, now-r.Heard)}
 }
 
-// LateNews is how long after this node lost a peer signs of life that are older than the loss may still arrive, by other
-// ways, in milliseconds.
+// MaxGossipDelay is how long after a loss an earlier heartbeat may still arrive through other nodes, in milliseconds.
 const LateNews = 1000
 
-// maxHeld bounds how many origins may have something held. What finds no room comes again with a comparison.
+// maxHeld limits the number of peers with a held update. Further updates are dropped, and a later sync recovers them.
 const maxHeld = 1024
 
-// tombstone is a departed peer.
+// tombstone records a departed peer.
 type tombstone struct {
 	*wire.Depart
-	heard int64 // when the peer departed, by this node's clock
+	// departedAt is the time of the departure, according to this node's clock.
+	heard int64
+	// until is the time after which the tombstone expires.
 	until int64
 }
 
@@ -71,34 +79,43 @@ func (t *tombstone) update(now int64) wire.Update {
 	return wire.Update{Depart: t.Depart, Age: max(0, now-t.heard)}
 }
 
-// held is an update that waits.
+// heldUpdate is a rate-limited update that is waiting to be applied.
 type held struct {
 	wire.Update
 	since int64
 }
 
-// origin is everything about one other peer. It has a record, or a tombstone, or only something held.
+// peerState is the state of one remote peer. It has a record, a tombstone, or only a held update.
 type origin struct {
 	rec    *Record
 	tomb   *tombstone
 	tokens bucket
-	held   *held // newest content that came too soon
-	lost   int64 // since when this node cannot reach the peer; zero: it can, or has not tried
+	// held is the newest rate-limited update, or nil.
+	held *held
+	// lost is the time at which the peer became unreachable. It is zero if the peer is reachable or has not been
+	// dialed.
+	lost int64
 }
 
-// Core is the state of a catalog.
+// Core is the state of a catalog. It is not safe for concurrent use.
 type Core struct {
 	cfg     Config
 	local   *Record
 	origins map[id.PeerID]*origin
-	graves  int                   // origins with a tombstone
-	losses  int                   // origins that are lost
-	held    map[id.PeerID]*origin // origins with something held
-	order   []*Record             // the records of origins, by peer id
-	shared  bool                  // order was handed out: copy before writing
-	extra   map[id.PeerID]*Record // unsigned
+	// numTombstones and numLost count the peers in these states.
+	graves int
+	losses int
+	// held indexes the peers that have a held update.
+	held map[id.PeerID]*origin
+	// sorted holds the signed records, sorted by peer ID.
+	order []*Record
+	// shared is true if sorted was returned to a caller and must be copied before the next write.
+	shared bool
+	// unsigned holds the records added by Insert.
+	extra map[id.PeerID]*Record
 
-	expiry int64 // nothing expires before this
+	// expiry is a lower bound for the next expiration.
+	expiry int64
 }
 
 // New returns an empty core.
@@ -112,24 +129,24 @@ func New(cfg Config) *Core {
 	}
 }
 
-// never is a time that does not come.
+// never is a deadline that is never reached.
 const never = 1 << 62
 
-// SetLocal sets the node's own record.
+// SetLocal sets this node's record.
 func (c *Core) SetLocal(r *Record) { c.local = r }
 
-// Local returns the node's own record.
+// Local returns this node's record.
 func (c *Core) Local() *Record { return c.local }
 
-// Introduction returns the node's own record as it is told to others.
+// LocalUpdate returns this node's record in the form in which it is gossiped.
 func (c *Core) Introduction() wire.Update {
 	return wire.Update{Entry: c.local.Signed, Beat: c.local.Beat}
 }
 
-// Len returns the number of signed peers, this node not counted.
+// Len returns the number of signed peers, excluding this node.
 func (c *Core) Len() int { return len(c.order) }
 
-// Departures returns the number of tombstones.
+// NumTombstones returns the number of tombstones.
 func (c *Core) Departures() int { return c.graves }
 
 // Get returns the signed record of another peer, or nil.
@@ -140,7 +157,7 @@ func (c *Core) Get(p id.PeerID) *Record {
 	return nil
 }
 
-// Lookup returns what to tell others about a peer, this node included: its record or its departure.
+// Lookup returns the update to gossip for a peer or for this node: either its record or its departure.
 func (c *Core) Lookup(p id.PeerID, now int64) (wire.Update, bool) {
 	if p == c.cfg.Self {
 		if c.local == nil {
@@ -158,13 +175,13 @@ func (c *Core) Lookup(p id.PeerID, now int64) (wire.Update, bool) {
 	return wire.Update{}, false
 }
 
-// Signed returns the signed records of other peers by peer id. The slice is never written again.
+// Signed returns the peers' signed records, sorted by peer ID. The core never modifies the returned slice.
 func (c *Core) Signed() []*Record {
 	c.shared = true
 	return c.order
 }
 
-// Unsigned returns the unsigned records by peer id.
+// Unsigned returns the unsigned records, sorted by peer ID.
 func (c *Core) Unsigned() []*Record {
 	if len(c.extra) == 0 {
 		return nil
@@ -177,7 +194,7 @@ func (c *Core) Unsigned() []*Record {
 	return out
 }
 
-// Each calls fn for everything that is told to others and not too old for it, this node included.
+// Each calls fn for every signed record and tombstone that is recent enough to gossip, including this node's record.
 func (c *Core) Each(now int64, fn func(wire.Update)) {
 	oldest := now - c.cfg.PurgeAfter
 	if c.local != nil {
@@ -202,7 +219,7 @@ func compare(a, b *wire.Signed) int {
 	)
 }
 
-// put makes r the record of its peer.
+// putRecord stores r as its peer's record.
 func (c *Core) put(o *origin, r *Record) {
 	at, found := slices.BinarySearchFunc(c.order, r.Entry.Peer, comparePeer)
 	c.own()
@@ -211,7 +228,7 @@ func (c *Core) put(o *origin, r *Record) {
 	} else {
 		c.order = slices.Insert(c.order, at, r)
 	}
-	if o.tomb != nil { // of an earlier incarnation
+	if o.tomb != nil { // the tombstone is from an earlier incarnation
 		o.tomb = nil
 		c.graves--
 	}
@@ -219,7 +236,7 @@ func (c *Core) put(o *origin, r *Record) {
 	c.expireAfter(r.Heard + c.cfg.PurgeAfter)
 }
 
-// take removes the record of a peer.
+// removeRecord removes a peer's record.
 func (c *Core) take(o *origin) {
 	if o.rec == nil {
 		return
@@ -241,5 +258,5 @@ func (c *Core) own() {
 
 func comparePeer(r *Record, p id.PeerID) int { return r.Entry.Peer.Compare(p) }
 
-// expireAfter makes sure that Expire looks once the time t has passed.
+// expireAfter ensures that Expire scans the catalog once time t has passed.
 func (c *Core) expireAfter(t int64) { c.expiry = min(c.expiry, t+1) }

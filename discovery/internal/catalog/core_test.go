@@ -17,7 +17,7 @@ var (
 	self    = peer(0)
 )
 
-// Times of the tests, in milliseconds.
+// Times used in the tests, in milliseconds.
 const (
 	t0    = int64(1_000_000)
 	purge = int64(300_000)
@@ -37,7 +37,7 @@ func newCore(change ...func(*Config)) *Core {
 	return c
 }
 
-// entry returns an entry as if it had been signed: a core does not look at signatures.
+// entry returns an entry without a valid signature. The core does not check signatures.
 func entry(p id.PeerID, start, update int64, tags ...string) *wire.Signed {
 	e := &wire.Entry{Network: network, Peer: p, Start: start, Update: update}
 	for _, t := range tags {
@@ -59,13 +59,13 @@ func leaves(p id.PeerID, start, at int64) wire.Update {
 	return wire.Update{Depart: &wire.Depart{Peer: p, Start: start, At: at}}
 }
 
-// aged returns an update that is told when its sign of life is so old.
+// aged returns u with the given age.
 func aged(u wire.Update, age int64) wire.Update {
 	u.Age = age
 	return u
 }
 
-// step applies an update at a time and says what should come of it.
+// step is an update, the time at which it is applied, and the expected verdict.
 type step struct {
 	u    wire.Update
 	at   int64
@@ -81,11 +81,11 @@ func run(t *testing.T, c *Core, steps ...step) {
 			t.Fatalf("step %d: %v, want %v", i, got.Verdict, s.want)
 		}
 		if seen != got.Verdict && got.Verdict != Held {
-			t.Errorf("step %d: examined as %v, applied as %v", i, seen, got.Verdict)
+			t.Errorf("step %d: classified as %v, applied as %v", i, seen, got.Verdict)
 		}
 		p := s.u.Peer()
 		if out := got; out.Verdict.Changed() && out.Verdict != Departed && (out.After == nil || c.Get(p) != out.After) {
-			t.Errorf("step %d: the record is %+v, the outcome says %+v", i, c.Get(p), out.After)
+			t.Errorf("step %d: the record is %+v, but the outcome has %+v", i, c.Get(p), out.After)
 		}
 	}
 }
@@ -106,20 +106,20 @@ func TestVerdicts(t *testing.T) {
 		"a newer incarnation wins over a newer change": {
 			{says(p, t0, t0+500), t0 + 500, Added}, {says(p, t0+1, t0+1), t0 + 500, Updated}, {says(p, t0, t0+600), t0 + 700, Known},
 		},
-		"two contents of one version: the larger one wins": {
+		"two contents of one version: the larger encoding wins": {
 			{says(p, t0, t0, "a"), t0, Added}, {says(p, t0, t0, "a", "b"), t0, Updated}, {says(p, t0, t0, "a"), t0, Known},
 		},
-		"signs of life": {
+		"heartbeats": {
 			{beats(p, t0, t0, t0+1000), t0, Missing}, {says(p, t0, t0), t0, Added},
 			{beats(p, t0, t0, t0+1000), t0, Refreshed}, {beats(p, t0, t0, t0+1000), t0, Known},
 			{beats(p, t0, t0, t0+1000+BeatGap-1), t0, Known}, {beats(p, t0, t0, t0+1000+BeatGap), t0, Refreshed},
 			{beats(p, t0, t0+1, t0+5000), t0, Missing}, {beats(p, t0+1, t0+1, t0+5000), t0, Missing},
 			{beats(p, t0-1, t0-1, t0+5000), t0, Known},
 		},
-		"an entry with a sign of life": {
+		"an entry with a heartbeat": {
 			{both, t0, Added}, {says(p, t0, t0+5000, "x"), t0, Known}, {beats(p, t0, t0, t0+9000), t0, Known},
 		},
-		"the same entry with a newer sign of life": {
+		"the same entry with a newer heartbeat": {
 			{says(p, t0, t0+5000, "x"), t0, Added}, {both, t0, Refreshed}, {both, t0, Known},
 		},
 		"departure of a known peer": {
@@ -127,11 +127,11 @@ func TestVerdicts(t *testing.T) {
 			{says(p, t0, t0+9), t0, Gone}, {beats(p, t0, t0, t0+9), t0, Gone}, {leaves(p, t0-1, t0+9), t0, Known},
 		},
 		"departure of an unknown peer": {{leaves(p, t0, t0), t0, Departed}, {says(p, t0, t0), t0, Gone}},
-		"a peer comes back in another life": {
+		"a peer returns with a new incarnation": {
 			{leaves(p, t0, t0), t0, Departed}, {says(p, t0+1, t0+1), t0, Added}, {leaves(p, t0, t0+9), t0, Known},
 			{leaves(p, t0+1, t0+9), t0, Departed},
 		},
-		"departure in a life that is not known": {
+		"departure of an unknown incarnation": {
 			{says(p, t0, t0), t0, Added}, {leaves(p, t0+7, t0+8), t0, Departed}, {says(p, t0+7, t0+7), t0, Gone},
 		},
 		"departures of others change nothing": {{says(p, t0, t0), t0, Added}, {leaves(q, t0, t0), t0, Departed}, {says(p, t0, t0), t0, Known}},
@@ -139,12 +139,12 @@ func TestVerdicts(t *testing.T) {
 			{says(p, 1<<45, 1<<45), t0, Added}, {beats(p, 1<<45, 1<<45, 1<<45+BeatGap), t0 + 300, Refreshed},
 			{says(q, 1, 1), 1 << 40, Added}, {beats(q, 1, 1, 1+BeatGap), 1<<40 + 300, Refreshed}, {leaves(q, 1, 900), 1<<40 + 400, Departed},
 		},
-		"old news": {
+		"outdated updates": {
 			{aged(says(p, t0, t0), purge+1), t0, Outdated}, {aged(says(p, t0, t0), purge), t0, Added},
 			{aged(beats(p, t0, t0, t0+1000), purge+1), t0, Outdated}, {aged(leaves(p, t0, t0), purge+1), t0, Outdated},
 		},
 		"another network": {{foreign, t0, Foreign}},
-		"old news of this node": {
+		"stale updates about this node": {
 			{says(self, t0, t0), t0, Known}, {says(self, t0-5, t0-1), t0, Known}, {leaves(self, t0-1, t0), t0, Known},
 			{beats(self, t0, t0, t0), t0, Known}, {beats(self, t0-1, t0-1, t0+9), t0, Known},
 		},
@@ -159,7 +159,7 @@ func TestVerdicts(t *testing.T) {
 			own := c.Local()
 			run(t, c, steps...)
 			if c.Local() != own {
-				t.Error("the own entry was replaced")
+				t.Error("the local entry was replaced")
 			}
 		})
 	}
@@ -176,11 +176,11 @@ func TestVerdictNames(t *testing.T) {
 		}
 		seen[name] = true
 		if v.Changed() && v.Refused() {
-			t.Errorf("%v both changes and is refused", v)
+			t.Errorf("%v is both a change and a rejection", v)
 		}
 	}
 	if got := Verdict(0).String(); got != "unknown" {
-		t.Errorf("no verdict is called %q", got)
+		t.Errorf("the zero verdict is called %q", got)
 	}
 }
 
@@ -191,19 +191,19 @@ func TestPassedOnIsWhatWasNews(t *testing.T) {
 	u := says(p, t0, t0)
 	u.Beat = beats(p, t0, t0, t0+5000).Beat
 	if out := c.Apply(u, t0); out.Tell.Entry != u.Entry || out.Tell.Beat != u.Beat {
-		t.Errorf("of a new peer %+v is told", out.Tell)
+		t.Errorf("new peer: forwarded %+v, want the entry and the heartbeat", out.Tell)
 	}
 	b := beats(p, t0, t0, t0+9000)
 	if out := c.Apply(b, t0); out.Tell.Entry != nil || out.Tell.Beat != b.Beat {
-		t.Errorf("of a sign of life %+v is told", out.Tell)
+		t.Errorf("heartbeat: forwarded %+v, want only the heartbeat", out.Tell)
 	}
 	n := says(p, t0, t0+1)
 	if out := c.Apply(n, t0); out.Tell.Entry != n.Entry || out.Tell.Beat != b.Beat {
-		t.Errorf("of a new content %+v is told; the sign of life is still valid", out.Tell)
+		t.Errorf("new entry: forwarded %+v, want the entry and the previous heartbeat", out.Tell)
 	}
 	n = says(p, t0+10, t0+10)
 	if out := c.Apply(n, t0); out.Tell.Beat != nil {
-		t.Errorf("with a new life the old one's sign of life is told")
+		t.Errorf("new incarnation: forwarded the old incarnation's heartbeat")
 	}
 }
 
@@ -217,14 +217,14 @@ func TestBounds(t *testing.T) {
 			step{says(peer(4), t0, t0), t0, Full}, step{says(peer(3), t0, t0+1), t0, Updated},
 			step{leaves(peer(3), t0, t0+1), t0, Departed}, step{says(peer(4), t0, t0), t0, Added})
 	})
-	t.Run("departures of strangers", func(t *testing.T) {
+	t.Run("departures of unknown peers", func(t *testing.T) {
 		c := newCore(few)
 		run(t, c,
 			step{leaves(peer(1), t0, t0), t0, Departed}, step{leaves(peer(2), t0, t0), t0, Departed}, step{leaves(peer(3), t0, t0), t0, Departed},
 			step{leaves(peer(4), t0, t0), t0, Full}, step{says(peer(4), t0, t0), t0, Added}, step{leaves(peer(4), t0, t0), t0, Departed})
 	})
-	// Identities cost nothing. An endless procession of peers that come and leave must not fill the memory.
-	t.Run("procession", func(t *testing.T) {
+	// Identities are free, so an unbounded sequence of peers that join and leave must not exhaust memory.
+	t.Run("churn", func(t *testing.T) {
 		c := newCore(few)
 		full := 0
 		for n := range byte(200) {
@@ -235,21 +235,21 @@ func TestBounds(t *testing.T) {
 			c.Apply(leaves(p, t0, t0), t0)
 		}
 		if got := len(c.origins); got > 6 || full == 0 {
-			t.Errorf("%d origins are remembered, %d were refused", got, full)
+			t.Errorf("%d peers are tracked, %d were rejected", got, full)
 		}
 	})
 	t.Run("unsigned", func(t *testing.T) {
 		c := newCore(few)
 		for n := range byte(3) {
 			if _, ok := c.Insert(entry(peer(n+1), t0, t0).Entry, t0); !ok {
-				t.Fatalf("entry %d was refused", n)
+				t.Fatalf("entry %d was rejected", n)
 			}
 		}
 		if _, ok := c.Insert(entry(peer(9), t0, t0).Entry, t0); ok {
-			t.Error("a fourth was taken")
+			t.Error("a fourth entry was accepted")
 		}
 		if _, ok := c.Insert(entry(peer(1), t0, t0+1).Entry, t0); !ok {
-			t.Error("one that was there was not replaced")
+			t.Error("an existing entry was not replaced")
 		}
 	})
 }
@@ -264,26 +264,26 @@ func TestUnsigned(t *testing.T) {
 		"this node": entry(self, t0, t0).Entry, "another network": other, "no peer": entry(id.PeerID{}, t0, t0).Entry,
 	} {
 		if _, ok := c.Insert(e, t0); ok {
-			t.Errorf("an entry of %s was taken", what)
+			t.Errorf("an entry of %s was accepted", what)
 		}
 	}
 	c.Insert(entry(p, t0, t0).Entry, t0)
 	if c.GetUnsigned(p) == nil || c.Get(p) != nil || c.Len() != 0 || len(c.Unsigned()) != 1 {
-		t.Error("the entry is not where it should be")
+		t.Error("the entry is not stored as unsigned")
 	}
 	if _, told := c.Lookup(p, t0); told {
-		t.Error("an unsigned entry is told to others")
+		t.Error("an unsigned entry would be gossiped")
 	}
 	out := c.Apply(says(p, t0, t0), t0)
 	if out.Verdict != Added || out.Before == nil || out.Before.Signed != nil || c.GetUnsigned(p) != nil {
-		t.Errorf("the signed entry did not replace it: %+v", out)
+		t.Errorf("the signed entry did not replace the unsigned entry: %+v", out)
 	}
 	if _, ok := c.Insert(entry(p, t0, t0+9).Entry, t0); ok {
-		t.Error("taken beside a signed entry")
+		t.Error("Insert succeeded although a signed entry exists")
 	}
 	c.Insert(entry(peer(2), t0, t0).Entry, t0)
 	if c.Remove(peer(2)) == nil || c.Remove(peer(2)) != nil || c.Remove(p) != nil {
-		t.Error("Remove does not remove exactly what is there and unsigned")
+		t.Error("Remove does not remove exactly the existing unsigned entries")
 	}
 }
 
@@ -306,7 +306,7 @@ func TestExpire(t *testing.T) {
 		step{aged(leaves(peer(3), t0, t0+2000), 8000), t0 + 10_000, Departed})
 	c.Insert(entry(peer(4), t0, t0).Entry, t0+1000)
 	if c.Next() > t0+purge+1 {
-		t.Errorf("looks again at %d, the first expires after %d", c.Next(), t0+purge)
+		t.Errorf("next deadline is %d, but the first record expires after %d", c.Next(), t0+purge)
 	}
 	if got := dropped(t0 + purge); got != nil {
 		t.Errorf("%v expired too early", got)
@@ -318,7 +318,7 @@ func TestExpire(t *testing.T) {
 		t.Errorf("%v expired, want the unsigned peer 4", got)
 	}
 	if c.Departures() != 1 {
-		t.Error("the tombstone went too early")
+		t.Error("the tombstone expired too early")
 	}
 	if got := dropped(t0 + 2000 + purge + 1); got != nil || c.Departures() != 0 {
 		t.Errorf("%v expired, %d tombstones are left", got, c.Departures())
@@ -327,7 +327,7 @@ func TestExpire(t *testing.T) {
 		t.Errorf("%v expired, want peer 2", got)
 	}
 	if len(c.origins) != 0 || c.Next() != never {
-		t.Errorf("%d origins are left, next look at %d", len(c.origins), c.Next())
+		t.Errorf("%d peers are left, next deadline is %d", len(c.origins), c.Next())
 	}
 	slices.SortFunc(forgotten, id.PeerID.Compare)
 	if want := []id.PeerID{peer(1), peer(2), peer(3)}; !slices.Equal(forgotten, want) {
@@ -336,7 +336,7 @@ func TestExpire(t *testing.T) {
 	run(t, c, step{says(peer(1), t0+purge, t0+purge), t0 + purge + 2, Added})
 }
 
-// A tombstone stays at least as long as anything that it must keep out would be accepted.
+// A tombstone is kept for as long as an update that it must block could be accepted.
 //
 // defects: 55
 func TestTombstoneOutlivesWhatItKeepsOut(t *testing.T) {
@@ -366,10 +366,10 @@ func TestEachTellsWhatOthersWouldTake(t *testing.T) {
 		return out
 	}
 	if got := told(t0); !slices.Equal(got, []id.PeerID{self, peer(1), peer(2)}) {
-		t.Errorf("told of %v", got)
+		t.Errorf("Each yielded %v", got)
 	}
 	if got := told(t0 + purge + 1); !slices.Equal(got, []id.PeerID{self, peer(2)}) {
-		t.Errorf("told of %v, peer 1 is too old", got)
+		t.Errorf("Each yielded %v, but peer 1 is too old", got)
 	}
 	for _, p := range told(t0) {
 		if u, ok := c.Lookup(p, t0); !ok || u.Peer() != p {
@@ -378,7 +378,7 @@ func TestEachTellsWhatOthersWouldTake(t *testing.T) {
 	}
 }
 
-// News grows older wherever it is kept, so a chain of nodes does not keep a dead peer alive.
+// An update keeps aging on every hop, so a chain of nodes cannot keep a dead peer alive.
 func TestNewsAges(t *testing.T) {
 	t.Parallel()
 	p, now := peer(1), t0
@@ -387,7 +387,7 @@ func TestNewsAges(t *testing.T) {
 		c := newCore()
 		if v := c.Apply(u, now).Verdict; v != Added {
 			if v != Outdated || now <= t0+purge || now > t0+purge+100_000 {
-				t.Errorf("after %d hops and %d ms it was %v", hop, now-t0, v)
+				t.Errorf("after %d hops and %d ms the verdict was %v", hop, now-t0, v)
 			}
 			return
 		}
@@ -399,7 +399,7 @@ func TestNewsAges(t *testing.T) {
 	}
 }
 
-// What was handed out to readers is never written again.
+// A slice that was returned to a reader is never modified.
 func TestSnapshotsDoNotChange(t *testing.T) {
 	t.Parallel()
 	c := newCore()
@@ -411,7 +411,7 @@ func TestSnapshotsDoNotChange(t *testing.T) {
 		t.Error("the list changed under its reader")
 	}
 	if now := c.Signed(); len(now) != 2 || now[0].Entry.Peer != peer(5) || now[1].Entry.Peer != peer(6) {
-		t.Errorf("now %d records", len(now))
+		t.Errorf("got %d records, want peers 5 and 6", len(now))
 	}
 }
 
@@ -422,8 +422,8 @@ func TestAnOriginThatChangesTooOftenIsSlowedDown(t *testing.T) {
 	run(t, c,
 		step{says(p, t0, t0), t0, Added}, step{says(p, t0, t0+1), t0, Updated}, step{says(p, t0, t0+2), t0, Updated},
 		step{says(p, t0, t0+3), t0, Held}, step{says(p, t0, t0+5), t0, Held}, step{says(p, t0, t0+4), t0, Held},
-		step{beats(p, t0, t0+2, t0+900), t0, Refreshed}, // signs of life still count
-		step{says(peer(2), t0, t0), t0, Added})          // and others are not affected
+		step{beats(p, t0, t0+2, t0+900), t0, Refreshed}, // heartbeats are not rate limited
+		step{says(peer(2), t0, t0), t0, Added})          // other peers are not affected
 	if due := c.Next(); due <= t0 || due > t0+1002 {
 		t.Errorf("due again at %d, want within a second of %d", due, t0)
 	}
@@ -432,11 +432,11 @@ func TestAnOriginThatChangesTooOftenIsSlowedDown(t *testing.T) {
 	}
 	out := c.Release(t0 + 1002)
 	if len(out) != 1 || out[0].Verdict != Updated || out[0].After.Entry.Update != t0+5 {
-		t.Errorf("released %+v, want the latest version alone", out)
+		t.Errorf("released %+v, want only the latest version", out)
 	}
-	run(t, c, step{leaves(p, t0, t0+1100), t0 + 1100, Departed}) // leaving is never held back
+	run(t, c, step{leaves(p, t0, t0+1100), t0 + 1100, Departed}) // departures are never held
 	if out := c.Release(t0 + 60_000); out != nil {
-		t.Errorf("released %+v after everything was", out)
+		t.Errorf("released %+v although nothing is held", out)
 	}
 }
 

@@ -7,14 +7,15 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Expired is a record that was dropped.
+// Expired is a record that Expire removed.
 type Expired struct {
 	*Record
-	WasLost bool // this node could not reach the peer
+	// WasLost is true if the peer was lost when it expired.
+	WasLost bool
 }
 
-// Expire forgets peers without a sign of life within the purge age, and departures that nothing could contradict any
-// more. It returns the records that it dropped, the unsigned ones included, and the peers of which nothing is known now.
+// Expire removes the records that have had no heartbeat for PurgeAfter, and the tombstones that are no longer needed.
+// It returns the removed records, including unsigned records, and the peers for which no state remains.
 func (c *Core) Expire(now int64) (dropped []Expired, forgotten []id.PeerID) {
 	if now < c.expiry {
 		return nil, nil
@@ -50,8 +51,9 @@ func (c *Core) Expire(now int64) (dropped []Expired, forgotten []id.PeerID) {
 	return dropped, forgotten
 }
 
-// Insert adds an unsigned entry, which stays until it is removed, too old, or a signed entry of the peer arrives. It
-// is refused for this node, for another network, beside a signed entry, and when there are too many.
+// Insert adds an unsigned entry. The entry remains until it is removed, expires or is replaced by a signed entry.
+// Insert returns false if the entry belongs to this node or another network, if the peer has a signed entry, or if
+// there are already MaxPeers unsigned entries.
 func (c *Core) Insert(e *wire.Entry, now int64) (*Record, bool) {
 	p := e.Peer
 	if p == c.cfg.Self || p.IsZero() || e.Network != c.cfg.Network || c.Get(p) != nil {

@@ -2,7 +2,7 @@ package catalog
 
 import "github.com/mosaik-go/mosaik/discovery/internal/wire"
 
-// bucket is a token bucket: it limits the content changes of one origin to a burst and then to one every refill.
+// bucket is a token bucket that rate-limits the changes to one peer's entry. Times are in milliseconds.
 type bucket struct {
 	tokens float64
 	at     int64
@@ -22,12 +22,13 @@ func (b *bucket) take(burst int, refill, now int64) bool {
 	return true
 }
 
-// ready returns when the next token is there.
+// nextToken returns the time at which the next token is available.
 func (b *bucket) ready(refill int64) int64 {
 	return b.at + int64((1-b.tokens)*float64(refill)) + 1
 }
 
-// hold keeps the newest content that came too soon. What it replaces is never seen, which is the point.
+// hold defers a rate-limited update. Only the newest version is kept, so intermediate versions are never applied or
+// forwarded.
 func (c *Core) hold(o *origin, u wire.Update, now int64) {
 	if o.held == nil && len(c.held) >= maxHeld {
 		return
@@ -38,7 +39,7 @@ func (c *Core) hold(o *origin, u wire.Update, now int64) {
 	}
 }
 
-// Release applies what was held and is due.
+// Release applies the held updates that the rate limit now permits.
 func (c *Core) Release(now int64) []Outcome {
 	var out []Outcome
 	for p, o := range c.held {
@@ -54,7 +55,7 @@ func (c *Core) Release(now int64) []Outcome {
 	return out
 }
 
-// Next returns when Release or Expire next has something to do.
+// NextDeadline returns the earliest time at which Release or Expire has work to do.
 func (c *Core) Next() int64 {
 	next := c.expiry
 	for _, o := range c.held {

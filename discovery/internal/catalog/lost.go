@@ -4,11 +4,11 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Lose records that this node cannot reach a peer, and returns its record; nil if there is none or that is known.
+// MarkLost marks a peer as unreachable and returns its record. It returns nil if the peer is unknown or already lost.
 //
-// Being lost is this node's own finding and is not passed on: others may reach the peer. The record stays, and is
-// compared with others' as before. The peer is found again when this node reaches it, or when a sign of life arrives
-// that is younger than the loss.
+// The lost state is local and is not gossiped, because other nodes may still reach the peer. The record remains and
+// takes part in syncs. The state is cleared when this node reaches the peer, or when a heartbeat arrives that was sent
+// after the loss.
 func (c *Core) Lose(p id.PeerID, now int64) *Record {
 	o := c.origins[p]
 	if o == nil || o.rec == nil || o.lost != 0 {
@@ -19,7 +19,7 @@ func (c *Core) Lose(p id.PeerID, now int64) *Record {
 	return o.rec
 }
 
-// Find records that this node reaches a peer, and returns its record if it was lost.
+// MarkReachable clears a peer's lost state. It returns the record if the peer was lost, and nil otherwise.
 func (c *Core) Find(p id.PeerID) *Record {
 	o := c.origins[p]
 	if o == nil || o.lost == 0 {
@@ -36,16 +36,16 @@ func (c *Core) find(o *origin) {
 	}
 }
 
-// proves reports whether an update proves that a lost peer lives: another incarnation does, or a sign of life that cannot
-// have been on its way when the peer was lost.
+// provesAlive reports whether an update proves that a lost peer is alive. The update must carry a newer incarnation, or
+// a heartbeat that cannot have been in flight when the peer was lost.
 func (c *Core) proves(o *origin, out Outcome) bool {
 	return out.After.Entry.Start > out.Before.Entry.Start || out.After.Heard >= o.lost+LateNews
 }
 
-// Losses returns how many signed peers are lost.
+// NumLost returns the number of lost peers.
 func (c *Core) Losses() int { return c.losses }
 
-// LostSince returns since when a signed peer is lost; zero if it is not.
+// LostSince returns the time at which a peer was lost, or zero if it is not lost.
 func (c *Core) LostSince(p id.PeerID) int64 {
 	if o := c.origins[p]; o != nil {
 		return o.lost

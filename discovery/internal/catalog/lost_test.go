@@ -19,16 +19,16 @@ func TestLost(t *testing.T) {
 	}
 	c := known()
 	if c.Lose(p, t0+6000) != nil || c.LostSince(p) != t0+5000 {
-		t.Error("it was lost twice")
+		t.Error("the peer was marked as lost twice")
 	}
 	if c.Len() != 1 || c.Get(p) == nil {
-		t.Error("its record is gone")
+		t.Error("the lost peer's record was removed")
 	}
 	if c.Lose(peer(9), t0) != nil || c.Find(peer(9)) != nil || c.LostSince(peer(9)) != 0 {
 		t.Error("an unknown peer was lost or found")
 	}
 	if c.Find(p) == nil || c.Losses() != 0 || c.LostSince(p) != 0 || c.Find(p) != nil {
-		t.Error("it was not found")
+		t.Error("the lost state was not cleared")
 	}
 
 	old := says(p, t0, t0)
@@ -37,12 +37,12 @@ func TestLost(t *testing.T) {
 		u     wire.Update
 		still bool
 	}{
-		"a late sign of life":             {beats(p, t0, t0, t0+5500), true},
-		"a fresh sign of life":            {beats(p, t0, t0, t0+5000+LateNews), false},
-		"a late change":                   {says(p, t0, t0+5500), true},
-		"a fresh change":                  {says(p, t0, t0+6000), false},
-		"a fresh sign of life with entry": {old, false},
-		"another life":                    {says(p, t0+1, t0+1), false},
+		"a late heartbeat":             {beats(p, t0, t0, t0+5500), true},
+		"a fresh heartbeat":            {beats(p, t0, t0, t0+5000+LateNews), false},
+		"a late change":                {says(p, t0, t0+5500), true},
+		"a fresh change":               {says(p, t0, t0+6000), false},
+		"a fresh heartbeat with entry": {old, false},
+		"a new incarnation":            {says(p, t0+1, t0+1), false},
 	} {
 		c := known()
 		out := c.Apply(aged(test.u, t0+7000-times(test.u)), t0+7000)

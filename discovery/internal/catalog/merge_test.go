@@ -12,14 +12,14 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// genNews draws updates about two peers in two lives each, in which everything can happen that keys can sign: versions
-// with two contents, departures before and after changes, signs of life for contents that no peer has.
+// genUpdates draws updates about two peers with two incarnations each. It covers everything that a peer can sign: one
+// version with two contents, departures before and after changes, and heartbeats for unknown versions.
 func genNews(t *rapid.T) []wire.Update {
 	one := rapid.Custom(func(t *rapid.T) wire.Update {
 		p := peer(rapid.ByteRange(1, 2).Draw(t, "peer"))
 		start := t0 + 100_000*rapid.Int64Range(0, 1).Draw(t, "life")
 		update := start + 1000*rapid.Int64Range(0, 2).Draw(t, "change")
-		at := update + 1000*rapid.Int64Range(0, 5).Draw(t, "later") // in steps beyond BeatGap
+		at := update + 1000*rapid.Int64Range(0, 5).Draw(t, "later") // steps are larger than MinHeartbeatGap
 		tag := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "content")
 		switch rapid.IntRange(0, 5).Draw(t, "kind") {
 		case 0:
@@ -37,7 +37,7 @@ func genNews(t *rapid.T) []wire.Update {
 	return rapid.SliceOfN(one, 0, 25).Draw(t, "news")
 }
 
-// deliver applies the updates again and again until nothing changes: what was missing is asked for in the end.
+// deliver applies the updates repeatedly until nothing changes, which models the requests for missing entries.
 func deliver(c *Core, news []wire.Update) {
 	for changed := true; changed; {
 		changed = false
@@ -49,13 +49,13 @@ func deliver(c *Core, news []wire.Update) {
 	}
 }
 
-// believes describes all that a core tells others.
+// dumpState formats everything that a core would gossip.
 func believes(c *Core) string {
 	var out []string
 	c.Each(t0+200_000, func(u wire.Update) {
 		s := fmt.Sprintf("%v start %d", u.Peer().Short(), u.Start())
 		if u.Depart != nil {
-			s += " departed" // the time of the departure does not count
+			s += " departed" // the departure time is irrelevant
 		} else {
 			s += fmt.Sprintf(" update %d content %x", u.Entry.Update, id.Of(string(u.Entry.Body)).Short())
 			if r := c.Get(u.Peer()); r != nil {
@@ -76,7 +76,7 @@ func TestMergeCommutes(t *testing.T) {
 		deliver(a, news)
 		deliver(b, rapid.Permutation(news).Draw(t, "other order"))
 		if x, y := believes(a), believes(b); x != y {
-			t.Fatalf("two orders, two beliefs:\n%s\n\n%s", x, y)
+			t.Fatalf("the state depends on the order:\n%s\n\n%s", x, y)
 		}
 	})
 }
@@ -90,16 +90,17 @@ func TestMergeIsIdempotent(t *testing.T) {
 		before := believes(c)
 		for _, u := range news {
 			if out := c.Apply(u, t0+200_000); out.Verdict.Changed() {
-				t.Fatalf("an update that had been delivered was %v", out.Verdict)
+				t.Fatalf("redelivered update: verdict %v, want no change", out.Verdict)
 			}
 		}
 		if after := believes(c); after != before {
-			t.Fatalf("belief changed:\n%s\n\n%s", before, after)
+			t.Fatalf("state changed:\n%s\n\n%s", before, after)
 		}
 	})
 }
 
-// What an update is passed on as does to others what the update did here: so forwarding only what changed loses nothing.
+// A forwarded update has the same effect on the receiver as the original had on the forwarder, so forwarding only
+// changes loses nothing.
 func TestForwardingConverges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -111,12 +112,12 @@ func TestForwardingConverges(t *testing.T) {
 			}
 		}
 		if x, y := believes(first), believes(second); x != y {
-			t.Fatalf("the forwarder believes\n%s\nits neighbour\n%s", x, y)
+			t.Fatalf("the forwarder has\n%s\nbut its neighbor has\n%s", x, y)
 		}
 	})
 }
 
-// The state of one peer never goes back.
+// A peer's state never regresses.
 func TestBeliefOnlyMovesUp(t *testing.T) {
 	t.Parallel()
 	height := func(c *Core, p id.PeerID) [3]int64 {
@@ -136,10 +137,10 @@ func TestBeliefOnlyMovesUp(t *testing.T) {
 			before, rec := height(c, u.Peer()), c.Get(u.Peer())
 			c.Apply(u, t0+200_000)
 			if now := c.Get(u.Peer()); rec != nil && now != nil && rec.Entry.Start == now.Entry.Start && now.Alive() < rec.Alive() {
-				t.Fatalf("the latest sign of life went from %d back to %d", rec.Alive(), now.Alive())
+				t.Fatalf("the latest heartbeat went from %d back to %d", rec.Alive(), now.Alive())
 			}
 			if after := height(c, u.Peer()); slices.Compare(after[:], before[:]) < 0 {
-				t.Fatalf("from %v down to %v", before, after)
+				t.Fatalf("state regressed from %v to %v", before, after)
 			}
 		}
 	})

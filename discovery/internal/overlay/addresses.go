@@ -10,41 +10,54 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Pauses between looks at an address.
+// Intervals between checks of a seed address.
 const (
-	lookAgain  = 60 * time.Second // that leads to known peers only: a name may stand for others meanwhile
-	lookMax    = 20 * time.Second // where a peer is missing, however long that lasts: who comes there may know of no other node
-	checkAgain = 20 * time.Second // where a known peer has answered whose signs of life do not arrive in time
-	checkTick  = 5 * time.Second  // after which signs of life may be overdue
+	// resolveInterval applies if all peers behind the address are known. A DNS name may gain new hosts in the meantime.
+	lookAgain = 60 * time.Second
+	// maxSeedBackoff is the maximum backoff while a peer is missing. It is short because a node that starts at the
+	// address may know no other node.
+	lookMax = 20 * time.Second
+	// overdueCheckInterval applies if a known peer responds but its heartbeats are overdue.
+	checkAgain = 20 * time.Second
+	// presencePollInterval is how often to test for overdue heartbeats.
+	checkTick = 5 * time.Second
 )
 
-// Address is where peers are said to be, without their identities: host:port, a DNS name or a multiaddr. It is tried on
-// and on.
+// Address is a seed address without a peer identity: host:port, a DNS name or a multiaddr. It is retried indefinitely.
 type Address struct {
-	Text  string
-	Spots []Spot // where it leads, as of the last look
-	Err   error  // of looking up the name
+	// Raw is the address as it was configured.
+	Text string
+	// Targets holds the hosts that the address resolved to at the last check.
+	Spots []Spot
+	// Err is the error of the last name resolution.
+	Err   error
 	Retry Retry
 	Complaint
 
 	busy    bool
-	settled bool      // at the last Due all its peers were present
-	greeted bool      // and none was absent since, so that Met has had it
-	looked  time.Time // end of the last look
+	settled bool      // all of its peers were present at the last call to Due
+	greeted bool      // queued for TakeReached, and no peer has been absent since
+	looked  time.Time // when the last check finished
 }
 
-// Spot is one machine that an address leads to.
+// Target is one host that a seed address resolves to.
 type Spot struct {
-	Addrs    []string
-	Peer     id.PeerID // who answered last, this node perhaps; zero: none ever did that is on this network
-	Answered time.Time // when that was, or when the peer was last in the catalog
-	Refused  id.PeerID // who answered the last attempt and is not on this network with this node; zero: there was no answer
-	Checked  time.Time // when it was last asked who is there, and answered
-	Err      error     // of the last attempt
+	Addrs []string
+	// Peer is the last node of this network that responded, possibly this node. It is zero if none ever did.
+	Peer id.PeerID
+	// LastResponse is the last time that Peer responded or was in the catalog.
+	Answered time.Time
+	// Rejected is the node that responded to the last attempt but failed the handshake. It is zero otherwise.
+	Refused id.PeerID
+	// Checked is the time of the last successful check.
+	Checked time.Time
+	// Err is the error of the last attempt.
+	Err error
 }
 
-// Relevant returns the spots that count. A name often stands for one machine with an IPv4 and an IPv6 address, of which
-// one leads nowhere; so a family in which nothing ever answered does not count where another has an answer.
+// Relevant returns the targets whose failures matter. A name often resolves to the IPv4 and IPv6 addresses of one host,
+// of which only one works. An address family that has never responded is therefore ignored if another family has
+// responded.
 func (a *Address) Relevant() []Spot {
 	family := func(s Spot) string {
 		if len(s.Addrs) == 0 {
@@ -64,7 +77,7 @@ func (a *Address) Relevant() []Spot {
 	return slices.DeleteFunc(slices.Clone(a.Spots), func(s Spot) bool { return !answers[family(s)] })
 }
 
-// Failure returns why the address does not lead to peers of this network only, nil if it does.
+// Failure returns the errors of name resolution and of all relevant targets, or nil if there are none.
 func (a *Address) Failure() error {
 	var all failures
 	if a.Err != nil {
@@ -85,10 +98,10 @@ func (a *Address) Failure() error {
 	}
 }
 
-// failures are why several machines behind one name were not reached.
+// multiError combines the errors of several hosts behind one name.
 type failures []error
 
-// failuresShown is how many of them a text names.
+// maxErrorsShown limits the number of errors in the message of a multiError.
 const failuresShown = 3
 
 func (f failures) Error() string {
@@ -105,7 +118,7 @@ func (f failures) Error() string {
 
 func (f failures) Unwrap() []error { return f }
 
-// Next returns the time before which there is no look.
+// Next returns the earliest time of the next check.
 func (a *Address) Next() time.Time {
 	if a.settled {
 		return a.looked.Add(lookAgain)
@@ -113,7 +126,7 @@ func (a *Address) Next() time.Time {
 	return a.Retry.At
 }
 
-// Addresses is the list of addresses that a node was given.
+// Addresses schedules the checks of a node's seed addresses. It is not safe for concurrent use.
 type Addresses struct {
 	self id.PeerID
 	rng  *rand.Rand
@@ -121,7 +134,7 @@ type Addresses struct {
 	met  []Address
 }
 
-// NewAddresses returns the list of these addresses.
+// NewAddresses returns a list of the given seed addresses, without duplicates.
 func NewAddresses(self id.PeerID, rng *rand.Rand, texts []string) *Addresses {
 	a := &Addresses{self: self, rng: rng}
 	for _, text := range texts {
@@ -139,17 +152,18 @@ func (a *Addresses) get(text string) *Address {
 	return nil
 }
 
-// Presence says what this node knows of a peer.
+// Presence is the liveness of a peer as this node sees it.
 type Presence uint8
 
-// The presences.
+// The values of Presence, in ascending order of confidence.
 const (
 	Absent  Presence = iota // not in the catalog, or lost
-	Quiet                   // its signs of life are overdue: its process may have ended
-	Present                 // connected, or heard of in time
+	Quiet                   // heartbeats are overdue, so the process may have exited
+	Present                 // connected, or heartbeats arrive on time
 )
 
-// Due returns the addresses to look at now, at most max of them under way at a time, and when to ask again.
+// Due returns the addresses to check now and the time of the next call. It keeps at most max checks in flight. The
+// caller must report each check with Done.
 func (a *Addresses) Due(now time.Time, of func(id.PeerID) Presence, alone bool, max int) (due []Address, next time.Time) {
 	for _, k := range a.list {
 		if k.busy {
@@ -181,8 +195,9 @@ func (a *Addresses) Due(now time.Time, of func(id.PeerID) Presence, alone bool, 
 	return due, next
 }
 
-// least records the peers that are present, and returns how sure it is that all are that the address leads to. That
-// this node itself is there says little while it is alone: behind one address there may be others at another time.
+// updatePresence refreshes the targets whose peers are present, and returns the lowest presence among the relevant
+// targets. A target that is this node counts as absent while the node has no neighbors, because the same address may
+// lead to other nodes at another time.
 func (a *Address) least(now time.Time, self id.PeerID, of func(id.PeerID) Presence, alone bool) Presence {
 	for i := range a.Spots {
 		if s := &a.Spots[i]; s.Peer != self && of(s.Peer) == Present {
@@ -210,28 +225,29 @@ func (a *Address) least(now time.Time, self id.PeerID, of func(id.PeerID) Presen
 	return least
 }
 
-// Done records a look. Without spots the earlier ones stand.
+// Done records the result of a check. If targets is empty, the previous targets are kept.
 func (a *Addresses) Done(text string, spots []Spot, err error, now time.Time) Address {
 	k := a.get(text)
 	k.busy, k.looked, k.Err = false, now, err
 	for i := range spots {
 		s := &spots[i]
 		if at := k.spot(s.Addrs); at != nil && s.Err != nil {
-			s.Peer = at.Peer // learned meanwhile, perhaps
+			s.Peer = at.Peer // Learn may have set it during the check
 		}
 	}
 	if len(spots) > 0 {
 		k.Spots = spots
 	}
 	if k.Failure() == nil && !k.Own(a.self) {
-		k.Retry = Retry{At: now.Add(retryMin)} // should be in the catalog; if it was refused, not at once again
+		k.Retry = Retry{At: now.Add(retryMin)} // avoid a tight loop if the catalog rejected the entry
 	} else {
 		k.Retry = Retry{Fails: k.Retry.Fails + 1, At: now.Add(pause(retryMin, lookMax, k.Retry.Fails, a.rng))}
 	}
 	return k.copy()
 }
 
-// Learn records the latest entry of a peer: it is where it says, also if it cannot be dialled there now.
+// Learn assigns a peer to the targets that match the addresses in its entry, even if they cannot be dialed at the
+// moment.
 func (a *Addresses) Learn(addr id.PeerAddr) {
 	for _, k := range a.list {
 		for i := range k.Spots {
@@ -249,14 +265,14 @@ func (a *Address) spot(addrs []string) *Spot {
 	return nil
 }
 
-// Tell reports whether to log that an address was not reached, see [Complaint].
+// ShouldLog reports whether to log a failed check; see [LogThrottle].
 func (a *Addresses) Tell(text, reason string, now time.Time) bool {
 	k := a.get(text)
 	k.unnamed = k.Err != nil
 	return k.tell(reason, now)
 }
 
-// Own reports whether only the node itself is at the address.
+// IsSelf reports whether the address leads only to this node.
 func (a *Address) Own(self id.PeerID) bool {
 	relevant := a.Relevant()
 	return len(relevant) > 0 && !slices.ContainsFunc(relevant, func(s Spot) bool { return s.Peer != self })
@@ -268,14 +284,14 @@ func (a *Address) copy() Address {
 	return out
 }
 
-// Met returns the addresses whose peers all came into the catalog since the last call.
+// TakeReached returns the addresses whose peers have all entered the catalog since the last call.
 func (a *Addresses) Met() []Address {
 	out := a.met
 	a.met = nil
 	return out
 }
 
-// Sought returns how many addresses lead to peers that are not in the catalog.
+// NumMissing returns the number of addresses with a peer that is missing from the catalog.
 func (a *Addresses) Sought() (n int) {
 	for _, k := range a.list {
 		if !k.settled && !k.Own(a.self) {
@@ -285,7 +301,7 @@ func (a *Addresses) Sought() (n int) {
 	return n
 }
 
-// Untried returns the addresses whose first look has not ended.
+// Untried returns the addresses whose first check has not finished.
 func (a *Addresses) Untried() (out []string) {
 	for _, k := range a.list {
 		if k.looked.IsZero() {

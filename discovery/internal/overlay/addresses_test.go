@@ -14,7 +14,7 @@ func newAddresses(texts ...string) *Addresses {
 	return NewAddresses(peer(0), rand.New(rand.NewPCG(1, 1)), texts)
 }
 
-// A name that stands for one machine in both families is reached when one family leads there.
+// A name with IPv4 and IPv6 addresses counts as reached if one address family responds.
 func TestAddressOfTwoFamilies(t *testing.T) {
 	t.Parallel()
 	a := newAddresses("localhost", "localhost")
@@ -23,15 +23,15 @@ func TestAddressOfTwoFamilies(t *testing.T) {
 	}
 	six := Spot{Addrs: []string{"/ip6/::1/tcp/1"}, Err: errDown}
 	if k := a.Done("localhost", []Spot{six, {Addrs: []string{"/ip4/127.0.0.1/tcp/1"}, Err: errDown}}, nil, t0); k.Failure() == nil || len(k.Relevant()) != 2 {
-		t.Errorf("nothing answers: %+v", k)
+		t.Errorf("nothing responds: %+v", k)
 	}
 	four := Spot{Addrs: []string{"/ip4/127.0.0.1/tcp/1"}, Peer: peer(1), Answered: t0}
 	dead := Spot{Addrs: []string{"/ip4/127.0.0.2/tcp/1"}, Err: errDown}
 	if k := a.Done("localhost", []Spot{six, four, dead}, nil, t0); len(k.Relevant()) != 2 || k.Failure() != errDown {
-		t.Errorf("one of two in a family answers: %+v, %v", k.Relevant(), k.Failure())
+		t.Errorf("one of two hosts in a family responds: %+v, %v", k.Relevant(), k.Failure())
 	}
 	if k := a.Done("localhost", []Spot{six, four}, nil, t0); k.Failure() != nil {
-		t.Errorf("one family answers: %v", k.Failure())
+		t.Errorf("one family responds: %v", k.Failure())
 	}
 	of := func(p id.PeerID) Presence {
 		if p == peer(1) {
@@ -40,7 +40,7 @@ func TestAddressOfTwoFamilies(t *testing.T) {
 		return Absent
 	}
 	if due, next := a.Due(t0.Add(time.Second), of, false, 8); len(due) != 0 || !next.Equal(t0.Add(time.Second+checkTick)) || a.Sought() != 0 || len(a.Met()) != 1 {
-		t.Errorf("due %+v, next look at %v", due, next)
+		t.Errorf("due %+v, next check at %v", due, next)
 	}
 }
 
@@ -61,11 +61,11 @@ func TestComplaint(t *testing.T) {
 	}
 	c.reached()
 	if c.tell("", t0) || c.tell("", t0.Add(tellLater-1)) || !c.tell("", t0.Add(tellLater)) {
-		t.Error("a contact that was there before is not given a minute")
+		t.Error("a contact that was reached before does not get the longer delay")
 	}
 }
 
-// A name behind which many machines are down is one line in the log.
+// The failures of many hosts behind one name are summarized in one message.
 func TestFailureOfManyMachines(t *testing.T) {
 	t.Parallel()
 	a := &Address{Text: "nodes.example"}

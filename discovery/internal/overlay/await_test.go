@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A source finds a peer at a new address while the attempt at the old address is in flight. The contact stays awaited until
-// the new address has been tried.
+// A source finds a peer at a new address while the attempt at the old address is in flight. The contact stays awaited
+// until the new address has been tried.
 func TestAwaitCoversNewAddress(t *testing.T) {
 	t.Parallel()
 	c := NewContacts(id.PeerID{1}, time.Hour, rand.New(rand.NewPCG(1, 2)))

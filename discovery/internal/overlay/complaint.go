@@ -2,22 +2,30 @@ package overlay
 
 import "time"
 
-// When the log says that a contact is not reached.
+// Delays before an unresponsive contact is logged.
 const (
-	tellAfter = 3 * time.Second // nodes that start together miss each other at first
-	tellLater = time.Minute     // of a contact that was there before: it may be restarting; and of a name without an address
-	tellAgain = time.Hour       // the same
+	// logDelay is the default delay. Nodes that start together often miss each other at first.
+	tellAfter = 3 * time.Second
+	// logDelayLong applies to a contact that may be restarting, and to a name that does not resolve.
+	tellLater = time.Minute
+	// logRepeatInterval is the time before the same failure is logged again.
+	tellAgain = time.Hour
 )
 
-// Complaint decides when a contact that is not reached is worth a line in the log.
+// LogThrottle decides when to log that a contact is unreachable.
 type Complaint struct {
-	since, told time.Time // of the first failure, and of the last line
-	reason      string    // in the last line
-	met         bool      // the contact was there before
-	unnamed     bool      // its name does not resolve, as is normal before its host has started
+	// since is the time of the first failure, and loggedAt is the time of the last log message.
+	since, told time.Time
+	// reason is the reason given in the last log message.
+	reason string
+	// reachedBefore is true if the contact has been reached at least once.
+	met bool
+	// unresolved is true if the name does not resolve, which is normal before its host has started.
+	unnamed bool
 }
 
-// tell reports whether to log a failure. A reason is logged at once, and that there is no answer when it lasts.
+// allow reports whether to log a failure. A failure with a reason is logged immediately. An empty reason means no
+// response, which is logged only if it persists.
 func (c *Complaint) tell(reason string, now time.Time) bool {
 	if c.since.IsZero() {
 		c.since = now
@@ -33,5 +41,5 @@ func (c *Complaint) tell(reason string, now time.Time) bool {
 	return true
 }
 
-// reached ends the matter.
+// reset clears the failure state after the contact was reached.
 func (c *Complaint) reached() { *c = Complaint{met: true} }

@@ -9,31 +9,31 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// MaxContacts bounds how many found and dialled contacts are kept.
+// MaxContacts limits the total number of contacts with origin Found or Dialed.
 const MaxContacts = 256
 
-// maxAddrs bounds the addresses of one contact; the oldest go first.
+// maxAddrs limits the addresses of one contact. The oldest addresses are evicted first.
 const maxAddrs = 32
 
-// Origin says where a contact comes from. A later one outranks an earlier one.
+// Origin is the source of a contact. If a contact has several origins, the highest value applies.
 type Origin uint8
 
 // The origins.
 const (
-	Found      Origin = iota + 1 // given up after several failures
-	Remembered                   // was in the catalog and did not leave: tried for days, see [Contacts.Remember]
-	Dialled                      // by the program: tried on and on
-	Bootstrap                    // the node was opened with it: tried on and on, never forgotten
+	Found      Origin = iota + 1 // reported by the registry or a source; dropped after several failures
+	Remembered                   // purged from the catalog; retried for days, see [Contacts.Remember]
+	Dialled                      // passed to Dial by the program; retried indefinitely
+	Bootstrap                    // configured at startup; retried indefinitely and never evicted
 )
 
-// retryInCompany is the least pause between attempts to reach a missing contact while there are neighbours. It lets two
-// halves of a network that were apart for so long that they forgot each other find together again.
+// connectedRetryDelay is the minimum delay between attempts to reach a missing contact while this node has neighbors.
+// These attempts reunite two halves of a network that have purged each other during a partition.
 const retryInCompany = 60 * time.Second
 
-// giveUpAfter is how many failures in a row end the attempts to reach a contact that was only found, not given.
+// maxFoundFailures is the number of consecutive failures after which a Found contact is dropped.
 const giveUpAfter = 6
 
-// String returns found, remembered, dialled or bootstrap.
+// String returns "found", "remembered", "dialled" or "bootstrap".
 func (o Origin) String() string {
 	switch o {
 	case Found:
@@ -49,21 +49,27 @@ func (o Origin) String() string {
 	}
 }
 
-// Contact is a peer that this node tries to reach while it is not in the catalog.
+// Contact is a peer that this node dials while the peer is missing from the catalog.
 type Contact struct {
 	Addr   id.PeerAddr
 	Origin Origin
-	Member bool      // a group of this node expects it back, see [Contacts.SetMembers]
-	Seen   time.Time // last sign of life of a remembered contact
-	Retry  Retry     // At: the next attempt while this node has no neighbour
-	Calm   time.Time // the next attempt while it has neighbours
-	Err    error     // of the last attempt
+	// Member is true if a group expects the peer to return. See [Contacts.SetMembers].
+	Member bool
+	// Seen is the time of the last heartbeat of a remembered contact.
+	Seen time.Time
+	// Retry holds the failure count and the time of the next attempt while this node has no neighbors.
+	Retry Retry
+	// NextConnected is the time of the next attempt while this node has neighbors.
+	Calm time.Time
+	// Err is the error of the last attempt.
+	Err error
 
-	Answered time.Time // when it was last reached, or found in the catalog; zero: never
+	// LastResponse is the last time that the peer was reached or seen in the catalog. Zero means never.
+	Answered time.Time
 	Complaint
 
-	met  bool // at the last Due it was in the catalog
-	left bool // it said goodbye
+	met  bool // the peer was in the catalog at the last call to Due
+	left bool // the peer announced its departure
 	busy bool
 	seq  int
 
@@ -71,7 +77,7 @@ type Contact struct {
 	again   bool // EndBackoff was called during the attempt in flight
 }
 
-// Why returns the reason to reach the contact: its origin, or member.
+// Reason returns why the contact is dialed: its origin, or "member".
 func (k *Contact) Why() string {
 	if k.Member && k.Origin <= Remembered {
 		return "member"
@@ -79,7 +85,7 @@ func (k *Contact) Why() string {
 	return k.Origin.String()
 }
 
-// Next returns the time before which there is no attempt.
+// Next returns the earliest time of the next attempt.
 func (k *Contact) Next(alone bool) time.Time {
 	if alone {
 		return k.Retry.At
@@ -87,19 +93,23 @@ func (k *Contact) Next(alone bool) time.Time {
 	return k.Calm
 }
 
-// Contacts is the list of contacts. A contact that is in the catalog is left alone.
+// Contacts schedules the dials to contacts. Contacts that are in the catalog are not dialed. It is not safe for
+// concurrent use.
 type Contacts struct {
 	self    id.PeerID
 	seekFor time.Duration
 	rng     *rand.Rand
 	list    map[id.PeerID]*Contact
-	members map[id.ID][]id.PeerID // by group
-	sought  int                   // contacts that were not in the catalog at the last Due
-	met     []Contact             // see Met
-	seq     int
+	// members holds the expected members of each group.
+	members map[id.ID][]id.PeerID
+	// numMissing is the number of contacts that were not in the catalog at the last call to Due.
+	sought int
+	// reached holds the next result of TakeReached.
+	met []Contact
+	seq int
 }
 
-// NewContacts returns an empty list. Contacts that are remembered are given up once they have been silent for seekFor.
+// NewContacts returns an empty list. Remembered contacts are dropped after they have been silent for seekFor.
 func NewContacts(self id.PeerID, seekFor time.Duration, rng *rand.Rand) *Contacts {
 	return &Contacts{
 		self:    self,
@@ -110,7 +120,8 @@ func NewContacts(self id.PeerID, seekFor time.Duration, rng *rand.Rand) *Contact
 	}
 }
 
-// Add adds a contact, or addresses to one. It is due at once if that brought anything new.
+// Add adds a contact, or adds addresses to an existing contact. A new contact or a new address makes it due
+// immediately.
 func (c *Contacts) Add(addr id.PeerAddr, from Origin) {
 	k := c.list[addr.ID]
 	if k == nil {
@@ -130,7 +141,7 @@ func (c *Contacts) put(p id.PeerID) *Contact {
 	return k
 }
 
-// learn adds addresses. The contact is due at once if one of them is new.
+// addAddrs adds addresses. A new address makes the contact due immediately.
 func (k *Contact) learn(addrs []string) {
 	for _, a := range addrs {
 		if !slices.Contains(k.Addr.Addrs, a) {
@@ -145,7 +156,7 @@ func (k *Contact) learn(addrs []string) {
 
 func (k *Contact) hurry() { k.Retry, k.Calm = Retry{}, time.Time{} }
 
-// count returns how many contacts are of the origin.
+// count returns the number of contacts with the origin.
 func (c *Contacts) count(of Origin) (n int) {
 	for _, k := range c.list {
 		if k.Origin == of {
@@ -155,8 +166,8 @@ func (c *Contacts) count(of Origin) (n int) {
 	return n
 }
 
-// forget makes room: it forgets the found or dialled contact, found ones first, that was added first and is not being
-// dialled.
+// evict removes the oldest Found contact or, if there is none, the oldest Dialed contact. It skips members and contacts
+// that are being dialed, and reports whether it removed a contact.
 func (c *Contacts) forget() bool {
 	var first *Contact
 	for _, k := range c.list {
@@ -174,7 +185,8 @@ func (c *Contacts) forget() bool {
 	return true
 }
 
-// Due returns the contacts to try now, at most max of them under way at a time, and when to ask again.
+// Due returns the contacts to dial now and the time of the next call. It keeps at most max attempts in flight. The
+// caller must report each attempt with Done.
 func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, max int) (due []id.PeerAddr, next time.Time) {
 	waiting := make([]*Contact, 0, len(c.list))
 	c.sought = 0
@@ -226,7 +238,7 @@ func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, ma
 		}
 		if k.onlyRemembered() {
 			if seeking >= seekAtOnce {
-				continue // the end of an attempt asks again
+				continue // Due is called again when an attempt finishes
 			}
 			seeking++
 		}
@@ -239,14 +251,14 @@ func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, ma
 	return due, next
 }
 
-// Claim records an attempt that did not come from Due. It ends with Done, as any other.
+// StartAttempt records an attempt that Due did not schedule. The caller must report its result with Done.
 func (c *Contacts) Claim(p id.PeerID) {
 	if k := c.list[p]; k != nil {
 		k.busy = true
 	}
 }
 
-// Done records how an attempt ended. A contact that was only found is forgotten after several failures.
+// Done records the result of an attempt. A Found contact is dropped after maxFoundFailures failures.
 func (c *Contacts) Done(p id.PeerID, err error, now time.Time) {
 	k := c.list[p]
 	if k == nil {
@@ -257,7 +269,7 @@ func (c *Contacts) Done(p id.PeerID, err error, now time.Time) {
 	k.Err = err
 	if err == nil {
 		k.Answered = now
-		k.Retry = Retry{At: now.Add(retryMin)} // should be in the catalog; if it was refused, not at once again
+		k.Retry = Retry{At: now.Add(retryMin)} // avoid a tight loop if the catalog rejected the entry
 		k.Calm = k.Retry.At
 		return
 	}
@@ -269,12 +281,12 @@ func (c *Contacts) Done(p id.PeerID, err error, now time.Time) {
 	}
 }
 
-// postpone sets the next attempt after a failure.
+// backOff schedules the next attempt after a failure.
 func (c *Contacts) postpone(k *Contact, now time.Time) {
 	fails := k.Retry.Fails
 	k.Retry = k.Retry.Next(now, c.rng)
 	switch {
-	case k.Member, k.Origin == Bootstrap: // a group may be waiting for it, or it may know of no other node
+	case k.Member, k.Origin == Bootstrap: // a group may be waiting for the peer, or the peer may know no other node
 		k.Calm = k.Retry.At
 	case k.Origin == Remembered:
 		k.Retry.At = now.Add(pause(retryMin, seekAlone, fails, c.rng))
@@ -284,44 +296,44 @@ func (c *Contacts) postpone(k *Contact, now time.Time) {
 	}
 }
 
-// Tell reports whether to log that a contact was not reached, see [Complaint]. Only those that the node was opened with
-// are.
+// ShouldLog reports whether to log a failed attempt; see [LogThrottle]. Only failures of bootstrap contacts are logged.
 func (c *Contacts) Tell(p id.PeerID, reason string, now time.Time) bool {
 	k := c.list[p]
 	return k != nil && k.Origin == Bootstrap && k.tell(reason, now)
 }
 
-// Met returns the contacts that the node was opened with and that came into the catalog since the last call.
+// TakeReached returns the bootstrap contacts that have entered the catalog since the last call.
 func (c *Contacts) Met() []Contact {
 	out := c.met
 	c.met = nil
 	return out
 }
 
-// Hurry makes a contact due at once: an address was learned elsewhere.
+// ResetBackoff makes a contact due immediately and clears its failure count.
 func (c *Contacts) Hurry(p id.PeerID) {
 	if k := c.list[p]; k != nil {
 		k.hurry()
 	}
 }
 
-// EndBackoff makes a contact due at once. Unlike Hurry it keeps the count of failures. If an attempt is in flight and
-// fails, the next one follows at once, because the failed one may not have had the latest address.
+// EndBackoff makes a contact due immediately. Unlike ResetBackoff, it keeps the failure count. If an attempt is in
+// flight and fails, the next attempt follows immediately, because the failed attempt may have lacked the latest
+// address.
 func (c *Contacts) EndBackoff(p id.PeerID) {
 	if k := c.list[p]; k != nil {
 		k.Retry.At, k.Calm, k.again = time.Time{}, time.Time{}, k.busy
 	}
 }
 
-// Await marks a contact until the attempt that is due or in flight has ended, or until Due finds it in the catalog. Due returns such contacts
-// first.
+// Await marks a contact until its pending attempt has finished, or until Due finds it in the catalog. Due returns
+// marked contacts first.
 func (c *Contacts) Await(p id.PeerID) {
 	if k := c.list[p]; k != nil {
 		k.awaited = true
 	}
 }
 
-// Awaited returns the contacts that are marked by Await, ordered by id.
+// Awaited returns the contacts marked by Await, sorted by ID.
 func (c *Contacts) Awaited() (out []id.PeerID) {
 	for p, k := range c.list {
 		if k.awaited {

@@ -20,7 +20,7 @@ const week = 7 * 24 * time.Hour
 
 func newContacts() *Contacts { return NewContacts(id.PeerID{}, week, rand.New(rand.NewPCG(1, 1))) }
 
-// due asks for the contacts that are due, without company.
+// due returns the contacts that are due on a node without neighbors.
 func due(c *Contacts, now time.Time) []id.PeerAddr {
 	out, _ := c.Due(now, noneKnown, true, 100)
 	return out
@@ -84,18 +84,19 @@ func TestContactRetries(t *testing.T) {
 		now = next
 	}
 	if all := c.All(); len(all) != 1 || all[0].Retry.Fails != 40 || !errors.Is(all[0].Err, errDown) {
-		t.Errorf("a bootstrap contact is tried for ever: %+v", all)
+		t.Errorf("contacts = %+v, want the bootstrap contact with 40 failures", all)
 	}
-	// In company there is no hurry, but for what the node was opened with: that may be where no other node leads.
+	// A node with neighbors retries less often. Bootstrap contacts are an exception, because no other node may lead to
+	// them.
 	if _, next := c.Due(now.Add(-time.Millisecond), noneKnown, false, 8); next.Sub(now) > retryMax*5/4 {
-		t.Errorf("in company the next attempt is in %v", next.Sub(now))
+		t.Errorf("with neighbors, the next attempt is in %v", next.Sub(now))
 	}
 	c.Add(at(peer(2), "/a"), Dialled)
 	c.Done(peer(2), errDown, now)
 	if k, _ := c.Get(peer(2)); k.Next(false).Sub(now) < retryInCompany {
-		t.Errorf("in company the next attempt to reach a dialled contact is in %v", k.Next(false).Sub(now))
+		t.Errorf("with neighbors, the next attempt to reach a Dialed contact is in %v", k.Next(false).Sub(now))
 	}
-	// A new address, or news of the peer, makes it due at once.
+	// A new address or ResetBackoff makes the contact due immediately.
 	c.Done(peer(1), errDown, now)
 	c.Add(at(peer(1), "/b"), Found)
 	if got := due(c, now); len(got) != 1 || !slices.Equal(got[0].Addrs, []string{"/a", "/b"}) {
@@ -108,7 +109,7 @@ func TestContactRetries(t *testing.T) {
 	}
 	c.Hurry(peer(1))
 	if got := due(c, now); len(got) != 1 {
-		t.Errorf("after news: due %v", got)
+		t.Errorf("after ResetBackoff: due %v", got)
 	}
 }
 
@@ -126,9 +127,9 @@ func TestFoundContactsAreGivenUp(t *testing.T) {
 		c.Done(peer(2), errDown, now)
 	}
 	if all := c.All(); len(all) != 1 || all[0].Addr.ID != peer(2) {
-		t.Errorf("left are %+v, want the dialled one", all)
+		t.Errorf("contacts = %+v, want only the Dialed contact", all)
 	}
-	c.Done(peer(1), nil, t0) // too late, and harmless
+	c.Done(peer(1), nil, t0) // a late result for a dropped contact is ignored
 }
 
 func TestContactsAreBounded(t *testing.T) {
@@ -137,27 +138,27 @@ func TestContactsAreBounded(t *testing.T) {
 	c.Add(at(peer(0)), Bootstrap)
 	c.Add(at(peer(1)), Dialled)
 	c.Add(at(peer(2)), Found)
-	due(c, t0) // all are being tried, and stay
+	due(c, t0) // contacts that are being dialed are not evicted
 	for n := 3; n < 1000; n++ {
 		c.Add(at(peer(n)), Found)
 	}
 	all := c.All()
 	if len(all) != MaxContacts+1 {
-		t.Fatalf("%d contacts, want %d and a bootstrap one", len(all), MaxContacts)
+		t.Fatalf("%d contacts, want %d and a bootstrap contact", len(all), MaxContacts)
 	}
 	for n := range 3 {
 		if all[n].Addr.ID != peer(n) {
-			t.Errorf("contact %d was forgotten while it was being tried", n)
+			t.Errorf("contact %d was evicted while it was being dialed", n)
 		}
 	}
 	if last := all[len(all)-1].Addr.ID; last != peer(999) {
 		t.Errorf("the newest is %v", last)
 	}
 	for n := 2000; n < 2600; n++ {
-		c.Add(at(peer(n)), Bootstrap) // those that the node was opened with are all kept
+		c.Add(at(peer(n)), Bootstrap) // bootstrap contacts are never evicted
 	}
 	if got := len(c.All()); got != MaxContacts+601 {
-		t.Errorf("%d contacts after 600 more bootstrap ones", got)
+		t.Errorf("%d contacts after 600 more bootstrap contacts", got)
 	}
 	for n := range 50 {
 		c.Add(at(peer(0), "/"+peer(n).String()), Found)
@@ -167,7 +168,7 @@ func TestContactsAreBounded(t *testing.T) {
 	}
 }
 
-// However many peers a node was opened with, there is room for those that it is told of later.
+// Bootstrap contacts do not count toward MaxContacts.
 func TestBootstrapContactsLeaveRoom(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
@@ -176,7 +177,7 @@ func TestBootstrapContactsLeaveRoom(t *testing.T) {
 	}
 	c.Add(at(peer(1000)), Dialled)
 	if all := c.All(); len(all) != MaxContacts+11 {
-		t.Errorf("%d contacts, want %d bootstrap ones and the dialled one", len(all), MaxContacts+10)
+		t.Errorf("%d contacts, want %d bootstrap contacts and the Dialed contact", len(all), MaxContacts+10)
 	}
 }
 
@@ -187,7 +188,7 @@ func TestClaim(t *testing.T) {
 	c.Claim(peer(1))
 	c.Claim(peer(2)) // unknown
 	if got := due(c, t0); len(got) != 0 {
-		t.Errorf("due %v, though an attempt is under way", got)
+		t.Errorf("due %v, though an attempt is in flight", got)
 	}
 	c.Done(peer(1), errDown, t0)
 	if got := due(c, t0.Add(time.Hour)); len(got) != 1 {
@@ -206,6 +207,6 @@ func TestOriginNames(t *testing.T) {
 	c.Add(at(peer(1)), Bootstrap)
 	c.Add(at(peer(1)), Found)
 	if got := c.All()[0].Origin; got != Bootstrap {
-		t.Errorf("a bootstrap contact that was found too is called %v", got)
+		t.Errorf("a bootstrap contact that was also found has origin %v", got)
 	}
 }

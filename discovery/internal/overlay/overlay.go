@@ -1,12 +1,14 @@
-// Package overlay decides which peers a node keeps as neighbours and gossips with. Each node dials a few random peers
-// of its catalog and accepts links from others up to a bound; so the neighbourhood relation is a random graph, which is
-// connected with high probability from three dialled links on, and every node has about twice as many links as it dials.
+// Package overlay chooses a node's gossip neighbors and schedules the dials to its contacts.
 //
-// Neighbours change slowly even when nothing fails: now and then a new random peer takes the place of the oldest dialled
-// one. (Compare the random partial views of Jelasity et al., "Gossip-based peer sampling", 2007, and HyParView's rule
-// that a node without neighbours is never turned away: Leitão et al., 2007.)
+// Each node dials a few random peers from its catalog and accepts a bounded number of inbound links. The result is a
+// random graph, which is connected with high probability if each node dials at least three peers. On average, a node
+// has twice as many links as it dials.
 //
-// The core has no clock, goroutine or lock; randomness comes from the given source.
+// Neighbors rotate slowly even without failures: periodically, a new random peer replaces the oldest outbound link.
+// This follows the random partial views in Jelasity et al., "Gossip-based peer sampling" (2007). As in HyParView
+// (Leitão et al., 2007), a node without neighbors is never rejected.
+//
+// The package has no clocks, goroutines or locks, and the caller supplies the source of randomness.
 package overlay
 
 import (
@@ -19,22 +21,27 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Config is what a [Core] is made with.
+// Config holds the parameters of a [Core].
 type Config struct {
-	Self   id.PeerID
-	Dial   int           // links to keep dialled
-	Accept int           // links to accept at most
-	Swap   time.Duration // between replacements of a neighbour
+	Self id.PeerID
+	// Outbound is the target number of outbound links.
+	Dial int
+	// MaxInbound is the maximum number of inbound links.
+	Accept int
+	// SwapInterval is the time between neighbor rotations.
+	Swap time.Duration
 }
 
-// Link describes a link that is up.
+// Link describes an established link.
 type Link struct {
-	Dialled bool // by this node
+	// Dialed is true if this node opened the link.
+	Dialled bool
 	Since   time.Time
-	Leaving bool // it is being ended in order, and counts no more
+	// Closing is true if the link is closing gracefully. It then does not count toward any limit.
+	Leaving bool
 }
 
-// Core is the state of a node's neighbourhood.
+// Core is the state of a node's gossip links. It is not safe for concurrent use.
 type Core struct {
 	cfg      Config
 	rng      *rand.Rand
@@ -42,10 +49,11 @@ type Core struct {
 	dialling map[id.PeerID]bool
 	retries  map[id.PeerID]Retry
 	nextSwap time.Time
-	alone    time.Time // since when there is no link; zero while there is one
+	// alone is the time since which the node has had no links. It is zero while there is a link.
+	alone time.Time
 }
 
-// New returns a core without links at the time now.
+// New returns a core without links.
 func New(cfg Config, rng *rand.Rand, now time.Time) *Core {
 	return &Core{
 		cfg:      cfg,
@@ -58,14 +66,16 @@ func New(cfg Config, rng *rand.Rand, now time.Time) *Core {
 	}
 }
 
-// Plan is what to do now.
+// Plan lists the links that the caller must open and close.
 type Plan struct {
 	Dial []id.PeerID
 	Drop []id.PeerID
-	Next time.Time // when to ask again, if nothing else happens; zero: no need
+	// Next is the time of the next Step, unless an event occurs first. Zero means that no step is needed.
+	Next time.Time
 }
 
-// Step plans. candidates returns the peers that could be neighbours; it is called only when one is needed.
+// Step returns the actions that are due. It calls candidates, which lists the possible neighbors, only if a new link is
+// needed.
 func (c *Core) Step(now time.Time, candidates func() []id.PeerID) Plan {
 	var plan Plan
 	dialled, _ := c.count()
@@ -73,7 +83,7 @@ func (c *Core) Step(now time.Time, candidates func() []id.PeerID) Plan {
 	if !now.Before(c.nextSwap) {
 		c.nextSwap = now.Add(c.cfg.Swap)
 		if dialled >= target {
-			target++ // the newcomer pushes out the oldest
+			target++ // the new link displaces the oldest link in a later step
 		}
 	}
 	plan.Next = c.nextSwap
@@ -117,30 +127,30 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// Failed records that a dial came to nothing.
+// Failed records a failed dial and backs off.
 func (c *Core) Failed(p id.PeerID, now time.Time) {
 	delete(c.dialling, p)
 	c.retries[p] = c.retries[p].Next(now, c.rng)
 }
 
-// Unneeded records that a dial was called off because there already is a link.
+// Unneeded records a dial that was abandoned because a link already exists.
 func (c *Core) Unneeded(p id.PeerID, now time.Time) {
 	delete(c.dialling, p)
 	c.retries[p] = Retry{At: now.Add(retryMin)}
 }
 
-// Answer is what to do with a link that a peer opens.
+// Decision is the response to an inbound link.
 type Answer uint8
 
-// The answers.
+// The values of Decision.
 const (
 	Accept    Answer = iota + 1
-	Duplicate        // the link that exists stays
-	Crowded          // there are enough
+	Duplicate        // reject the link and keep the existing link
+	Crowded          // reject the link because MaxInbound is reached
 )
 
-// Incoming decides about a link that a peer opens, without changing anything. With Accept it may name a neighbour to drop
-// in exchange: a peer that says to be without neighbours is let in even when there are enough.
+// Incoming decides whether to accept an inbound link. It does not change the links. A peer that reports having no
+// neighbors is accepted even at capacity; drop then names the neighbor to disconnect in exchange.
 func (c *Core) Incoming(p id.PeerID, lonely bool) (answer Answer, drop id.PeerID) {
 	if _, ok := c.links[p]; ok {
 		if c.Replaces(p, false) {
@@ -158,8 +168,8 @@ func (c *Core) Incoming(p id.PeerID, lonely bool) (answer Answer, drop id.PeerID
 	return Accept, c.randomAccepted()
 }
 
-// Replaces reports whether a new link to a peer takes the place of the one that exists: of two that crossed, the one
-// that the smaller identity dialled stays, and of two that one side dialled, the newer. Both sides decide alike.
+// Replaces reports whether a new link to a peer replaces the existing link. If both sides dialed, the link dialed by
+// the smaller ID wins. If the same side dialed twice, the newer link wins. Both sides reach the same decision.
 func (c *Core) Replaces(p id.PeerID, dialled bool) bool {
 	old, ok := c.links[p]
 	if !ok || old.Leaving || old.Dialled == dialled {
@@ -168,7 +178,7 @@ func (c *Core) Replaces(p id.PeerID, dialled bool) bool {
 	return dialled == (c.cfg.Self.Compare(p) < 0)
 }
 
-// Up records a link, which replaces an earlier one to the peer.
+// Up records an established link, replacing any earlier link to the peer.
 func (c *Core) Up(p id.PeerID, dialled bool, now time.Time) {
 	c.links[p] = Link{Dialled: dialled, Since: now}
 	if dialled {
@@ -178,7 +188,7 @@ func (c *Core) Up(p id.PeerID, dialled bool, now time.Time) {
 	c.alone = time.Time{}
 }
 
-// Leave records that this node is ending the link to a peer in order. Down follows.
+// StartClose records that this node is closing a link gracefully. The caller must call Down afterward.
 func (c *Core) Leave(p id.PeerID) {
 	if l, ok := c.links[p]; ok {
 		l.Leaving = true
@@ -186,7 +196,7 @@ func (c *Core) Leave(p id.PeerID) {
 	}
 }
 
-// Down records that the link to a peer is gone. One that failed is not dialled again at once.
+// Down records that a link has closed. After a failure, the peer is redialed only after a backoff.
 func (c *Core) Down(p id.PeerID, failed bool, now time.Time) {
 	delete(c.links, p)
 	if failed {
@@ -202,7 +212,7 @@ func (c *Core) Down(p id.PeerID, failed bool, now time.Time) {
 // Len returns the number of links.
 func (c *Core) Len() int { return len(c.links) }
 
-// Alone returns since when there is no link, and false when there is one.
+// Alone returns the time since which the node has had no links, or false if it has a link.
 func (c *Core) Alone() (time.Time, bool) { return c.alone, !c.alone.IsZero() }
 
 // Get returns the link to a peer.
@@ -211,7 +221,7 @@ func (c *Core) Get(p id.PeerID) (Link, bool) {
 	return l, ok
 }
 
-// Random returns a random neighbour whose link is not being ended.
+// Random returns a random neighbor whose link is not closing.
 func (c *Core) Random() (id.PeerID, bool) {
 	return c.pick(func(l Link) bool { return !l.Leaving })
 }
@@ -244,7 +254,7 @@ func (c *Core) pick(which func(Link) bool) (id.PeerID, bool) {
 	if len(out) == 0 {
 		return id.PeerID{}, false
 	}
-	slices.SortFunc(out, id.PeerID.Compare) // so that a seeded source gives the same choice
+	slices.SortFunc(out, id.PeerID.Compare) // makes the choice deterministic for a seed
 	return out[c.rng.IntN(len(out))], true
 }
 

@@ -41,7 +41,7 @@ func TestStepDialsWhatIsMissing(t *testing.T) {
 		t.Fatalf("dials %v, want three others", plan.Dial)
 	}
 	if again := c.Step(t0, among(all)); len(again.Dial) != 0 {
-		t.Errorf("dials %v while three dials are under way", again.Dial)
+		t.Errorf("dials %v while three dials are in flight", again.Dial)
 	}
 	c.Up(plan.Dial[0], true, t0)
 	c.Failed(plan.Dial[1], t0)
@@ -55,8 +55,8 @@ func TestStepDialsWhatIsMissing(t *testing.T) {
 			t.Errorf("dials %v again at once", p)
 		}
 	}
-	c.Up(peer(15), false, t0) // links that others dialled do not count
-	if got := c.Step(t0, func() []id.PeerID { t.Error("asked for candidates without need"); return nil }); len(got.Dial) != 0 {
+	c.Up(peer(15), false, t0) // inbound links do not count
+	if got := c.Step(t0, func() []id.PeerID { t.Error("candidates was called unnecessarily"); return nil }); len(got.Dial) != 0 {
 		t.Errorf("dials %v", got.Dial)
 	}
 }
@@ -81,12 +81,12 @@ func TestStepWaitsForRetries(t *testing.T) {
 		now = c.retries[peer(1)].At
 	}
 	if first := pauses[0]; first < retryMin*3/4 || first > retryMin*5/4 {
-		t.Errorf("the first pause is %v, want about %v", first, retryMin)
+		t.Errorf("the first backoff is %v, want about %v", first, retryMin)
 	}
 	if last := pauses[11]; last < retryMax*3/4 || last > retryMax*5/4 {
-		t.Errorf("the last pause is %v, want about %v", last, retryMax)
+		t.Errorf("the last backoff is %v, want about %v", last, retryMax)
 	}
-	c.Step(now, among(nil)) // the peer is gone from the catalog
+	c.Step(now, among(nil)) // the peer has left the catalog
 	if len(c.retries) != 0 {
 		t.Error("remembers failures of peers that are gone")
 	}
@@ -106,7 +106,7 @@ func TestSwap(t *testing.T) {
 	now := t0.Add(time.Minute)
 	plan := c.Step(now, among(all))
 	if len(plan.Dial) != 1 || len(plan.Drop) != 0 {
-		t.Fatalf("first dials the newcomer, then drops: %+v", plan)
+		t.Fatalf("plan = %+v, want one dial before any drop", plan)
 	}
 	c.Up(plan.Dial[0], true, now)
 	plan = c.Step(now, among(all))
@@ -115,7 +115,7 @@ func TestSwap(t *testing.T) {
 	}
 	c.Leave(oldest)
 	if again := c.Step(now, among(all)); len(again.Drop)+len(again.Dial) != 0 {
-		t.Errorf("while the oldest leaves: %+v", again)
+		t.Errorf("plan while the oldest link closes = %+v, want no action", again)
 	}
 	c.Down(oldest, false, now)
 	if c.Len() != 3 {
@@ -133,18 +133,18 @@ func TestIncoming(t *testing.T) {
 		c.Up(peer(n), false, t0)
 	}
 	if answer, _ := c.Incoming(peer(50), false); answer != Crowded {
-		t.Errorf("a thirteenth link: %v, want crowded", answer)
+		t.Errorf("a thirteenth link: %v, want Full", answer)
 	}
-	// A peer without neighbours is never turned away.
+	// A peer without neighbors is never rejected.
 	for n := 50; n < 60; n++ {
 		answer, drop := c.Incoming(peer(n), true)
 		if answer != Accept {
-			t.Fatalf("a lonely peer: %v", answer)
+			t.Fatalf("an isolated peer: %v", answer)
 		}
 		if l, ok := c.Get(drop); !ok || l.Dialled || l.Leaving {
 			t.Fatalf("in exchange %v is dropped, which is %+v, %v", drop, l, ok)
 		}
-		c.Leave(drop) // as the driver does; it takes a while until it is down
+		c.Leave(drop) // as the driver does; the link goes down later
 		c.Up(peer(n), false, t0)
 		if _, accepted := c.count(); accepted != 12 {
 			t.Fatalf("%d accepted links, want 12", accepted)
@@ -152,12 +152,12 @@ func TestIncoming(t *testing.T) {
 	}
 }
 
-// Two sides that dial each other at once keep the same one of the two links, in whatever order they see things.
+// If two nodes dial each other concurrently, both keep the same link, regardless of the order of events.
 func TestCrossingDialsAgree(t *testing.T) {
 	t.Parallel()
 	a, b := peer(1), peer(2)
 	rapid.Check(t, func(t *rapid.T) {
-		// Each side sees the link it dialled come up, and the link that the other dialled come in, in either order.
+		// Each side sees its outbound link and the inbound link in either order.
 		keeps := map[id.PeerID]string{}
 		for _, self := range []id.PeerID{a, b} {
 			other := a
@@ -170,14 +170,14 @@ func TestCrossingDialsAgree(t *testing.T) {
 					return
 				}
 				c.Up(other, dialled, t0)
-				keeps[self] = fmt.Sprintf("dialled by %v", map[bool]id.PeerID{true: self, false: other}[dialled].Short())
+				keeps[self] = fmt.Sprintf("dialed by %v", map[bool]id.PeerID{true: self, false: other}[dialled].Short())
 			}
 			first := rapid.Bool().Draw(t, "first")
 			up(first)
 			up(!first)
 		}
 		if keeps[a] != keeps[b] {
-			t.Fatalf("one keeps the link %s, the other the link %s", keeps[a], keeps[b])
+			t.Fatalf("a keeps the link %s, but b keeps the link %s", keeps[a], keeps[b])
 		}
 	})
 }
@@ -187,22 +187,22 @@ func TestReplaces(t *testing.T) {
 	c := newOverlay(peer(5), 1)
 	small, large := peer(1), peer(9)
 	if !c.Replaces(small, true) || !c.Replaces(small, false) {
-		t.Error("the first link to a peer is turned away")
+		t.Error("the first link to a peer is rejected")
 	}
 	c.Up(small, true, t0)
 	if !c.Replaces(small, true) {
-		t.Error("of two that this side dialled the newer stays")
+		t.Error("a newer outbound link does not replace the older link")
 	}
 	if answer, _ := c.Incoming(small, false); answer != Accept {
-		t.Errorf("a link that the smaller identity dialled: %v", answer)
+		t.Errorf("a link that the smaller identity dialed: %v", answer)
 	}
 	c.Up(large, true, t0)
 	if answer, _ := c.Incoming(large, false); answer != Duplicate {
-		t.Errorf("a link that the larger identity dialled: %v", answer)
+		t.Errorf("a link that the larger identity dialed: %v", answer)
 	}
 	c.Leave(large)
 	if answer, _ := c.Incoming(large, false); answer != Accept {
-		t.Errorf("a link in place of one that is being ended: %v", answer)
+		t.Errorf("a link that replaces a closing link: %v", answer)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestAlone(t *testing.T) {
 		t.Errorf("at first: alone %v since %v", alone, since)
 	}
 	if _, ok := c.Random(); ok {
-		t.Error("a random neighbour though there is none")
+		t.Error("Random succeeded without neighbors")
 	}
 	c.Up(peer(1), false, t0)
 	if _, alone := c.Alone(); alone {
@@ -229,8 +229,7 @@ func TestAlone(t *testing.T) {
 	}
 }
 
-// Many nodes that follow the rules end up in one connected network in which no node has too many links, through failures
-// and newcomers.
+// Despite link failures, the overlay stays connected and no node exceeds its link limits.
 func TestNetworksAreConnected(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
@@ -253,13 +252,13 @@ func TestNetworksAreConnected(t *testing.T) {
 		for i, c := range w.nodes {
 			dialled, accepted := c.count()
 			if dialled > 4 || accepted > 12 {
-				t.Errorf("seed %d: node %d has %d dialled and %d accepted links", seed, i, dialled, accepted)
+				t.Errorf("seed %d: node %d has %d outbound and %d inbound links", seed, i, dialled, accepted)
 			}
 		}
 	}
 }
 
-// playground is a network of cores whose links come up at once.
+// simOverlay is a network of cores whose links are established instantly.
 type playground struct {
 	nodes []*Core
 	all   []id.PeerID
@@ -322,7 +321,7 @@ func (w *playground) breakLink(rng *rand.Rand) {
 	}
 }
 
-// component returns how many nodes are connected to one, directly or through others.
+// component returns the size of the connected component that contains the given node.
 func (w *playground) component(from int) int {
 	seen := map[int]bool{from: true}
 	for queue := []int{from}; len(queue) > 0; queue = queue[1:] {

@@ -7,13 +7,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// Pauses between attempts to reach one peer.
+// Bounds of the backoff between attempts to reach one peer.
 const (
 	retryMin = 500 * time.Millisecond
 	retryMax = 30 * time.Second
 )
 
-// Retry counts failures in a row and says when to try again.
+// Retry holds the number of consecutive failures and the time of the next attempt.
 type Retry struct {
 	Fails int
 	At    time.Time
@@ -24,7 +24,7 @@ func (r Retry) Next(now time.Time, rng *rand.Rand) Retry {
 	return Retry{Fails: r.Fails + 1, At: now.Add(pause(retryMin, retryMax, r.Fails, rng))}
 }
 
-// pause returns how long to wait after so many earlier failures.
+// backoffDelay returns the jittered exponential delay after the given number of earlier failures.
 func pause(first, most time.Duration, fails int, rng *rand.Rand) time.Duration {
 	return backoff.Exponential(first, most).Delay(fails+1, rng.Float64())
 }

@@ -7,24 +7,28 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A peer that fell silent may have crashed, or may live behind a link that is down. In the second case, once the link
-// is up again, the two sides of the network meet only if one node still has an address on the other side. So such peers
-// are remembered after they have left the catalog.
+// A silent peer may have crashed, or it may be on the other side of a partition. After a long partition heals, the two
+// sides reconnect only if some node still has an address on the other side. Silent peers are therefore remembered after
+// they are purged from the catalog.
 
-// MaxRemembered bounds how many remembered contacts are kept.
+// MaxRemembered limits the number of remembered contacts.
 const MaxRemembered = 128
 
-// Limits of the attempts to reach remembered contacts.
+// Limits for dialing remembered contacts.
 const (
-	seekAlone     = 2 * time.Minute  // longest pause while this node has no neighbour
-	seekInCompany = 15 * time.Minute // and while it has some
-	seekAtOnce    = 4                // attempts at a time, so that contacts of other origins do not wait for them
-	seekTries     = 20               // at least so many, however long the contact has been silent
+	// maxRememberedBackoffAlone is the maximum backoff while this node has no neighbors.
+	seekAlone = 2 * time.Minute
+	// maxRememberedBackoff is the maximum backoff while it has neighbors.
+	seekInCompany = 15 * time.Minute
+	// maxRememberedDials limits concurrent attempts, so that other contacts are not starved.
+	seekAtOnce = 4
+	// minRememberedAttempts is the minimum number of attempts, however long the contact has been silent.
+	seekTries = 20
 )
 
-// Remember adds a peer that was in the catalog, has not left, and was last seen at the given time. It does nothing if
-// remembered contacts are not wanted. If there are too many, those whose ids are nearest to the node's own by XOR
-// distance stay, so that the nodes of a network remember different ones.
+// Remember adds a peer that disappeared from the catalog without announcing its departure. It does nothing if
+// remembered contacts are disabled. At capacity, it keeps the contacts nearest to this node by XOR distance, so that
+// different nodes remember different peers.
 func (c *Contacts) Remember(addr id.PeerAddr, seen time.Time) {
 	if c.seekFor <= 0 {
 		return
@@ -44,10 +48,11 @@ func (c *Contacts) Remember(addr id.PeerAddr, seen time.Time) {
 	k.replace(addr.Addrs)
 }
 
-// onlyRemembered reports whether there is no other reason to reach the contact than that it was in the catalog.
+// onlyRemembered reports whether the contact is kept only because it was once in the catalog.
 func (k *Contact) onlyRemembered() bool { return k.Origin == Remembered && !k.Member }
 
-// makeRoom reports whether there is room for one more remembered contact, dropping one that is farther away if necessary.
+// makeRoom reports whether p can be remembered. At capacity, it evicts a contact that is farther away than p, if there
+// is any.
 func (c *Contacts) makeRoom(p id.PeerID) bool {
 	if c.count(Remembered) < MaxRemembered {
 		return true
@@ -65,7 +70,7 @@ func (c *Contacts) makeRoom(p id.PeerID) bool {
 	return true
 }
 
-// CompareDistance compares two ids by their XOR distance from self.
+// CompareDistance compares two IDs by their XOR distance from self.
 func CompareDistance(self, a, b id.PeerID) int {
 	for i := range self {
 		a[i] ^= self[i]
@@ -74,12 +79,13 @@ func CompareDistance(self, a, b id.PeerID) int {
 	return a.Compare(b)
 }
 
-// outlived reports whether a remembered contact has been silent for so long that it is given up.
+// expired reports whether a remembered contact has been silent for long enough to be dropped.
 func (c *Contacts) outlived(k *Contact, now time.Time) bool {
 	return k.onlyRemembered() && k.Retry.Fails >= seekTries && now.Sub(k.Seen) > c.seekFor
 }
 
-// replace takes over the addresses of the peer's latest entry. Those that the program named stay.
+// replaceAddrs adopts the addresses from the peer's latest entry. If the program supplied the contact, the existing
+// addresses are kept as well.
 func (k *Contact) replace(addrs []string) {
 	if k.Origin <= Remembered && len(addrs) > 0 && !slices.Equal(addrs, k.Addr.Addrs) {
 		k.Addr.Addrs = nil
@@ -87,8 +93,8 @@ func (k *Contact) replace(addrs []string) {
 	k.learn(addrs)
 }
 
-// SetMembers says which peers a group of this node expects back whenever they are away, also after a goodbye. They are
-// tried without end and without long pauses. Each call replaces the earlier list of the group.
+// SetMembers sets the peers that a group expects to return, even after a graceful shutdown. They are dialed
+// indefinitely with a short backoff. Each call replaces the group's previous list.
 func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 	delete(c.members, group)
 	for _, m := range members {
@@ -119,14 +125,14 @@ func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 	}
 }
 
-// Learn adds the addresses of a peer that is in the catalog, if it is a contact that may be needed without the catalog.
+// Learn updates the addresses of an expected member from its catalog entry, for use after the entry is gone.
 func (c *Contacts) Learn(addr id.PeerAddr) {
 	if k := c.list[addr.ID]; k != nil && k.Member {
 		k.replace(addr.Addrs)
 	}
 }
 
-// Left records a goodbye: the peer is no contact any more, unless a group expects it back or the program named it.
+// Left records a graceful departure. It removes the contact unless a group expects the peer or the program supplied it.
 func (c *Contacts) Left(p id.PeerID) {
 	k := c.list[p]
 	switch {
@@ -139,10 +145,10 @@ func (c *Contacts) Left(p id.PeerID) {
 	}
 }
 
-// Sought returns how many contacts were not in the catalog when Due was last called.
+// NumMissing returns the number of contacts that were not in the catalog at the last call to Due.
 func (c *Contacts) Sought() int { return c.sought }
 
-// Get returns a contact.
+// Get returns a copy of the contact for a peer.
 func (c *Contacts) Get(p id.PeerID) (Contact, bool) {
 	if k := c.list[p]; k != nil {
 		return *k, true
@@ -150,7 +156,7 @@ func (c *Contacts) Get(p id.PeerID) (Contact, bool) {
 	return Contact{}, false
 }
 
-// Members returns the peers that groups expect back, by id.
+// Members returns the expected members of all groups, sorted by ID.
 func (c *Contacts) Members() (out []id.PeerAddr) {
 	for _, k := range c.list {
 		if k.Member {

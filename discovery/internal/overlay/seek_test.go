@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// attempts runs the contacts for a time in which no peer answers, and returns when attempts were made.
+// attempts simulates a period in which no contact responds, and returns the times of all attempts.
 func attempts(c *Contacts, from time.Time, length time.Duration, alone bool) (out []time.Time) {
 	for now := from; now.Before(from.Add(length)); {
 		due, next := c.Due(now, noneKnown, alone, 8)
@@ -38,7 +38,7 @@ func TestSilentPeersAreSoughtForDays(t *testing.T) {
 		c.Remember(at(peer(1), "/a"), t0)
 		tries := attempts(c, t0, 8*24*time.Hour, alone)
 		if len(c.All()) != 0 {
-			t.Errorf("alone %v: still sought after %d attempts", alone, len(tries))
+			t.Errorf("alone %v: still remembered after %d attempts", alone, len(tries))
 		}
 		last := tries[len(tries)-1]
 		if d := last.Sub(t0); d < week-longest || d > week+2*longest {
@@ -52,7 +52,7 @@ func TestSilentPeersAreSoughtForDays(t *testing.T) {
 	}
 }
 
-// A peer that was last seen long ago, as after weeks in which this node was switched off, is tried all the same.
+// A peer that was last seen long ago is still dialed, for example after this node was off for weeks.
 func TestLongSilentPeersAreTried(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
@@ -71,18 +71,19 @@ func TestSeekingEnds(t *testing.T) {
 	c.Add(at(peer(2), "/b"), Dialled)
 	c.Left(peer(0))
 	c.Left(peer(2))
-	c.Left(peer(9))                                                                     // unknown
-	c.Due(t0, func(p id.PeerID) bool { return p == peer(1) || p == peer(2) }, false, 0) // they are in the catalog again
+	c.Left(peer(9)) // unknown
+	// both peers are back in the catalog
+	c.Due(t0, func(p id.PeerID) bool { return p == peer(1) || p == peer(2) }, false, 0)
 	if all := c.All(); len(all) != 2 || all[0].Addr.ID != peer(2) || all[1].Addr.ID != peer(3) {
-		t.Errorf("left are %+v, want the one that the program named and the silent one", all)
+		t.Errorf("contacts = %+v, want the Dialed contact and the silent peer", all)
 	}
 	if c.Sought() != 1 {
-		t.Errorf("%d are sought, want 1", c.Sought())
+		t.Errorf("%d are missing, want 1", c.Sought())
 	}
 
 	c = NewContacts(id.PeerID{}, -1, c.rng)
 	if c.Remember(at(peer(1), "/a"), t0); len(c.All()) != 0 {
-		t.Error("remembered, though that is switched off")
+		t.Error("a contact was remembered although remembering is disabled")
 	}
 }
 
@@ -101,13 +102,13 @@ func TestRememberedAreBounded(t *testing.T) {
 	}
 	for _, k := range all {
 		if k.Origin == Remembered && !k.Member && k.Addr.ID.Compare(peer(MaxRemembered-1)) >= 0 {
-			t.Errorf("%v stayed, which is far away", k.Addr.ID)
+			t.Errorf("%v was kept although it is far away", k.Addr.ID)
 		}
 	}
-	// They do not keep others waiting, however many there are.
+	// Remembered contacts do not starve other contacts, however many there are.
 	due, _ := c.Due(t0, noneKnown, true, 8)
 	if len(due) != seekAtOnce+2 || due[0].ID != peer(5000) || due[1].ID != peer(6000) {
-		t.Errorf("due are %v", due)
+		t.Errorf("due = %v", due)
 	}
 }
 
@@ -131,11 +132,11 @@ func TestMembersAreExpectedBack(t *testing.T) {
 	}
 	c.SetMembers(one, nil)
 	if all := c.All(); len(all) != 1 || all[0].Addr.ID != peer(2) || !all[0].Member {
-		t.Errorf("after one group let go: %+v", all)
+		t.Errorf("after clearing the first group: %+v", all)
 	}
-	c.Remember(at(peer(2), "/b"), t0) // silent, not left
+	c.Remember(at(peer(2), "/b"), t0) // the peer fell silent without departing
 	c.SetMembers(two, nil)
 	if all := c.All(); len(all) != 1 || all[0].Why() != "remembered" {
-		t.Errorf("after the other let go: %+v", all)
+		t.Errorf("after clearing the second group: %+v", all)
 	}
 }

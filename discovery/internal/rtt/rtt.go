@@ -1,5 +1,5 @@
-// Package rtt smooths measured round-trip times with the estimator of TCP (RFC 6298 §2): an exponentially weighted mean
-// with a gain of 1/8, and a mean deviation with a gain of 1/4. It has no clock and no lock.
+// Package rtt smooths round-trip times with TCP's estimator (RFC 6298 §2): an exponentially weighted mean with a gain
+// of 1/8, and a mean deviation with a gain of 1/4. It has no clocks or locks.
 package rtt
 
 import (
@@ -15,7 +15,7 @@ type Estimate struct {
 	Samples   uint64
 }
 
-// Add returns the estimate after one more sample. Samples below zero are ignored.
+// Add returns the estimate after one more sample. Negative samples are ignored.
 func (e Estimate) Add(sample time.Duration) Estimate {
 	if sample < 0 {
 		return e
@@ -34,11 +34,11 @@ func (e Estimate) Add(sample time.Duration) Estimate {
 // Known returns the smoothed round-trip time, and false when there is no sample.
 func (e Estimate) Known() (time.Duration, bool) { return e.Smoothed, e.Samples > 0 }
 
-// Table holds the estimates of peers.
+// Table holds an estimate for each peer.
 type Table map[id.PeerID]Estimate
 
-// Add takes in a sample.
+// Add records a sample for a peer.
 func (t Table) Add(p id.PeerID, sample time.Duration) { t[p] = t[p].Add(sample) }
 
-// Remove forgets a peer.
+// Remove deletes a peer's estimate.
 func (t Table) Remove(p id.PeerID) { delete(t, p) }

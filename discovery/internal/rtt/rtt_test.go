@@ -25,7 +25,7 @@ func TestFirstSample(t *testing.T) {
 		t.Errorf("after a first sample of 100 ms: %v, %v", got, known)
 	}
 	if e.Variation != 50*ms {
-		t.Errorf("the variation begins with %v, want half the sample", e.Variation)
+		t.Errorf("initial variation = %v, want half the sample", e.Variation)
 	}
 }
 
@@ -45,7 +45,7 @@ func TestConverges(t *testing.T) {
 	}
 }
 
-// The recurrence of RFC 6298: the variation uses the mean before the sample.
+// In RFC 6298, the variation is computed from the mean before the sample.
 func TestRecurrence(t *testing.T) {
 	t.Parallel()
 	e := Estimate{}.Add(80 * ms).Add(160 * ms)
@@ -56,7 +56,7 @@ func TestRecurrence(t *testing.T) {
 		t.Errorf("variation %v, want %v", e.Variation, want)
 	}
 	if e.Add(-ms) != e {
-		t.Error("a negative sample counted")
+		t.Error("a negative sample changed the estimate")
 	}
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// What an entry may hold. An entry goes to every peer of the network, so it has to stay small.
+// Limits of an entry. Every peer receives every entry, so entries must stay small.
 const (
-	MaxEntryBytes  = 64 << 10 // the encoded entry
+	MaxEntryBytes  = 64 << 10 // size of the encoded entry
 	MaxAddrs       = 32
 	MaxAddrBytes   = 256
 	MaxTags        = 256
@@ -29,10 +29,10 @@ const (
 // entryFormat is the first byte of an encoded entry.
 const entryFormat = 3
 
-// ErrIncompatible reports an entry of a format that this version does not know.
+// ErrIncompatible reports an entry in an unknown format.
 var ErrIncompatible = errors.New("incompatible entry format")
 
-// LimitError reports that something exceeds what an entry may hold.
+// LimitError reports that an entry exceeds a limit.
 type LimitError struct {
 	What      string
 	Have, Max int
@@ -42,19 +42,21 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("%s: %d, at most %d allowed", e.What, e.Have, e.Max)
 }
 
-// Named is the id of a tag, stream or group, and its readable name; empty: it has none.
+// Named is the ID of a tag, stream, group or function, with an optional display name.
 type Named struct {
 	ID   id.ID
 	Name string
 }
 
-// Entry is what a peer says of itself. Addrs, Tags, Streams, Groups, Functions (by id) and Tickets (by ticket id) are
-// strictly ascending. Entries are shared and never changed once made.
+// Entry is a peer's description of itself. All lists are strictly ascending: addresses by value, and the other lists by
+// ID. Entries are shared and must not be modified after construction.
 type Entry struct {
-	Network       id.ID
-	Peer          id.PeerID
-	Name          string // of the peer, readable
-	Start, Update int64  // the version, milliseconds since the Unix epoch
+	Network id.ID
+	Peer    id.PeerID
+	// Name is the peer's display name.
+	Name string
+	// Start and Update form the version, in Unix milliseconds.
+	Start, Update int64
 	Protocol      string
 	Addrs         []string
 	Tags          []Named
@@ -64,7 +66,7 @@ type Entry struct {
 	Tickets       []tickets.Ticket
 }
 
-// Sort brings the lists into their order and removes duplicates. The lists must belong to the caller.
+// Sort sorts the lists in place and removes duplicates. The caller must own the lists.
 func (e *Entry) Sort() {
 	slices.Sort(e.Addrs)
 	e.Addrs = slices.Compact(e.Addrs)
@@ -77,7 +79,7 @@ func (e *Entry) Sort() {
 
 func (e *Entry) named() []*[]Named { return []*[]Named{&e.Tags, &e.Streams, &e.Groups, &e.Functions} }
 
-// SortNamed sorts a list by id, in place. Of several with one id it keeps the first that has a name.
+// SortNamed sorts a list by ID, in place. Among duplicates it keeps the first item that has a name.
 func SortNamed(list []Named) []Named {
 	slices.SortStableFunc(list, func(a, b Named) int {
 		if c := a.ID.Compare(b.ID); c != 0 || (a.Name == "") == (b.Name == "") {
@@ -90,7 +92,8 @@ func SortNamed(list []Named) []Named {
 	return slices.CompactFunc(list, func(a, b Named) bool { return a.ID == b.ID })
 }
 
-// Fit leaves out names of groups, streams and tags, the last first, until the entry is small enough or has none left.
+// Fit drops display names until the entry is within MaxEntryBytes or has no such names left. It works backward through
+// the functions, groups, streams and tags.
 func (e *Entry) Fit() {
 	excess := e.size() - MaxEntryBytes
 	for _, list := range slices.Backward(e.named()) {
@@ -107,7 +110,7 @@ func (e *Entry) Fit() {
 
 func compareTickets(a, b tickets.Ticket) int { return a.ID().Compare(b.ID()) }
 
-// Check returns a *[LimitError] when the entry holds more than it may.
+// Check returns a *[LimitError] if the entry exceeds a limit.
 func (e *Entry) Check() error {
 	for _, l := range []LimitError{
 		{"addresses", len(e.Addrs), MaxAddrs},
@@ -156,7 +159,7 @@ func (e *Entry) size() int {
 	return n
 }
 
-// Fields implements [wirefmt.Message], for what follows the format.
+// Fields implements [wirefmt.Message]. It covers everything after the format byte.
 func (e *Entry) Fields(c *wirefmt.Cursor) {
 	c.Array(e.Network[:])
 	c.Array(e.Peer[:])
@@ -164,7 +167,7 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 	moment(c, &e.Start)
 	moment(c, &e.Update)
 	if e.Update < e.Start {
-		c.Fail("an update before the start")
+		c.Fail("update time precedes start time")
 	}
 	c.Text(&e.Protocol, maxProtocol)
 	wirefmt.List(c, &e.Addrs, MaxAddrs, 1, func(addr *string, c *wirefmt.Cursor) { c.Text(addr, MaxAddrBytes) })
@@ -182,7 +185,7 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 // Append appends the encoding of a sorted entry to dst.
 func (e *Entry) Append(dst []byte) []byte { return wirefmt.Append(append(dst, entryFormat), e) }
 
-// DecodeEntry reads an encoded entry. The entry shares no memory with b.
+// DecodeEntry decodes an entry. The result shares no memory with b.
 func DecodeEntry(b []byte) (*Entry, error) {
 	switch {
 	case len(b) == 0 || len(b) > MaxEntryBytes:

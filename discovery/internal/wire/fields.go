@@ -6,10 +6,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// maxTime bounds times on the wire: milliseconds until the year 37648.
+// maxTime is the largest time on the wire, in Unix milliseconds. It lies in the year 37648.
 const maxTime = 1 << 50
 
-// moment is a time in milliseconds since the Unix epoch, or a number of milliseconds.
+// millis encodes or decodes a time in Unix milliseconds, or a duration in milliseconds.
 func moment(c *wirefmt.Cursor, t *int64) {
 	ms := uint64(*t)
 	wirefmt.Uint(c, &ms)
@@ -17,18 +17,18 @@ func moment(c *wirefmt.Cursor, t *int64) {
 		return
 	}
 	if *t = int64(ms); ms > maxTime {
-		c.Fail("a time of %d ms", ms)
+		c.Fail("time of %d ms out of range", ms)
 	}
 }
 
-// name is a readable name, which may be empty.
+// name encodes or decodes a display name, which may be empty.
 func name(c *wirefmt.Cursor, v *string) {
 	if c.Text(v, names.Max); !names.Valid(*v) {
-		c.Fail("a name with characters that a name may not have")
+		c.Fail("name contains invalid characters")
 	}
 }
 
-// named is a list that is strictly ascending by id.
+// named encodes or decodes a list that is strictly ascending by ID.
 func named(c *wirefmt.Cursor, list *[]Named, most int) {
 	wirefmt.List(c, list, most, id.Size+1, func(x *Named, c *wirefmt.Cursor) {
 		c.Array(x.ID[:])

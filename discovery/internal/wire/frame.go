@@ -7,13 +7,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Longest frame bodies.
+// Maximum sizes of frame bodies, in bytes.
 const (
-	MaxGossipFrame = MaxEntryBytes + 8<<10 // an entry of the largest size fits
+	MaxGossipFrame = MaxEntryBytes + 8<<10 // fits an entry of the maximum size
 	MaxSyncFrame   = 256 << 10
 )
 
-// Bounds of lists in frames.
+// Limits on the lengths of lists in frames.
 const (
 	MaxUpdates = 1024
 	MaxWants   = 64
@@ -22,7 +22,7 @@ const (
 	minBuckets = 16
 )
 
-// Frame is one decoded frame: a [*Greet], [Updates], [Wants], [Alive], [*Open], [*Rows], [*Prefixes] or [Done].
+// Frame is a decoded frame: a [*Greeting], [Updates], [Wants], [KeepAlive], [*Open], [*Rows], [*Prefixes] or [Done].
 type Frame interface{ Append(dst []byte) []byte }
 
 const (
@@ -36,23 +36,26 @@ const (
 	frameDone     = 8
 )
 
-// Greet is the first frame of each side on a gossip link.
+// Greeting is the first frame that each side sends on a gossip link.
 type Greet struct {
-	Lonely bool   // the sender has no other neighbour
-	Clock  int64  // the sender's wall clock, milliseconds since the Unix epoch
-	Self   Update // the sender's own entry
+	// Isolated is true if the sender has no other neighbor.
+	Lonely bool
+	// Clock is the sender's wall clock, in Unix milliseconds.
+	Clock int64
+	// Self is the sender's entry.
+	Self Update
 }
 
-// Updates is news, in no particular order.
+// Updates is an unordered batch of updates.
 type Updates []Update
 
-// Wants asks for the entries of peers.
+// Wants requests the entries of the listed peers.
 type Wants []id.PeerID
 
-// Alive says nothing; it keeps a quiet link from being taken for dead.
+// KeepAlive is an empty frame that keeps an idle link from timing out.
 type Alive struct{}
 
-// Done ends what a side of a sync has to say.
+// Done marks the end of one side's turn in a sync.
 type Done struct{}
 
 // Append implements [Frame].
@@ -75,7 +78,7 @@ func (g *Greet) Fields(c *wirefmt.Cursor) {
 	c.Bool(&g.Lonely)
 	moment(c, &g.Clock)
 	if g.Self.Fields(c); g.Self.Entry == nil {
-		c.Fail("a greeting without an entry")
+		c.Fail("greeting without an entry")
 	}
 }
 
@@ -89,10 +92,10 @@ func (w *Wants) Fields(c *wirefmt.Cursor) {
 	wirefmt.List(c, (*[]id.PeerID)(w), MaxWants, id.Size, func(p *id.PeerID, c *wirefmt.Cursor) { c.Array(p[:]) })
 }
 
-// Decode reads the body of a frame.
+// Decode decodes the body of a frame.
 func Decode(body []byte) (Frame, error) {
 	if len(body) == 0 {
-		return nil, fmt.Errorf("%w: an empty frame", wirefmt.ErrMalformed)
+		return nil, fmt.Errorf("%w: empty frame", wirefmt.ErrMalformed)
 	}
 	c := wirefmt.From(body[1:])
 	var f Frame

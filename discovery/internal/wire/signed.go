@@ -9,10 +9,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// ErrBadSignature reports that a signature is not the named peer's.
+// ErrBadSignature reports that a signature does not match the peer's key.
 var ErrBadSignature = errors.New("bad signature")
 
-// Domains keep signatures of different things apart. Each is followed by the network id and the encoded thing.
+// Domain separators for signatures. The signed message is the separator, the network ID and the encoded value.
 const (
 	domainEntry  = "mosaik/discovery/entry/1\x00"
 	domainBeat   = "mosaik/discovery/beat/1\x00"
@@ -35,15 +35,16 @@ func sign(key ed25519.PrivateKey, domain string, network id.ID, body []byte) Sig
 
 func verify(peer id.PeerID, domain string, network id.ID, body []byte, sig *Signature) error {
 	if !ed25519.Verify(peer[:], message(domain, network, body), sig[:]) {
-		return fmt.Errorf("%w of %s", ErrBadSignature, peer.Short())
+		return fmt.Errorf("%w from %s", ErrBadSignature, peer.Short())
 	}
 	return nil
 }
 
-// Signed is an entry as its peer signed it. It is shared and never changed.
+// Signed is an entry with its signature. It is shared and immutable.
 type Signed struct {
 	*Entry
-	Body []byte // the encoded entry
+	// Body is the encoded entry, which the signature covers.
+	Body []byte
 	Sig  Signature
 }
 
@@ -72,7 +73,7 @@ func (s *Signed) Fields(c *wirefmt.Cursor) {
 // Append appends the encoding to dst.
 func (s *Signed) Append(dst []byte) []byte { return wirefmt.Append(dst, s) }
 
-// DecodeSigned reads what Append wrote and nothing else. It does not verify the signature.
+// DecodeSigned decodes the output of Append and rejects any other input. It does not verify the signature.
 func DecodeSigned(b []byte) (*Signed, error) {
 	s := new(Signed)
 	if err := wirefmt.Decode(b, s); err != nil {
@@ -81,14 +82,15 @@ func DecodeSigned(b []byte) (*Signed, error) {
 	return s, nil
 }
 
-// Beat is a sign of life: at time At the peer lived in the incarnation Start, and its entry had the version Content.
+// Heartbeat states that the peer was alive at time At, in incarnation Start, and that its entry's update time was
+// Version.
 type Beat struct {
 	Peer               id.PeerID
 	Start, Content, At int64
 	Sig                Signature
 }
 
-// said is what the signature is of.
+// signedFields encodes or decodes the fields that the signature covers.
 func (b *Beat) said(c *wirefmt.Cursor) {
 	c.Array(b.Peer[:])
 	moment(c, &b.Start)
@@ -98,14 +100,14 @@ func (b *Beat) said(c *wirefmt.Cursor) {
 
 func (b *Beat) body() []byte { return said(b.said) }
 
-// said returns the bytes of what a signature is of.
+// encodeFields returns the encoding of the given fields.
 func said(fieldsOf func(*wirefmt.Cursor)) []byte {
 	c := wirefmt.To(make([]byte, 0, id.Size+3*8))
 	fieldsOf(&c)
 	return c.Written()
 }
 
-// Sign signs the beat for a network.
+// Sign signs the heartbeat for a network.
 func (b *Beat) Sign(network id.ID, key ed25519.PrivateKey) {
 	b.Sig = sign(key, domainBeat, network, b.body())
 }
@@ -120,11 +122,11 @@ func (b *Beat) Fields(c *wirefmt.Cursor) {
 	b.said(c)
 	c.Array(b.Sig[:])
 	if b.At < b.Content || b.Content < b.Start {
-		c.Fail("the times of a beat are out of order")
+		c.Fail("heartbeat times out of order")
 	}
 }
 
-// Depart says that the peer has left the network for good in the incarnation Start and all before it.
+// Departure states that incarnation Start of the peer, and all earlier incarnations, have left the network permanently.
 type Depart struct {
 	Peer      id.PeerID
 	Start, At int64
@@ -154,6 +156,6 @@ func (d *Depart) Fields(c *wirefmt.Cursor) {
 	d.said(c)
 	c.Array(d.Sig[:])
 	if d.At < d.Start {
-		c.Fail("the times of a departure are out of order")
+		c.Fail("departure times out of order")
 	}
 }

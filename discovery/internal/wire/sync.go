@@ -8,45 +8,52 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// PrefixSize is how much of a peer id a sync uses to name a peer.
+// PrefixSize is the number of bytes of a peer ID that identify the peer in a sync.
 const PrefixSize = 8
 
-// Prefix is the beginning of a peer id.
+// Prefix holds the first bytes of a peer ID.
 type Prefix [PrefixSize]byte
 
-// PrefixOf returns the prefix of a peer id.
+// PrefixOf returns the prefix of a peer ID.
 func PrefixOf(p id.PeerID) Prefix { return Prefix(p[:PrefixSize]) }
 
-// Salt makes the digests of one sync unpredictable, so that no peer can prepare entries that cancel out in them.
+// Salt makes the digests of one sync unpredictable, so that a peer cannot craft entries whose hashes cancel out.
 type Salt [16]byte
 
-// Open begins a sync. Digests has a power of two of elements, at least 16.
+// Open is the first frame of a sync.
 type Open struct {
-	Salt    Salt
-	Step    int64 // of the times of beats, milliseconds: smaller differences do not count
+	Salt Salt
+	// Step is the granularity at which heartbeat times are compared, in milliseconds.
+	Step int64
+	// Digests holds one hash per bucket. Its length is a power of two, at least 16.
 	Digests []uint64
-	Self    Update // the sender's own entry; without an entry from a node that is not to be listed
+	// Self is the sender's entry. It is empty if the sender is unlisted.
+	Self Update
 }
 
-// Row is what one side knows of a peer, without the content.
+// Row summarizes one side's state of a peer, without the entry's content.
 type Row struct {
-	Prefix   Prefix
-	Start    int64
-	Update   int64 // zero when departed
-	Alive    int64 // latest sign of life, or the time of the departure, by the peer's clock
+	Prefix Prefix
+	Start  int64
+	// Update is the entry's update time. It is zero if the peer has departed.
+	Update int64
+	// LastAlive is the time of the latest heartbeat, update or departure, according to the peer's clock.
+	Alive    int64
 	Departed bool
-	Check    uint32 // of the content, tells apart what has equal versions
-	Age      int64  // as in an [Update]
+	// Check distinguishes entries that have the same version but different content.
+	Check uint32
+	// Age is the same as [Update.Age].
+	Age int64
 }
 
-// Rows is all that the answering side has in buckets whose digests differ. Frames are at most MaxRows long; Buckets, in
-// strictly ascending order, is only in the first one.
+// Rows holds the responder's rows for the buckets whose digests differ. A frame has at most MaxRows rows. Buckets is
+// strictly ascending and is set only in the first frame.
 type Rows struct {
 	Buckets []uint32
 	Rows    []Row
 }
 
-// Prefixes asks for what the other side knows of peers: all of it, or only the latest beat.
+// Prefixes requests the full state of some peers, and only the latest heartbeat of other peers.
 type Prefixes struct{ Entries, Beats []Prefix }
 
 // Append implements [Frame].
@@ -56,14 +63,14 @@ func (o *Open) Append(dst []byte) []byte { return wirefmt.Append(append(dst, fra
 func (o *Open) Fields(c *wirefmt.Cursor) {
 	c.Array(o.Salt[:])
 	if moment(c, &o.Step); o.Step == 0 {
-		c.Fail("a step of zero")
+		c.Fail("step is zero")
 	}
 	buckets := uint8(bits.TrailingZeros(uint(len(o.Digests))))
 	wirefmt.Uint(c, &buckets)
 	if !c.Writes() {
 		n := 1 << min(buckets, 31)
 		if n < minBuckets || n > MaxBuckets || 8*n > c.Left() {
-			c.Fail("%d buckets", n)
+			c.Fail("invalid bucket count %d", n)
 			return
 		}
 		o.Digests = make([]uint64, n)
@@ -75,11 +82,11 @@ func (o *Open) Fields(c *wirefmt.Cursor) {
 		return
 	}
 	if o.Self.Fields(c); o.Self.Entry == nil {
-		c.Fail("a sync that begins without an entry")
+		c.Fail("open frame with an update that is not an entry")
 	}
 }
 
-// minRow is the least size of a row: prefix, start, update, alive, flag, check, age.
+// minRow is the minimum encoded size of a row: prefix, start, update, alive, flag, check and age.
 const minRow = PrefixSize + 3 + 1 + 4 + 1
 
 // Append implements [Frame].
@@ -89,7 +96,7 @@ func (rs *Rows) Append(dst []byte) []byte { return wirefmt.Append(append(dst, fr
 func (rs *Rows) Fields(c *wirefmt.Cursor) {
 	wirefmt.List(c, &rs.Buckets, MaxBuckets, 1, func(b *uint32, c *wirefmt.Cursor) {
 		if wirefmt.Uint(c, b); *b >= MaxBuckets {
-			c.Fail("bucket %d", *b)
+			c.Fail("bucket %d out of range", *b)
 		}
 	})
 	wirefmt.Ascending(c, rs.Buckets, cmp.Compare)

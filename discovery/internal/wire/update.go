@@ -5,13 +5,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Update is one piece of news about one peer: an entry with or without its latest beat, a beat alone, or a departure.
-// Either Depart is set, or at least one of Entry and Beat, which then speak of the same peer and incarnation.
+// Update is one gossip message about one peer: an entry with or without its latest heartbeat, a heartbeat alone, or a
+// departure. If both Entry and Heartbeat are set, they belong to the same peer and incarnation.
 type Update struct {
 	Entry  *Signed
 	Beat   *Beat
 	Depart *Depart
-	Age    int64 // milliseconds since the sign of life or the departure, as the sender knows it; not signed
+	// Age is the sender's estimate of the milliseconds since the update was created. It is not signed.
+	Age int64
 }
 
 // Peer returns the peer that the update is about.
@@ -38,7 +39,7 @@ func (u Update) Start() int64 {
 	}
 }
 
-// Verify checks all signatures. The network of an entry must have been compared before.
+// Verify checks all signatures. The caller must already have checked the entry's network ID.
 func (u Update) Verify(network id.ID) error {
 	if u.Depart != nil {
 		return u.Depart.Verify(network)
@@ -62,7 +63,8 @@ const (
 	kindEntryWithBeat = 4
 )
 
-// minUpdate is the least size of an update, which is that of a departure: kind, peer, two times, signature, age.
+// minUpdate is the minimum encoded size of an update. The smallest update is a departure: kind, peer, two times,
+// signature and age.
 const minUpdate = 1 + id.Size + 2 + len(Signature{}) + 1
 
 // Fields implements [wirefmt.Message].
@@ -80,7 +82,7 @@ func (u *Update) Fields(c *wirefmt.Cursor) {
 		case kindEntryWithBeat:
 			u.Entry, u.Beat = new(Signed), new(Beat)
 		default:
-			c.Fail("an update of kind %d", kind)
+			c.Fail("unknown update kind %d", kind)
 		}
 	}
 	if u.Entry != nil {
@@ -94,7 +96,7 @@ func (u *Update) Fields(c *wirefmt.Cursor) {
 	}
 	moment(c, &u.Age)
 	if c.Err() == nil && kind == kindEntryWithBeat && (u.Beat.Peer != u.Entry.Peer || u.Beat.Start != u.Entry.Start) {
-		c.Fail("a beat and an entry of different peers or incarnations")
+		c.Fail("heartbeat and entry belong to different peers or incarnations")
 	}
 }
 

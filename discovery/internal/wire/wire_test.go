@@ -153,12 +153,12 @@ func TestNoFrameIsDecodedFromAPrefixOrWithATail(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		body := genFrame(t).Append(nil)
 		if f, err := Decode(body[:rapid.IntRange(0, len(body)-1).Draw(t, "cut")]); err == nil {
-			if o, ok := f.(*Open); !ok || o.Self.Entry != nil { // The entry at the end of an Open is optional.
+			if o, ok := f.(*Open); !ok || o.Self.Entry != nil { // the entry at the end of an Open frame is optional
 				t.Fatalf("decoded a prefix as %#v", f)
 			}
 		}
 		if f, err := Decode(append(body, 0)); !errors.Is(err, wirefmt.ErrMalformed) {
-			t.Fatalf("decoded with a tail as %#v, %v", f, err)
+			t.Fatalf("decoded with trailing bytes as %#v, %v", f, err)
 		}
 	})
 }
@@ -205,7 +205,7 @@ func TestSignaturesAreBoundToNetworkAndKind(t *testing.T) {
 		t.Error(err)
 	}
 	if err := b.Verify(id.Of("other")); !errors.Is(err, ErrBadSignature) {
-		t.Errorf("beat on another network: %v", err)
+		t.Errorf("heartbeat on another network: %v", err)
 	}
 	d := &Depart{Peer: peer, Start: 1, At: 3}
 	d.Sign(testNetwork, testKey)
@@ -215,10 +215,10 @@ func TestSignaturesAreBoundToNetworkAndKind(t *testing.T) {
 	if err := d.Verify(id.Of("other")); !errors.Is(err, ErrBadSignature) {
 		t.Errorf("departure on another network: %v", err)
 	}
-	// A signature of the same bytes for another purpose must not pass.
+	// A signature over the same bytes in another domain must not verify.
 	crossed := &Depart{Peer: peer, Start: 1, At: 3, Sig: sign(testKey, domainBeat, testNetwork, d.body())}
 	if err := crossed.Verify(testNetwork); !errors.Is(err, ErrBadSignature) {
-		t.Errorf("departure with a beat's signature: %v", err)
+		t.Errorf("departure with a heartbeat's signature: %v", err)
 	}
 }
 
@@ -228,26 +228,26 @@ func TestDecodeRefuses(t *testing.T) {
 	good := &Entry{Network: testNetwork, Peer: peer, Start: 5, Update: 9, Protocol: "p", Tags: []Named{{id.Of("a"), "a"}, {id.Of("b"), ""}}}
 	good.Sort()
 	body := good.Append(nil)
-	at := 1 + 2*id.Size + 1 // of the start
+	at := 1 + 2*id.Size + 1 // offset of the start field
 	replaced := func(i int, with ...byte) []byte {
 		return bytes.Join([][]byte{body[:i], with, body[i+1:]}, nil)
 	}
 	for name, b := range map[string][]byte{
-		"empty":                 {},
-		"another format":        replaced(0, 9),
-		"overlong varint":       replaced(at, 0x85, 0x00),
-		"update before start":   replaced(at, 10),
-		"oversized":             make([]byte, MaxEntryBytes+1),
-		"unsorted tags":         (&Entry{Network: testNetwork, Peer: peer, Tags: []Named{good.Tags[1], good.Tags[0]}}).Append(nil),
-		"tag twice":             (&Entry{Network: testNetwork, Peer: peer, Tags: []Named{good.Tags[0], good.Tags[0]}}).Append(nil),
-		"too many tags":         (&Entry{Network: testNetwork, Peer: peer, Tags: make([]Named, MaxTags+1)}).Append(nil),
-		"name too long":         (&Entry{Network: testNetwork, Peer: peer, Name: strings.Repeat("n", 65)}).Append(nil),
-		"name of two lines":     (&Entry{Network: testNetwork, Peer: peer, Name: "a\nb"}).Append(nil),
-		"name in latin 1":       (&Entry{Network: testNetwork, Peer: peer, Name: "caf\xe9"}).Append(nil),
-		"tag with an escape":    (&Entry{Network: testNetwork, Peer: peer, Tags: []Named{{id.Of("a"), "\x1b[2J"}}}).Append(nil),
-		"address too long":      (&Entry{Network: testNetwork, Peer: peer, Addrs: []string{string(make([]byte, MaxAddrBytes+1))}}).Append(nil),
-		"ticket too long":       (&Entry{Network: testNetwork, Peer: peer, Tickets: []tickets.Ticket{{Data: make([]byte, MaxTicketBytes+1)}}}).Append(nil),
-		"time beyond all years": (&Entry{Network: testNetwork, Peer: peer, Start: maxTime + 1, Update: maxTime + 1}).Append(nil),
+		"empty":               {},
+		"another format":      replaced(0, 9),
+		"overlong varint":     replaced(at, 0x85, 0x00),
+		"update before start": replaced(at, 10),
+		"oversized":           make([]byte, MaxEntryBytes+1),
+		"unsorted tags":       (&Entry{Network: testNetwork, Peer: peer, Tags: []Named{good.Tags[1], good.Tags[0]}}).Append(nil),
+		"tag twice":           (&Entry{Network: testNetwork, Peer: peer, Tags: []Named{good.Tags[0], good.Tags[0]}}).Append(nil),
+		"too many tags":       (&Entry{Network: testNetwork, Peer: peer, Tags: make([]Named, MaxTags+1)}).Append(nil),
+		"name too long":       (&Entry{Network: testNetwork, Peer: peer, Name: strings.Repeat("n", 65)}).Append(nil),
+		"name of two lines":   (&Entry{Network: testNetwork, Peer: peer, Name: "a\nb"}).Append(nil),
+		"name in latin 1":     (&Entry{Network: testNetwork, Peer: peer, Name: "caf\xe9"}).Append(nil),
+		"tag with an escape":  (&Entry{Network: testNetwork, Peer: peer, Tags: []Named{{id.Of("a"), "\x1b[2J"}}}).Append(nil),
+		"address too long":    (&Entry{Network: testNetwork, Peer: peer, Addrs: []string{string(make([]byte, MaxAddrBytes+1))}}).Append(nil),
+		"ticket too large":    (&Entry{Network: testNetwork, Peer: peer, Tickets: []tickets.Ticket{{Data: make([]byte, MaxTicketBytes+1)}}}).Append(nil),
+		"time out of range":   (&Entry{Network: testNetwork, Peer: peer, Start: maxTime + 1, Update: maxTime + 1}).Append(nil),
 	} {
 		if e, err := DecodeEntry(b); err == nil {
 			t.Errorf("%s: decoded as %+v", name, e)
@@ -272,7 +272,8 @@ func TestUpdateOfTwoPeersIsRefused(t *testing.T) {
 	}
 }
 
-// A frame that announces much and holds little costs little. The test is not parallel: it measures.
+// A short frame that declares large lengths allocates little memory. The test is not parallel because it measures
+// allocations.
 //
 // defects: 51
 func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
@@ -286,20 +287,20 @@ func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 		return slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, binary.AppendUvarint(nil, uint64(len(entry))), entry, make([]byte, 64))
 	}
 	for name, body := range map[string][]byte{
-		"updates":    slices.Concat([]byte{frameUpdates}, binary.AppendUvarint(nil, MaxUpdates)),
-		"wants":      slices.Concat([]byte{frameWants}, binary.AppendUvarint(nil, MaxWants)),
-		"buckets":    slices.Concat([]byte{frameRows}, binary.AppendUvarint(nil, MaxBuckets)),
-		"rows":       slices.Concat([]byte{frameRows, 0}, many),
-		"prefixes":   slices.Concat([]byte{framePrefixes}, many),
-		"digests":    slices.Concat([]byte{frameOpen}, make([]byte, 16), []byte{1, 14}),
-		"an entry":   slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, binary.AppendUvarint(nil, MaxEntryBytes)),
-		"a giant":    slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, huge),
-		"addresses":  inGreeting(entry([]byte{MaxAddrs})),
-		"tags":       inGreeting(entry([]byte{0}, binary.AppendUvarint(nil, MaxTags))),
-		"streams":    inGreeting(entry([]byte{0, 0}, binary.AppendUvarint(nil, MaxStreams))),
-		"functions":  inGreeting(entry([]byte{0, 0, 0, 0}, binary.AppendUvarint(nil, MaxFunctions))),
-		"tickets":    inGreeting(entry([]byte{0, 0, 0, 0, 0}, []byte{MaxTickets})),
-		"one ticket": inGreeting(entry([]byte{0, 0, 0, 0, 0, 1}, make([]byte, id.Size), binary.AppendUvarint(nil, MaxTicketBytes))),
+		"updates":      slices.Concat([]byte{frameUpdates}, binary.AppendUvarint(nil, MaxUpdates)),
+		"wants":        slices.Concat([]byte{frameWants}, binary.AppendUvarint(nil, MaxWants)),
+		"buckets":      slices.Concat([]byte{frameRows}, binary.AppendUvarint(nil, MaxBuckets)),
+		"rows":         slices.Concat([]byte{frameRows, 0}, many),
+		"prefixes":     slices.Concat([]byte{framePrefixes}, many),
+		"digests":      slices.Concat([]byte{frameOpen}, make([]byte, 16), []byte{1, 14}),
+		"an entry":     slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, binary.AppendUvarint(nil, MaxEntryBytes)),
+		"a huge entry": slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, huge),
+		"addresses":    inGreeting(entry([]byte{MaxAddrs})),
+		"tags":         inGreeting(entry([]byte{0}, binary.AppendUvarint(nil, MaxTags))),
+		"streams":      inGreeting(entry([]byte{0, 0}, binary.AppendUvarint(nil, MaxStreams))),
+		"functions":    inGreeting(entry([]byte{0, 0, 0, 0}, binary.AppendUvarint(nil, MaxFunctions))),
+		"tickets":      inGreeting(entry([]byte{0, 0, 0, 0, 0}, []byte{MaxTickets})),
+		"one ticket":   inGreeting(entry([]byte{0, 0, 0, 0, 0, 1}, make([]byte, id.Size), binary.AppendUvarint(nil, MaxTicketBytes))),
 	} {
 		const runs = 100
 		var before, after runtime.MemStats
@@ -316,7 +317,7 @@ func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 	}
 }
 
-// TestGoldenBytes fails when the wire format moves. A change of it needs new protocol names.
+// TestGoldenBytes fails if the wire format changes. Such a change requires new protocol IDs.
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	e := &Entry{
@@ -336,7 +337,7 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// An entry that is full of ids loses names, those of groups first, and no more than it has to.
+// An oversize entry loses as few display names as possible, and loses group names before stream and tag names.
 func TestFit(t *testing.T) {
 	t.Parallel()
 	list := func(n int, kind byte) (out []Named) {
@@ -400,7 +401,7 @@ func FuzzDecode(f *testing.F) {
 		frame, err := Decode(body)
 		if err != nil {
 			if frame != nil {
-				t.Fatalf("a frame beside the error %v", err)
+				t.Fatalf("got a frame together with the error %v", err)
 			}
 			return
 		}
@@ -429,7 +430,7 @@ func FuzzDecodeSigned(f *testing.F) {
 		if !bytes.Equal(s.Append(nil), b) || !bytes.Equal(s.Entry.Append(nil), s.Body) {
 			t.Fatal("two encodings of one entry")
 		}
-		// What decodes is within the limits of what may be made. Only the size is estimated from above.
+		// A decoded entry is within all limits. The size check is exempt, because it uses an upper bound.
 		if l, ok := errors.AsType[*LimitError](s.Check()); ok && l.What != "bytes of the entry" {
 			t.Fatal(l)
 		}
