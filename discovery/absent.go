@@ -17,7 +17,7 @@ import (
 func (d *Discovery) ExpiresAt(p PeerInfo) time.Time { return p.SeenAt().Add(d.cfg.PurgeAfter) }
 
 // ExitedLocally implements [agent.Agent].
-func (d inner) ExitedLocally(p PeerAddr) bool {
+func (d nodeAgent) ExitedLocally(p PeerAddr) bool {
 	if d.registry == nil || len(d.registry.regs) == 0 || !allOnLoopback(p.Addrs) || d.host.Connected(p.ID) {
 		return false
 	}
@@ -37,12 +37,12 @@ func allOnLoopback(addrs []string) bool {
 // Strangers returns the peers that have this network's ID but a different network secret.
 //
 // Deprecated: Use the Strangers field of [Discovery.Status].
-func (d *Discovery) Strangers() []StrangerStatus { return d.estranged.status(time.Now()) }
+func (d *Discovery) Strangers() []StrangerStatus { return d.mismatches.status(time.Now()) }
 
 // Refusal returns the reason why the contact rejected this node, or this node rejected the contact. It is empty if the
 // last attempt succeeded or got no response.
 func (c ContactStatus) Refusal() string {
-	if closed, ok := errors.AsType[*link.CloseError](c.Err); ok && isRefusal(closed.Code) {
+	if closed, ok := errors.AsType[*link.CloseError](c.Err); ok && isRejection(closed.Code) {
 		return closed.Reason()
 	}
 	return ""
@@ -54,7 +54,7 @@ func (c ContactStatus) Refusal() string {
 func (c ContactStatus) Misspelt() bool { return isDNSError(c.Err) }
 
 // IsDNSError implements [agent.Agent].
-func (inner) IsDNSError(err error) bool { return isDNSError(err) }
+func (nodeAgent) IsDNSError(err error) bool { return isDNSError(err) }
 
 func isDNSError(err error) bool {
 	_, is := errors.AsType[*net.DNSError](err)

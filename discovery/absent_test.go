@@ -8,9 +8,9 @@ import (
 
 // A peer with only loopback addresses has exited if the registry does not list it. The registry proves nothing about a
 // peer with other addresses.
-func TestGoneHere(t *testing.T) {
+func TestExitedLocally(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newSimNetwork(t)
 	dir := registryDir(t)
 	a := w.start(nodeOptions{registry: true, Config: Config{RegistryDir: dir}})
 	other := PeerID{1}

@@ -17,20 +17,20 @@ import (
 // Timing and limits of address books.
 const (
 	// bookInitialDelay is the time from startup to the first write.
-	bookFirst = 5 * time.Second
+	bookInitialDelay = 5 * time.Second
 	// bookCheckInterval is the time between checks for changes.
-	bookEvery = time.Minute
+	bookCheckInterval = time.Minute
 	// bookRefreshInterval is the time after which a book is rewritten even if no address has changed.
-	bookRefresh = time.Hour
+	bookRefreshInterval = time.Hour
 	// bookCloseTimeout is how long Close waits for a slow disk.
-	bookGrace = time.Second
-	bookPeers = overlay.MaxRemembered
-	bookBytes = 2 << 20
+	bookCloseTimeout = time.Second
+	maxBookPeers     = overlay.MaxRemembered
+	maxBookBytes     = 2 << 20
 )
 
 // bookWriter saves peer addresses to the address books. It runs in a separate goroutine, so that a hung disk cannot
 // block Close.
-type books struct {
+type bookWriter struct {
 	d *Discovery
 	// stop asks run to exit, after a final write if the value is true. Its capacity is one.
 	stop chan bool
@@ -39,16 +39,16 @@ type books struct {
 
 	mu sync.Mutex
 	// all holds the books in use. It is guarded by mu.
-	all []*book
+	all []*addressBook
 }
 
 // addressBook is an address book in use. Its fields are owned by bookWriter.run.
-type book struct {
+type addressBook struct {
 	agent.AddressBook
 	// written is the content of the last successful write. Nil means that the content is unknown.
 	written []bookEntry
 	// writtenAt is the time of the last write attempt.
-	at time.Time
+	writtenAt time.Time
 	// failed is true if the last write failed.
 	failed bool
 }
@@ -59,19 +59,19 @@ type bookEntry struct {
 	Seen time.Time `json:"seen"`
 }
 
-type bookContent struct {
+type bookFile struct {
 	Version int         `json:"version"`
 	Peers   []bookEntry `json:"peers"`
 }
 
 const bookVersion = 1
 
-func newBooks(d *Discovery) *books {
-	return &books{d: d, stop: make(chan bool, 1), done: make(chan struct{})}
+func newBookWriter(d *Discovery) *bookWriter {
+	return &bookWriter{d: d, stop: make(chan bool, 1), done: make(chan struct{})}
 }
 
 // UseAddressBook implements [agent.Agent].
-func (d inner) UseAddressBook(b agent.AddressBook) {
+func (d nodeAgent) UseAddressBook(b agent.AddressBook) {
 	if !d.books.add(b) {
 		return
 	}
@@ -82,24 +82,24 @@ func (d inner) UseAddressBook(b agent.AddressBook) {
 	if len(peers) == 0 {
 		return
 	}
-	d.neighbours.mu.Lock()
+	d.neighbors.mu.Lock()
 	for _, e := range peers {
-		d.neighbours.contacts.Remember(e.Peer, e.Seen)
+		d.neighbors.contacts.Remember(e.Peer, e.Seen)
 	}
-	d.neighbours.awaitBookLocked(peers)
-	d.neighbours.mu.Unlock()
-	d.neighbours.wake()
+	d.neighbors.awaitBookLocked(peers)
+	d.neighbors.mu.Unlock()
+	d.neighbors.wake()
 	d.log.Info("dialing peers from the address book", "peers", len(peers))
 }
 
 // add registers a book. It returns false if the book is already registered.
-func (b *books) add(fresh agent.AddressBook) bool {
+func (b *bookWriter) add(book agent.AddressBook) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if reflect.TypeOf(fresh).Comparable() && slices.ContainsFunc(b.all, func(old *book) bool { return old.AddressBook == fresh }) {
+	if reflect.TypeOf(book).Comparable() && slices.ContainsFunc(b.all, func(old *addressBook) bool { return old.AddressBook == book }) {
 		return false
 	}
-	b.all = append(b.all, &book{AddressBook: fresh})
+	b.all = append(b.all, &addressBook{AddressBook: book})
 	return true
 }
 
@@ -113,9 +113,9 @@ func (d *Discovery) loadPeers(b agent.AddressBook) ([]bookEntry, error) {
 
 // decodeBook parses a book and drops unusable entries.
 func decodeBook(data []byte, self PeerID, now time.Time) ([]bookEntry, error) {
-	var c bookContent
-	if len(data) > bookBytes {
-		return nil, fmt.Errorf("size of %d bytes exceeds the limit of %d", len(data), bookBytes)
+	var c bookFile
+	if len(data) > maxBookBytes {
+		return nil, fmt.Errorf("size of %d bytes exceeds the limit of %d", len(data), maxBookBytes)
 	}
 	if err := json.Unmarshal(data, &c); err != nil {
 		return nil, err
@@ -133,31 +133,31 @@ func decodeBook(data []byte, self PeerID, now time.Time) ([]bookEntry, error) {
 			out[i].Seen = now
 		}
 	}
-	return out[:min(len(out), bookPeers)], nil
+	return out[:min(len(out), maxBookPeers)], nil
 }
 
 // run saves the books periodically and on shutdown.
-func (b *books) run() {
+func (b *bookWriter) run() {
 	defer close(b.done)
-	timer := time.NewTimer(bookFirst)
+	timer := time.NewTimer(bookInitialDelay)
 	defer timer.Stop()
 	for {
 		select {
-		case last := <-b.stop:
-			if last {
+		case save := <-b.stop:
+			if save {
 				b.save(true)
 			}
 			return
 		case <-timer.C:
 			b.save(false)
-			timer.Reset(bookEvery)
+			timer.Reset(bookCheckInterval)
 		}
 	}
 }
 
 // save writes each book that is out of date, or every book if force is true. It never writes an empty list, because the
 // previous content is more useful at the next start.
-func (b *books) save(always bool) {
+func (b *bookWriter) save(force bool) {
 	b.mu.Lock()
 	all := slices.Clone(b.all)
 	b.mu.Unlock()
@@ -168,16 +168,16 @@ func (b *books) save(always bool) {
 	if len(peers) == 0 {
 		return
 	}
-	data, err := json.MarshalIndent(bookContent{bookVersion, peers}, "", " ")
+	data, err := json.MarshalIndent(bookFile{bookVersion, peers}, "", " ")
 	if err != nil {
 		panic("discovery: address book: " + err.Error()) // the content always marshals
 	}
 	same := func(x, y bookEntry) bool { return x.Peer.ID == y.Peer.ID && slices.Equal(x.Peer.Addrs, y.Peer.Addrs) }
 	for _, book := range all {
-		if !always && time.Since(book.at) < bookRefresh && slices.EqualFunc(peers, book.written, same) {
+		if !force && time.Since(book.writtenAt) < bookRefreshInterval && slices.EqualFunc(peers, book.written, same) {
 			continue
 		}
-		book.written, book.at = peers, time.Now()
+		book.written, book.writtenAt = peers, time.Now()
 		err := book.SavePeers(b.d.env.Network, data)
 		if err != nil && !book.failed {
 			b.d.log.Warn("failed to write the address book; after a restart this node will know only previously saved peers", "err", err)
@@ -191,36 +191,36 @@ func (b *books) save(always bool) {
 // collect selects the peers to save, in this order: expected group members, remembered contacts for up to half of the
 // book, peers in the catalog, and the remaining remembered contacts. Within the last three classes it prefers the peers
 // nearest by XOR distance.
-func (b *books) collect() []bookEntry {
+func (b *bookWriter) collect() []bookEntry {
 	now := time.Now().UTC()
-	var members, silent []bookEntry
-	h := b.d.neighbours
+	var members, remembered []bookEntry
+	h := b.d.neighbors
 	h.mu.Lock()
 	for _, k := range h.contacts.All() {
 		switch {
 		case k.Member:
 			members = append(members, bookEntry{k.Addr, now})
 		case k.Origin == overlay.Remembered:
-			silent = append(silent, bookEntry{k.Addr, k.Seen.UTC()})
+			remembered = append(remembered, bookEntry{k.Addr, k.Seen.UTC()})
 		}
 	}
 	h.mu.Unlock()
 	self := b.d.self
-	slices.SortFunc(silent, func(x, y bookEntry) int { return overlay.CompareDistance(self, x.Peer.ID, y.Peer.ID) })
-	few := min(len(silent), bookPeers/2)
+	slices.SortFunc(remembered, func(x, y bookEntry) int { return overlay.CompareDistance(self, x.Peer.ID, y.Peer.ID) })
+	half := min(len(remembered), maxBookPeers/2)
 
 	snap := b.d.Catalog().snap()
-	here := slices.Concat(snap.signed, snap.lost)
-	slices.SortFunc(here, func(x, y *catalog.Record) int { return overlay.CompareDistance(self, x.Entry.Peer, y.Entry.Peer) })
+	records := slices.Concat(snap.signed, snap.lost)
+	slices.SortFunc(records, func(x, y *catalog.Record) int { return overlay.CompareDistance(self, x.Entry.Peer, y.Entry.Peer) })
 	var present []bookEntry
-	for _, r := range here[:min(len(here), bookPeers)] {
+	for _, r := range records[:min(len(records), maxBookPeers)] {
 		present = append(present, bookEntry{PeerEntry{r.Entry}.Addr(), now})
 	}
 
 	var out []bookEntry
 	seen := make(map[PeerID]bool)
-	for _, e := range slices.Concat(members, silent[:few], present, silent[few:]) {
-		if len(out) < bookPeers && !seen[e.Peer.ID] && len(e.Peer.Addrs) > 0 {
+	for _, e := range slices.Concat(members, remembered[:half], present, remembered[half:]) {
+		if len(out) < maxBookPeers && !seen[e.Peer.ID] && len(e.Peer.Addrs) > 0 {
 			seen[e.Peer.ID] = true
 			out = append(out, e)
 		}
@@ -229,11 +229,11 @@ func (b *books) collect() []bookEntry {
 }
 
 // requestStop asks run to exit, after a final write if save is true.
-func (b *books) finish(last bool) { b.stop <- last }
+func (b *bookWriter) requestStop(save bool) { b.stop <- save }
 
 // wait waits up to bookCloseTimeout for run to exit.
-func (b *books) wait() {
-	timer := time.NewTimer(bookGrace)
+func (b *bookWriter) wait() {
+	timer := time.NewTimer(bookCloseTimeout)
 	defer timer.Stop()
 	select {
 	case <-b.done:

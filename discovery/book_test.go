@@ -15,7 +15,7 @@ import (
 )
 
 // memBook is an in-memory address book.
-type pad struct {
+type memBook struct {
 	mu     sync.Mutex
 	data   []byte
 	writes int
@@ -23,13 +23,13 @@ type pad struct {
 	hang   chan struct{} // if not nil, SavePeers blocks on it
 }
 
-func (p *pad) LoadPeers(id.ID) ([]byte, error) {
+func (p *memBook) LoadPeers(id.ID) ([]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.data, nil
 }
 
-func (p *pad) SavePeers(_ id.ID, data []byte) error {
+func (p *memBook) SavePeers(_ id.ID, data []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.hang != nil {
@@ -43,14 +43,14 @@ func (p *pad) SavePeers(_ id.ID, data []byte) error {
 }
 
 // state returns the content and the number of writes.
-func (p *pad) now() (text string, writes int) {
+func (p *memBook) state() (text string, writes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return string(p.data), p.writes
 }
 
-func (p *pad) has(n *testNode) bool {
-	text, _ := p.now()
+func (p *memBook) has(n *testNode) bool {
+	text, _ := p.state()
 	return strings.Contains(text, n.host.Addr().String())
 }
 
@@ -58,13 +58,13 @@ func (p *pad) has(n *testNode) bool {
 func TestRestartWithoutBootstrap(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("killed %v", killed), func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				book := new(pad)
+			runSim(t, func(t *testing.T, w *simNetwork) {
+				book := new(memBook)
 				nodes := w.nodes(3, nodeOptions{})
 				n := w.start(nodeOptions{bootstrap: nodes[:1], book: book})
-				meet(t, 10*time.Second, append(nodes, n)...)
+				waitConverged(t, 10*time.Second, append(nodes, n)...)
 				if killed {
-					time.Sleep(2 * bookFirst)
+					time.Sleep(2 * bookInitialDelay)
 					n.kill()
 				} else {
 					n.stop()
@@ -72,41 +72,41 @@ func TestRestartWithoutBootstrap(t *testing.T) {
 				nodes[0].kill()
 				time.Sleep(time.Hour)
 				again := w.start(nodeOptions{key: n.key, book: book})
-				meet(t, 10*time.Second, again, nodes[1], nodes[2])
+				waitConverged(t, 10*time.Second, again, nodes[1], nodes[2])
 			})
 		})
 	}
 }
 
-func TestAddressBookIsKept(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		book := new(pad)
+func TestAddressBookIsUpdated(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		book := new(memBook)
 		a := w.start(nodeOptions{book: book})
 		a.UseAddressBook(book) // adding the same book again has no effect
 		b := w.node(a)
-		meet(t, time.Second, a, b)
+		waitConverged(t, time.Second, a, b)
 		time.Sleep(10 * time.Minute)
-		if text, writes := book.now(); writes != 1 || !book.has(b) {
+		if text, writes := book.state(); writes != 1 || !book.has(b) {
 			t.Errorf("%d writes while nothing changed: %s", writes, text)
 		}
-		late := new(pad) // such as the book of a store that a group opens later
+		late := new(memBook) // such as the book of a store that a group opens later
 		a.UseAddressBook(late)
-		time.Sleep(2 * bookEvery)
+		time.Sleep(2 * bookCheckInterval)
 		if !late.has(b) {
 			t.Error("a book that was added later does not list the peer")
 		}
 		c := w.node(a)
-		time.Sleep(2 * bookEvery)
-		if text, writes := book.now(); writes != 2 || !book.has(c) {
+		time.Sleep(2 * bookCheckInterval)
+		if text, writes := book.state(); writes != 2 || !book.has(c) {
 			t.Errorf("%d writes after one change: %s", writes, text)
 		}
 		b.stop() // a peer that departs gracefully is dropped from the book
 		c.kill() // a crashed peer stays in the book
 		time.Sleep(10 * time.Minute)
-		if text, _ := book.now(); book.has(b) || !book.has(c) {
+		if text, _ := book.state(); book.has(b) || !book.has(c) {
 			t.Errorf("book after one departure and one crash: %s", text)
 		}
-		if n := testutil.ToFloat64(a.count.sought.gauge); n != 1 {
+		if n := testutil.ToFloat64(a.metrics.sought.gauge); n != 1 {
 			t.Errorf("peers_sought = %v, want 1", n)
 		}
 		if s := a.Status(); len(s.Contacts) != 1 || s.Contacts[0].Origin != "remembered" || s.Contacts[0].Seen.IsZero() ||
@@ -114,7 +114,7 @@ func TestAddressBookIsKept(t *testing.T) {
 			t.Errorf("contacts %+v\n%s", s.Contacts, s)
 		}
 		a.stop()
-		if text, _ := book.now(); !book.has(c) {
+		if text, _ := book.state(); !book.has(c) {
 			t.Errorf("after closing: %s", text)
 		}
 	})
@@ -123,32 +123,32 @@ func TestAddressBookIsKept(t *testing.T) {
 // A corrupt book is logged and replaced. A failing write is logged once and retried, and a hung write does not block
 // Close.
 func TestAddressBookFaults(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		first := w.node()
 		for name, data := range map[string]string{
-			"truncated": `{"version":1,"peers":[{"pe`, "another version": `{"version":7}`, "too large": strings.Repeat(" ", bookBytes+1),
+			"truncated": `{"version":1,"peers":[{"pe`, "another version": `{"version":7}`, "too large": strings.Repeat(" ", maxBookBytes+1),
 		} {
-			book := &pad{data: []byte(data)}
+			book := &memBook{data: []byte(data)}
 			n := w.start(nodeOptions{bootstrap: []*testNode{first}, book: book})
-			time.Sleep(2 * bookFirst)
-			if text, _ := book.now(); !n.log.has("failed to read the address book") || !book.has(first) {
+			time.Sleep(2 * bookInitialDelay)
+			if text, _ := book.state(); !n.log.has("failed to read the address book") || !book.has(first) {
 				t.Errorf("%s: book contains %s", name, text)
 			}
 			n.stop()
 		}
-		full := &pad{err: errors.New("disk full")}
+		full := &memBook{err: errors.New("disk full")}
 		n := w.start(nodeOptions{bootstrap: []*testNode{first}, book: full})
-		time.Sleep(5 * bookEvery)
-		_, writes := full.now()
+		time.Sleep(5 * bookCheckInterval)
+		_, writes := full.state()
 		if got := n.log.count("failed to write the address book"); got != 1 || writes < 4 {
 			t.Errorf("%d warnings after %d writes, want one", got, writes)
 		}
-		hung := &pad{hang: make(chan struct{})}
+		hung := &memBook{hang: make(chan struct{})}
 		n = w.start(nodeOptions{bootstrap: []*testNode{first}, book: hung})
-		time.Sleep(2 * bookFirst)
-		begin := time.Now()
+		time.Sleep(2 * bookInitialDelay)
+		startedAt := time.Now()
 		n.stop()
-		if d := time.Since(begin); d > 2*bookGrace {
+		if d := time.Since(startedAt); d > 2*bookCloseTimeout {
 			t.Errorf("a hung disk blocked Close for %v", d)
 		}
 		close(hung.hang)
@@ -169,10 +169,10 @@ func TestDecodeBook(t *testing.T) {
 	if err != nil || len(got) != 1 || got[0].Peer.Addrs[0] != "/a" || !got[0].Seen.Equal(now) {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	for n := range 2 * bookPeers {
+	for n := range 2 * maxBookPeers {
 		list = append(list, entry(id.PeerIDOf(numberedKey(n+10)), "/a"))
 	}
-	if got, err = decodeBook([]byte(`{"version":1,"peers":[`+strings.Join(list, ",")+`]}`), self, now); err != nil || len(got) != bookPeers {
+	if got, err = decodeBook([]byte(`{"version":1,"peers":[`+strings.Join(list, ",")+`]}`), self, now); err != nil || len(got) != maxBookPeers {
 		t.Errorf("%d peers, %v", len(got), err)
 	}
 }

@@ -26,9 +26,9 @@ type snapshot struct {
 	unsigned []*catalog.Record
 	lost     []*catalog.Record
 	// lostAt holds the time at which each lost peer was lost, in Unix milliseconds.
-	since map[id.PeerID]int64
-	rtt   map[id.PeerID]time.Duration
-	index func() index
+	lostAt map[id.PeerID]int64
+	rtt    map[id.PeerID]time.Duration
+	index  func() index
 }
 
 // index maps groups, streams and functions to their peers. It is built on first use.
@@ -57,8 +57,8 @@ func (s *snapshot) makeIndex() index {
 func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.Duration) *snapshot {
 	local := c.Local()
 	s := &snapshot{network: local.Entry.Network, signed: c.Signed(), unsigned: c.Unsigned(), rtt: rtt}
-	if c.Losses() > 0 {
-		s.separate(c)
+	if c.NumLost() > 0 {
+		s.splitLost(c)
 	}
 	if maxRTT > 0 {
 		signed, unsigned := s.signed, s.unsigned
@@ -74,13 +74,13 @@ func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.D
 }
 
 // splitLost moves the lost peers from s.signed to s.lost.
-func (s *snapshot) separate(c *catalog.Core) {
-	s.since = make(map[id.PeerID]int64, c.Losses())
+func (s *snapshot) splitLost(c *catalog.Core) {
+	s.lostAt = make(map[id.PeerID]int64, c.NumLost())
 	reached := make([]*catalog.Record, 0, len(s.signed))
 	for _, r := range s.signed {
 		if at := c.LostSince(r.Entry.Peer); at != 0 {
 			s.lost = append(s.lost, r)
-			s.since[r.Entry.Peer] = at
+			s.lostAt[r.Entry.Peer] = at
 		} else {
 			reached = append(reached, r)
 		}
@@ -91,7 +91,7 @@ func (s *snapshot) separate(c *catalog.Core) {
 func (s *snapshot) info(r *catalog.Record) PeerInfo {
 	p := r.Entry.Peer
 	rtt, ok := s.rtt[p]
-	return PeerInfo{PeerEntry: PeerEntry{r.Entry}, rtt: rtt, measured: ok, signed: r.Signed, alive: r.Heard, lost: s.since[p]}
+	return PeerInfo{PeerEntry: PeerEntry{r.Entry}, rtt: rtt, measured: ok, signed: r.Signed, seenAt: r.LastSeen, lostAt: s.lostAt[p]}
 }
 
 func (c Catalog) snap() *snapshot {

@@ -9,7 +9,7 @@ import (
 )
 
 // offlineEntry returns the signed entry of a peer that does not run on the simulated network.
-func (w *world) stranger(t *testing.T, n int, tags ...string) SignedPeerEntry {
+func (w *simNetwork) offlineEntry(t *testing.T, n int, tags ...string) SignedPeerEntry {
 	t.Helper()
 	key := numberedKey(n)
 	e := newEntry(w.network, PeerAddr{ID: id.PeerIDOf(key), Addrs: []string{"/memory/0"}}, time.Now().UnixMilli())
@@ -32,7 +32,7 @@ func ids(peers func(func(PeerInfo) bool)) (out []PeerID) {
 }
 
 func TestCatalog(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.start(nodeOptions{tags: []string{"own"}})
 		c := a.Catalog()
 		if c.Len() != 0 || len(ids(c.Peers())) != 0 || c.Local().ID() != a.self || c.NetworkID() != w.network {
@@ -40,7 +40,7 @@ func TestCatalog(t *testing.T) {
 		}
 		var signed []PeerID
 		for n := range 5 {
-			s := w.stranger(t, n, "x")
+			s := w.offlineEntry(t, n, "x")
 			signed = append(signed, s.ID())
 			if got := a.Feed(s); got != FeedAdded {
 				t.Fatalf("entry %d: %v", n, got)
@@ -106,10 +106,10 @@ func TestCatalog(t *testing.T) {
 //
 // defects: 84
 func TestPeerInfo(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		const ms = time.Millisecond
 		a := w.node()
-		s := w.stranger(t, 1, "x")
+		s := w.offlineEntry(t, 1, "x")
 		a.Feed(s)
 		p, _ := a.Catalog().Get(s.ID())
 		if rtt, known := p.RTT(); known || rtt != 0 || !p.RTTBelow(ms) {
@@ -139,10 +139,10 @@ func TestPeerInfo(t *testing.T) {
 //
 // defects: 61
 func TestRTTIsMeasured(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		far := w.start(nodeOptions{Config: Config{RTTProbes: -1}, bootstrap: nodes[:1]})
-		meet(t, time.Second, append(nodes, far)...)
+		waitConverged(t, time.Second, append(nodes, far)...)
 		eventually(t, 2*time.Minute, "all peers are measured", func() bool {
 			for p := range nodes[1].Catalog().Peers() {
 				if rtt, ok := p.RTT(); !ok || rtt < time.Millisecond || rtt > 10*time.Millisecond {
@@ -158,9 +158,9 @@ func TestRTTIsMeasured(t *testing.T) {
 //
 // defects: 62
 func TestMaxRTT(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.start(nodeOptions{Config: Config{MaxRTT: 100 * time.Millisecond}})
-		s, other := w.stranger(t, 1, "x"), w.stranger(t, 2, "x")
+		s, other := w.offlineEntry(t, 1, "x"), w.offlineEntry(t, 2, "x")
 		a.Feed(s)
 		a.Feed(other)
 		u := NewEntry(w.network, PeerAddr{ID: PeerID{7}})

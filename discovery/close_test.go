@@ -15,9 +15,9 @@ import (
 //
 // defects: 67
 func TestGracefulDeparture(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a, b, c := w.node(), w.node(), w.node()
-		events := map[*testNode]*listener{a: a.listen(t), b: b.listen(t), c: c.listen(t)}
+		events := map[*testNode]*eventRecorder{a: a.recordEvents(t), b: b.recordEvents(t), c: c.recordEvents(t)}
 		for _, x := range []*testNode{a, b, c} {
 			for _, y := range []*testNode{a, b, c} {
 				if x != y {
@@ -35,7 +35,7 @@ func TestGracefulDeparture(t *testing.T) {
 		}
 		b.stop()
 		for _, n := range []*testNode{a, c} {
-			if e := events[n].got(t, time.Second, Departed, b); e.Reason != Left || !e.Entry.Equal(b.Me()) {
+			if e := events[n].waitFor(t, time.Second, Departed, b); e.Reason != Left || !e.Entry.Equal(b.Me()) {
 				t.Errorf("departed with %+v", e)
 			}
 			if n.sees(b) {
@@ -55,7 +55,7 @@ func TestGracefulDeparture(t *testing.T) {
 //
 // defects: 55
 func TestDepartedPeerIsNotResurrected(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		leaver, witness, third := nodes[0], nodes[1], nodes[2]
 		time.Sleep(time.Second)
@@ -68,7 +68,7 @@ func TestDepartedPeerIsNotResurrected(t *testing.T) {
 		if !third.sees(leaver) {
 			t.Fatal("precondition failed: the third node has already removed the peer")
 		}
-		events := witness.listen(t)
+		events := witness.recordEvents(t)
 		w.fabric.Rejoin(third.self)
 		// Regardless of who initiates the sync, the witness keeps its tombstone and the third node learns of the
 		// departure.
@@ -102,11 +102,11 @@ func TestDepartedPeerIsNotResurrected(t *testing.T) {
 
 // A node that resumes from suspension does not resurrect peers that left in the meantime and whose tombstones have
 // expired.
-func TestSuspendedNodeBringsNobodyBack(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		begin := time.Now()
+func TestSuspendedNodeDoesNotResurrectPeers(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		startedAt := time.Now()
 		var suspended atomic.Int64
-		nodes := w.nodes(3, nodeOptions{elapsed: func() time.Duration { return time.Since(begin) + time.Duration(suspended.Load()) }})
+		nodes := w.nodes(3, nodeOptions{elapsed: func() time.Duration { return time.Since(startedAt) + time.Duration(suspended.Load()) }})
 		leaver, witness, sleeper := nodes[0], nodes[1], nodes[2]
 		w.fabric.Isolate(sleeper.self)
 		leaver.stop()
@@ -129,12 +129,12 @@ func TestSuspendedNodeBringsNobodyBack(t *testing.T) {
 
 // A departed peer can return with a new incarnation.
 func TestReturnAfterDeparture(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		nodes[1].stop()
 		time.Sleep(5 * time.Millisecond)
 		again := w.start(nodeOptions{key: nodes[1].key, bootstrap: nodes[:1]})
-		meet(t, time.Second, nodes[0], nodes[2], again)
+		waitConverged(t, time.Second, nodes[0], nodes[2], again)
 		p, _ := nodes[2].Catalog().Get(again.self)
 		if p.Version().Start <= nodes[1].Me().Version().Start {
 			t.Errorf("new version %v is not a later incarnation than %v", p.Version(), nodes[1].Me().Version())
@@ -143,7 +143,7 @@ func TestReturnAfterDeparture(t *testing.T) {
 }
 
 func TestClose(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
 		a := nodes[0]
 		ctx := context.Background()
@@ -180,32 +180,32 @@ func TestClose(t *testing.T) {
 }
 
 // Close waits for unresponsive neighbors only until the departure window elapses or its context is done.
-func TestCloseWithSilentNeighbours(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestCloseWithUnresponsiveNeighbors(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(4, nodeOptions{})
 		time.Sleep(time.Second)
 		w.fabric.Isolate(nodes[0].self)
-		began := time.Now()
+		startedAt := time.Now()
 		nodes[0].Close(context.Background())
-		if took := time.Since(began); took > time.Second {
+		if took := time.Since(startedAt); took > time.Second {
 			t.Errorf("Close took %v", took)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
-		began = time.Now()
+		startedAt = time.Now()
 		nodes[1].Close(ctx)
-		if took := time.Since(began); took > 10*time.Millisecond {
+		if took := time.Since(startedAt); took > 10*time.Millisecond {
 			t.Errorf("Close with a canceled context took %v", took)
 		}
 	})
 }
 
 func TestKill(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
-		events := nodes[1].listen(t)
+		events := nodes[1].recordEvents(t)
 		nodes[0].kill()
-		if e := events.got(t, time.Second, Departed, nodes[0]); e.Reason != Lost {
+		if e := events.waitFor(t, time.Second, Departed, nodes[0]); e.Reason != Lost {
 			t.Errorf("departed with %+v", e)
 		}
 		if err := nodes[0].AddTags("x"); !errors.Is(err, ErrClosed) {
@@ -215,8 +215,8 @@ func TestKill(t *testing.T) {
 }
 
 // A sync with a closing node fails with the shutdown code, which is not counted or logged as a rejection.
-func TestAskingANodeThatCloses(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestSyncWithClosingNode(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
 		time.Sleep(time.Second)
 		closed := make(chan struct{})

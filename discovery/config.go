@@ -107,22 +107,22 @@ func (c Config) withDefaults() (Config, error) {
 	if least := 10 * time.Millisecond; c.AnnounceInterval < least {
 		return c, fmt.Errorf("discovery: AnnounceInterval %v must be at least %v", c.AnnounceInterval, least)
 	}
-	if pause := stretch(c.AnnounceInterval, 1+c.AnnounceJitter); c.PurgeAfter <= pause {
+	if longest := scale(c.AnnounceInterval, 1+c.AnnounceJitter); c.PurgeAfter <= longest {
 		return c, fmt.Errorf("discovery: PurgeAfter %v must exceed %v, the longest interval between announcements (AnnounceInterval %v, AnnounceJitter %v)",
-			c.PurgeAfter, pause, c.AnnounceInterval, c.AnnounceJitter)
+			c.PurgeAfter, longest, c.AnnounceInterval, c.AnnounceJitter)
 	}
 	return c, nil
 }
 
 // scale multiplies d by a factor.
-func stretch(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }
+func scale(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }
 
 // heartbeatInterval returns the mean time between heartbeats in a network of n peers.
-func (c Config) announceEvery(n int) time.Duration {
+func (c Config) heartbeatInterval(n int) time.Duration {
 	const unscaled = 200
 	d := c.AnnounceInterval
 	if n > unscaled {
-		d = min(4*d, stretch(d, float64(n)/unscaled))
+		d = min(4*d, scale(d, float64(n)/unscaled))
 	}
 	return max(c.AnnounceInterval, min(d, c.PurgeAfter/6))
 }

@@ -37,12 +37,12 @@ func TestConfig(t *testing.T) {
 	}
 	// The interval grows with the network, but stays well below PurgeAfter.
 	for n, want := range map[int]time.Duration{0: 15 * time.Second, 200: 15 * time.Second, 400: 30 * time.Second, 5000: 50 * time.Second} {
-		if got := c.announceEvery(n); got != want {
+		if got := c.heartbeatInterval(n); got != want {
 			t.Errorf("heartbeat interval with %d peers = %v, want %v", n, got, want)
 		}
 	}
 	quick := Config{AnnounceInterval: 2 * time.Second, AnnounceJitter: -1, PurgeAfter: 4 * time.Second}
-	if c, err := quick.withDefaults(); err != nil || c.AnnounceJitter != 0 || c.announceEvery(10_000) != 2*time.Second {
+	if c, err := quick.withDefaults(); err != nil || c.AnnounceJitter != 0 || c.heartbeatInterval(10_000) != 2*time.Second {
 		t.Errorf("%+v, %v", c, err)
 	}
 }

@@ -13,92 +13,92 @@ import (
 // Limits for redialing a peer after its last connection closed.
 const (
 	// redialAfterReset bounds the redial after a connection closed abruptly, which is weaker evidence of a crash.
-	retrySilent = 500 * time.Millisecond
-	retryBroken = 3 * time.Second
+	redialAfterTimeout = 500 * time.Millisecond
+	redialAfterReset   = 3 * time.Second
 	// maxRedials limits concurrent redials. Further redials wait.
-	maxRetries = 64
+	maxRedials = 64
 
 	// inboundGrace is how long a peer has to dial this node after a redial failed. The peer may be behind a NAT and may
 	// have lost only this connection.
-	callBack = 250 * time.Millisecond
+	inboundGrace = 250 * time.Millisecond
 )
 
 // connMonitor tracks which peers are reachable. The host's callbacks must not block, so they only record the latest
 // event for each peer, and runConnMonitor processes the events.
-type conns struct {
+type connMonitor struct {
 	// kick signals that events are pending. Its capacity is one.
 	kick chan struct{}
 	// slots is a semaphore that limits concurrent redials.
 	slots chan struct{}
 
 	// mu guards all following fields.
-	mu       sync.Mutex
-	notes    map[PeerID]transport.Event
-	attempts map[PeerID]*attempt
+	mu      sync.Mutex
+	pending map[PeerID]transport.Event
+	redials map[PeerID]*redial
 	// rejected holds the handshakes that failed because of the network secret or the protocol version.
-	refused map[PeerID]transport.Event
+	rejected map[PeerID]transport.Event
 }
 
 // redial is an attempt to reconnect to a peer whose last connection closed. Any newer connection event for the peer
 // cancels the attempt and invalidates its result.
-type attempt struct {
+type redial struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	// incarnation is the peer's incarnation on the closed connection.
 	incarnation transport.Incarnation
 }
 
-func newConns() *conns {
-	return &conns{
-		kick:  make(chan struct{}, 1),
-		slots: make(chan struct{}, maxRetries),
-		notes: make(map[PeerID]transport.Event),
+func newConnMonitor() *connMonitor {
+	return &connMonitor{
+		kick:    make(chan struct{}, 1),
+		slots:   make(chan struct{}, maxRedials),
+		pending: make(map[PeerID]transport.Event),
 
-		attempts: make(map[PeerID]*attempt),
-		refused:  make(map[PeerID]transport.Event),
+		redials:  make(map[PeerID]*redial),
+		rejected: make(map[PeerID]transport.Event),
 	}
 }
 
 // startRedial registers a redial and cancels any earlier redial of the same peer.
-func (c *conns) begin(ctx context.Context, e transport.Event) *attempt {
+func (c *connMonitor) startRedial(ctx context.Context, e transport.Event) *redial {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.overtakeLocked(e.Peer)
+	c.cancelRedialLocked(e.Peer)
 	ctx, stop := context.WithCancel(ctx)
-	a := &attempt{ctx, stop, e.Incarnation}
-	c.attempts[e.Peer] = a
+	a := &redial{ctx, stop, e.Incarnation}
+	c.redials[e.Peer] = a
 	return a
 }
 
 // finishRedial unregisters a redial. If the redial is still current and commit is not nil, it calls commit before any
 // further event is recorded. The callback must not log, because the host waits for the mutex and a log handler may use
 // the network.
-func (c *conns) end(p PeerID, a *attempt, verdict func()) {
+func (c *connMonitor) finishRedial(p PeerID, a *redial, commit func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a.stop()
-	if c.attempts[p] != a {
+	if c.redials[p] != a {
 		return
 	}
-	delete(c.attempts, p)
-	if verdict != nil {
-		verdict()
+	delete(c.redials, p)
+	if commit != nil {
+		commit()
 	}
 }
 
-func (c *conns) overtakeLocked(p PeerID) {
-	if a := c.attempts[p]; a != nil {
+func (c *connMonitor) cancelRedialLocked(p PeerID) {
+	if a := c.redials[p]; a != nil {
 		a.stop()
-		delete(c.attempts, p)
+		delete(c.redials, p)
 	}
 }
 
 // onEvent records an event from the host. It does not block.
-func (c *conns) note(e transport.Event) {
+func (c *connMonitor) onEvent(e transport.Event) {
 	switch e.Kind {
 	case transport.Connected, transport.Disconnected, transport.DuplicateIdentity:
 	case transport.Refused:
-		c.noteRefused(e)
+		c.onRejectedHandshake(e)
 		return
 	case transport.IncarnationRaised:
 		c.wake()
@@ -107,56 +107,56 @@ func (c *conns) note(e transport.Event) {
 		return
 	}
 	c.mu.Lock()
-	c.notes[e.Peer] = e
-	c.overtakeLocked(e.Peer)
+	c.pending[e.Peer] = e
+	c.cancelRedialLocked(e.Peer)
 	c.mu.Unlock()
 	c.wake()
 }
 
-func (c *conns) wake() {
+func (c *connMonitor) wake() {
 	select {
 	case c.kick <- struct{}{}:
 	default:
 	}
 }
 
-func (c *conns) take() map[PeerID]transport.Event {
+func (c *connMonitor) drain() map[PeerID]transport.Event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	notes := c.notes
-	c.notes = make(map[PeerID]transport.Event)
-	return notes
+	events := c.pending
+	c.pending = make(map[PeerID]transport.Event)
+	return events
 }
 
 // runConnMonitor processes the host's connection events.
-func (d *Discovery) runConns() {
-	cancel := d.host.Watch(d.conns.note)
+func (d *Discovery) runConnMonitor() {
+	cancel := d.host.Watch(d.conns.onEvent)
 	defer cancel()
 	for {
-		d.renew()
+		d.adoptIncarnation()
 		select {
 		case <-d.loopCtx.Done():
 			return
 		case <-d.conns.kick:
 		}
-		for p, e := range d.conns.takeRefused() {
+		for p, e := range d.conns.drainRejected() {
 			if e.Code == link.CodeBadProof {
-				d.estrange(p)
+				d.recordSecretMismatch(p)
 			} else {
-				d.outdated(p, e.Detail)
+				d.warnIncompatible(p, e.Detail)
 			}
 		}
-		for p, e := range d.conns.take() {
+		for p, e := range d.conns.drain() {
 			switch e.Kind {
 			case transport.Connected:
-				d.connected(life{p, e.Incarnation})
+				d.onConnected(peerInstance{p, e.Incarnation})
 			case transport.Disconnected:
-				if patience := patienceFor(e.Code); patience > 0 && d.store.known(p) {
-					a := d.conns.begin(d.loopCtx, e)
-					d.loops.Go(func() { d.tryAgain(p, a, patience) })
+				if timeout := redialTimeout(e.Code); timeout > 0 && d.store.known(p) {
+					a := d.conns.startRedial(d.loopCtx, e)
+					d.loops.Go(func() { d.redial(p, a, timeout) })
 				}
 			case transport.DuplicateIdentity:
-				d.duplicateReported(0)
+				d.reportDuplicate(0)
 			}
 		}
 	}
@@ -165,38 +165,38 @@ func (d *Discovery) runConns() {
 // redialTimeout returns how long to redial a peer whose last connection closed with the code. It returns zero if the
 // code does not suggest that the peer is down. A peer that shuts down announces its departure, but that message may
 // have been lost.
-func patienceFor(code link.Code) time.Duration {
+func redialTimeout(code link.Code) time.Duration {
 	switch code {
 	case link.CodeTimeout:
-		return retrySilent
+		return redialAfterTimeout
 	case link.CodeUnexpectedClose, link.CodeShutdown:
-		return retryBroken
+		return redialAfterReset
 	default:
 		return 0
 	}
 }
 
 // onConnected handles a new connection to a peer.
-func (d *Discovery) connected(l life) {
+func (d *Discovery) onConnected(l peerInstance) {
 	p := l.peer
-	d.estranged.forget(p)
-	if d.store.find(p) {
+	d.mismatches.forget(p)
+	if d.store.markReachable(p) {
 		d.log.Info("peer reached again", "peer", p)
-		d.neighbours.hurry(p)
+		d.neighbors.resetBackoff(p)
 	}
-	d.sample(p)
-	d.registry.connected(l)
+	d.sampleRTT(p)
+	d.registry.onConnected(l)
 }
 
 // redial reconnects to a peer, or marks the peer as lost if that fails.
-func (d *Discovery) tryAgain(p PeerID, a *attempt, patience time.Duration) {
-	var verdict func()
+func (d *Discovery) redial(p PeerID, a *redial, timeout time.Duration) {
+	var commit func()
 	var lost error
 	defer func() {
-		d.conns.end(p, a, verdict)
+		d.conns.finishRedial(p, a, commit)
 		if lost != nil {
 			d.log.Info("peer lost", "peer", p, "err", lost)
-			d.gone(life{p, a.incarnation}, goneAfter)
+			d.presumeDead(peerInstance{p, a.incarnation}, presumeDeadAfter)
 		}
 	}()
 	select {
@@ -205,11 +205,11 @@ func (d *Discovery) tryAgain(p PeerID, a *attempt, patience time.Duration) {
 	case <-a.ctx.Done():
 		return
 	}
-	ctx, cancel := context.WithTimeout(a.ctx, patience)
+	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
-	grace := time.After(callBack)
+	grace := time.After(inboundGrace)
 	err := d.host.Connect(ctx, PeerAddr{ID: p})
-	if err == nil || answered(err) {
+	if err == nil || rejectedByPeer(err) {
 		return
 	}
 	select {
@@ -217,8 +217,8 @@ func (d *Discovery) tryAgain(p PeerID, a *attempt, patience time.Duration) {
 	case <-a.ctx.Done():
 		return
 	}
-	verdict = func() {
-		if d.loopCtx.Err() == nil && !d.host.Connected(p) && d.store.lose(p, a.incarnation) {
+	commit = func() {
+		if d.loopCtx.Err() == nil && !d.host.Connected(p) && d.store.markLost(p, a.incarnation) {
 			lost = err
 		}
 	}
@@ -226,21 +226,21 @@ func (d *Discovery) tryAgain(p PeerID, a *attempt, patience time.Duration) {
 
 // onDialFailure handles a failed dial to a peer that was not connected. The failure alone proves little, because the
 // peer may be behind a NAT. The peer is marked as lost only if it has also missed three heartbeats.
-func (d *Discovery) unreached(p PeerID, err error) {
-	if !errors.Is(err, transport.ErrUnreachable) && !errors.Is(err, context.DeadlineExceeded) || answered(err) {
+func (d *Discovery) onDialFailure(p PeerID, err error) {
+	if !errors.Is(err, transport.ErrUnreachable) && !errors.Is(err, context.DeadlineExceeded) || rejectedByPeer(err) {
 		return
 	}
-	quiet := stretch(d.cfg.announceEvery(d.store.size()), 3*(1+d.cfg.AnnounceJitter))
-	if d.store.silence(p) > quiet && !d.host.Connected(p) && d.store.lose(p, 0) {
+	maxSilence := scale(d.cfg.heartbeatInterval(d.store.size()), 3*(1+d.cfg.AnnounceJitter))
+	if d.store.silence(p) > maxSilence && !d.host.Connected(p) && d.store.markLost(p, 0) {
 		d.log.Info("peer lost", "peer", p, "err", err)
 		if r := d.store.record(p); r != nil {
-			d.gone(life{p, transport.Incarnation(r.Entry.Start)}, 0)
+			d.presumeDead(peerInstance{p, transport.Incarnation(r.Entry.Start)}, 0)
 		}
 	}
 }
 
 // rejectedByPeer reports whether the peer actively rejected a connection, which proves that it is alive.
-func answered(err error) bool {
+func rejectedByPeer(err error) bool {
 	closed, ok := errors.AsType[*link.CloseError](err)
 	return ok && closed.Remote && closed.Code != link.CodeUnexpectedClose && closed.Code != link.CodeTimeout && closed.Code != link.CodeShutdown
 }

@@ -11,19 +11,19 @@ import (
 )
 
 // blockingHost is a host whose dials to one peer block until they are released, and then fail.
-type stuck struct {
+type blockingHost struct {
 	transport.Host
 	to      atomic.Pointer[PeerID] // the affected peer, or nil
-	dialled chan struct{}          // signals that a dial is blocked; capacity one
+	blocked chan struct{}          // signals that a dial is blocked; capacity one
 	fail    chan struct{}          // closed to release the dials
 }
 
-func (s *stuck) Connect(ctx context.Context, addr PeerAddr) error {
+func (s *blockingHost) Connect(ctx context.Context, addr PeerAddr) error {
 	if to := s.to.Load(); to == nil || addr.ID != *to {
 		return s.Host.Connect(ctx, addr)
 	}
 	select {
-	case s.dialled <- struct{}{}:
+	case s.blocked <- struct{}{}:
 	default:
 	}
 	<-s.fail
@@ -31,20 +31,20 @@ func (s *stuck) Connect(ctx context.Context, addr PeerAddr) error {
 }
 
 // A dial to an old incarnation that fails after a newer incarnation has appeared does not mark the peer as lost.
-func TestDialToAFormerLife(t *testing.T) {
+func TestStaleDialDoesNotMarkPeerLost(t *testing.T) {
 	for name, direct := range map[string]bool{"new incarnation is connected": true, "new incarnation is known through a third node": false} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				s := &stuck{dialled: make(chan struct{}, 1), fail: make(chan struct{})}
+			runSim(t, func(t *testing.T, w *simNetwork) {
+				s := &blockingHost{blocked: make(chan struct{}, 1), fail: make(chan struct{})}
 				third := w.node()
 				a := w.start(nodeOptions{bootstrap: []*testNode{third}, wrap: func(h transport.Host) transport.Host { s.Host = h; return s }})
 				b := w.start(nodeOptions{bootstrap: []*testNode{a, third}})
-				meet(t, 10*time.Second, a, b, third)
+				waitConverged(t, 10*time.Second, a, b, third)
 				time.Sleep(20 * time.Second)
 				s.to.Store(&b.self)
 				b.kill()
-				<-s.dialled
-				events := a.listen(t)
+				<-s.blocked
+				events := a.recordEvents(t)
 				to := third
 				if direct {
 					to = a
@@ -53,7 +53,7 @@ func TestDialToAFormerLife(t *testing.T) {
 					w.fabric.Block(b.self, a.self)
 				}
 				again := w.start(nodeOptions{key: b.key, bootstrap: []*testNode{to}, tags: []string{"again"}})
-				events.got(t, 10*time.Second, Updated, again)
+				events.waitFor(t, 10*time.Second, Updated, again)
 				close(s.fail)
 				time.Sleep(10 * time.Second)
 				if n := events.count(func(e Event) bool { return e.Kind == Departed || e.Kind == Discovered }); n != 0 {
@@ -68,15 +68,15 @@ func TestDialToAFormerLife(t *testing.T) {
 }
 
 // A peer that cannot be dialed is not marked as lost if it reconnects after a connection reset.
-func TestPeerThatCannotBeDialled(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		s := &stuck{dialled: make(chan struct{}, 1), fail: make(chan struct{})}
+func TestUndialablePeerSurvivesReset(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		s := &blockingHost{blocked: make(chan struct{}, 1), fail: make(chan struct{})}
 		close(s.fail)
 		a := w.start(nodeOptions{wrap: func(h transport.Host) transport.Host { s.Host = h; return s }})
 		b := w.node(a)
-		meet(t, 10*time.Second, a, b)
+		waitConverged(t, 10*time.Second, a, b)
 		s.to.Store(&b.self)
-		events := a.listen(t)
+		events := a.recordEvents(t)
 		for range 20 {
 			w.fabric.Reset(a.self, b.self)
 			time.Sleep(5 * time.Second)
@@ -85,7 +85,7 @@ func TestPeerThatCannotBeDialled(t *testing.T) {
 			t.Errorf("events: %v", events)
 		}
 		b.kill()
-		if e := events.got(t, time.Second, Departed, b); e.Reason != Lost {
+		if e := events.waitFor(t, time.Second, Departed, b); e.Reason != Lost {
 			t.Errorf("%v", e)
 		}
 	})

@@ -7,7 +7,7 @@ import (
 )
 
 // The public limits equal the limits of the wire format.
-func TestConstants(t *testing.T) {
+func TestPublicLimitsMatchWire(t *testing.T) {
 	t.Parallel()
 	inside := [...]int{wire.MaxEntryBytes, wire.MaxTags, wire.MaxStreams, wire.MaxGroups, wire.MaxFunctions, wire.MaxTickets, wire.MaxTicketBytes}
 	shown := [...]int{MaxEntryBytes, MaxTags, MaxStreams, MaxGroups, MaxFunctions, MaxTickets, MaxTicketBytes}

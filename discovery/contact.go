@@ -17,54 +17,54 @@ import (
 const resolveTimeout = 5 * time.Second
 
 // checkSeed resolves a seed address, identifies the nodes behind it, and dials those that are not in the catalog.
-func (d *Discovery) lookAt(a overlay.Address) {
+func (d *Discovery) checkSeed(a overlay.Address) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, resolveTimeout)
-	sites, err := d.host.Resolve(ctx, a.Text)
+	sites, err := d.host.Resolve(ctx, a.Raw)
 	cancel()
-	spots := make([]overlay.Spot, len(sites))
+	targets := make([]overlay.Target, len(sites))
 	for i, s := range sites {
-		spots[i].Addrs = s
+		targets[i].Addrs = s
 	}
 	if err != nil {
-		spots = a.Spots // keep the previous targets, so that a DNS outage does not partition the network
+		targets = a.Targets // keep the previous targets, so that a DNS outage does not partition the network
 	}
 	var wait sync.WaitGroup
-	for i := range spots {
-		s := &spots[i]
-		if at := slices.IndexFunc(a.Spots, func(o overlay.Spot) bool { return slices.Equal(o.Addrs, s.Addrs) }); at >= 0 {
-			*s = a.Spots[at]
+	for i := range targets {
+		s := &targets[i]
+		if at := slices.IndexFunc(a.Targets, func(o overlay.Target) bool { return slices.Equal(o.Addrs, s.Addrs) }); at >= 0 {
+			*s = a.Targets[at]
 		}
 		if s.Peer == d.self || d.presence(s.Peer) != overlay.Present {
-			wait.Go(func() { d.visit(s) })
+			wait.Go(func() { d.checkTarget(s) })
 		}
 	}
 	wait.Wait()
 	if d.loopCtx.Err() != nil {
 		return
 	}
-	h := d.neighbours
+	h := d.neighbors
 	h.mu.Lock()
-	a = h.addresses.Done(a.Text, spots, err, time.Now())
+	a = h.addresses.Done(a.Raw, targets, err, time.Now())
 	h.mu.Unlock()
 	h.wake()
 	if err := a.Failure(); err != nil {
-		h.missed(a.Text, err, func(reason string) bool { return h.addresses.Tell(a.Text, reason, time.Now()) })
+		h.logContactFailure(a.Raw, err, func(reason string) bool { return h.addresses.ShouldLog(a.Raw, reason, time.Now()) })
 	}
 }
 
 // addDiscovered schedules a dial to a discovered peer, unless the peer is in the catalog.
-func (d *Discovery) found(a PeerAddr) {
+func (d *Discovery) addDiscovered(a PeerAddr) {
 	if !d.store.known(a.ID) {
-		d.neighbours.addContact(a, overlay.Found)
+		d.neighbors.addContact(a, overlay.Found)
 	}
 }
 
 // addConfirmed is like addDiscovered for a peer that has just responded. It also ends the contact's backoff.
-func (d *Discovery) confirmed(a PeerAddr) {
+func (d *Discovery) addConfirmed(a PeerAddr) {
 	if d.store.known(a.ID) {
 		return
 	}
-	h := d.neighbours
+	h := d.neighbors
 	h.addContact(a, overlay.Found)
 	h.mu.Lock()
 	h.contacts.EndBackoff(a.ID)
@@ -73,33 +73,33 @@ func (d *Discovery) confirmed(a PeerAddr) {
 }
 
 // checkTarget identifies the node at a target and connects to it.
-func (d *Discovery) visit(s *overlay.Spot) {
+func (d *Discovery) checkTarget(s *overlay.Target) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, 4*dialTimeout)
 	defer cancel()
-	d.checkReach(s.Addrs)
+	d.warnIfLoopbackOnly(s.Addrs)
 	p, err := d.host.Identify(ctx, s.Addrs)
 	if err == nil && p != d.self && !d.store.known(p) {
-		err = d.reach(ctx, PeerAddr{ID: p, Addrs: s.Addrs})
+		err = d.connectAndSync(ctx, PeerAddr{ID: p, Addrs: s.Addrs})
 	}
-	s.Refused, s.Err = PeerID{}, err
+	s.Rejected, s.Err = PeerID{}, err
 	switch {
 	case err == nil:
-		s.Peer, s.Answered, s.Checked = p, time.Now(), time.Now()
-	case answered(err) || refusedHere(err):
-		s.Refused = p
+		s.Peer, s.LastResponse, s.Checked = p, time.Now(), time.Now()
+	case rejectedByPeer(err) || rejectedLocally(err):
+		s.Rejected = p
 	}
 }
 
 // heartbeatSlack is added to the longest heartbeat interval before a heartbeat counts as overdue.
-const late = 2 * time.Second
+const heartbeatSlack = 2 * time.Second
 
 // presence returns the current liveness of a peer.
 func (d *Discovery) presence(p PeerID) overlay.Presence {
 	switch {
 	case !d.store.known(p):
 		return overlay.Absent
-	case d.store.silence(p) > stretch(d.cfg.announceEvery(d.store.size()), 1+d.cfg.AnnounceJitter)+late && !d.host.Connected(p):
-		return overlay.Quiet
+	case d.store.silence(p) > scale(d.cfg.heartbeatInterval(d.store.size()), 1+d.cfg.AnnounceJitter)+heartbeatSlack && !d.host.Connected(p):
+		return overlay.Overdue
 	default:
 		return overlay.Present
 	}
@@ -109,14 +109,14 @@ func (d *Discovery) presence(p PeerID) overlay.Presence {
 const otherNetworkNote = "is in another network: check the network name on both nodes, and the port, because each network on a host has its own port"
 
 // logContactFailure logs a failed attempt to reach a contact if shouldLog allows it. It calls shouldLog with h.mu held.
-func (h *neighbours) missed(contact any, err error, tell func(reason string) bool) {
+func (h *neighborSet) logContactFailure(contact any, err error, shouldLog func(reason string) bool) {
 	if h.d.loopCtx.Err() != nil {
 		return
 	}
 	reason, text := "", "contact does not respond; retrying"
 	if other, ok := errors.AsType[*transport.OtherPeerError](err); ok {
 		reason, text = "other "+other.Peer.String(), "a different peer responds at the contact's address: if its key has changed, configure only the address"
-	} else if closed, ok := errors.AsType[*link.CloseError](err); ok && isRefusal(closed.Code) {
+	} else if closed, ok := errors.AsType[*link.CloseError](err); ok && isRejection(closed.Code) {
 		reason, text, err = closed.Code.Label(), "handshake with contact rejected", closed
 		switch closed.Code {
 		case link.CodeBadProof:
@@ -126,23 +126,23 @@ func (h *neighbours) missed(contact any, err error, tell func(reason string) boo
 		}
 	}
 	h.mu.Lock()
-	now := tell(reason)
+	due := shouldLog(reason)
 	h.mu.Unlock()
-	if now {
+	if due {
 		h.d.log.Warn(text, "contact", contact, "err", err)
 	}
 }
 
 // rejectedLocally reports whether this node rejected the peer.
-func refusedHere(err error) bool {
+func rejectedLocally(err error) bool {
 	closed, ok := errors.AsType[*link.CloseError](err)
-	return ok && !closed.Remote && isRefusal(closed.Code)
+	return ok && !closed.Remote && isRejection(closed.Code)
 }
 
 // logReachedContacts logs the configured contacts that have entered the catalog since the last call.
-func (h *neighbours) greetMet() {
+func (h *neighborSet) logReachedContacts() {
 	h.mu.Lock()
-	contacts, addresses := h.contacts.Met(), h.addresses.Met()
+	contacts, addresses := h.contacts.TakeReached(), h.addresses.TakeReached()
 	h.mu.Unlock()
 	for _, k := range contacts {
 		h.d.log.Info("contact reached", "contact", k.Addr.ID)
@@ -150,20 +150,20 @@ func (h *neighbours) greetMet() {
 	for _, a := range addresses {
 		for _, s := range a.Relevant() {
 			if s.Peer != h.d.self {
-				h.d.log.Info("contact reached", "contact", a.Text, "peer", s.Peer)
+				h.d.log.Info("contact reached", "contact", a.Raw, "peer", s.Peer)
 			}
 		}
 	}
 }
 
 // warnIfLoopbackOnly logs one warning if this node listens only on loopback but has a contact on another host.
-func (d *Discovery) checkReach(addrs []string) {
-	away := func(a string) bool { return !onLoopback(a) }
+func (d *Discovery) warnIfLoopbackOnly(addrs []string) {
+	remote := func(a string) bool { return !onLoopback(a) }
 	open := func(l transport.Listener) bool { return !l.IP.IsLoopback() } // also covers link-local addresses
-	if d.env.Transient || !slices.ContainsFunc(addrs, away) || slices.ContainsFunc(d.host.Addr().Addrs, away) || slices.ContainsFunc(d.host.Listeners(), open) {
+	if d.env.Transient || !slices.ContainsFunc(addrs, remote) || slices.ContainsFunc(d.host.Addr().Addrs, remote) || slices.ContainsFunc(d.host.Listeners(), open) {
 		return
 	}
-	d.keepsToHost.Do(func() {
+	d.loopbackWarning.Do(func() {
 		d.log.Warn("this node listens on loopback only, so peers on other hosts cannot connect to it: "+
 			"use mosaik.WithReach(mosaik.LAN), or set MOSAIK_REACH=lan", "contact", addrs[0])
 	})

@@ -13,7 +13,7 @@ import (
 
 // A bootstrap contact is unanswered until it is first reached. A later outage does not make it unanswered again.
 func TestUnanswered(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		key := w.newKey()
 		there := w.start(nodeOptions{key: key})
 		there.kill()
@@ -23,7 +23,7 @@ func TestUnanswered(t *testing.T) {
 			t.Fatalf("unanswered: %+v", c)
 		}
 		there = w.start(nodeOptions{key: key, bootstrap: []*testNode{a}}) // at another address
-		meet(t, 10*time.Second, a, there)
+		waitConverged(t, 10*time.Second, a, there)
 		eventually(t, time.Minute, "the contact has responded", func() bool { return !a.Status().Contacts[0].Answered.IsZero() })
 		there.kill()
 		eventually(t, time.Minute, "the contact is lost", func() bool { return !a.Status().Contacts[0].Known })
@@ -34,13 +34,13 @@ func TestUnanswered(t *testing.T) {
 }
 
 // A contact that closes the connection because it is shutting down is not logged as a rejection.
-func TestMissedContact(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestClosingContactIsNotARejection(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.start(nodeOptions{})
 		now := func(string) bool { return true }
 		for code, refused := range map[link.Code]bool{link.CodeCancelled: false, link.CodeShutdown: false, link.CodeOverloaded: true} {
 			before := strings.Count(a.log.warnings(), "contact rejected")
-			a.neighbours.missed("host", &link.CloseError{Code: code, Remote: true}, now)
+			a.neighbors.logContactFailure("host", &link.CloseError{Code: code, Remote: true}, now)
 			if got := strings.Count(a.log.warnings(), "contact rejected") > before; got != refused {
 				t.Errorf("closed with %v: logged as a rejection = %v, want %v", code, got, refused)
 			}
@@ -50,12 +50,12 @@ func TestMissedContact(t *testing.T) {
 
 // All nodes can share one seed list, including the nodes that it names. A node that restarts with a new key is found at
 // its old address.
-func TestAddressesWithoutIdentities(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestSharedSeedList(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		list := []string{"/memory/101", "/memory/102", "/memory/103"}
 		start := func(at int) *testNode { return w.start(nodeOptions{peers: list, listen: list[at]}) }
 		a, b := start(0), start(1)
-		meet(t, 5*time.Second, a, b)
+		waitConverged(t, 5*time.Second, a, b)
 		time.Sleep(time.Minute)
 		if c := a.Unanswered(); len(c) != 1 || c[0].Address != list[2] || c[0].Name() != list[2] || c[0].Err == nil {
 			t.Errorf("unanswered: %+v", c)
@@ -64,7 +64,7 @@ func TestAddressesWithoutIdentities(t *testing.T) {
 			t.Errorf("contacts: %+v", c)
 		}
 		c := start(2)
-		meet(t, 5*time.Second, a, b, c)
+		waitConverged(t, 5*time.Second, a, b, c)
 
 		c.kill()
 		eventually(t, time.Minute, "the loss is noticed", func() bool { return !a.sees(c) && !b.sees(c) })
@@ -72,7 +72,7 @@ func TestAddressesWithoutIdentities(t *testing.T) {
 		if again.self == c.self {
 			t.Fatal("the restarted node has the old key")
 		}
-		meet(t, 2*time.Minute, a, b, again)
+		waitConverged(t, 2*time.Minute, a, b, again)
 		if c := a.Status().Contacts[2]; c.Addr.ID != again.self || !c.Known {
 			t.Errorf("the contact is %+v", c)
 		}
@@ -86,11 +86,11 @@ func TestAddressesWithoutIdentities(t *testing.T) {
 
 // A DNS name is resolved periodically, and every host behind it becomes a contact.
 func TestNameWithSeveralAddresses(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		const name = "nodes.example"
 		a := w.start(nodeOptions{peers: []string{name}})
 		time.Sleep(10 * time.Second)
-		if c := a.Unanswered(); len(c) != 1 || c[0].Address != name || !hasAll(c[0].Err.Error(), "no such host") {
+		if c := a.Unanswered(); len(c) != 1 || c[0].Address != name || !containsAll(c[0].Err.Error(), "no such host") {
 			t.Errorf("unanswered contacts for a nonexistent name: %+v", c)
 		}
 		time.Sleep(45 * time.Second)
@@ -109,21 +109,21 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 		}
 		b, c := w.node(), w.node()
 		w.fabric.SetName(name, addr(a), addr(b), addr(c))
-		meet(t, time.Minute, a, b, c)
+		waitConverged(t, time.Minute, a, b, c)
 		d := w.node()
 		w.fabric.SetName(name, addr(a), addr(d))
-		meet(t, 2*lookedAgainWithin, a, b, c, d)
+		waitConverged(t, 2*seedResolveInterval, a, b, c, d)
 		w.fabric.SetName(name) // simulate a DNS outage
 		d.kill()
 		back := w.start(nodeOptions{listen: addr(d)})
-		meet(t, 3*time.Minute, a, b, c, back)
+		waitConverged(t, 3*time.Minute, a, b, c, back)
 	})
 }
 
-const lookedAgainWithin = time.Minute
+const seedResolveInterval = time.Minute
 
 // The reason for a contact's failure is logged, and is not repeated for a long time.
-func TestContactsThatFailAreLogged(t *testing.T) {
+func TestContactFailuresAreLogged(t *testing.T) {
 	for name, c := range map[string]struct {
 		there *nodeOptions // the node at the address, or nil
 		pin   bool         // the contact expects a different identity at the address
@@ -135,7 +135,7 @@ func TestContactsThatFailAreLogged(t *testing.T) {
 		"other peer":    {&nodeOptions{}, true, "a different peer responds"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				const addr = "/memory/101"
 				if c.there != nil {
 					c.there.listen = addr
@@ -161,26 +161,26 @@ func TestContactsThatFailAreLogged(t *testing.T) {
 }
 
 // loopbackHost listens only on loopback, and resolves every name to another host.
-type homebody struct{ transport.Host }
+type loopbackHost struct{ transport.Host }
 
-func (h homebody) Addr() PeerAddr {
+func (h loopbackHost) Addr() PeerAddr {
 	return PeerAddr{ID: h.ID(), Addrs: []string{"/ip4/127.0.0.1/tcp/4001"}}
 }
 
-func (h homebody) Resolve(context.Context, string) ([]transport.Site, error) {
+func (h loopbackHost) Resolve(context.Context, string) ([]transport.Site, error) {
 	return []transport.Site{{"/ip4/10.0.0.5/tcp/4001"}}, nil
 }
 
 // A node that listens only on loopback warns once if it has contacts on other hosts. A transient node does not warn.
-func TestContactsBeyondReach(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		for passing, want := range map[bool]int{false: 1, true: 0} {
+func TestLoopbackOnlyWarning(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		for transient, want := range map[bool]int{false: 1, true: 0} {
 			a := w.start(nodeOptions{
-				peers: []string{"one", "two"}, passing: passing, wrap: func(h transport.Host) transport.Host { return homebody{h} },
+				peers: []string{"one", "two"}, transient: transient, wrap: func(h transport.Host) transport.Host { return loopbackHost{h} },
 			})
 			time.Sleep(time.Minute)
 			if n := a.log.count("MOSAIK_REACH=lan"); n != want {
-				t.Errorf("transient %v: %d warnings, want %d:\n%s", passing, n, want, a.log.warnings())
+				t.Errorf("transient %v: %d warnings, want %d:\n%s", transient, n, want, a.log.warnings())
 			}
 		}
 	})
@@ -189,7 +189,7 @@ func TestContactsBeyondReach(t *testing.T) {
 // A node that restarts with a new key and no contacts is soon found at its old address. This also holds for a peer that
 // had no connection to it and still lists the old identity.
 func TestReplacedPeerWithoutConnection(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		const addr = "/memory/101"
 		there := w.start(nodeOptions{listen: addr})
 		b := w.node(there)
@@ -198,7 +198,7 @@ func TestReplacedPeerWithoutConnection(t *testing.T) {
 		w.fabric.Block(self, there.self)
 		w.fabric.Block(there.self, self)
 		a := w.start(nodeOptions{key: key, bootstrap: []*testNode{b}, peers: []string{addr}})
-		meet(t, 10*time.Second, a, b, there)
+		waitConverged(t, 10*time.Second, a, b, there)
 		time.Sleep(10 * time.Second)
 		if err := there.AddTags("news"); err != nil { // the new entry carries the address
 			t.Fatal(err)
@@ -207,13 +207,13 @@ func TestReplacedPeerWithoutConnection(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		there.kill()
 		again := w.start(nodeOptions{listen: addr})
-		meet(t, 30*time.Second, a, b, again)
+		waitConverged(t, 30*time.Second, a, b, again)
 	})
 }
 
 // A graceful restart of a contact causes no warning, but a lasting outage does.
 func TestRestartedContactIsNotLogged(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		list := []string{"/memory/101", "/memory/102", "/memory/103"}
 		pinned := w.newKey()
 		var nodes []*testNode
@@ -227,13 +227,13 @@ func TestRestartedContactIsNotLogged(t *testing.T) {
 			return n
 		}
 		up := []*testNode{start(0), start(1), start(2)}
-		meet(t, 10*time.Second, up...)
+		waitConverged(t, 10*time.Second, up...)
 		for i := range up {
 			time.Sleep(time.Minute)
 			up[i].stop()
 			time.Sleep(30 * time.Second)
 			up[i] = start(i)
-			meet(t, time.Minute, up...)
+			waitConverged(t, time.Minute, up...)
 		}
 		for _, n := range nodes {
 			if text := n.log.warnings(); text != "" {

@@ -23,32 +23,32 @@ var ErrClosed = errors.New("discovery: closed")
 
 // Discovery finds a node's peers and maintains its catalog. All methods are safe for concurrent use.
 type Discovery struct {
-	env   agent.Env
-	cfg   Config
-	host  transport.Host
-	self  PeerID
-	log   *slog.Logger
-	count *metrics
-	bus   *eventBus
+	env     agent.Env
+	cfg     Config
+	host    transport.Host
+	self    PeerID
+	log     *slog.Logger
+	metrics *metrics
+	bus     *eventBus
 
-	own        *ownEntry
+	local      *localEntry
 	store      *store
-	neighbours *neighbours
-	scores     *scores
-	syncs      *syncs
-	conns      *conns
-	estranged  *strangers
+	neighbors  *neighborSet
+	scores     *scoreboard
+	syncs      *syncLimiter
+	conns      *connMonitor
+	mismatches *mismatchTable
 	// registry is nil if the same-host registry is disabled.
 	registry *hostRegistry
 	sources  []*source
-	books    *books
+	books    *bookWriter
 
-	unreachable unreachable
-	first       firstRound
+	unreachable unreachableSet
+	firstRound  firstRound
 
 	// loopbackWarning and noAddressWarning ensure that each of these warnings is logged only once.
-	keepsToHost sync.Once
-	noAddress   sync.Once
+	loopbackWarning  sync.Once
+	noAddressWarning sync.Once
 
 	// loopCtx governs the background loops and the goroutines that they start. It is canceled first on shutdown.
 	loopCtx   context.Context
@@ -60,7 +60,7 @@ type Discovery struct {
 	// mu guards stopping, closing, streams and perPeer.
 	mu sync.Mutex
 	// stopping is set when Close or Kill is called.
-	ending bool
+	stopping bool
 	// closing is set when no more streams may be registered.
 	closing bool
 	streams map[transport.Stream]struct{}
@@ -70,18 +70,18 @@ type Discovery struct {
 	tasks sync.WaitGroup
 
 	// done is closed when Close or Kill has finished.
-	ended chan struct{}
+	done chan struct{}
 	// closeErr is returned by later calls to Close. It is written before done is closed.
 	closeErr error
 }
 
 // nodeAgent implements [agent.Agent]. It is a separate type so that its methods stay out of the public API.
-type inner struct{ *Discovery }
+type nodeAgent struct{ *Discovery }
 
 func init() {
 	agent.Register(func(env agent.Env, cfg Config) (*Discovery, agent.Agent, error) {
 		d, err := start(env, cfg)
-		return d, inner{d}, err
+		return d, nodeAgent{d}, err
 	})
 }
 
@@ -107,19 +107,19 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 		}
 	}
 	d := &Discovery{
-		env:       env,
-		cfg:       cfg,
-		host:      env.Host,
-		self:      env.Host.ID(),
-		log:       env.Logger,
-		bus:       newEventBus(),
-		conns:     newConns(),
-		estranged: newStrangers(),
-		streams:   make(map[transport.Stream]struct{}),
-		perPeer:   make(map[PeerID]int),
-		ended:     make(chan struct{}),
+		env:        env,
+		cfg:        cfg,
+		host:       env.Host,
+		self:       env.Host.ID(),
+		log:        env.Logger,
+		bus:        newEventBus(),
+		conns:      newConnMonitor(),
+		mismatches: newMismatchTable(),
+		streams:    make(map[transport.Stream]struct{}),
+		perPeer:    make(map[PeerID]int),
+		done:       make(chan struct{}),
 	}
-	first, err := d.firstEntry()
+	first, err := d.initialEntry()
 	if err != nil {
 		return nil, fmt.Errorf("discovery: local entry: %w", err)
 	}
@@ -128,26 +128,26 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 			return nil, err
 		}
 	}
-	if d.count, err = newMetrics(env.Metrics, metric.Label(env.NetworkName, env.Network)); err != nil {
+	if d.metrics, err = newMetrics(env.Metrics, metric.Label(env.NetworkName, env.Network)); err != nil {
 		d.registry.abandon()
 		return nil, fmt.Errorf("discovery: %w", err)
 	}
 	rng := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	d.store = newStore(d, first)
-	d.own = newOwnEntry(first.s.Start, d.store.now())
-	d.neighbours = newNeighbours(d, rng)
-	d.scores = newScores()
-	d.syncs = newSyncs()
+	d.local = newLocalEntry(first.s.Start, d.store.now())
+	d.neighbors = newNeighborSet(d, rng)
+	d.scores = newScoreboard()
+	d.syncs = newSyncLimiter()
 	d.measurements = newMeasurements()
-	d.books = newBooks(d)
+	d.books = newBookWriter(d)
 	d.sources = newSources(d, env.Sources)
 	for _, a := range env.Bootstrap {
-		d.neighbours.addContact(a, overlay.Bootstrap)
-		d.neighbours.await(a.ID)
+		d.neighbors.addContact(a, overlay.Bootstrap)
+		d.neighbors.await(a.ID)
 	}
-	d.first.deadline = time.Now().Add(maxFirstRound)
+	d.firstRound.deadline = time.Now().Add(maxFirstRound)
 	if env.Book != nil {
-		inner{d}.UseAddressBook(env.Book)
+		nodeAgent{d}.UseAddressBook(env.Book)
 	}
 	d.loopCtx, d.stopLoops = context.WithCancel(context.Background())
 	if env.Unlisted {
@@ -159,16 +159,16 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	}
 	go d.books.run() // stopped and awaited by Close and Kill
 	d.loops.Go(d.runStore)
-	d.loops.Go(d.runHood)
+	d.loops.Go(d.runNeighbors)
 	d.loops.Go(d.runAnnounce)
 	d.loops.Go(d.runProbes)
 	d.loops.Go(d.runMeasurements)
-	d.loops.Go(d.runConns)
+	d.loops.Go(d.runConnMonitor)
 	if d.registry != nil {
 		d.loops.Go(d.runRegistry)
 	}
 	if !env.Unlisted && !env.Transient {
-		d.loops.Go(d.runFormer)
+		d.loops.Go(d.runFormerProbes)
 	}
 	for _, s := range d.sources {
 		d.loops.Go(func() { s.Run(d.loopCtx, s) })
@@ -177,8 +177,8 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 }
 
 // initialEntry builds and signs the local entry at startup.
-func (d *Discovery) firstEntry() (SignedPeerEntry, error) {
-	e := newEntry(d.env.Network, d.ownAddr(), int64(d.host.Incarnation()))
+func (d *Discovery) initialEntry() (SignedPeerEntry, error) {
+	e := newEntry(d.env.Network, d.localAddr(), int64(d.host.Incarnation()))
 	d.env.Names.Set(d.self, names.Clean(d.env.Name))
 	e, err := e.edit(setName(d.env.Name), addTags(d.env.Tags))
 	if err != nil {
@@ -192,13 +192,13 @@ const maxStreamsPerPeer = 64
 
 // trackStream registers a stream so that Close can abort it and wait for its handler. If discovery is closing or the
 // peer has too many streams, it aborts the stream and returns false. Otherwise the caller must call untrackStream.
-func (d *Discovery) enter(s transport.Stream) bool {
+func (d *Discovery) trackStream(s transport.Stream) bool {
 	code := d.register(s)
 	switch code {
 	case 0:
 		return true
 	case link.CodeOverloaded:
-		d.store.refuse("overloaded")
+		d.store.countRejection("overloaded")
 	}
 	s.Abort(code)
 	return false
@@ -219,7 +219,7 @@ func (d *Discovery) register(s transport.Stream) link.Code {
 	return 0
 }
 
-func (d *Discovery) leave(s transport.Stream) {
+func (d *Discovery) untrackStream(s transport.Stream) {
 	d.mu.Lock()
 	delete(d.streams, s)
 	if d.perPeer[s.Peer()]--; d.perPeer[s.Peer()] == 0 {
@@ -233,50 +233,50 @@ func (d *Discovery) leave(s transport.Stream) {
 func (d *Discovery) closed() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.ending
+	return d.stopping
 }
 
 // startShutdown returns true for the first caller. Later callers block until the shutdown is complete and get false.
-func (d *Discovery) begin() bool {
+func (d *Discovery) startShutdown() bool {
 	d.mu.Lock()
-	first := !d.ending
-	d.ending = true
+	first := !d.stopping
+	d.stopping = true
 	d.mu.Unlock()
 	if !first {
-		<-d.ended
+		<-d.done
 	}
 	return first
 }
 
 // Close implements [agent.Agent].
-func (d inner) Close(ctx context.Context) error {
-	if !d.begin() {
+func (d nodeAgent) Close(ctx context.Context) error {
+	if !d.startShutdown() {
 		return d.closeErr
 	}
-	defer close(d.ended)
-	d.stopBeginning()
-	d.books.finish(true)
+	defer close(d.done)
+	d.stopAccepting()
+	d.books.requestStop(true)
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.DepartureWindow)
 	defer cancel()
-	d.sayGoodbye(ctx)
-	d.end()
+	d.announceDeparture(ctx)
+	d.finishShutdown()
 	return nil
 }
 
 // Kill implements [agent.Agent].
-func (d inner) Kill() {
-	if !d.begin() {
+func (d nodeAgent) Kill() {
+	if !d.startShutdown() {
 		return
 	}
-	defer close(d.ended)
-	d.stopBeginning()
-	d.books.finish(false)
-	d.end()
+	defer close(d.done)
+	d.stopAccepting()
+	d.books.requestStop(false)
+	d.finishShutdown()
 	d.closeErr = ErrClosed
 }
 
 // stopAccepting stops the background loops and rejects new streams. Open streams are not affected.
-func (d *Discovery) stopBeginning() {
+func (d *Discovery) stopAccepting() {
 	d.host.Handle(protocolGossip, transport.Refuse)
 	d.host.Handle(protocolSync, transport.Refuse)
 	d.stopLoops()
@@ -284,7 +284,7 @@ func (d *Discovery) stopBeginning() {
 }
 
 // finishShutdown aborts the remaining streams, waits for their handlers and closes the subscriptions.
-func (d *Discovery) end() {
+func (d *Discovery) finishShutdown() {
 	d.mu.Lock()
 	d.closing = true
 	for s := range d.streams {
@@ -296,7 +296,7 @@ func (d *Discovery) end() {
 	d.registry.release()
 	d.store.flush()
 	d.bus.close()
-	d.count.withdraw()
+	d.metrics.withdraw()
 }
 
 // background runs fn in a goroutine that Close waits for. If discovery is already closing, fn is not run, because the

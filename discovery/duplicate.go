@@ -10,25 +10,25 @@ import (
 // handleConflict handles an update that carries this node's identity but was not signed by this incarnation. If the
 // update comes from an earlier run, the host raises its incarnation above it. If the other node is still running,
 // handleConflict reports the duplicate and returns true.
-func (d *Discovery) contest(u wire.Update) (rival bool) {
-	known, quiet := transport.Incarnation(u.Start()), milliseconds(u.Age)
+func (d *Discovery) handleConflict(u wire.Update) (duplicate bool) {
+	known, age := transport.Incarnation(u.Start()), milliseconds(u.Age)
 	if known == transport.Incarnation(d.store.local().Start()) {
 		known++ // the other run had the same incarnation
 	}
-	if u.Depart != nil {
-		quiet = transport.Over
+	if u.Departure != nil {
+		age = transport.Over
 	}
-	if d.host.Outlive(known, quiet) {
+	if d.host.Outlive(known, age) {
 		return false
 	}
-	d.duplicateReported(u.Start())
+	d.reportDuplicate(u.Start())
 	return true
 }
 
 // reportDuplicate records and logs another node with this node's identity. start is that node's incarnation, or zero if
 // it is unknown.
-func (d *Discovery) duplicateReported(start int64) {
-	if !d.store.noteDuplicate(start) {
+func (d *Discovery) reportDuplicate(start int64) {
+	if !d.store.recordDuplicate(start) {
 		return
 	}
 	d.log.Error(duplicateNote)
@@ -39,11 +39,11 @@ const duplicateNote = "another node runs with this node's key, and peers use the
 
 // duplicateTTL is how long a duplicate is reported after it was last seen. Peers that reject this node because of the
 // duplicate are redialed at shorter intervals, which renews the report.
-const duplicateStays = 3 * time.Minute
+const duplicateTTL = 3 * time.Minute
 
 // duplicateLocked returns the current duplicate, or nil if there is none.
 func (s *store) duplicateLocked() *DuplicateStatus {
-	if s.duplicate != nil && time.Since(s.duplicate.At) > duplicateStays {
+	if s.duplicate != nil && time.Since(s.duplicate.At) > duplicateTTL {
 		return nil
 	}
 	return s.duplicate
@@ -52,10 +52,10 @@ func (s *store) duplicateLocked() *DuplicateStatus {
 // Contested reports whether another node uses this node's identity.
 //
 // Deprecated: Check the Duplicate field of [Discovery.Status], or watch for [DuplicateIdentity] events.
-func (d *Discovery) Contested() bool { return inner{d}.HasDuplicate() }
+func (d *Discovery) Contested() bool { return nodeAgent{d}.HasDuplicate() }
 
 // HasDuplicate implements [agent.Agent].
-func (d inner) HasDuplicate() bool {
+func (d nodeAgent) HasDuplicate() bool {
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
 	return d.store.duplicateLocked() != nil
@@ -63,23 +63,23 @@ func (d inner) HasDuplicate() bool {
 
 // presumeDeadAfter is how long a peer must stay lost before its incarnation is presumed dead, so that an older node
 // with the same identity may take over. It is longer than a transient connection failure.
-const goneAfter = 15 * time.Second
+const presumeDeadAfter = 15 * time.Second
 
 // presumeDead waits for the delay and then declares the incarnation dead if it is still lost.
-func (d *Discovery) gone(l life, after time.Duration) {
+func (d *Discovery) presumeDead(l peerInstance, delay time.Duration) {
 	select {
-	case <-time.After(after):
+	case <-time.After(delay):
 	case <-d.loopCtx.Done():
 		return
 	}
-	if d.store.lostLife(l) {
+	if d.store.isLost(l) {
 		d.host.Supersede(l.peer, l.incarnation, transport.Over)
 	}
 }
 
 // recordDuplicate records another node with this node's identity. It emits an event and returns true, unless the same
 // duplicate was reported recently.
-func (s *store) noteDuplicate(start int64) bool {
+func (s *store) recordDuplicate(start int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := &DuplicateStatus{At: time.Now(), Times: 1}
@@ -93,11 +93,11 @@ func (s *store) noteDuplicate(start int64) bool {
 		another = s.duplicate != nil && !next.Start.Equal(s.duplicate.Start)
 	}
 	s.duplicate = next
-	if !s.tellLocked("duplicate") && !another {
+	if !s.shouldWarnLocked("duplicate") && !another {
 		return false
 	}
 	local := s.core.Local().Entry
 	s.events = append(s.events, Event{Kind: DuplicateIdentity, Peer: local.Peer, Entry: PeerEntry{local}})
-	s.note(urgent)
+	s.scheduleFlushLocked(flushNow)
 	return true
 }

@@ -9,23 +9,23 @@ import (
 )
 
 // maxExitWatches limits how many local processes are watched at a time.
-const watchesMost = 1024
+const maxExitWatches = 1024
 
 // exitWatcher tracks the connected peers on this host whose processes are being watched. A process exit is detected
 // immediately and is conclusive, whereas a broken connection may recover.
-type ends struct {
+type exitWatcher struct {
 	mu      sync.Mutex
-	watched map[life]bool
+	watched map[peerInstance]bool
 }
 
 // peerInstance identifies one incarnation of a peer.
-type life struct {
+type peerInstance struct {
 	peer        PeerID
 	incarnation transport.Incarnation
 }
 
 // onConnected notifies the registry loop of a connection to a peer that may run on this host.
-func (s *hostRegistry) connected(l life) {
+func (s *hostRegistry) onConnected(l peerInstance) {
 	if s == nil {
 		return
 	}
@@ -37,10 +37,10 @@ func (s *hostRegistry) connected(l life) {
 
 // watchPeer watches the peer's process if the registry lists it. It reports whether the registry has this incarnation
 // or a later incarnation.
-func (s *hostRegistry) find(l life) (found bool) {
+func (s *hostRegistry) watchPeer(l peerInstance) (found bool) {
 	for _, reg := range s.regs {
 		if f, ok := reg.Find(l.peer); ok {
-			s.watch(f)
+			s.watchProcess(f)
 			found = found || f.Life >= int64(l.incarnation) // otherwise the file is from an earlier run
 		}
 	}
@@ -48,34 +48,34 @@ func (s *hostRegistry) find(l life) (found bool) {
 }
 
 // watchProcess starts a goroutine that waits for the process of a connected peer to exit.
-func (s *hostRegistry) watch(f local.Found) {
-	l := life{f.Addr.ID, transport.Incarnation(f.Life)}
-	if l.incarnation == 0 || !f.Watchable() || !s.d.host.Connected(l.peer) || !s.ends.begin(l) {
+func (s *hostRegistry) watchProcess(f local.Found) {
+	l := peerInstance{f.Addr.ID, transport.Incarnation(f.Life)}
+	if l.incarnation == 0 || !f.Watchable() || !s.d.host.Connected(l.peer) || !s.exits.add(l) {
 		return
 	}
 	s.d.loops.Go(func() {
-		defer s.ends.end(l)
+		defer s.exits.remove(l)
 		if f.Ended(s.d.loopCtx) {
-			s.d.processEnded(l)
+			s.d.onProcessExit(l)
 		}
 	})
 }
 
 // add registers a watch. It returns false if the instance is already watched or the limit is reached.
-func (e *ends) begin(l life) bool {
+func (e *exitWatcher) add(l peerInstance) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.watched[l] || len(e.watched) >= watchesMost {
+	if e.watched[l] || len(e.watched) >= maxExitWatches {
 		return false
 	}
 	if e.watched == nil {
-		e.watched = make(map[life]bool)
+		e.watched = make(map[peerInstance]bool)
 	}
 	e.watched[l] = true
 	return true
 }
 
-func (e *ends) end(l life) {
+func (e *exitWatcher) remove(l peerInstance) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.watched, l)
@@ -83,15 +83,15 @@ func (e *ends) end(l life) {
 
 // onProcessExit marks a peer as lost after its process has exited. The peer stays in the catalog briefly, because
 // services may still have to read its last messages.
-func (d *Discovery) processEnded(l life) {
+func (d *Discovery) onProcessExit(l peerInstance) {
 	d.host.Ended(l.peer, l.incarnation)
 	select {
-	case <-time.After(callBack):
+	case <-time.After(inboundGrace):
 	case <-d.loopCtx.Done():
 		return
 	}
-	if d.store.lose(l.peer, l.incarnation) {
+	if d.store.markLost(l.peer, l.incarnation) {
 		d.log.Info("peer lost", "peer", l.peer, "err", "its process on this host has exited")
-		d.gone(l, 0)
+		d.presumeDead(l, 0)
 	}
 }

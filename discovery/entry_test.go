@@ -72,7 +72,7 @@ func TestEntryModifiedUnderASignature(t *testing.T) {
 }
 
 // discovery: entry/valid_signed…
-func TestSignedEntrySurvivesTheWire(t *testing.T) {
+func TestSignedEntryRoundTrip(t *testing.T) {
 	t.Parallel()
 	e := testEntry(t)
 	raw := signedBytes(t, e)
@@ -125,7 +125,7 @@ func TestVersionIncrements(t *testing.T) {
 }
 
 // An edit that changes nothing does not create a new version.
-func TestVersionStays(t *testing.T) {
+func TestNoOpEditKeepsVersion(t *testing.T) {
 	t.Parallel()
 	ticket := tickets.Ticket{Class: id.Of("class"), Data: []byte("x")}
 	e, err := testEntry(t).WithTicket(ticket)
@@ -194,7 +194,7 @@ func TestIsNewerThan(t *testing.T) {
 	}
 }
 
-func TestEntrySays(t *testing.T) {
+func TestEntryAccessors(t *testing.T) {
 	t.Parallel()
 	group, stream := id.Of("group"), id.Of("stream")
 	one := tickets.Ticket{Class: id.Of("class"), Data: []byte("1")}

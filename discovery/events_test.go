@@ -8,14 +8,14 @@ import (
 )
 
 func TestEvents(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.start(nodeOptions{Config: Config{EventBacklog: 5}})
-		a.Feed(w.stranger(t, 0)) // before there is a subscriber
+		a.Feed(w.offlineEntry(t, 0)) // before there is a subscriber
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		slow, quick := a.Events(ctx), a.Events(context.Background())
 		for n := range 3 {
-			a.Feed(w.stranger(t, n+1))
+			a.Feed(w.offlineEntry(t, n+1))
 		}
 		// A second loop resumes where the first loop stopped.
 		var got []PeerID
@@ -32,13 +32,13 @@ func TestEvents(t *testing.T) {
 			}
 		}
 		for n := range 3 {
-			if want := w.stranger(t, n+1).ID(); got[n] != want {
+			if want := w.offlineEntry(t, n+1).ID(); got[n] != want {
 				t.Errorf("event %d is about %v, want %v", n, got[n], want)
 			}
 		}
 		// The slow subscriber receives a Lagged event with the number of dropped events.
 		for n := range 6 {
-			a.Feed(w.stranger(t, n+10))
+			a.Feed(w.offlineEntry(t, n+10))
 		}
 		var kinds []string
 		for e := range slow {
@@ -54,7 +54,7 @@ func TestEvents(t *testing.T) {
 			t.Errorf("the slow subscriber got %q", kinds)
 		}
 		// Canceling the context or closing the node stops the sequence, after the buffered events are delivered.
-		a.Feed(w.stranger(t, 30))
+		a.Feed(w.offlineEntry(t, 30))
 		cancel()
 		n := 0
 		for range slow {
@@ -80,8 +80,8 @@ func TestEvents(t *testing.T) {
 }
 
 // A catalog obtained after an event is at least as recent as the event.
-func TestEventsComeAfterTheirCatalog(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestCatalogIsPublishedBeforeEvents(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		ctx, cancel := context.WithCancel(context.Background())
 		seq := a.Events(ctx)
@@ -106,7 +106,7 @@ func TestEventsComeAfterTheirCatalog(t *testing.T) {
 		}()
 		for n := range 20 {
 			b := w.node(a)
-			meet(t, time.Second, a, b)
+			waitConverged(t, time.Second, a, b)
 			if err := b.AddTags("y", ""); err == nil || b.Me().HasTag("y") {
 				t.Errorf("AddTags with an empty tag = %v, want an error and no change", err)
 			}
@@ -149,11 +149,11 @@ func TestEventNames(t *testing.T) {
 }
 
 func TestWatch(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		changed, cancel := a.Watch()
 		for n := range 10 {
-			a.Feed(w.stranger(t, n))
+			a.Feed(w.offlineEntry(t, n))
 		}
 		<-changed
 		select {
@@ -172,7 +172,7 @@ func TestWatch(t *testing.T) {
 		default:
 		}
 		cancel()
-		a.Feed(w.stranger(t, 77))
+		a.Feed(w.offlineEntry(t, 77))
 		select {
 		case <-changed:
 			t.Error("signaled after cancel")

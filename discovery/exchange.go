@@ -28,9 +28,9 @@ type exchange struct {
 	r      *link.Reader
 	w      *link.Writer
 	// readBudget and sendBudget are the numbers of bytes that may still be read and sent.
-	budget int
-	room   int
-	relay  relay
+	readBudget int
+	sendBudget int
+	forward    forwardBudget
 
 	// sent and received count updates.
 	sent, received int
@@ -39,21 +39,21 @@ type exchange struct {
 }
 
 // firstFrameTimeout is how long the responder waits for the first frame.
-const firstFrame = 5 * time.Second
+const firstFrameTimeout = 5 * time.Second
 
 // batchBytes is the size at which a batch of updates is flushed as a frame.
 const batchBytes = 48 << 10
 
 func (d *Discovery) newExchange(s transport.Stream) *exchange {
 	return &exchange{
-		d:      d,
-		stream: s,
-		peer:   s.Peer(),
-		r:      link.NewReader(s, wire.MaxSyncFrame),
-		w:      link.NewWriter(s, link.WriterConfig{MaxFrame: wire.MaxSyncFrame}),
-		budget: syncBytes,
-		room:   syncSend,
-		relay:  relay{left: relayMax},
+		d:          d,
+		stream:     s,
+		peer:       s.Peer(),
+		r:          link.NewReader(s, wire.MaxSyncFrame),
+		w:          link.NewWriter(s, link.WriterConfig{MaxFrame: wire.MaxSyncFrame}),
+		readBudget: maxSyncReadBytes,
+		sendBudget: maxSyncSendBytes,
+		forward:    forwardBudget{left: maxForwarded},
 	}
 }
 
@@ -62,8 +62,8 @@ func (x *exchange) read() (wire.Frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	if x.budget -= len(body); x.budget < 0 {
-		return nil, violation("more than %d bytes in one exchange", syncBytes)
+	if x.readBudget -= len(body); x.readBudget < 0 {
+		return nil, violation("more than %d bytes in one exchange", maxSyncReadBytes)
 	}
 	f, err := wire.Decode(body)
 	if err != nil {
@@ -76,14 +76,14 @@ func (x *exchange) write(ctx context.Context, f wire.Frame) error { return x.w.A
 
 // heartbeatResolution returns the granularity, in milliseconds, at which a sync compares heartbeat times. It is a third
 // of PurgeAfter.
-func (d *Discovery) step() int64 { return max(1, d.cfg.PurgeAfter.Milliseconds()/3) }
+func (d *Discovery) heartbeatResolution() int64 { return max(1, d.cfg.PurgeAfter.Milliseconds()/3) }
 
 // initiate runs the initiator's side of the exchange.
-func (x *exchange) ask(ctx context.Context) error {
+func (x *exchange) initiate(ctx context.Context) error {
 	deadline, _ := ctx.Deadline()
 	x.stream.SetReadDeadline(deadline)
 	items := x.d.store.items()
-	open := &wire.Open{Step: x.d.step()}
+	open := &wire.Open{Step: x.d.heartbeatResolution()}
 	if !x.d.env.Unlisted {
 		open.Self = x.d.store.local()
 	}
@@ -99,7 +99,7 @@ func (x *exchange) ask(ctx context.Context) error {
 	}
 	plan := antientropy.Compare(antientropy.In(items, differing, buckets), rows, open.Step, x.d.acceptable())
 	if !x.d.env.Unlisted {
-		if err := x.send(ctx, plan.Send, plan.SendBeats); err != nil {
+		if err := x.send(ctx, plan.Send, plan.SendHeartbeats); err != nil {
 			return err
 		}
 	}
@@ -111,9 +111,9 @@ func (x *exchange) ask(ctx context.Context) error {
 	if err := x.write(ctx, wire.Done{}); err != nil {
 		return err
 	}
-	before := x.budget
-	_, err = x.takeAll(false)
-	if wanted := len(plan.Want.Entries) + len(plan.Want.Beats); x.received < wanted && before-x.budget > syncSend/2 {
+	before := x.readBudget
+	_, err = x.receiveAll(false)
+	if wanted := len(plan.Want.Entries) + len(plan.Want.Heartbeats); x.received < wanted && before-x.readBudget > maxSyncSendBytes/2 {
 		x.more = true
 	}
 	return err
@@ -153,7 +153,7 @@ func (d *Discovery) acceptable() func(*wire.Row) bool {
 
 // serve runs the responder's side of the exchange.
 func (x *exchange) serve(ctx context.Context) error {
-	x.stream.SetReadDeadline(time.Now().Add(firstFrame))
+	x.stream.SetReadDeadline(time.Now().Add(firstFrameTimeout))
 	f, err := x.read()
 	if err != nil {
 		return err
@@ -162,9 +162,9 @@ func (x *exchange) serve(ctx context.Context) error {
 	x.stream.SetReadDeadline(deadline)
 	switch f := f.(type) {
 	case *wire.Open:
-		return x.answer(ctx, f)
+		return x.respond(ctx, f)
 	case wire.Updates:
-		if err := x.take(f); err != nil {
+		if err := x.apply(f); err != nil {
 			return err
 		}
 		return x.write(ctx, wire.Done{})
@@ -173,19 +173,19 @@ func (x *exchange) serve(ctx context.Context) error {
 	}
 }
 
-func (x *exchange) answer(ctx context.Context, open *wire.Open) error {
+func (x *exchange) respond(ctx context.Context, open *wire.Open) error {
 	if open.Self.Entry != nil {
-		if err := x.d.takeSelf(open.Self, x.peer); err != nil {
+		if err := x.d.applySenderEntry(open.Self, x.peer); err != nil {
 			return err
 		}
 	}
 	items := x.d.store.items()
 	n := len(open.Digests)
 	differing := antientropy.Differing(open.Digests, antientropy.Digests(items, open.Salt, open.Step, n))
-	mine := antientropy.In(items, differing, n)
+	localItems := antientropy.In(items, differing, n)
 	rows := &wire.Rows{Buckets: differing}
-	for i := range mine {
-		rows.Rows = append(rows.Rows, mine[i].Row)
+	for i := range localItems {
+		rows.Rows = append(rows.Rows, localItems[i].Row)
 		if len(rows.Rows) == wire.MaxRows {
 			if err := x.write(ctx, rows); err != nil {
 				return err
@@ -199,15 +199,15 @@ func (x *exchange) answer(ctx context.Context, open *wire.Open) error {
 	if err := x.write(ctx, wire.Done{}); err != nil {
 		return err
 	}
-	want, err := x.takeAll(true)
+	want, err := x.receiveAll(true)
 	if err != nil {
 		return err
 	}
-	at := make(map[wire.Prefix]PeerID, len(mine))
-	for i := range mine {
-		at[mine[i].Prefix] = mine[i].Peer
+	at := make(map[wire.Prefix]PeerID, len(localItems))
+	for i := range localItems {
+		at[localItems[i].Prefix] = localItems[i].Peer
 	}
-	if err := x.send(ctx, named(want.Entries, at), named(want.Beats, at)); err != nil {
+	if err := x.send(ctx, resolvePrefixes(want.Entries, at), resolvePrefixes(want.Heartbeats, at)); err != nil {
 		return err
 	}
 	x.d.store.flush()
@@ -215,7 +215,7 @@ func (x *exchange) answer(ctx context.Context, open *wire.Open) error {
 }
 
 // resolvePrefixes maps prefixes to peer IDs, dropping duplicates and unknown prefixes.
-func named(prefixes []wire.Prefix, at map[wire.Prefix]PeerID) []PeerID {
+func resolvePrefixes(prefixes []wire.Prefix, at map[wire.Prefix]PeerID) []PeerID {
 	var out []PeerID
 	seen := make(map[wire.Prefix]bool, len(prefixes))
 	for _, p := range prefixes {
@@ -228,7 +228,7 @@ func named(prefixes []wire.Prefix, at map[wire.Prefix]PeerID) []PeerID {
 }
 
 // receiveAll applies incoming updates until Done, and returns the prefixes that the peer requested.
-func (x *exchange) takeAll(mayAsk bool) (want wire.Prefixes, err error) {
+func (x *exchange) receiveAll(allowRequests bool) (want wire.Prefixes, err error) {
 	for {
 		f, err := x.read()
 		if err != nil {
@@ -236,15 +236,15 @@ func (x *exchange) takeAll(mayAsk bool) (want wire.Prefixes, err error) {
 		}
 		switch f := f.(type) {
 		case wire.Updates:
-			if err := x.take(f); err != nil {
+			if err := x.apply(f); err != nil {
 				return want, err
 			}
 		case *wire.Prefixes:
-			if !mayAsk {
+			if !allowRequests {
 				return want, violation("unexpected request from the responder")
 			}
 			want.Entries = append(want.Entries, f.Entries...) // bounded by readBudget
-			want.Beats = append(want.Beats, f.Beats...)
+			want.Heartbeats = append(want.Heartbeats, f.Heartbeats...)
 		case wire.Done:
 			return want, nil
 		default:
@@ -253,9 +253,9 @@ func (x *exchange) takeAll(mayAsk bool) (want wire.Prefixes, err error) {
 	}
 }
 
-func (x *exchange) take(updates wire.Updates) error {
+func (x *exchange) apply(updates wire.Updates) error {
 	for _, u := range updates {
-		if _, err := x.d.take(u, x.peer, &x.relay); err != nil {
+		if _, err := x.d.applyUpdate(u, x.peer, &x.forward); err != nil {
 			return err
 		}
 		x.received++
@@ -265,11 +265,11 @@ func (x *exchange) take(updates wire.Updates) error {
 
 // send sends the given peers' entries and heartbeats until sendBudget is exhausted. The rest is left for the next
 // exchange.
-func (x *exchange) send(ctx context.Context, entries, beats []PeerID) error {
+func (x *exchange) send(ctx context.Context, entries, heartbeats []PeerID) error {
 	var frame wire.Updates
 	size := 0
 	add := func(u wire.Update) error {
-		if x.room -= u.Size(); x.room < 0 {
+		if x.sendBudget -= u.Size(); x.sendBudget < 0 {
 			x.more = true
 			return nil
 		}
@@ -289,9 +289,9 @@ func (x *exchange) send(ctx context.Context, entries, beats []PeerID) error {
 			}
 		}
 	}
-	for _, p := range beats {
-		if u, ok := x.d.store.lookup(p); ok && u.Beat != nil {
-			if err := add(wire.Update{Beat: u.Beat, Age: u.Age}); err != nil {
+	for _, p := range heartbeats {
+		if u, ok := x.d.store.lookup(p); ok && u.Heartbeat != nil {
+			if err := add(wire.Update{Heartbeat: u.Heartbeat, Age: u.Age}); err != nil {
 				return err
 			}
 		}
@@ -305,13 +305,13 @@ func (x *exchange) send(ctx context.Context, entries, beats []PeerID) error {
 // chunk splits a list of prefixes into frames.
 func chunk(want *wire.Prefixes) func(yield func(*wire.Prefixes) bool) {
 	return func(yield func(*wire.Prefixes) bool) {
-		entries, beats := want.Entries, want.Beats
-		for len(entries)+len(beats) > 0 {
-			e, b := min(len(entries), wire.MaxRows), min(len(beats), wire.MaxRows)
-			if !yield(&wire.Prefixes{Entries: entries[:e], Beats: beats[:b]}) {
+		entries, heartbeats := want.Entries, want.Heartbeats
+		for len(entries)+len(heartbeats) > 0 {
+			e, b := min(len(entries), wire.MaxRows), min(len(heartbeats), wire.MaxRows)
+			if !yield(&wire.Prefixes{Entries: entries[:e], Heartbeats: heartbeats[:b]}) {
 				return
 			}
-			entries, beats = entries[e:], beats[b:]
+			entries, heartbeats = entries[e:], heartbeats[b:]
 		}
 	}
 }

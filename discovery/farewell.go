@@ -13,16 +13,16 @@ import (
 )
 
 // minDepartureFanout is the minimum number of peers that receive the departure directly, if that many exist.
-const farewells = 3
+const minDepartureFanout = 3
 
 // lingerFraction is the fraction of the departure window for which links stay open after the departure is sent. During
 // that time the links forward the departures of neighbors that are closing concurrently. Otherwise the remaining nodes
 // would notice some of those departures only after PurgeAfter.
-const linger = 0.2
+const lingerFraction = 0.2
 
 // announceDeparture sends the departure to all neighbors, and to other peers if there are few neighbors. It waits until
 // they have received it or ctx is done.
-func (d *Discovery) sayGoodbye(ctx context.Context) {
+func (d *Discovery) announceDeparture(ctx context.Context) {
 	if d.registry != nil {
 		d.registry.close()
 	}
@@ -30,20 +30,20 @@ func (d *Discovery) sayGoodbye(ctx context.Context) {
 		return
 	}
 	local := d.store.local()
-	d.own.lock()
-	depart := &wire.Depart{Peer: d.self, Start: local.Start(), At: max(d.own.stamp(d.store.now()), local.Entry.Entry.Update)}
-	d.own.unlock()
-	if local.Beat != nil {
-		depart.At = max(depart.At, local.Beat.At)
+	d.local.lock()
+	depart := &wire.Departure{Peer: d.self, Start: local.Start(), At: max(d.local.timestamp(d.store.now()), local.Entry.Entry.Update)}
+	d.local.unlock()
+	if local.Heartbeat != nil {
+		depart.At = max(depart.At, local.Heartbeat.At)
 	}
 	depart.Sign(d.env.Network, d.env.Key)
-	news := wire.Updates{{Depart: depart}}
+	updates := wire.Updates{{Departure: depart}}
 
 	var wg sync.WaitGroup
-	links := d.neighbours.close()
+	links := d.neighbors.close()
 	for _, n := range links {
 		wg.Go(func() {
-			if n.w.Append(ctx, news.Append) == nil {
+			if n.w.Append(ctx, updates.Append) == nil {
 				d.linger(ctx, n)
 			}
 			n.w.Close(ctx)
@@ -53,15 +53,15 @@ func (d *Discovery) sayGoodbye(ctx context.Context) {
 			}
 		})
 	}
-	for _, p := range d.strangers(links, farewells-len(links)) {
-		wg.Go(func() { d.notify(ctx, p, news) })
+	for _, p := range d.nonNeighbors(links, minDepartureFanout-len(links)) {
+		wg.Go(func() { d.notify(ctx, p, updates) })
 	}
 	wg.Wait()
 }
 
 // linger keeps a link open for a short time, so that it can forward other departures.
-func (d *Discovery) linger(ctx context.Context, n *neighbour) {
-	timer := time.NewTimer(stretch(d.cfg.DepartureWindow, linger))
+func (d *Discovery) linger(ctx context.Context, n *neighbor) {
+	timer := time.NewTimer(scale(d.cfg.DepartureWindow, lingerFraction))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -71,7 +71,7 @@ func (d *Discovery) linger(ctx context.Context, n *neighbour) {
 }
 
 // close rejects further links and returns the existing links.
-func (h *neighbours) close() []*neighbour {
+func (h *neighborSet) close() []*neighbor {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closing = true
@@ -79,40 +79,40 @@ func (h *neighbours) close() []*neighbour {
 }
 
 // nonNeighbors returns up to n peers from the catalog that are not neighbors. It prefers connected peers.
-func (d *Discovery) strangers(links []*neighbour, n int) []PeerID {
+func (d *Discovery) nonNeighbors(links []*neighbor, n int) []PeerID {
 	if n <= 0 {
 		return nil
 	}
-	var near, far []PeerID
+	var connected, others []PeerID
 	for _, p := range d.store.candidates() {
 		switch {
-		case !d.store.known(p) || slices.ContainsFunc(links, func(l *neighbour) bool { return l.peer == p }):
+		case !d.store.known(p) || slices.ContainsFunc(links, func(l *neighbor) bool { return l.peer == p }):
 		case d.host.Connected(p):
-			near = append(near, p)
+			connected = append(connected, p)
 		default:
-			far = append(far, p)
+			others = append(others, p)
 		}
 	}
-	rand.Shuffle(len(far), func(i, j int) { far[i], far[j] = far[j], far[i] })
-	out := append(near, far...)
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	out := append(connected, others...)
 	return out[:min(n, len(out))]
 }
 
 // notify sends updates to a peer that is not a neighbor and waits for the acknowledgment.
-func (d *Discovery) notify(ctx context.Context, p PeerID, news wire.Updates) {
+func (d *Discovery) notify(ctx context.Context, p PeerID, updates wire.Updates) {
 	s, err := d.host.Open(ctx, p, protocolSync)
 	if err != nil {
 		return
 	}
-	if !d.enter(s) {
+	if !d.trackStream(s) {
 		return
 	}
-	defer d.leave(s)
+	defer d.untrackStream(s)
 	x := d.newExchange(s)
 	if deadline, ok := ctx.Deadline(); ok {
 		s.SetReadDeadline(deadline)
 	}
-	if x.write(ctx, news) == nil {
+	if x.write(ctx, updates) == nil {
 		x.read()
 	}
 	x.w.Abort(link.CodeSuccess)

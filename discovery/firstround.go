@@ -31,10 +31,10 @@ type firstRound struct {
 }
 
 // Discovering implements [agent.Agent].
-func (d inner) FirstRoundPending() string {
+func (d nodeAgent) FirstRoundPending() string {
 	// Check the sources first: a source adds its contacts before it reports that it is done.
 	var pending []string
-	if d.registry != nil && !d.first.registryRead.Load() {
+	if d.registry != nil && !d.firstRound.registryRead.Load() {
 		pending = append(pending, "the same-host registry")
 	}
 	for _, s := range d.sources {
@@ -42,13 +42,13 @@ func (d inner) FirstRoundPending() string {
 			pending = append(pending, describeFirstRound(s.Name()))
 		}
 	}
-	h := d.neighbours
+	h := d.neighbors
 	h.mu.Lock()
 	targets := h.addresses.Untried()
 	for _, p := range h.contacts.Awaited() {
 		targets = append(targets, d.Describe(p))
 	}
-	expired := time.Now().After(d.first.deadline)
+	expired := time.Now().After(d.firstRound.deadline)
 	h.mu.Unlock()
 	if len(targets) > maxPendingShown {
 		targets = []string{humanize.Count(len(targets), "peer")}
@@ -62,7 +62,7 @@ func (d inner) FirstRoundPending() string {
 	}
 	text := strings.Join(pending, " and ")
 	if expired {
-		d.first.warn.Do(func() {
+		d.firstRound.warn.Do(func() {
 			d.log.Warn("the first round of discovery timed out; groups are bootstrapped without its result", "pending", text, "after", maxFirstRound)
 		})
 		return ""
@@ -81,7 +81,7 @@ func describeFirstRound(source string) string {
 }
 
 // await makes the first round wait for the next attempt to reach a contact.
-func (h *neighbours) await(p PeerID) {
+func (h *neighborSet) await(p PeerID) {
 	h.mu.Lock()
 	h.contacts.Await(p)
 	h.mu.Unlock()
@@ -90,7 +90,7 @@ func (h *neighbours) await(p PeerID) {
 
 // awaitBookLocked makes the first round wait for the most recently seen peers of an address book, which a store may supply
 // long after the node has started. Peers on this host are left to the same-host registry.
-func (h *neighbours) awaitBookLocked(peers []bookEntry) {
+func (h *neighborSet) awaitBookLocked(peers []bookEntry) {
 	if _, alone := h.core.Alone(); !alone {
 		return
 	}
@@ -99,7 +99,7 @@ func (h *neighbours) awaitBookLocked(peers []bookEntry) {
 	for _, e := range peers[:min(len(peers), maxAwaitedFromBook)] {
 		if k, _ := h.contacts.Get(e.Peer.ID); k.Retry.Fails == 0 {
 			h.contacts.Await(e.Peer.ID)
-			h.d.first.deadline = time.Now().Add(maxFirstRound)
+			h.d.firstRound.deadline = time.Now().Add(maxFirstRound)
 		}
 	}
 }

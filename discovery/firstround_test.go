@@ -13,24 +13,24 @@ import (
 )
 
 // funcSource is a source that runs a function.
-type scripted func(agent.Node)
+type funcSource func(agent.Node)
 
-func (scripted) Name() string { return "script" }
+func (funcSource) Name() string { return "script" }
 
-func (s scripted) Run(ctx context.Context, node agent.Node) {
+func (s funcSource) Run(ctx context.Context, node agent.Node) {
 	s(node)
 	<-ctx.Done()
 }
 
 // slowHost is a host whose lookups and dials take four seconds.
-type slowDials struct{ transport.Host }
+type slowHost struct{ transport.Host }
 
-func (h slowDials) Resolve(ctx context.Context, address string) ([]transport.Site, error) {
+func (h slowHost) Resolve(ctx context.Context, address string) ([]transport.Site, error) {
 	time.Sleep(4 * time.Second)
 	return h.Host.Resolve(ctx, address)
 }
 
-func (h slowDials) Connect(ctx context.Context, a PeerAddr) error {
+func (h slowHost) Connect(ctx context.Context, a PeerAddr) error {
 	time.Sleep(4 * time.Second)
 	return h.Host.Connect(ctx, a)
 }
@@ -42,16 +42,16 @@ func (b *fixedBook) LoadPeers(id.ID) ([]byte, error) { return b.data, nil }
 func (b *fixedBook) SavePeers(id.ID, []byte) error   { return nil }
 
 // However a node learns of a peer, the first round lasts until the first attempt to reach that peer has finished.
-func TestFirstRound(t *testing.T) {
+func TestFirstRoundWaitsForFirstDial(t *testing.T) {
 	for name, configure := range map[string]func(*nodeOptions, PeerAddr){
 		"seed address":   func(o *nodeOptions, a PeerAddr) { o.peers = a.Addrs[:1] },
 		"bootstrap peer": func(o *nodeOptions, a PeerAddr) { o.pinned = []PeerAddr{a} },
 		"address book": func(o *nodeOptions, a PeerAddr) {
-			data, _ := json.Marshal(bookContent{bookVersion, []bookEntry{{a, time.Now()}}})
+			data, _ := json.Marshal(bookFile{bookVersion, []bookEntry{{a, time.Now()}}})
 			o.book = &fixedBook{data}
 		},
 		"source": func(o *nodeOptions, a PeerAddr) {
-			o.sources = []agent.Source{scripted(func(node agent.Node) {
+			o.sources = []agent.Source{funcSource(func(node agent.Node) {
 				node.Found(a)
 				node.FirstRoundDone()
 			})}
@@ -59,12 +59,12 @@ func TestFirstRound(t *testing.T) {
 	} {
 		for state, up := range map[string]bool{"up": true, "down": false} {
 			t.Run(name+" is "+state, func(t *testing.T) {
-				inWorld(t, func(t *testing.T, w *world) {
+				runSim(t, func(t *testing.T, w *simNetwork) {
 					other := w.node()
 					if pending := other.FirstRoundPending(); pending != "" {
 						t.Errorf("a node without sources waits for %s", pending)
 					}
-					o := nodeOptions{wrap: func(h transport.Host) transport.Host { return slowDials{h} }}
+					o := nodeOptions{wrap: func(h transport.Host) transport.Host { return slowHost{h} }}
 					configure(&o, other.host.Addr())
 					if !up {
 						other.stop()
@@ -74,8 +74,8 @@ func TestFirstRound(t *testing.T) {
 					if pending := n.FirstRoundPending(); !strings.Contains(pending, "the first attempt to reach") {
 						t.Errorf("during the first attempt the node waits for %q", pending)
 					}
-					for began := time.Now(); n.FirstRoundPending() != ""; time.Sleep(time.Millisecond) {
-						if time.Since(began) > 15*time.Second {
+					for startedAt := time.Now(); n.FirstRoundPending() != ""; time.Sleep(time.Millisecond) {
+						if time.Since(startedAt) > 15*time.Second {
 							t.Fatal("the node still waits for", n.FirstRoundPending())
 						}
 					}
@@ -90,19 +90,19 @@ func TestFirstRound(t *testing.T) {
 
 // If a source finds a peer again at the same address, the peer is dialed immediately, regardless of its backoff.
 func TestSourceEndsBackoff(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		seeker := make(chan agent.Node, 1)
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		nodeCh := make(chan agent.Node, 1)
 		key := w.newKey()
 		other := w.start(nodeOptions{key: key, listen: "/memory/77"})
 		at := other.host.Addr()
 		other.stop()
-		data, _ := json.Marshal(bookContent{bookVersion, []bookEntry{{at, time.Now()}}})
-		n := w.start(nodeOptions{book: &fixedBook{data}, sources: []agent.Source{scripted(func(s agent.Node) { seeker <- s })}})
+		data, _ := json.Marshal(bookFile{bookVersion, []bookEntry{{at, time.Now()}}})
+		n := w.start(nodeOptions{book: &fixedBook{data}, sources: []agent.Source{funcSource(func(s agent.Node) { nodeCh <- s })}})
 		for time.Until(n.Status().Contacts[0].Next) < time.Minute {
 			time.Sleep(5 * time.Second)
 		}
 		other = w.start(nodeOptions{key: key, listen: "/memory/77"})
-		(<-seeker).Found(at)
-		meet(t, 2*time.Second, n, other)
+		(<-nodeCh).Found(at)
+		waitConverged(t, 2*time.Second, n, other)
 	})
 }

@@ -14,16 +14,16 @@ import (
 // Limits for probing the addresses of departed peers.
 const (
 	// maxFormerAddrs is the number of most recent addresses that are kept.
-	formerMost = 16
+	maxFormerAddrs = 16
 	// formerAddrTTL is how long an address is kept after the departure. It may be reassigned to another host later.
-	formerFor = time.Hour
+	formerAddrTTL = time.Hour
 	// minFormerBackoff and maxFormerBackoff bound the delay between probes.
-	formerMin = time.Second
-	formerMax = 20 * time.Second
+	minFormerBackoff = time.Second
+	maxFormerBackoff = 20 * time.Second
 )
 
 // formerAddr is the last known address of a departed peer.
-type former struct {
+type formerAddr struct {
 	peer  PeerID
 	site  transport.Site
 	until time.Time
@@ -33,12 +33,12 @@ type former struct {
 //
 // This covers a rolling restart while the only seed address is down. Without a key file, a restarted node has a new
 // identity and knows no other node. Only the nodes that stayed up know its address, so they have to dial it.
-func (d *Discovery) runFormer() {
-	events := d.bus.subscribe(d.loopCtx, 4*formerMost)
-	pauses := backoff.Exponential(formerMin, formerMax)
-	var places []former
+func (d *Discovery) runFormerProbes() {
+	events := d.bus.subscribe(d.loopCtx, 4*maxFormerAddrs)
+	delays := backoff.Exponential(minFormerBackoff, maxFormerBackoff)
+	var addrList []formerAddr
 	tries := 0
-	timer := time.NewTimer(formerMin)
+	timer := time.NewTimer(minFormerBackoff)
 	defer timer.Stop()
 	for {
 		select {
@@ -46,49 +46,49 @@ func (d *Discovery) runFormer() {
 			return
 		case <-events.wake:
 			for e, ok := events.pop(); ok; e, ok = events.pop() {
-				places = remember(places, e, time.Now())
+				addrList = updateFormerAddrs(addrList, e, time.Now())
 			}
 			tries = 0
-			timer.Reset(formerMin)
+			timer.Reset(minFormerBackoff)
 		case now := <-timer.C:
-			places = slices.DeleteFunc(places, func(f former) bool { return now.After(f.until) })
-			if len(places) == 0 {
+			addrList = slices.DeleteFunc(addrList, func(f formerAddr) bool { return now.After(f.until) })
+			if len(addrList) == 0 {
 				continue // the next event restarts the timer
 			}
 			if d.alone() {
-				d.lookAtFormer(places)
+				d.probeFormerAddrs(addrList)
 				tries++
 			}
-			timer.Reset(pauses.Delay(max(1, tries), rand.Float64()))
+			timer.Reset(delays.Delay(max(1, tries), rand.Float64()))
 		}
 	}
 }
 
 // updateFormerAddrs applies an event to the list of former addresses.
-func remember(places []former, e Event, now time.Time) []former {
+func updateFormerAddrs(addrList []formerAddr, e Event, now time.Time) []formerAddr {
 	if e.Kind != Departed && e.Kind != Discovered || e.Reason == Removed {
-		return places
+		return addrList
 	}
 	// Ignore loopback addresses, because the registry finds processes on this host.
 	site := slices.DeleteFunc(slices.Clone(e.Entry.Addr().Addrs), onLoopback)
-	places = slices.DeleteFunc(places, func(f former) bool {
+	addrList = slices.DeleteFunc(addrList, func(f formerAddr) bool {
 		return f.peer == e.Peer || slices.ContainsFunc(f.site, func(a string) bool { return slices.Contains(site, a) })
 	})
 	if e.Kind == Departed && len(site) > 0 {
-		places = append(places, former{e.Peer, site, now.Add(formerFor)})
+		addrList = append(addrList, formerAddr{e.Peer, site, now.Add(formerAddrTTL)})
 	}
-	return places[max(0, len(places)-formerMost):]
+	return addrList[max(0, len(addrList)-maxFormerAddrs):]
 }
 
 // probeFormerAddrs identifies the nodes that now listen at the addresses and adds them as contacts.
-func (d *Discovery) lookAtFormer(places []former) {
+func (d *Discovery) probeFormerAddrs(addrList []formerAddr) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, dialTimeout)
 	defer cancel()
 	var wait sync.WaitGroup
-	for _, f := range places {
+	for _, f := range addrList {
 		wait.Go(func() {
 			if p, err := d.host.Identify(ctx, f.site); err == nil {
-				d.confirmed(PeerAddr{ID: p, Addrs: f.site})
+				d.addConfirmed(PeerAddr{ID: p, Addrs: f.site})
 			}
 		})
 	}

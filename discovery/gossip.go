@@ -34,19 +34,19 @@ func (d *Discovery) dialLink(p PeerID) {
 	defer cancel()
 	s, err := d.host.Open(ctx, p, protocolGossip)
 	if err != nil {
-		d.neighbours.dialFailed(p, err)
+		d.neighbors.dialFailed(p, err)
 		return
 	}
-	if !d.enter(s) {
-		d.neighbours.dialFailed(p, &link.CloseError{Code: link.CodeOverloaded})
+	if !d.trackStream(s) {
+		d.neighbors.dialFailed(p, &link.CloseError{Code: link.CodeOverloaded})
 		return
 	}
 	go func() { // Close waits for this goroutine through trackStream
-		defer d.leave(s)
-		n, r, err := d.greetDialled(s)
+		defer d.untrackStream(s)
+		n, r, err := d.greetOutbound(s)
 		if err != nil {
-			d.fail(s, err)
-			d.neighbours.dialFailed(p, err)
+			d.abortStream(s, err)
+			d.neighbors.dialFailed(p, err)
 			return
 		}
 		d.runLink(n, r)
@@ -54,16 +54,16 @@ func (d *Discovery) dialLink(p PeerID) {
 }
 
 // greetOutbound exchanges greetings on an outbound stream and registers the link.
-func (d *Discovery) greetDialled(s transport.Stream) (*neighbour, *link.Reader, error) {
+func (d *Discovery) greetOutbound(s transport.Stream) (*neighbor, *link.Reader, error) {
 	s.SetReadDeadline(time.Now().Add(greetTimeout))
-	n := d.newNeighbour(s, true)
+	n := d.newNeighbor(s, true)
 	r := link.NewReader(s, wire.MaxGossipFrame)
-	d.neighbours.greet(n)
-	if _, err := d.readGreet(s, r); err != nil {
+	d.neighbors.greet(n)
+	if _, err := d.readGreeting(s, r); err != nil {
 		n.w.Abort(link.CodeOf(err))
 		return nil, nil, err
 	}
-	if !d.neighbours.up(n) {
+	if !d.neighbors.addOutbound(n) {
 		n.w.Abort(link.CodeSuccess)
 		return nil, nil, &link.CloseError{Code: link.CodeSuccess}
 	}
@@ -72,18 +72,18 @@ func (d *Discovery) greetDialled(s transport.Stream) (*neighbour, *link.Reader, 
 
 // serveGossip handles a link that a peer opened.
 func (d *Discovery) serveGossip(s transport.Stream) {
-	if !d.enter(s) {
+	if !d.trackStream(s) {
 		return
 	}
-	defer d.leave(s)
+	defer d.untrackStream(s)
 	s.SetReadDeadline(time.Now().Add(greetTimeout))
 	r := link.NewReader(s, wire.MaxGossipFrame)
-	g, err := d.readGreet(s, r)
+	g, err := d.readGreeting(s, r)
 	if err != nil {
-		d.fail(s, err)
+		d.abortStream(s, err)
 		return
 	}
-	n, code := d.neighbours.admit(s, g.Lonely)
+	n, code := d.neighbors.admit(s, g.Isolated)
 	if n == nil {
 		s.Abort(code)
 		return
@@ -91,49 +91,49 @@ func (d *Discovery) serveGossip(s transport.Stream) {
 	d.runLink(n, r)
 }
 
-func (d *Discovery) newNeighbour(s transport.Stream, dialled bool) *neighbour {
-	return &neighbour{
-		peer:    s.Peer(),
-		dialled: dialled,
-		stream:  s,
-		w:       link.NewWriter(s, link.WriterConfig{MaxFrame: wire.MaxGossipFrame, Buffer: linkBuffer}),
-		done:    make(chan struct{}),
-		said:    time.Now(),
+func (d *Discovery) newNeighbor(s transport.Stream, dialed bool) *neighbor {
+	return &neighbor{
+		peer:   s.Peer(),
+		dialed: dialed,
+		stream: s,
+		w:      link.NewWriter(s, link.WriterConfig{MaxFrame: wire.MaxGossipFrame, Buffer: linkBufferBytes}),
+		done:   make(chan struct{}),
+		sentAt: time.Now(),
 	}
 }
 
 // readGreeting reads the peer's greeting and applies the entry in it.
-func (d *Discovery) readGreet(s transport.Stream, r *link.Reader) (*wire.Greet, error) {
+func (d *Discovery) readGreeting(s transport.Stream, r *link.Reader) (*wire.Greeting, error) {
 	f, err := d.readFrame(r)
 	if err != nil {
 		return nil, err
 	}
-	g, ok := f.(*wire.Greet)
+	g, ok := f.(*wire.Greeting)
 	if !ok {
 		return nil, violation("got %T, want a greeting", f)
 	}
-	if err := d.takeSelf(g.Self, s.Peer()); err != nil {
+	if err := d.applySenderEntry(g.Self, s.Peer()); err != nil {
 		return nil, err
 	}
-	d.compareClocks(s.Peer(), time.UnixMilli(g.Clock))
+	d.checkClockDrift(s.Peer(), time.UnixMilli(g.Clock))
 	return g, nil
 }
 
 // applySenderEntry applies the entry with which a peer introduces itself. An error means that the stream must be
 // closed.
-func (d *Discovery) takeSelf(u wire.Update, from PeerID) error {
+func (d *Discovery) applySenderEntry(u wire.Update, from PeerID) error {
 	if u.Peer() != from {
 		return violation("introduced itself as %s", u.Peer().Short())
 	}
-	out, err := d.take(u, from, nil)
+	out, err := d.applyUpdate(u, from, nil)
 	if err != nil {
 		return err
 	}
-	return introduced(out)
+	return checkSenderOutcome(out)
 }
 
 // checkSenderOutcome returns an error if the outcome of applying a peer's entry rules out a link to that peer.
-func introduced(out catalog.Outcome) error {
+func checkSenderOutcome(out catalog.Outcome) error {
 	switch out.Verdict {
 	case catalog.Outdated:
 		return violation("introduced itself with an outdated entry")
@@ -146,11 +146,13 @@ func introduced(out catalog.Outcome) error {
 }
 
 // violationError describes behavior that a correct peer never shows.
-type errViolation struct{ what string }
+type violationError struct{ what string }
 
-func (e *errViolation) Error() string { return "protocol violation: " + e.what }
+func (e *violationError) Error() string { return "protocol violation: " + e.what }
 
-func violation(format string, args ...any) error { return &errViolation{fmt.Sprintf(format, args...)} }
+func violation(format string, args ...any) error {
+	return &violationError{fmt.Sprintf(format, args...)}
+}
 
 func (d *Discovery) readFrame(r *link.Reader) (wire.Frame, error) {
 	body, err := r.Next()
@@ -168,29 +170,29 @@ func (d *Discovery) readFrame(r *link.Reader) (wire.Frame, error) {
 }
 
 // abortStream aborts a stream because of err. If the peer is at fault, it also penalizes the peer.
-func (d *Discovery) fail(s transport.Stream, err error) {
+func (d *Discovery) abortStream(s transport.Stream, err error) {
 	code := link.CodeOf(err)
-	blame, isViolation := errors.AsType[*errViolation](err)
+	cause, isViolation := errors.AsType[*violationError](err)
 	closed, isClosed := errors.AsType[*link.CloseError](err)
 	switch {
 	case !isClosed || !closed.Remote:
 	case closed.Code == link.CodeDeparted:
-		d.comeBack()
-	case isRefusal(closed.Code):
-		d.refusedBy(s.Peer(), closed)
+		d.raiseIncarnation()
+	case isRejection(closed.Code):
+		d.onRejected(s.Peer(), closed)
 	}
 	switch {
 	case errors.Is(err, wire.ErrBadSignature):
 		s.Abort(link.CodeProtocolViolation)
-		d.warn("peer banned", s.Peer(), err.Error())
-		d.store.refuse("banned")
-		d.host.Ban(s.Peer(), banFor)
+		d.logPenalty("peer banned", s.Peer(), err.Error())
+		d.store.countRejection("banned")
+		d.host.Ban(s.Peer(), banDuration)
 		return
 	case isViolation:
 		code = link.CodeProtocolViolation
-		d.blame(s.Peer(), blame.what)
+		d.penalize(s.Peer(), cause.what)
 	case isClosed && !closed.Remote && closed.Code == link.CodeFrameTooLarge:
-		d.blame(s.Peer(), "frame too large")
+		d.penalize(s.Peer(), "frame too large")
 	case isTimeout(err):
 		code = link.CodeTimeout
 	}
@@ -206,29 +208,29 @@ func isTimeout(err error) bool {
 }
 
 // runLink reads from a link until the link closes, and then unregisters it.
-func (d *Discovery) runLink(n *neighbour, r *link.Reader) {
+func (d *Discovery) runLink(n *neighbor, r *link.Reader) {
 	d.host.Protect(n.peer, protocolGossip)
-	d.log.Debug("neighbor up", "peer", n.peer, "dialled", n.dialled)
-	r.LimitIdle(n.stream, linkIdle)
+	d.log.Debug("neighbor up", "peer", n.peer, "dialled", n.dialed)
+	r.LimitIdle(n.stream, linkIdleTimeout)
 	err := d.readLink(n, r)
 	if errors.Is(err, io.EOF) {
-		ctx, cancel := context.WithTimeout(context.Background(), retireGrace)
+		ctx, cancel := context.WithTimeout(context.Background(), linkCloseTimeout)
 		n.w.Close(ctx)
 		cancel()
 		n.stream.Close()
 	} else {
-		d.fail(n.stream, err)
+		d.abortStream(n.stream, err)
 		n.w.Abort(link.CodeOf(err))
 	}
 	close(n.done)
-	if d.neighbours.down(n, !errors.Is(err, io.EOF)) {
+	if d.neighbors.remove(n, !errors.Is(err, io.EOF)) {
 		d.host.Unprotect(n.peer, protocolGossip)
 	}
 	d.log.Debug("neighbor down", "peer", n.peer, "reason", err)
 }
 
-func (d *Discovery) readLink(n *neighbour, r *link.Reader) error {
-	allowed := rate.NewLimiter(workRate, workBurst)
+func (d *Discovery) readLink(n *neighbor, r *link.Reader) error {
+	limiter := rate.NewLimiter(workRate, workBurst)
 	for {
 		f, err := d.readFrame(r)
 		if err != nil {
@@ -236,11 +238,11 @@ func (d *Discovery) readLink(n *neighbour, r *link.Reader) error {
 		}
 		switch f := f.(type) {
 		case wire.Updates:
-			err = d.takeFrom(n, f, allowed)
+			err = d.applyGossip(n, f, limiter)
 		case wire.Wants:
-			allowed.WaitN(d.loopCtx, len(f)) // fails only during shutdown
-			d.answerWants(n, f)
-		case wire.Alive:
+			limiter.WaitN(d.loopCtx, len(f)) // fails only during shutdown
+			d.serveWants(n, f)
+		case wire.KeepAlive:
 		default:
 			err = violation("unexpected frame %T on a gossip link", f)
 		}
@@ -251,15 +253,15 @@ func (d *Discovery) readLink(n *neighbour, r *link.Reader) error {
 }
 
 // applyGossip applies a neighbor's updates. If a heartbeat refers to an unknown entry, it requests that entry.
-func (d *Discovery) takeFrom(n *neighbour, updates wire.Updates, allowed *rate.Limiter) error {
+func (d *Discovery) applyGossip(n *neighbor, updates wire.Updates, limiter *rate.Limiter) error {
 	var wants wire.Wants
 	for _, u := range updates {
-		out, err := d.take(u, n.peer, nil)
+		out, err := d.applyUpdate(u, n.peer, nil)
 		if err != nil {
 			return err
 		}
 		if u.Peer() == n.peer {
-			if err := introduced(out); err != nil {
+			if err := checkSenderOutcome(out); err != nil {
 				return err
 			}
 		}
@@ -267,101 +269,101 @@ func (d *Discovery) takeFrom(n *neighbour, updates wire.Updates, allowed *rate.L
 			wants = append(wants, u.Peer())
 		}
 		if out.Verdict.Changed() || out.Verdict == catalog.Held || out.Verdict == catalog.Conflict {
-			allowed.Wait(d.loopCtx)
+			limiter.Wait(d.loopCtx)
 		}
 	}
 	switch {
 	case len(wants) > wire.MaxWants:
-		d.neighbours.compareWithLink(n)
+		d.neighbors.scheduleSync(n)
 	case len(wants) > 0:
-		d.neighbours.sendTo(n, wants.Append(nil))
+		d.neighbors.sendTo(n, wants.Append(nil))
 	}
 	return nil
 }
 
-func (d *Discovery) answerWants(n *neighbour, wants wire.Wants) {
+func (d *Discovery) serveWants(n *neighbor, wants wire.Wants) {
 	for _, p := range wants {
 		if u, ok := d.store.lookup(p); ok {
-			d.neighbours.sendTo(n, wire.Updates{u}.Append(nil))
+			d.neighbors.sendTo(n, wire.Updates{u}.Append(nil))
 		}
 	}
 }
 
 // greet queues this node's greeting as the first frame of a link.
-func (h *neighbours) greet(n *neighbour) {
+func (h *neighborSet) greet(n *neighbor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.greetLocked(n)
 }
 
-func (h *neighbours) greetLocked(n *neighbour) {
-	g := wire.Greet{Lonely: h.core.Len() == 0, Clock: max(0, h.d.env.Clock().UnixMilli()), Self: h.d.store.local()}
+func (h *neighborSet) greetLocked(n *neighbor) {
+	g := wire.Greeting{Isolated: h.core.Len() == 0, Clock: max(0, h.d.env.Clock().UnixMilli()), Self: h.d.store.local()}
 	h.send(n, time.Now(), g.Append(nil))
 }
 
 // admit turns an inbound stream into a link. If it rejects the stream, it returns nil and a close code.
-func (h *neighbours) admit(s transport.Stream, lonely bool) (*neighbour, link.Code) {
+func (h *neighborSet) admit(s transport.Stream, isolated bool) (*neighbor, link.Code) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closing {
 		return nil, link.CodeShutdown
 	}
-	answer, drop := h.core.Incoming(s.Peer(), lonely)
-	switch answer {
+	decision, drop := h.core.Incoming(s.Peer(), isolated)
+	switch decision {
 	case overlay.Duplicate:
 		return nil, link.CodeSuccess
-	case overlay.Crowded:
+	case overlay.Full:
 		return nil, link.CodeOverloaded
 	}
 	if n := h.links[drop]; n != nil {
-		h.retire(n)
+		h.closeLink(n)
 	}
-	n := h.d.newNeighbour(s, false)
+	n := h.d.newNeighbor(s, false)
 	h.greetLocked(n)
-	h.upLocked(n)
+	h.addLocked(n)
 	return n, 0
 }
 
 // addOutbound turns an outbound stream into a link. It returns false if an existing link takes precedence or the node
 // is closing.
-func (h *neighbours) up(n *neighbour) bool {
+func (h *neighborSet) addOutbound(n *neighbor) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closing || !h.core.Replaces(n.peer, true) {
 		return false
 	}
-	n.compare = true // the dialer initiates a sync to catch up
-	h.upLocked(n)
+	n.needsSync = true // the dialer initiates a sync to catch up
+	h.addLocked(n)
 	return true
 }
 
-func (h *neighbours) upLocked(n *neighbour) {
+func (h *neighborSet) addLocked(n *neighbor) {
 	if old := h.links[n.peer]; old != nil {
-		h.retire(old)
+		h.closeLink(old)
 	}
 	h.links[n.peer] = n
-	h.core.Up(n.peer, n.dialled, time.Now())
-	h.d.count.neighbours.set(len(h.links))
+	h.core.Up(n.peer, n.dialed, time.Now())
+	h.d.metrics.neighbors.set(len(h.links))
 	h.wake()
 }
 
 // remove unregisters a link. It returns false if another link has already replaced it.
-func (h *neighbours) down(n *neighbour, failed bool) bool {
+func (h *neighborSet) remove(n *neighbor, failed bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.links[n.peer] != n {
 		return false
 	}
 	delete(h.links, n.peer)
-	h.core.Down(n.peer, failed && !n.retired, time.Now())
-	h.d.count.neighbours.set(len(h.links))
+	h.core.Down(n.peer, failed && !n.closing, time.Now())
+	h.d.metrics.neighbors.set(len(h.links))
 	h.wake()
 	return true
 }
 
 // dialFailed records a dial that did not result in a link.
-func (h *neighbours) dialFailed(p PeerID, err error) {
-	h.d.unreached(p, err)
+func (h *neighborSet) dialFailed(p PeerID, err error) {
+	h.d.onDialFailure(p, err)
 	if h.d.loopCtx.Err() == nil {
 		h.d.log.Debug("failed to open a gossip link", "peer", p, "err", err)
 	}
@@ -375,15 +377,15 @@ func (h *neighbours) dialFailed(p PeerID, err error) {
 	h.wake()
 }
 
-func (h *neighbours) sendTo(n *neighbour, body []byte) {
+func (h *neighborSet) sendTo(n *neighbor, body []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.send(n, time.Now(), body)
 }
 
-func (h *neighbours) compareWithLink(n *neighbour) {
+func (h *neighborSet) scheduleSync(n *neighbor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n.compare = true
+	n.needsSync = true
 	h.wake()
 }

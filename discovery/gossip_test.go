@@ -13,11 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-func TestTwoNodesMeet(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestTwoNodesConverge(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		b := w.node(a)
-		meet(t, time.Second, a, b)
+		waitConverged(t, time.Second, a, b)
 		if a.Catalog().Len() != 1 || b.Catalog().Len() != 1 {
 			t.Errorf("%d and %d peers, want 1 each", a.Catalog().Len(), b.Catalog().Len())
 		}
@@ -28,10 +28,10 @@ func TestTwoNodesMeet(t *testing.T) {
 // many nodes close at once, the remaining nodes receive every departure.
 func TestFiftyNodes(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
-	inWorld(t, func(t *testing.T, w *world) {
-		began := time.Now()
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		startedAt := time.Now()
 		nodes := w.nodes(50, nodeOptions{})
-		t.Logf("converged after %v of virtual time", time.Since(began))
+		t.Logf("converged after %v of virtual time", time.Since(startedAt))
 		time.Sleep(10 * time.Second)
 		for i, n := range nodes {
 			if got := len(n.Status().Neighbours); got < 3 || got > 15 {
@@ -62,14 +62,14 @@ func TestFiftyNodes(t *testing.T) {
 }
 
 // In an idle network, only heartbeats are gossiped and no peer departs.
-func TestQuietTime(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestIdleNetworkIsStable(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(5, nodeOptions{})
 		time.Sleep(time.Second) // let the initial updates settle
 		version := nodes[1].Me().Version()
-		l := nodes[0].listen(t)
+		l := nodes[0].recordEvents(t)
 		time.Sleep(10 * time.Minute)
-		meet(t, 0, nodes...)
+		waitConverged(t, 0, nodes...)
 		p, _ := nodes[0].Catalog().Get(nodes[1].self)
 		if p.Version() != version {
 			t.Errorf("version %v became %v though nothing changed", version, p.Version())
@@ -87,7 +87,7 @@ func TestQuietTime(t *testing.T) {
 }
 
 func TestChangesSpread(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(4, nodeOptions{tags: []string{"first"}})
 		a, b := nodes[0], nodes[3]
 		group, stream := id.Of("group"), id.Of("stream")
@@ -175,7 +175,7 @@ func TestChangesSpread(t *testing.T) {
 //
 // defects: 65
 func TestChangesBeyondTheLimits(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		before := a.Me().Version()
 		var many []string
@@ -206,9 +206,9 @@ func TestChangesBeyondTheLimits(t *testing.T) {
 //
 // defects: 59
 func TestManyChangesAreCoalesced(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
-		l := nodes[2].listen(t)
+		l := nodes[2].recordEvents(t)
 		for n := range 500 {
 			if err := nodes[0].AddTags(fmt.Sprint("t", n%100)); err != nil {
 				t.Fatal(err)
@@ -233,7 +233,7 @@ func TestManyChangesAreCoalesced(t *testing.T) {
 }
 
 func TestAddressesAreAnnounced(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		w.fabric.Readdress(nodes[1].self)
 		want := nodes[1].host.Addr().Addrs[0]
@@ -251,13 +251,13 @@ func TestAddressesAreAnnounced(t *testing.T) {
 
 // All updates arrive on a network with 20% packet loss.
 func TestLossyNetwork(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		w.fabric.SetLinks(simnet.Link{Delay: 20 * time.Millisecond, Jitter: 10 * time.Millisecond, Loss: 0.2})
 		nodes := []*testNode{w.node()}
 		for range 9 {
 			nodes = append(nodes, w.node(nodes[0]))
 		}
-		meet(t, time.Minute, nodes...)
+		waitConverged(t, time.Minute, nodes...)
 		for i, n := range nodes {
 			if err := n.AddTags(fmt.Sprint("tag", i)); err != nil {
 				t.Fatal(err)

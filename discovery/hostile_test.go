@@ -20,15 +20,15 @@ import (
 // attacker sends handcrafted discovery frames. Its identity and its connections are valid.
 type attacker struct {
 	t    *testing.T
-	w    *world
+	w    *simNetwork
 	host transport.Host
 	key  ed25519.PrivateKey
 	self PeerID
 }
 
-func (w *world) attacker(t *testing.T) *attacker {
+func (w *simNetwork) attacker(t *testing.T) *attacker {
 	key := w.newKey()
-	h := w.raw(key)
+	h := w.rawHost(key)
 	return &attacker{t, w, h, key, h.ID()}
 }
 
@@ -63,7 +63,7 @@ func frame(body []byte) []byte {
 func framed(f wire.Frame) []byte { return frame(f.Append(nil)) }
 
 // readCloseCode reads a stream until the victim aborts it, and returns the close code.
-func verdict(t *testing.T, s transport.Stream) link.Code {
+func readCloseCode(t *testing.T, s transport.Stream) link.Code {
 	t.Helper()
 	s.SetReadDeadline(time.Now().Add(2 * time.Minute))
 	_, err := io.Copy(io.Discard, s)
@@ -74,9 +74,9 @@ func verdict(t *testing.T, s transport.Stream) link.Code {
 }
 
 // checkUnharmed checks that the honest nodes still gossip with each other and do not list the attacker.
-func unharmed(t *testing.T, nodes []*testNode, a *attacker) {
+func checkUnharmed(t *testing.T, nodes []*testNode, a *attacker) {
 	t.Helper()
-	meet(t, time.Second, nodes...)
+	waitConverged(t, time.Second, nodes...)
 	tag := "still gossiping " + id.Random().Short()
 	if err := nodes[0].AddTags(tag); err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestBadSignatures(t *testing.T) {
 	for name, attack := range map[string]func(a *attacker, victim *testNode) transport.Stream{
 		"sender's entry in a greeting": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
-			s.Write(framed(&wire.Greet{Self: wire.Update{Entry: forge(a.entry(nil))}}))
+			s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: forge(a.entry(nil))}}))
 			return s
 		},
 		"third-party entry in gossip": func(a *attacker, victim *testNode) transport.Stream {
@@ -116,17 +116,17 @@ func TestBadSignatures(t *testing.T) {
 			other := numberedKey(1)
 			now := time.Now().UnixMilli()
 			e := wire.SignEntry(&wire.Entry{Network: a.w.network, Peer: id.PeerIDOf(other), Start: now, Update: now}, other)
-			s.Write(framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}}))
+			s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}}))
 			s.Write(framed(wire.Updates{{Entry: forge(e)}}))
 			return s
 		},
 		"heartbeat": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
 			e := a.entry(nil)
-			b := &wire.Beat{Peer: a.self, Start: e.Start, Content: e.Entry.Update, At: e.Entry.Update + 1000}
+			b := &wire.Heartbeat{Peer: a.self, Start: e.Start, Version: e.Entry.Update, At: e.Entry.Update + 1000}
 			b.Sign(id.Of("another network"), a.key)
-			s.Write(framed(&wire.Greet{Self: wire.Update{Entry: e}}))
-			s.Write(framed(wire.Updates{{Beat: b}}))
+			s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: e}}))
+			s.Write(framed(wire.Updates{{Heartbeat: b}}))
 			return s
 		},
 		"third-party departure": func(a *attacker, victim *testNode) transport.Stream {
@@ -135,10 +135,10 @@ func TestBadSignatures(t *testing.T) {
 			for p := range victim.Catalog().Peers() {
 				someone = p.e
 			}
-			d := &wire.Depart{Peer: someone.Peer, Start: someone.Start, At: time.Now().UnixMilli()}
+			d := &wire.Departure{Peer: someone.Peer, Start: someone.Start, At: time.Now().UnixMilli()}
 			d.Sign(a.w.network, a.key) // signed with the wrong key
-			s.Write(framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}}))
-			s.Write(framed(wire.Updates{{Depart: d}}))
+			s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}}))
+			s.Write(framed(wire.Updates{{Departure: d}}))
 			return s
 		},
 		"entry in a sync": func(a *attacker, victim *testNode) transport.Stream {
@@ -148,11 +148,11 @@ func TestBadSignatures(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				nodes := w.nodes(3, nodeOptions{})
-				events := nodes[2].listen(t)
+				events := nodes[2].recordEvents(t)
 				a := w.attacker(t)
-				if code := verdict(t, attack(a, nodes[0])); code != link.CodeProtocolViolation && code != link.CodeBanned {
+				if code := readCloseCode(t, attack(a, nodes[0])); code != link.CodeProtocolViolation && code != link.CodeBanned {
 					t.Errorf("close code = %v, want a violation or a ban", code)
 				}
 				err := a.host.Connect(context.Background(), nodes[0].host.Addr())
@@ -165,7 +165,7 @@ func TestBadSignatures(t *testing.T) {
 				if !nodes[0].log.has("peer banned") {
 					t.Error("the ban was not logged")
 				}
-				meet(t, time.Second, nodes...)
+				waitConverged(t, time.Second, nodes...)
 				if n := events.count(func(e Event) bool { return e.Kind == Departed && e.Peer != a.self }); n != 0 {
 					t.Errorf("honest peers departed: %v", events)
 				}
@@ -178,7 +178,7 @@ func TestBadSignatures(t *testing.T) {
 //
 // defects: 60
 func TestViolations(t *testing.T) {
-	greet := func(a *attacker) []byte { return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}}) }
+	greet := func(a *attacker) []byte { return framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}}) }
 	other := func(a *attacker) wire.Update {
 		key := numberedKey(1)
 		now := time.Now().UnixMilli()
@@ -199,28 +199,28 @@ func TestViolations(t *testing.T) {
 		say      func(a *attacker) []byte
 		code     link.Code
 	}{
-		"no greeting":               {protocolGossip, func(a *attacker) []byte { return framed(wire.Alive{}) }, link.CodeProtocolViolation},
+		"no greeting":               {protocolGossip, func(a *attacker) []byte { return framed(wire.KeepAlive{}) }, link.CodeProtocolViolation},
 		"random bytes":              {protocolGossip, func(*attacker) []byte { return frame(bytes.Repeat([]byte{0xa5}, 500)) }, link.CodeProtocolViolation},
 		"an empty frame":            {protocolGossip, func(*attacker) []byte { return frame(nil) }, link.CodeProtocolViolation},
 		"an oversize frame":         {protocolGossip, func(*attacker) []byte { return []byte{0x7f, 0xff, 0xff, 0xff, 1} }, link.CodeFrameTooLarge},
-		"the entry of another peer": {protocolGossip, func(a *attacker) []byte { return framed(&wire.Greet{Self: other(a)}) }, link.CodeProtocolViolation},
+		"the entry of another peer": {protocolGossip, func(a *attacker) []byte { return framed(&wire.Greeting{Self: other(a)}) }, link.CodeProtocolViolation},
 		"garbage after a greeting":  {protocolGossip, func(a *attacker) []byte { return append(greet(a), frame([]byte{99})...) }, link.CodeProtocolViolation},
 		"a frame of the other protocol": {protocolGossip, func(a *attacker) []byte {
 			return append(greet(a), framed(wire.Done{})...)
 		}, link.CodeProtocolViolation},
-		"an oversize entry": {protocolGossip, func(a *attacker) []byte { return framed(&wire.Greet{Self: wire.Update{Entry: oversize(a)}}) }, link.CodeFrameTooLarge},
+		"an oversize entry": {protocolGossip, func(a *attacker) []byte { return framed(&wire.Greeting{Self: wire.Update{Entry: oversize(a)}}) }, link.CodeFrameTooLarge},
 		"an entry with too many tags": {protocolGossip, func(a *attacker) []byte {
-			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) {
+			return framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) {
 				for n := range wire.MaxTags + 1 {
 					e.Tags = append(e.Tags, wire.Named{ID: id.ID{byte(n >> 8), byte(n), 1}})
 				}
 			})}})
 		}, link.CodeProtocolViolation},
 		"a name that clears the terminal": {protocolGossip, func(a *attacker) []byte {
-			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) { e.Name = "\x1b[2Jroot" })}})
+			return framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) { e.Name = "\x1b[2Jroot" })}})
 		}, link.CodeProtocolViolation},
 		"a tag that injects a log line": {protocolGossip, func(a *attacker) []byte {
-			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) {
+			return framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) {
 				e.Tags = []wire.Named{{ID: id.Of("t"), Name: "t\nlevel=ERROR"}}
 			})}})
 		}, link.CodeProtocolViolation},
@@ -229,20 +229,20 @@ func TestViolations(t *testing.T) {
 		"half a frame":                 {protocolSync, func(a *attacker) []byte { return greet(a)[:20] }, link.CodeTimeout},
 		"nothing at all":               {protocolGossip, func(*attacker) []byte { return []byte{0} }, link.CodeTimeout},
 		"an entry of another network": {protocolGossip, func(a *attacker) []byte {
-			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) { e.Network = id.Of("another") })}})
+			return framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(func(e *wire.Entry) { e.Network = id.Of("another") })}})
 		}, link.CodeDifferentNetwork},
 		"an outdated greeting": {protocolGossip, func(a *attacker) []byte {
-			return framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil), Age: 3_600_000}})
+			return framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil), Age: 3_600_000}})
 		}, link.CodeProtocolViolation},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				nodes := w.nodes(3, nodeOptions{})
 				a := w.attacker(t)
 				attempt := func() link.Code {
 					s := a.open(nodes[0], c.protocol)
 					s.Write(c.say(a))
-					return verdict(t, s)
+					return readCloseCode(t, s)
 				}
 				blamed := c.code == link.CodeProtocolViolation || c.code == link.CodeFrameTooLarge
 				if code := attempt(); code != c.code && !(blamed && code == link.CodeProtocolViolation) {
@@ -261,7 +261,7 @@ func TestViolations(t *testing.T) {
 						t.Errorf("reconnecting returned %v, want a ban", err)
 					}
 				}
-				meet(t, time.Second, nodes...)
+				waitConverged(t, time.Second, nodes...)
 			})
 		})
 	}
@@ -271,11 +271,11 @@ func TestViolations(t *testing.T) {
 // identity.
 //
 // defects: 54
-func TestOwnEntryIsNeverReplaced(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestLocalEntryIsNeverReplaced(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{tags: []string{"mine"}})
 		victim := nodes[0]
-		events := victim.listen(t)
+		events := victim.recordEvents(t)
 		a := w.attacker(t)
 		stolen := wire.SignEntry(&wire.Entry{
 			Network: w.network, Peer: victim.self, Start: time.Now().UnixMilli() + 1000, Update: time.Now().UnixMilli() + 1000,
@@ -295,7 +295,7 @@ func TestOwnEntryIsNeverReplaced(t *testing.T) {
 		if got := victim.Feed(SignedPeerEntry{stolen}); got != FeedSelf {
 			t.Errorf("Feed = %v, want self", got)
 		}
-		events.got(t, time.Second, DuplicateIdentity, victim)
+		events.waitFor(t, time.Second, DuplicateIdentity, victim)
 		if d := victim.Status().Duplicate; d == nil || d.Start.UnixMilli() != stolen.Start {
 			t.Errorf("status: %+v", d)
 		}
@@ -308,8 +308,8 @@ func TestOwnEntryIsNeverReplaced(t *testing.T) {
 // A thousand streams that stall in the middle of a frame do not delay other peers.
 //
 // defects: 49
-func TestSilentStreams(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestStalledStreamsDoNotBlockPeers(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		a := w.attacker(t)
 		var streams []transport.Stream
@@ -323,22 +323,22 @@ func TestSilentStreams(t *testing.T) {
 			s.Write([]byte{0, 0})
 			streams = append(streams, s)
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		if err := nodes[1].SyncWith(context.Background(), nodes[0].host.Addr()); err != nil {
 			t.Errorf("concurrent sync by an honest node: %v", err)
 		}
-		unharmed(t, nodes, a)
-		if took := time.Since(began); took > time.Second {
+		checkUnharmed(t, nodes, a)
+		if took := time.Since(startedAt); took > time.Second {
 			t.Errorf("the honest peers needed %v", took)
 		}
 		codes := map[link.Code]int{}
 		for _, s := range streams {
-			codes[verdict(t, s)]++
+			codes[readCloseCode(t, s)]++
 		}
 		if codes[link.CodeOverloaded] < 900 || codes[link.CodeTimeout] < maxStreamsPerPeer-1 {
 			t.Errorf("close codes = %v", codes)
 		}
-		if took := time.Since(began); took > 10*time.Second {
+		if took := time.Since(startedAt); took > 10*time.Second {
 			t.Errorf("the last stream closed after %v", took)
 		}
 	})
@@ -347,14 +347,14 @@ func TestSilentStreams(t *testing.T) {
 // A peer that changes its entry continuously is rate limited, so the flood does not spread beyond its neighbors.
 //
 // defects: 59
-func TestFloodOfChanges(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestEntryFloodIsRateLimited(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
-		events := nodes[2].listen(t)
+		events := nodes[2].recordEvents(t)
 		a := w.attacker(t)
 		s := a.open(nodes[0], protocolGossip)
 		defer s.Abort(link.CodeCancelled)
-		s.Write(framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}}))
+		s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}}))
 		go io.Copy(io.Discard, s)
 		for n := range int64(2000) {
 			s.Write(framed(wire.Updates{{Entry: a.entry(func(e *wire.Entry) { e.Update += n + 1 })}}))
@@ -366,18 +366,18 @@ func TestFloodOfChanges(t *testing.T) {
 		if nodes[0].Status().Refused["held"] < 1000 {
 			t.Errorf("rejections = %v, want at least 1000 held", nodes[0].Status().Refused)
 		}
-		meet(t, time.Second, nodes...)
+		waitConverged(t, time.Second, nodes...)
 	})
 }
 
 // A peer that floods a link with entry requests is rate limited.
-func TestFloodOfQuestions(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestRequestFloodIsRateLimited(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		a := w.attacker(t)
 		s := a.open(nodes[0], protocolGossip)
 		defer s.Abort(link.CodeCancelled)
-		s.Write(framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}}))
+		s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}}))
 		go io.Copy(io.Discard, s)
 		done := make(chan struct{})
 		go func() {
@@ -396,15 +396,15 @@ func TestFloodOfQuestions(t *testing.T) {
 		}()
 		for range 5 {
 			time.Sleep(time.Second)
-			meet(t, time.Second, nodes...)
+			waitConverged(t, time.Second, nodes...)
 		}
 		<-done
 	})
 }
 
 // All unknown close codes are counted under one label.
-func TestMadeUpReasons(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestUnknownCloseCodesShareOneLabel(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
 		a := w.attacker(t)
 		for i := range 3 {
@@ -417,19 +417,19 @@ func TestMadeUpReasons(t *testing.T) {
 		if got := nodes[0].Status().RefusedBy; len(got) != 1 || got[link.Code(70_000).Label()] != 3 {
 			t.Errorf("rejections by peers = %v, want 3 under one label", got)
 		}
-		unharmed(t, nodes, a)
+		checkUnharmed(t, nodes, a)
 	})
 }
 
 // Misbehaving peers cannot flood the log, however many there are.
-func TestManyViolators(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestViolationWarningsAreRateLimited(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
 		const many = 100
 		for range many {
 			s := w.attacker(t).open(nodes[0], protocolGossip)
-			s.Write(framed(wire.Alive{}))
-			if got := verdict(t, s); got != link.CodeProtocolViolation {
+			s.Write(framed(wire.KeepAlive{}))
+			if got := readCloseCode(t, s); got != link.CodeProtocolViolation {
 				t.Errorf("close code = %v, want a violation", got)
 			}
 		}
@@ -446,8 +446,8 @@ func TestManyViolators(t *testing.T) {
 // An exchange that exceeds the read budget is aborted.
 //
 // defects: 50
-func TestEndlessComparison(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestOversizeExchangeIsAborted(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
 		a := w.attacker(t)
 		s := a.open(nodes[0], protocolSync)
@@ -476,7 +476,7 @@ func TestEndlessComparison(t *testing.T) {
 //
 // defects: 37
 func TestRandomFrames(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		rng := rand.New(rand.NewPCG(1, 2))
 		for range 60 {
@@ -486,9 +486,9 @@ func TestRandomFrames(t *testing.T) {
 				protocol = protocolSync
 			}
 			s := a.open(nodes[0], protocol)
-			say := []byte{}
+			payload := []byte{}
 			if rng.IntN(2) == 0 && protocol == protocolGossip {
-				say = framed(&wire.Greet{Self: wire.Update{Entry: a.entry(nil)}})
+				payload = framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}})
 			}
 			for range rng.IntN(5) {
 				body := make([]byte, rng.IntN(3000))
@@ -498,16 +498,16 @@ func TestRandomFrames(t *testing.T) {
 				if len(body) > 0 {
 					body[0] = byte(rng.IntN(10))
 				}
-				say = append(say, frame(body)...)
+				payload = append(payload, frame(body)...)
 			}
-			s.Write(say)
+			s.Write(payload)
 			s.CloseWrite()
 			s.SetReadDeadline(time.Now().Add(time.Minute))
 			io.Copy(io.Discard, s)
 			s.Abort(link.CodeCancelled)
 			a.host.Close()
 		}
-		meet(t, time.Second, nodes...)
+		waitConverged(t, time.Second, nodes...)
 		for _, n := range nodes {
 			if strings.Contains(n.Status().String(), "no neighbor") {
 				t.Error("an honest node lost its neighbors")

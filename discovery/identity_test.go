@@ -12,7 +12,7 @@ import (
 // A node that is killed and restarted with the same identity at another address supersedes its old incarnation
 // immediately.
 func TestRestartWithTheSameIdentity(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		w.fabric.Isolate(nodes[2].self) // the peers do not even see the connections break
 		nodes[2].kill()
@@ -37,19 +37,19 @@ func TestRestartWithTheSameIdentity(t *testing.T) {
 //
 // defects: 54
 func TestDuplicateIdentity(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		first := w.start(nodeOptions{bootstrap: []*testNode{a}, tags: []string{"first"}})
-		meet(t, time.Second, a, first)
-		events := first.listen(t)
+		waitConverged(t, time.Second, a, first)
+		events := first.recordEvents(t)
 		time.Sleep(time.Minute)
 		second := w.start(nodeOptions{key: first.key, bootstrap: []*testNode{a}, tags: []string{"second"}})
 		eventually(t, time.Minute, "the older node detects the duplicate", func() bool { return first.Status().Duplicate != nil })
-		events.got(t, 0, DuplicateIdentity, first)
+		events.waitFor(t, 0, DuplicateIdentity, first)
 		if !first.log.has("another node runs with this node's key") {
 			t.Error("the duplicate was not logged")
 		}
-		if s := first.Status(); !hasAll(s.String(), "another node runs with this node's key") {
+		if s := first.Status(); !containsAll(s.String(), "another node runs with this node's key") {
 			t.Errorf("status lacks the duplicate: %v", s)
 		}
 		time.Sleep(5 * time.Minute)
@@ -67,18 +67,18 @@ func TestDuplicateIdentity(t *testing.T) {
 
 // A superseded node returns, and stops reporting the duplicate, as soon as its copy is known to have exited. A
 // ten-second outage of the copy is not enough.
-func TestCopyThatEnds(t *testing.T) {
+func TestOriginalReturnsAfterDuplicateExits(t *testing.T) {
 	for name, c := range map[string]struct {
 		end    func(*testNode)
 		within time.Duration
-	}{"closed": {(*testNode).stop, 15 * time.Second}, "killed": {(*testNode).kill, goneAfter + 30*time.Second}} {
+	}{"closed": {(*testNode).stop, 15 * time.Second}, "killed": {(*testNode).kill, presumeDeadAfter + 30*time.Second}} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				others := w.nodes(3, nodeOptions{})
 				original := w.start(nodeOptions{bootstrap: others[:1], tags: []string{"original"}})
-				meet(t, 5*time.Second, append(others, original)...)
+				waitConverged(t, 5*time.Second, append(others, original)...)
 				time.Sleep(time.Minute)
-				double := w.start(nodeOptions{key: original.key, bootstrap: others[1:2]})
+				clone := w.start(nodeOptions{key: original.key, bootstrap: others[1:2]})
 				isBack := func() bool {
 					return !slices.ContainsFunc(others, func(o *testNode) bool {
 						p, _ := o.Catalog().Get(original.self)
@@ -89,11 +89,11 @@ func TestCopyThatEnds(t *testing.T) {
 				w.fabric.Isolate(original.self) // isolates the original and the copy
 				time.Sleep(10 * time.Second)
 				w.fabric.Rejoin(original.self)
-				time.Sleep(goneAfter)
+				time.Sleep(presumeDeadAfter)
 				if isBack() || original.Status().Duplicate == nil {
 					t.Errorf("the copy does not supersede the original: %v", original.Status())
 				}
-				c.end(double)
+				c.end(clone)
 				eventually(t, c.within, "the original is back", isBack)
 				if s := original.Status(); s.Duplicate != nil || original.Contested() {
 					t.Errorf("the copy is still reported after it exited: %v", s)
@@ -104,23 +104,25 @@ func TestCopyThatEnds(t *testing.T) {
 }
 
 // skewedClock returns a wall clock with a constant offset.
-func off(by time.Duration) func() time.Time { return func() time.Time { return time.Now().Add(by) } }
+func skewedClock(by time.Duration) func() time.Time {
+	return func() time.Time { return time.Now().Add(by) }
+}
 
 // Nodes whose clocks differ by hours list each other for exactly as long as they run. Both sides of a link report the
 // drift.
 //
 // defects: 53
-func TestClocksThatDiffer(t *testing.T) {
+func TestClockDriftIsToleratedAndReported(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		right := w.nodes(3, nodeOptions{})
-		ahead := w.start(nodeOptions{bootstrap: right[:1], clock: off(24 * time.Hour)})
-		behind := w.start(nodeOptions{bootstrap: right[:1], clock: off(-24 * time.Hour)})
+		ahead := w.start(nodeOptions{bootstrap: right[:1], clock: skewedClock(24 * time.Hour)})
+		behind := w.start(nodeOptions{bootstrap: right[:1], clock: skewedClock(-24 * time.Hour)})
 		all := append(right, ahead, behind)
-		meet(t, time.Second, all...)
+		waitConverged(t, time.Second, all...)
 		for range 10 {
 			time.Sleep(2 * time.Minute)
-			meet(t, 0, all...)
+			waitConverged(t, 0, all...)
 		}
 		for _, n := range []*testNode{ahead, behind} {
 			if err := n.AddTags("changed"); err != nil {
@@ -136,7 +138,7 @@ func TestClocksThatDiffer(t *testing.T) {
 			})
 		}
 		s := ahead.Status()
-		if s.Drift == nil || s.Drift.Ahead || s.Drift.Off < 23*time.Hour || !hasAll(s.String(), "the clock of peer", "behind this node's") {
+		if s.Drift == nil || s.Drift.Ahead || s.Drift.Off < 23*time.Hour || !containsAll(s.String(), "the clock of peer", "behind this node's") {
 			t.Errorf("status of the node that is ahead: %v", s)
 		}
 		if !ahead.log.has("clock drift between a peer and this node") || !behind.log.has("clock drift between a peer and this node") {
@@ -164,7 +166,7 @@ func TestClocksThatDiffer(t *testing.T) {
 // and if only a third node remembers the earlier incarnation.
 //
 // defects: 53
-func TestClockThatWasWrongOnce(t *testing.T) {
+func TestRestartAfterClockWasSetBack(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	const same = -1 // the clock reads exactly the start time of the earlier run
 	for name, test := range map[string]struct {
@@ -181,20 +183,20 @@ func TestClockThatWasWrongOnce(t *testing.T) {
 		"the same incarnation, closed": {0, same, (*testNode).stop, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				nodes := w.nodes(3, nodeOptions{})
 				key := w.newKey()
 				if test.apart {
 					w.fabric.Block(id.PeerIDOf(key), nodes[1].self)
 					w.fabric.Block(nodes[1].self, id.PeerIDOf(key))
 				}
-				former := w.start(nodeOptions{key: key, bootstrap: nodes[:1], clock: off(test.former)})
-				meet(t, 5*time.Second, nodes[0], nodes[2], former)
+				former := w.start(nodeOptions{key: key, bootstrap: nodes[:1], clock: skewedClock(test.former)})
+				waitConverged(t, 5*time.Second, nodes[0], nodes[2], former)
 				eventually(t, 5*time.Second, "known everywhere", func() bool { return nodes[1].sees(former) })
 				test.end(former)
 				w.fabric.Heal()
 				time.Sleep(10 * time.Second)
-				clock := off(test.next)
+				clock := skewedClock(test.next)
 				if test.next == same {
 					clock = func() time.Time { return former.Me().StartedAt() }
 				}
@@ -206,7 +208,7 @@ func TestClockThatWasWrongOnce(t *testing.T) {
 					})
 				})
 				time.Sleep(6 * time.Minute)
-				meet(t, 0, append(nodes, again)...)
+				waitConverged(t, 0, append(nodes, again)...)
 				if d := again.Status().Duplicate; d != nil || again.log.has("another node uses") {
 					t.Errorf("the earlier incarnation was reported as a duplicate: %+v", d)
 				}

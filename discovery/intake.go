@@ -10,54 +10,54 @@ import (
 
 // forwardBudget limits how many updates from one exchange are gossiped individually. Beyond the limit, the node syncs
 // with its neighbors instead, which is cheap if they already have the updates.
-type relay struct{ left int }
+type forwardBudget struct{ left int }
 
-const relayMax = 64
+const maxForwarded = 64
 
 // applyUpdate applies an update from a peer, or from the program if from is zero. It returns an error only for an
 // invalid signature, which is the sender's fault. Updates that would change nothing are not verified.
-func (d *Discovery) take(u wire.Update, from PeerID, r *relay) (catalog.Outcome, error) {
-	out := catalog.Outcome{Verdict: d.judge(&u)}
+func (d *Discovery) applyUpdate(u wire.Update, from PeerID, r *forwardBudget) (catalog.Outcome, error) {
+	out := catalog.Outcome{Verdict: d.classify(&u)}
 	if !out.Verdict.Changed() && out.Verdict != catalog.Conflict {
-		if out.Verdict.Refused() {
-			d.refuse(u, out.Verdict, from)
+		if out.Verdict.Rejected() {
+			d.reject(u, out.Verdict, from)
 		}
 		return out, nil
 	}
 	if err := u.Verify(d.env.Network); err != nil {
-		d.store.refuse("signature")
+		d.store.countRejection("signature")
 		return catalog.Outcome{}, err
 	}
-	d.store.change(func(c *catalog.Core, now int64) noise {
+	d.store.change(func(c *catalog.Core, now int64) urgency {
 		out = c.Apply(u, now)
-		return d.store.outcomeLocked(out)
+		return d.store.recordOutcomeLocked(out)
 	})
 	switch {
 	case out.Verdict == catalog.Held:
-		d.store.refuse("held")
+		d.store.countRejection("held")
 		d.log.Debug("update held back", "peer", u.Peer(), "reason", "rate limit exceeded")
-	case out.Verdict == catalog.Conflict && !d.contest(u):
-	case out.Verdict.Refused():
-		d.refuse(u, out.Verdict, from)
+	case out.Verdict == catalog.Conflict && !d.handleConflict(u):
+	case out.Verdict.Rejected():
+		d.reject(u, out.Verdict, from)
 	}
-	d.after(out, from, r)
+	d.propagate(out, from, r)
 	return out, nil
 }
 
 // classify predicts the effect of an update. If only the heartbeat is new, it removes the entry from u, so that the
 // entry is not verified again.
-func (d *Discovery) judge(u *wire.Update) catalog.Verdict {
+func (d *Discovery) classify(u *wire.Update) catalog.Verdict {
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
-	v := d.store.core.Examine(*u)
+	v := d.store.core.Classify(*u)
 	if v == catalog.Refreshed {
 		u.Entry = nil
 	}
 	return v
 }
 
-func (d *Discovery) refuse(u wire.Update, v catalog.Verdict, from PeerID) {
-	d.store.refuse(v.String())
+func (d *Discovery) reject(u wire.Update, v catalog.Verdict, from PeerID) {
+	d.store.countRejection(v.String())
 	d.log.Debug("update rejected", "peer", u.Peer(), "from", from, "reason", v.String(), "age", milliseconds(u.Age))
 }
 
@@ -65,42 +65,42 @@ func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Mill
 
 // propagate carries out the side effects of a catalog change: it informs the host, updates the contacts and forwards
 // the update.
-func (d *Discovery) after(out catalog.Outcome, from PeerID, r *relay) {
+func (d *Discovery) propagate(out catalog.Outcome, from PeerID, r *forwardBudget) {
 	if !out.Verdict.Changed() {
 		return
 	}
-	if gone := out.Tell.Depart; gone != nil {
+	if gone := out.Forward.Departure; gone != nil {
 		d.host.Supersede(gone.Peer, transport.Incarnation(gone.Start), transport.Over)
 	}
 	if a := out.After; a != nil && out.WasLost && !out.Lost {
 		// the incarnation is alive after all
-		d.host.Supersede(a.Entry.Peer, transport.Incarnation(a.Entry.Start), milliseconds(out.Tell.Age))
+		d.host.Supersede(a.Entry.Peer, transport.Incarnation(a.Entry.Start), milliseconds(out.Forward.Age))
 	}
 	if a := out.After; a != nil && out.Verdict != catalog.Refreshed {
 		p := a.Entry.Peer
 		d.env.Names.Set(p, a.Entry.Name)
 		if b := out.Before; b == nil || b.Signed == nil || b.Entry.Start < a.Entry.Start {
-			d.host.Supersede(p, transport.Incarnation(a.Entry.Start), milliseconds(out.Tell.Age))
+			d.host.Supersede(p, transport.Incarnation(a.Entry.Start), milliseconds(out.Forward.Age))
 		}
 		addr := PeerEntry{a.Entry}.Addr()
 		d.host.Learn(addr)
-		d.neighbours.learned(addr)
+		d.neighbors.onEntry(addr)
 	}
 	if out.Verdict == catalog.Departed {
-		d.env.Names.Left(out.Tell.Peer())
-		d.neighbours.left(out.Tell.Peer())
+		d.env.Names.Left(out.Forward.Peer())
+		d.neighbors.onDeparture(out.Forward.Peer())
 	}
 	if out.Verdict == catalog.Refreshed {
-		d.neighbours.tellBeat(out.Tell, from)
+		d.neighbors.queueHeartbeat(out.Forward, from)
 		return
 	}
 	if r != nil {
 		if r.left--; r.left < 0 {
-			d.neighbours.compareAll(from)
+			d.neighbors.scheduleSyncAll(from)
 			return
 		}
 	}
-	d.neighbours.tell(out.Tell, from)
+	d.neighbors.broadcast(out.Forward, from)
 }
 
 // FeedResult is the result of [Discovery.Feed].
@@ -168,7 +168,7 @@ func (d *Discovery) Feed(e SignedPeerEntry) FeedResult {
 	if e.ID() == d.self && e.s.Network == d.env.Network {
 		return FeedSelf
 	}
-	out, err := d.take(wire.Update{Entry: e.s}, PeerID{}, nil)
+	out, err := d.applyUpdate(wire.Update{Entry: e.s}, PeerID{}, nil)
 	if err != nil {
 		return FeedInvalid
 	}
@@ -189,17 +189,17 @@ func (d *Discovery) Insert(e PeerEntry) bool {
 		return false
 	}
 	ok := false
-	d.store.change(func(c *catalog.Core, now int64) noise {
+	d.store.change(func(c *catalog.Core, now int64) urgency {
 		before := c.GetUnsigned(e.ID())
 		if _, ok = c.Insert(e.entry(), now); !ok {
-			return silent
+			return flushNone
 		}
 		kind := Discovered
 		if before != nil {
 			kind = Updated
 		}
 		d.store.events = append(d.store.events, Event{Kind: kind, Peer: e.ID(), Entry: e})
-		return urgent
+		return flushNow
 	})
 	if ok {
 		d.env.Names.Set(e.ID(), e.Name())
@@ -222,13 +222,13 @@ func (d *Discovery) Remove(p PeerID) bool {
 		return false
 	}
 	removed := false
-	d.store.change(func(c *catalog.Core, now int64) noise {
+	d.store.change(func(c *catalog.Core, now int64) urgency {
 		r := c.Remove(p)
 		if removed = r != nil; !removed {
-			return silent
+			return flushNone
 		}
 		d.store.departedLocked(r, Removed)
-		return urgent
+		return flushNow
 	})
 	return removed
 }
@@ -242,16 +242,16 @@ func (d *Discovery) ClearUnsigned() bool {
 		return false
 	}
 	removed := false
-	d.store.change(func(c *catalog.Core, now int64) noise {
+	d.store.change(func(c *catalog.Core, now int64) urgency {
 		for _, r := range c.Unsigned() {
 			c.Remove(r.Entry.Peer)
 			d.store.departedLocked(r, Removed)
 			removed = true
 		}
 		if !removed {
-			return silent
+			return flushNone
 		}
-		return urgent
+		return flushNow
 	})
 	return removed
 }

@@ -9,11 +9,11 @@ import (
 )
 
 func TestFeed(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{Config: Config{MaxPeers: 4}})
 		a, b := nodes[0], nodes[1]
-		events := b.listen(t)
-		s := w.stranger(t, 1)
+		events := b.recordEvents(t)
+		s := w.offlineEntry(t, 1)
 		if got := a.Feed(s); got != FeedAdded || !got.Changed() {
 			t.Errorf("Feed(new entry) = %v, want added", got)
 		}
@@ -43,9 +43,9 @@ func TestFeed(t *testing.T) {
 		if got := a.Feed(a.MeSigned()); got != FeedSelf {
 			t.Errorf("Feed(local entry) = %v, want self", got)
 		}
-		a.Feed(w.stranger(t, 2))
-		a.Feed(w.stranger(t, 3))
-		if got := a.Feed(w.stranger(t, 4)); got != FeedFull {
+		a.Feed(w.offlineEntry(t, 2))
+		a.Feed(w.offlineEntry(t, 3))
+		if got := a.Feed(w.offlineEntry(t, 4)); got != FeedFull {
 			t.Errorf("Feed(fifth peer) = %v, want full", got)
 		}
 		eventually(t, time.Second, "the entry reaches the neighbor", func() bool {
@@ -68,18 +68,18 @@ func TestFeed(t *testing.T) {
 
 // defects: 62
 func TestUnsignedEntries(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{})
 		a, b := nodes[0], nodes[1]
 		c := w.node() // unknown to the others
-		events := a.listen(t)
+		events := a.recordEvents(t)
 		if !a.InsertAddr(c.host.Addr()) {
 			t.Fatal("InsertAddr returned false")
 		}
 		if a.Insert(b.Me()) || a.Insert(a.Me()) || a.Insert(NewEntry(id.Of("another"), PeerAddr{ID: PeerID{1}})) || a.Insert(PeerEntry{}) {
 			t.Error("Insert accepted an invalid entry")
 		}
-		events.got(t, time.Second, Discovered, c)
+		events.waitFor(t, time.Second, Discovered, c)
 		time.Sleep(10 * time.Second)
 		if b.sees(c) || b.Catalog().Len() != 1 {
 			t.Error("an unsigned entry was gossiped")
@@ -91,7 +91,7 @@ func TestUnsignedEntries(t *testing.T) {
 		if len(ids(a.Catalog().Unsigned())) != 0 || !a.sees(c) {
 			t.Error("the signed entry did not replace the unsigned entry")
 		}
-		events.got(t, time.Second, Updated, c)
+		events.waitFor(t, time.Second, Updated, c)
 		if n := events.count(func(e Event) bool { return e.Kind == Discovered && e.Peer == c.self }); n != 1 {
 			t.Errorf("got %d Discovered events, want 1", n)
 		}

@@ -7,67 +7,67 @@ import (
 
 // discovery: depart/stale_peers_are_purged
 func TestStalePeersArePurged(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		quick := w.start(nodeOptions{Config: Config{PurgeAfter: 4 * time.Second, AnnounceInterval: 2 * time.Second, AnnounceJitter: -1}})
-		events := quick.listen(t)
+		events := quick.recordEvents(t)
 		slow := w.start(nodeOptions{
 			Config:    Config{PurgeAfter: 180 * time.Second, AnnounceInterval: 10 * time.Second, AnnounceJitter: -1},
 			bootstrap: []*testNode{quick},
 		})
-		began := time.Now()
-		events.got(t, time.Second, Discovered, slow)
-		meet(t, time.Second, quick, slow)
+		startedAt := time.Now()
+		events.waitFor(t, time.Second, Discovered, slow)
+		waitConverged(t, time.Second, quick, slow)
 		events.clear()
-		e := events.got(t, time.Until(began.Add(5*time.Second)), Departed, slow)
+		e := events.waitFor(t, time.Until(startedAt.Add(5*time.Second)), Departed, slow)
 		if e.Reason != Silent || e.Entry.ID() != slow.self {
 			t.Errorf("departed with %+v", e)
 		}
-		if took := time.Since(began); took < 4*time.Second {
+		if took := time.Since(startedAt); took < 4*time.Second {
 			t.Errorf("purged after %v", took)
 		}
 		if quick.Catalog().Len() != 0 || slow.Catalog().Len() != 1 {
 			t.Errorf("%d and %d peers, want 0 and 1", quick.Catalog().Len(), slow.Catalog().Len())
 		}
 		events.clear()
-		events.got(t, time.Until(began.Add(13*time.Second)), Discovered, slow) // with its next heartbeat
-		meet(t, 0, quick, slow)
+		events.waitFor(t, time.Until(startedAt.Add(13*time.Second)), Discovered, slow) // with its next heartbeat
+		waitConverged(t, 0, quick, slow)
 	})
 }
 
 // A crash is detected almost immediately if connections break, and within 7 s if the peer falls silent. No node waits
 // for PurgeAfter, and no node resurrects the peer.
-func TestCrashesAreNoticed(t *testing.T) {
-	for name, crash := range map[string]func(w *world, n *testNode) (within time.Duration){
-		"killed": func(w *world, n *testNode) time.Duration { n.kill(); return 300 * time.Millisecond },
-		"without power": func(w *world, n *testNode) time.Duration {
+func TestCrashesAreDetected(t *testing.T) {
+	for name, crash := range map[string]func(w *simNetwork, n *testNode) (within time.Duration){
+		"killed": func(w *simNetwork, n *testNode) time.Duration { n.kill(); return 300 * time.Millisecond },
+		"without power": func(w *simNetwork, n *testNode) time.Duration {
 			w.fabric.Isolate(n.self)
 			n.kill()
 			return 7 * time.Second
 		},
-		"stopped": func(w *world, n *testNode) time.Duration { w.fabric.Pause(n.self); return 7 * time.Second },
+		"stopped": func(w *simNetwork, n *testNode) time.Duration { w.fabric.Pause(n.self); return 7 * time.Second },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				nodes := w.nodes(4, nodeOptions{})
 				time.Sleep(20 * time.Second)
-				events := nodes[0].listen(t)
+				events := nodes[0].recordEvents(t)
 				within := crash(w, nodes[3])
-				began := time.Now()
+				startedAt := time.Now()
 				for _, n := range nodes[:3] {
-					eventually(t, within-time.Since(began), "the crash is detected", func() bool { return !n.sees(nodes[3]) })
+					eventually(t, within-time.Since(startedAt), "the crash is detected", func() bool { return !n.sees(nodes[3]) })
 				}
-				e := events.got(t, 0, Departed, nodes[3])
+				e := events.waitFor(t, 0, Departed, nodes[3])
 				if e.Reason != Lost {
 					t.Errorf("departed with %+v", e)
 				}
 				lost := 0
 				for p := range nodes[0].Catalog().Lost() {
 					since, ok := p.LostSince()
-					if lost++; p.ID() != nodes[3].self || !ok || since.Before(began) {
+					if lost++; p.ID() != nodes[3].self || !ok || since.Before(startedAt) {
 						t.Errorf("lost %v since %v", p, since)
 					}
 				}
-				if s := nodes[0].Status(); lost != 1 || s.Lost != 1 || s.Peers != 2 || !hasAll(s.String(), "1 known peer cannot be reached") {
+				if s := nodes[0].Status(); lost != 1 || s.Lost != 1 || s.Peers != 2 || !containsAll(s.String(), "1 known peer cannot be reached") {
 					t.Errorf("%d lost, status %+v", lost, s)
 				}
 				time.Sleep(10 * time.Minute)
@@ -83,23 +83,23 @@ func TestCrashesAreNoticed(t *testing.T) {
 }
 
 // A paused process is rediscovered when it resumes.
-func TestStoppedProcessComesBack(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestPausedProcessIsRediscovered(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
-		events := nodes[0].listen(t)
+		events := nodes[0].recordEvents(t)
 		w.fabric.Pause(nodes[2].self)
-		events.got(t, 7*time.Second, Departed, nodes[2])
+		events.waitFor(t, 7*time.Second, Departed, nodes[2])
 		time.Sleep(time.Minute)
 		w.fabric.Resume(nodes[2].self)
-		events.got(t, 45*time.Second, Discovered, nodes[2])
-		meet(t, 45*time.Second, nodes...)
+		events.waitFor(t, 45*time.Second, Discovered, nodes[2])
+		waitConverged(t, 45*time.Second, nodes...)
 	})
 }
 
 // A crashed peer to which this node had no connection is marked as lost once its heartbeats are overdue and a dial
 // fails.
-func TestStrangersThatDiedUnseen(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestUnconnectedCrashedPeersAreLost(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(40, nodeOptions{})
 		time.Sleep(5 * time.Second)
 		for _, n := range nodes[1:] {

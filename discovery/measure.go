@@ -8,9 +8,9 @@ import (
 
 // Limits for the round-trip measurements that services request.
 const (
-	measureAtOnce = 32
+	maxMeasurements = 32
 	// measureRetryDelay is how long an unreachable peer is skipped.
-	measureAgain = time.Minute
+	measureRetryDelay = time.Minute
 )
 
 // measurements holds the pending requests for round-trip times.
@@ -31,10 +31,10 @@ func newMeasurements() *measurements {
 }
 
 // Measure implements [agent.Agent].
-func (d inner) Measure(peers []PeerID) {
+func (d nodeAgent) Measure(peers []PeerID) {
 	m := d.measurements
 	m.mu.Lock()
-	m.wanted = append(m.wanted[:0], peers[:min(len(peers), measureAtOnce)]...)
+	m.wanted = append(m.wanted[:0], peers[:min(len(peers), maxMeasurements)]...)
 	m.mu.Unlock()
 	select {
 	case m.kick <- struct{}{}:
@@ -49,23 +49,23 @@ func (d *Discovery) runMeasurements() {
 		case <-d.loopCtx.Done():
 			return
 		case <-d.measurements.kick:
-			d.measureWanted(time.Now())
+			d.startMeasurements(time.Now())
 		}
 	}
 }
 
 // startMeasurements starts the requested measurements that are not already known, in flight or recently failed.
-func (d *Discovery) measureWanted(now time.Time) {
+func (d *Discovery) startMeasurements(now time.Time) {
 	m := d.measurements
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for p, at := range m.failed {
-		if now.Sub(at) >= measureAgain {
+		if now.Sub(at) >= measureRetryDelay {
 			delete(m.failed, p)
 		}
 	}
 	for _, p := range m.wanted {
-		if _, failed := m.failed[p]; failed || m.busy[p] || len(m.busy) >= measureAtOnce || p == d.self || d.store.measured(p) {
+		if _, failed := m.failed[p]; failed || m.busy[p] || len(m.busy) >= maxMeasurements || p == d.self || d.store.measured(p) {
 			continue
 		}
 		m.busy[p] = true
@@ -86,8 +86,8 @@ func (d *Discovery) measure(p PeerID) {
 	}
 	m.mu.Unlock()
 	if err == nil {
-		d.sample(p) // notifies the watchers of a first measurement
+		d.sampleRTT(p) // notifies the watchers of a first measurement
 	} else if d.loopCtx.Err() == nil {
-		d.unreached(p, err)
+		d.onDialFailure(p, err)
 	}
 }

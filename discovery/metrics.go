@@ -11,26 +11,26 @@ import (
 // metrics holds one node's metrics. Nodes with the same network and registerer share the series, and their values are
 // summed.
 type metrics struct {
-	catalogSize *share
-	neighbours  *share
-	lost        *share
-	sought      *share
-	unreached   *share
+	catalogSize *gaugeShare
+	neighbors   *gaugeShare
+	lost        *gaugeShare
+	sought      *gaugeShare
+	unreached   *gaugeShare
 	discovered  prometheus.Counter
 	updated     prometheus.Counter
 	departed    prometheus.Counter
 	syncs       prometheus.Counter
 	syncsFailed prometheus.Counter
 	dropped     prometheus.Counter
-	refused     *prometheus.CounterVec
+	rejected    *prometheus.CounterVec
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	part := metric.Of(reg, "discovery", network)
-	gauge := func(name, help string) *share { return &share{gauge: part.Gauge(name, help)} }
+	gauge := func(name, help string) *gaugeShare { return &gaugeShare{gauge: part.Gauge(name, help)} }
 	m := &metrics{
 		catalogSize: gauge("catalog_size", "Peers in the catalog, excluding this node."),
-		neighbours:  gauge("gossip_neighbors", "Peers to which this node gossips."),
+		neighbors:   gauge("gossip_neighbors", "Peers to which this node gossips."),
 		lost:        gauge("peers_lost", "Known peers that this node cannot reach."),
 		sought:      gauge("peers_sought", "Peers that are not in the catalog and that this node tries to reach."),
 		unreached:   gauge("addresses_unreached", "Seed addresses at which no peer of this network was reached."),
@@ -40,19 +40,19 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 		syncs:       part.Counter("catalog_syncs_total", "Successful catalog syncs initiated by this node."),
 		syncsFailed: part.Counter("catalog_syncs_failed_total", "Failed catalog syncs initiated by this node."),
 		dropped:     part.Counter("gossip_dropped_total", "Frames dropped because a neighbor was slow. A catalog sync repairs the loss."),
-		refused:     part.CounterVec("refused_total", "Rejected updates, peers and requests, by reason.", "reason"),
+		rejected:    part.CounterVec("refused_total", "Rejected updates, peers and requests, by reason.", "reason"),
 	}
 	return m, part.Err()
 }
 
 // gaugeShare is one node's contribution to a shared gauge.
-type share struct {
+type gaugeShare struct {
 	gauge prometheus.Gauge
 	mu    sync.Mutex
 	value int
 }
 
-func (s *share) set(value int) {
+func (s *gaugeShare) set(value int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.gauge.Add(float64(value - s.value))
@@ -61,7 +61,7 @@ func (s *share) set(value int) {
 
 // withdraw subtracts a stopping node's contributions from the gauges.
 func (m *metrics) withdraw() {
-	for _, s := range []*share{m.catalogSize, m.neighbours, m.lost, m.sought, m.unreached} {
+	for _, s := range []*gaugeShare{m.catalogSize, m.neighbors, m.lost, m.sought, m.unreached} {
 		s.set(0)
 	}
 }

@@ -10,11 +10,11 @@ import (
 
 // describeReachability explains in one sentence whether and how other nodes can reach this node. It returns an empty
 // string on a simulated network.
-func describeOutlook(o transport.Outlook, table *names.Table) string {
+func describeReachability(o transport.Outlook, table *names.Table) string {
 	at := strings.Join(o.At, " and ")
-	wall := "a firewall blocks inbound connections"
+	blocker := "a firewall blocks inbound connections"
 	if o.Translated {
-		wall = "a router blocks inbound connections"
+		blocker = "a router blocks inbound connections"
 	}
 	relays := make([]string, len(o.Relays))
 	for i, p := range o.Relays {
@@ -42,8 +42,8 @@ func describeOutlook(o transport.Outlook, table *names.Table) string {
 		}
 		return text
 	case len(o.Relays) == 0:
-		return "others cannot reach this node: they see it at " + at + ", where " + wall +
+		return "others cannot reach this node: they see it at " + at + ", where " + blocker +
 			", and no peer relays for it. Open the node's port there for TCP and UDP, or start a node elsewhere that others can reach"
 	}
-	return "others reach this node through " + strings.Join(relays, " and ") + ": they see it at " + at + ", where " + wall
+	return "others reach this node through " + strings.Join(relays, " and ") + ": they see it at " + at + ", where " + blocker
 }

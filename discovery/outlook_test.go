@@ -9,7 +9,7 @@ import (
 )
 
 // The description states whether and how a node is reachable, and what to do if it is not.
-func TestDescribeOutlook(t *testing.T) {
+func TestDescribeReachability(t *testing.T) {
 	t.Parallel()
 	table, relay := names.NewTable(), PeerID{7}
 	table.Set(relay, "db1")
@@ -29,7 +29,7 @@ func TestDescribeOutlook(t *testing.T) {
 		"where a firewall lets none":      {Reach: internet, Known: true},
 		"no peer relays for it. Open the": {Reach: internet, Known: true},
 	} {
-		if got := describeOutlook(o, table); !strings.Contains(got, want) {
+		if got := describeReachability(o, table); !strings.Contains(got, want) {
 			t.Errorf("%+v: %q, want %q in it", o, got, want)
 		}
 	}

@@ -14,13 +14,13 @@ import (
 
 // maxVersionLead is how far the entry version may run ahead of the clock. Each change adds at least a millisecond, so a
 // program that sustains more than one change per millisecond is throttled.
-const maxLead = time.Second
+const maxVersionLead = time.Second
 
 // localEntry serializes changes to this node's entry. The entry itself is kept in the store. The lock is a channel
 // instead of a mutex because its holder may sleep.
-type ownEntry struct {
+type localEntry struct {
 	// sem is the lock. Its capacity is one.
-	turn chan struct{}
+	sem chan struct{}
 	// changed signals that there is a version to announce. Its capacity is one.
 	changed chan struct{}
 
@@ -29,18 +29,18 @@ type ownEntry struct {
 	since int64 // when the incarnation started, by the store's clock
 }
 
-func newOwnEntry(start, now int64) *ownEntry {
-	return &ownEntry{turn: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: now}
+func newLocalEntry(start, now int64) *localEntry {
+	return &localEntry{sem: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: now}
 }
 
-func (o *ownEntry) lock()   { o.turn <- struct{}{} }
-func (o *ownEntry) unlock() { <-o.turn }
+func (o *localEntry) lock()   { o.sem <- struct{}{} }
+func (o *localEntry) unlock() { <-o.sem }
 
 // timestamp returns the time to use in versions and heartbeats. It is the incarnation plus the elapsed time, so changes
 // to the wall clock do not affect it.
-func (o *ownEntry) stamp(now int64) int64 { return o.start + now - o.since }
+func (o *localEntry) timestamp(now int64) int64 { return o.start + now - o.since }
 
-func (o *ownEntry) announce() {
+func (o *localEntry) announce() {
 	select {
 	case o.changed <- struct{}{}:
 	default:
@@ -71,30 +71,32 @@ func (d *Discovery) AddTags(names ...string) error {
 		}
 		input.Tell(d.log, "tag", name, clean)
 	}
-	return d.changeOwn("add tags", addTags(names))
+	return d.updateLocal("add tags", addTags(names))
 }
 
 // RemoveTags removes tags from this node's entry.
 func (d *Discovery) RemoveTags(names ...string) error {
-	return d.changeOwn("remove tags", removeTags(names))
+	return d.updateLocal("remove tags", removeTags(names))
 }
 
 // AddTicket adds a ticket to this node's entry. Every node in the network can read the ticket.
-func (d *Discovery) AddTicket(t tickets.Ticket) error { return d.changeOwn("add ticket", addTicket(t)) }
+func (d *Discovery) AddTicket(t tickets.Ticket) error {
+	return d.updateLocal("add ticket", addTicket(t))
+}
 
 // RemoveTicket removes the ticket with the given ID from this node's entry.
 func (d *Discovery) RemoveTicket(ticket id.ID) error {
-	return d.changeOwn("remove ticket", removeTickets(func(t tickets.Ticket) bool { return t.ID() == ticket }))
+	return d.updateLocal("remove ticket", removeTickets(func(t tickets.Ticket) bool { return t.ID() == ticket }))
 }
 
 // RemoveTicketsOf removes all tickets of a class from this node's entry.
 func (d *Discovery) RemoveTicketsOf(class id.ID) error {
-	return d.changeOwn("remove tickets", ofClass(class))
+	return d.updateLocal("remove tickets", ofClass(class))
 }
 
 // ReplaceTicket atomically replaces all tickets of t's class in this node's entry with t.
 func (d *Discovery) ReplaceTicket(t tickets.Ticket) error {
-	return d.changeOwn("replace ticket", func(e *wire.Entry) bool {
+	return d.updateLocal("replace ticket", func(e *wire.Entry) bool {
 		if len(e.Tickets) > 0 && onlyOfClass(e.Tickets, t) {
 			return false
 		}
@@ -110,7 +112,7 @@ func ofClass(class id.ID) edit {
 
 // onlyOfClass reports whether t is in the list and is the only ticket of its class.
 func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
-	there := false
+	found := false
 	for _, o := range all {
 		if o.Class != t.Class {
 			continue
@@ -118,89 +120,89 @@ func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
 		if o.ID() != t.ID() {
 			return false
 		}
-		there = true
+		found = true
 	}
-	return there
+	return found
 }
 
 // AddGroup and the following methods implement [agent.Agent].
-func (d inner) AddGroup(group id.ID, name string) error {
-	return d.changeOwn("add a group", addNamed(fieldGroups, withName(group, name)))
+func (d nodeAgent) AddGroup(group id.ID, name string) error {
+	return d.updateLocal("add a group", addNamed(fieldGroups, withName(group, name)))
 }
 
-func (d inner) RemoveGroups(groups ...id.ID) error {
-	return d.changeOwn("remove groups", removeIDs(fieldGroups, groups))
+func (d nodeAgent) RemoveGroups(groups ...id.ID) error {
+	return d.updateLocal("remove groups", removeIDs(fieldGroups, groups))
 }
 
-func (d inner) AddStream(stream id.ID, name string) error {
-	return d.changeOwn("add a stream", addNamed(fieldStreams, withName(stream, name)))
+func (d nodeAgent) AddStream(stream id.ID, name string) error {
+	return d.updateLocal("add a stream", addNamed(fieldStreams, withName(stream, name)))
 }
 
-func (d inner) RemoveStreams(streams ...id.ID) error {
-	return d.changeOwn("remove streams", removeIDs(fieldStreams, streams))
+func (d nodeAgent) RemoveStreams(streams ...id.ID) error {
+	return d.updateLocal("remove streams", removeIDs(fieldStreams, streams))
 }
 
-func (d inner) AddFunction(function id.ID, name string) error {
-	return d.changeOwn("add a function", addNamed(fieldFunctions, withName(function, name)))
+func (d nodeAgent) AddFunction(function id.ID, name string) error {
+	return d.updateLocal("add a function", addNamed(fieldFunctions, withName(function, name)))
 }
 
-func (d inner) RemoveFunctions(functions ...id.ID) error {
-	return d.changeOwn("remove functions", removeIDs(fieldFunctions, functions))
+func (d nodeAgent) RemoveFunctions(functions ...id.ID) error {
+	return d.updateLocal("remove functions", removeIDs(fieldFunctions, functions))
 }
 
 // updateLocal applies an edit to the local entry, signs and publishes the result, and schedules its announcement.
-func (d *Discovery) changeOwn(what string, change edit) error {
-	d.own.lock()
-	defer d.own.unlock()
+func (d *Discovery) updateLocal(what string, change edit) error {
+	d.local.lock()
+	defer d.local.unlock()
 	if d.closed() {
 		return fmt.Errorf("discovery: %s: %w", what, ErrClosed)
 	}
 	before := PeerEntry{d.store.local().Entry.Entry}
-	after, err := before.editAt(time.UnixMilli(d.own.stamp(d.store.now())), change)
+	after, err := before.editAt(time.UnixMilli(d.local.timestamp(d.store.now())), change)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
 	if after.e == before.e {
 		return nil
 	}
-	d.pace(after.entry().Update)
+	d.throttle(after.entry().Update)
 	signed, err := after.Sign(d.env.Key)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
-	d.store.change(func(c *catalog.Core, now int64) noise {
-		c.SetLocal(&catalog.Record{Entry: signed.s.Entry, Signed: signed.s, Beat: c.Local().Beat, Heard: now})
-		return urgent
+	d.store.change(func(c *catalog.Core, now int64) urgency {
+		c.SetLocal(&catalog.Record{Entry: signed.s.Entry, Signed: signed.s, Heartbeat: c.Local().Heartbeat, LastSeen: now})
+		return flushNow
 	})
-	d.own.announce()
+	d.local.announce()
 	return nil
 }
 
 // adoptIncarnation signs the local entry again if the host has raised its incarnation.
-func (d *Discovery) renew() {
+func (d *Discovery) adoptIncarnation() {
 	start := int64(d.host.Incarnation())
 	if d.store.local().Start() >= start {
 		return
 	}
-	d.own.lock()
-	defer d.own.unlock()
+	d.local.lock()
+	defer d.local.unlock()
 	e := *d.store.local().Entry.Entry
 	e.Start, e.Update = start, start
 	signed := wire.SignEntry(&e, d.env.Key)
-	d.store.change(func(c *catalog.Core, now int64) noise {
-		d.own.start, d.own.since = start, now
+	d.store.change(func(c *catalog.Core, now int64) urgency {
+		d.local.start, d.local.since = start, now
 		d.store.duplicate = nil // this node has superseded the duplicate, which is detected again if it still runs
-		c.SetLocal(&catalog.Record{Entry: signed.Entry, Signed: signed, Heard: now})
-		return urgent
+		c.SetLocal(&catalog.Record{Entry: signed.Entry, Signed: signed, LastSeen: now})
+		return flushNow
 	})
-	d.own.announce()
-	d.registry.moved()
-	movedAll(d.sources)
+	d.local.announce()
+	d.registry.notifyAddrsChanged()
+	notifySources(d.sources)
 }
 
 // throttle sleeps until the version is at most maxVersionLead ahead of the clock.
-func (d *Discovery) pace(version int64) {
-	if ahead := time.Duration(version-d.own.stamp(d.store.now()))*time.Millisecond - maxLead; ahead > 0 {
+func (d *Discovery) throttle(version int64) {
+	if ahead := time.Duration(version-d.local.timestamp(d.store.now()))*time.Millisecond - maxVersionLead; ahead > 0 {
 		select {
 		case <-time.After(ahead):
 		case <-d.loopCtx.Done():

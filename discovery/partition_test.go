@@ -10,9 +10,9 @@ import (
 
 // A connection reset causes no events if the peer is still alive.
 func TestResetConnections(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
-		events := nodes[0].listen(t)
+		events := nodes[0].recordEvents(t)
 		for range 20 {
 			w.fabric.Reset(nodes[0].self, nodes[1].self)
 			time.Sleep(700 * time.Millisecond)
@@ -31,11 +31,11 @@ func TestPartitionAndHeal(t *testing.T) {
 		"short": 3 * time.Second, "minutes": 2 * time.Minute, "longer than PurgeAfter": 20 * time.Minute,
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
+			runSim(t, func(t *testing.T, w *simNetwork) {
 				nodes := w.nodes(12, nodeOptions{})
 				left, right := nodes[:6], nodes[6:] // the only bootstrap peer is on the left
 				time.Sleep(10 * time.Second)
-				events := nodes[0].listen(t)
+				events := nodes[0].recordEvents(t)
 				var side []id.PeerID
 				for _, n := range left {
 					side = append(side, n.self)
@@ -85,10 +85,10 @@ func TestPartitionAndHeal(t *testing.T) {
 // If two nodes cannot reach each other but a third node reaches both, the forwarded heartbeats keep them listed without
 // flapping.
 func TestPartialPartition(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		a, b, c := nodes[0], nodes[1], nodes[2]
-		events := a.listen(t)
+		events := a.recordEvents(t)
 		w.fabric.Block(a.self, b.self)
 		w.fabric.Block(b.self, a.self)
 		time.Sleep(5 * time.Minute)

@@ -12,8 +12,8 @@ type PeerInfo struct {
 	rtt      time.Duration
 	measured bool
 	signed   *wire.Signed
-	alive    int64
-	lost     int64
+	seenAt   int64
+	lostAt   int64
 }
 
 // RTT returns the smoothed round-trip time to the peer, or false if it has not been measured. It applies TCP's
@@ -38,14 +38,14 @@ func (p PeerInfo) SignedEntry() (SignedPeerEntry, bool) {
 
 // SeenAt returns the time of the peer's latest known heartbeat or update, according to this node's clock. The value
 // lags by up to about a second.
-func (p PeerInfo) SeenAt() time.Time { return time.UnixMilli(p.alive) }
+func (p PeerInfo) SeenAt() time.Time { return time.UnixMilli(p.seenAt) }
 
 // LostSince returns the time at which the peer became unreachable, or false if it is not lost. See [Catalog.Lost].
 func (p PeerInfo) LostSince() (time.Time, bool) {
-	if p.lost == 0 {
+	if p.lostAt == 0 {
 		return time.Time{}, false
 	}
-	return time.UnixMilli(p.lost), true
+	return time.UnixMilli(p.lostAt), true
 }
 
 // Describe formats a peer as logs and errors do: its name followed by a prefix of its ID, such as "db1/prices

@@ -13,15 +13,15 @@ import (
 // Timing and limits of round-trip measurement.
 const (
 	// sampleInterval is the time between samples of existing connections.
-	sampleEvery  = 5 * time.Second
-	probeTimeout = 5 * time.Second
+	sampleInterval = 5 * time.Second
+	probeTimeout   = 5 * time.Second
 	// maxConnsForProbe is the number of connections at which probes of further peers stop.
-	probeConns = 32
+	maxConnsForProbe = 32
 )
 
 // runProbes measures round-trip times.
 func (d *Discovery) runProbes() {
-	sampleTick := time.NewTicker(sampleEvery)
+	sampleTick := time.NewTicker(sampleInterval)
 	defer sampleTick.Stop()
 	probe := time.NewTimer(d.nextProbe())
 	defer probe.Stop()
@@ -31,7 +31,7 @@ func (d *Discovery) runProbes() {
 			return
 		case <-sampleTick.C:
 			for _, p := range d.host.Peers() {
-				d.sample(p)
+				d.sampleRTT(p)
 			}
 		case <-probe.C:
 			d.probe()
@@ -41,7 +41,7 @@ func (d *Discovery) runProbes() {
 }
 
 func (d *Discovery) nextProbe() time.Duration {
-	return stretch(d.cfg.RTTProbeInterval, 0.5+rand.Float64())
+	return scale(d.cfg.RTTProbeInterval, 0.5+rand.Float64())
 }
 
 // measured reports whether the round-trip time to a peer is known.
@@ -53,36 +53,36 @@ func (s *store) measured(p PeerID) bool {
 }
 
 // sampleRTT records the round-trip time that the host has measured for a peer.
-func (d *Discovery) sample(p PeerID) {
+func (d *Discovery) sampleRTT(p PeerID) {
 	if rtt, ok := d.host.RTT(p); ok {
-		inner{d}.ObserveRTT(p, rtt)
+		nodeAgent{d}.ObserveRTT(p, rtt)
 	}
 }
 
 // ObserveRTT implements [agent.Agent].
-func (d inner) ObserveRTT(p PeerID, rtt time.Duration) {
+func (d nodeAgent) ObserveRTT(p PeerID, rtt time.Duration) {
 	if d.closed() {
 		return
 	}
-	d.store.change(func(c *catalog.Core, now int64) noise {
+	d.store.change(func(c *catalog.Core, now int64) urgency {
 		if rtt < 0 || c.Get(p) == nil {
-			return silent
+			return flushNone
 		}
 		before, measured := d.store.rtt[p].Known()
 		d.store.rtt.Add(p, rtt)
 		after, _ := d.store.rtt[p].Known()
 		max := d.cfg.MaxRTT
 		if !measured || max > 0 && (before > max) != (after > max) {
-			return loud
+			return flushSoon
 		}
-		return quiet
+		return flushLazy
 	})
 }
 
 // probe connects to a few random peers, so that the host measures their round-trip times.
 func (d *Discovery) probe() {
 	connected := d.host.Peers()
-	n := min(d.cfg.RTTProbes, probeConns-len(connected))
+	n := min(d.cfg.RTTProbes, maxConnsForProbe-len(connected))
 	if n <= 0 {
 		return
 	}
@@ -95,7 +95,7 @@ func (d *Discovery) probe() {
 			defer cancel()
 			if err := d.host.Connect(ctx, PeerAddr{ID: p}); err != nil && d.loopCtx.Err() == nil {
 				d.log.Debug("probe failed", "peer", p, "err", err)
-				d.unreached(p, err)
+				d.onDialFailure(p, err)
 			}
 		})
 	}

@@ -9,19 +9,19 @@ import (
 
 // warnRepeatInterval is the minimum time between two warnings of the same kind. The counters still record every
 // occurrence.
-const tellAgain = time.Minute
+const warnRepeatInterval = time.Minute
 
 // countRejection counts a rejection in the metrics and the status.
-func (s *store) refuse(reason string) {
-	s.count.refused.WithLabelValues(reason).Inc()
+func (s *store) countRejection(reason string) {
+	s.metrics.rejected.WithLabelValues(reason).Inc()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refused[reason]++
+	s.rejected[reason]++
 }
 
 // isRejection reports whether a close code means that the peer was rejected, as opposed to a normal close or a
 // connection failure.
-func isRefusal(code link.Code) bool {
+func isRejection(code link.Code) bool {
 	switch code {
 	case link.CodeSuccess, link.CodeShutdown, link.CodeUnneeded, link.CodeUnexpectedClose, link.CodeCancelled, link.CodeTimeout:
 		return false
@@ -32,11 +32,11 @@ func isRefusal(code link.Code) bool {
 
 // onRejected records that a peer rejected this node. An unknown protocol implies an incompatible release, because every
 // release serves some version of the discovery protocols.
-func (d *Discovery) refusedBy(p PeerID, why *link.CloseError) {
+func (d *Discovery) onRejected(p PeerID, why *link.CloseError) {
 	s := d.store
 	s.mu.Lock()
-	s.refusedByPeers[why.Code.Label()]++
-	warn := why.Code != link.CodeOverloaded && s.tellLocked("refused by "+why.Code.Label())
+	s.rejectedByPeers[why.Code.Label()]++
+	warn := why.Code != link.CodeOverloaded && s.shouldWarnLocked("refused by "+why.Code.Label())
 	s.mu.Unlock()
 	switch {
 	case !warn:
@@ -48,9 +48,9 @@ func (d *Discovery) refusedBy(p PeerID, why *link.CloseError) {
 }
 
 // warnIncompatible logs a peer that has no protocol version in common with this node.
-func (d *Discovery) outdated(p PeerID, versions string) {
+func (d *Discovery) warnIncompatible(p PeerID, versions string) {
 	d.store.mu.Lock()
-	warn := d.store.tellLocked("version")
+	warn := d.store.shouldWarnLocked("version")
 	d.store.mu.Unlock()
 	if warn {
 		d.log.Warn("a peer runs an incompatible release of mosaik", "peer", p, "why", versions)
@@ -59,7 +59,7 @@ func (d *Discovery) outdated(p PeerID, versions string) {
 
 // raiseIncarnation is called when a peer treats this node as departed. That happens if an earlier run departed with the
 // same incarnation.
-func (d *Discovery) comeBack() {
+func (d *Discovery) raiseIncarnation() {
 	if !d.closed() {
 		d.host.Outlive(transport.Incarnation(d.store.local().Start()+1), transport.Over)
 	}
@@ -67,30 +67,30 @@ func (d *Discovery) comeBack() {
 
 // checkClockDrift records a peer whose wall clock differs by more than MaxClockDrift. Both sides of a link run this
 // check.
-func (d *Discovery) compareClocks(p PeerID, theirs time.Time) {
-	off := theirs.Sub(d.env.Clock())
-	ahead := off > 0
-	if off = max(off, -off); off <= d.cfg.MaxClockDrift {
+func (d *Discovery) checkClockDrift(p PeerID, peerTime time.Time) {
+	offset := peerTime.Sub(d.env.Clock())
+	ahead := offset > 0
+	if offset = max(offset, -offset); offset <= d.cfg.MaxClockDrift {
 		return
 	}
 	s := d.store
 	s.mu.Lock()
-	s.drift = &DriftStatus{Peer: p, Off: off, Ahead: ahead, At: time.Now()}
-	warn := s.tellLocked("drift")
+	s.drift = &DriftStatus{Peer: p, Off: offset, Ahead: ahead, At: time.Now()}
+	warn := s.shouldWarnLocked("drift")
 	s.mu.Unlock()
 	if warn {
 		d.log.Warn("clock drift between a peer and this node; tickets may expire too early or too late",
-			"peer", p, "off", off, "ahead", ahead)
+			"peer", p, "off", offset, "ahead", ahead)
 	}
 }
 
 // shouldWarnLocked reports whether a warning of this kind may be logged now. The set of kinds is bounded, because kinds
 // never contain data from peers.
-func (s *store) tellLocked(kind string) bool {
+func (s *store) shouldWarnLocked(kind string) bool {
 	now := time.Now()
-	if last, ok := s.told[kind]; ok && now.Sub(last) < tellAgain {
+	if last, ok := s.warnedAt[kind]; ok && now.Sub(last) < warnRepeatInterval {
 		return false
 	}
-	s.told[kind] = now
+	s.warnedAt[kind] = now
 	return true
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // Nodes with incompatible versions report both version ranges in the log and in the status.
-func TestReleasesThatDoNotWorkTogether(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestIncompatibleVersionsAreReported(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		old := w.start(nodeOptions{speaks: transport.Versions{Min: 1, Max: 2}})
 		young := w.start(nodeOptions{speaks: transport.Versions{Min: 3, Max: 4}, bootstrap: []*testNode{old}})
 		for _, n := range []*testNode{old, young} {
@@ -17,16 +17,16 @@ func TestReleasesThatDoNotWorkTogether(t *testing.T) {
 				return n.log.has("level=WARN") && n.log.has("versions 1 to 2") && n.log.has("versions 3 to 4")
 			})
 		}
-		if s := young.Status().String(); !hasAll(s, "incompatible version", "versions 1 to 2", "versions 3 to 4") {
+		if s := young.Status().String(); !containsAll(s, "incompatible version", "versions 1 to 2", "versions 3 to 4") {
 			t.Errorf("status lacks the versions: %s", s)
 		}
 	})
 }
 
 // A peer that does not serve the discovery protocols is reported as incompatible, whatever version it claims.
-func TestReleaseWithOtherProtocols(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		other := w.raw(w.newKey())
+func TestUnknownProtocolIsReported(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		other := w.rawHost(w.newKey())
 		node := w.start(nodeOptions{pinned: []PeerAddr{other.Addr()}})
 		eventually(t, time.Minute, "the log names the cause", func() bool { return node.log.has("an incompatible release of mosaik") })
 	})

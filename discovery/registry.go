@@ -12,8 +12,8 @@ import (
 
 // Poll intervals of the same-host registry, without and with neighbors.
 const (
-	lookAlone     = time.Second
-	lookInCompany = 30 * time.Second
+	registryPollAlone     = time.Second
+	registryPollConnected = 30 * time.Second
 )
 
 // hostRegistry publishes this node in the same-host registry and finds peers there. A nil hostRegistry does nothing.
@@ -22,12 +22,12 @@ type hostRegistry struct {
 	// regs holds the directories that were usable at startup.
 	regs []*local.Registry
 	// addrsChanged signals that the addresses or the incarnation changed. Its capacity is one.
-	readdr chan struct{}
+	addrsChanged chan struct{}
 	// missing receives the contacts that did not respond.
 	missing chan PeerID
 	// arrived receives newly connected peers.
-	arrived chan life
-	ends    ends
+	arrived chan peerInstance
+	exits   exitWatcher
 	// stopped is closed when runRegistry has exited.
 	stopped chan struct{}
 
@@ -43,15 +43,15 @@ type hostRegistry struct {
 var ErrIdentityInUse = errors.New("the identity is in use")
 
 // claimTimeout is how long to wait for another node with this identity to exit, since it may be shutting down.
-const holderGrace = time.Second
+const claimTimeout = time.Second
 
 func (d *Discovery) openRegistry() (*hostRegistry, error) {
 	s := &hostRegistry{
-		d:       d,
-		readdr:  make(chan struct{}, 1),
-		missing: make(chan PeerID, 64),
-		arrived: make(chan life, 64),
-		stopped: make(chan struct{}),
+		d:            d,
+		addrsChanged: make(chan struct{}, 1),
+		missing:      make(chan PeerID, 64),
+		arrived:      make(chan peerInstance, 64),
+		stopped:      make(chan struct{}),
 	}
 	wanted := local.Dirs()
 	if d.cfg.RegistryDir != "" {
@@ -85,7 +85,7 @@ func (d *Discovery) openRegistry() (*hostRegistry, error) {
 
 // claim ensures that no other process on this host runs a node with this identity.
 func claim(reg *local.Registry) error {
-	for end := time.Now().Add(holderGrace); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(claimTimeout); ; time.Sleep(10 * time.Millisecond) {
 		pid, ok := reg.Claim()
 		switch {
 		case ok:
@@ -100,53 +100,53 @@ func claim(reg *local.Registry) error {
 func (d *Discovery) runRegistry() {
 	s := d.registry
 	defer close(s.stopped)
-	s.visit(true)
-	d.first.registryRead.Store(true)
+	s.poll(true)
+	d.firstRound.registryRead.Store(true)
 	if len(s.regs) == 0 {
 		return
 	}
-	timer := time.NewTimer(lookAlone)
+	timer := time.NewTimer(registryPollAlone)
 	defer timer.Stop()
 	for {
 		select {
 		case <-d.loopCtx.Done():
 			return
-		case <-s.readdr:
-			s.visit(true)
+		case <-s.addrsChanged:
+			s.poll(true)
 		case p := <-s.missing:
 			for _, reg := range s.regs {
 				reg.Unreachable(p)
 			}
 		case l := <-s.arrived:
-			if !s.find(l) {
-				timer.Reset(lookAlone) // the peer may be about to publish itself
+			if !s.watchPeer(l) {
+				timer.Reset(registryPollAlone) // the peer may be about to publish itself
 			}
 		case <-timer.C:
-			s.visit(false)
-			pause := lookInCompany
+			s.poll(false)
+			interval := registryPollConnected
 			if d.alone() {
-				pause = lookAlone
+				interval = registryPollAlone
 			}
-			timer.Reset(pause)
+			timer.Reset(interval)
 		}
 	}
 }
 
 // poll ensures that this node's file exists in every directory, rewriting it if republish is true, and lists the other
 // nodes.
-func (s *hostRegistry) visit(news bool) {
+func (s *hostRegistry) poll(republish bool) {
 	for i, reg := range s.regs {
-		var unpublished error
-		if !s.d.env.Unlisted && (news || !reg.Touch()) {
-			unpublished = reg.Publish(s.d.ownAddr(), int64(s.d.host.Incarnation()))
+		var publishErr error
+		if !s.d.env.Unlisted && (republish || !reg.Touch()) {
+			publishErr = reg.Publish(s.d.localAddr(), int64(s.d.host.Incarnation()))
 		}
 		found, err := reg.List()
-		s.note(i, errors.Join(unpublished, err))
+		s.setDirError(i, errors.Join(publishErr, err))
 		for _, f := range found {
-			s.watch(f)
-			s.d.found(f.Addr)
-			if !s.d.first.registryRead.Load() {
-				s.d.neighbours.await(f.Addr.ID)
+			s.watchProcess(f)
+			s.d.addDiscovered(f.Addr)
+			if !s.d.firstRound.registryRead.Load() {
+				s.d.neighbors.await(f.Addr.ID)
 			}
 		}
 	}
@@ -154,7 +154,7 @@ func (s *hostRegistry) visit(news bool) {
 
 // setDirError records whether a directory is usable, and logs each transition. A user's runtime directory is removed at
 // logout; the node then continues with the other directory.
-func (s *hostRegistry) note(i int, err error) {
+func (s *hostRegistry) setDirError(i int, err error) {
 	s.mu.Lock()
 	before := s.errs[i]
 	s.errs[i] = err
@@ -172,18 +172,18 @@ func (s *hostRegistry) note(i int, err error) {
 }
 
 // notifyAddrsChanged signals that the node's addresses or incarnation changed.
-func (s *hostRegistry) moved() {
+func (s *hostRegistry) notifyAddrsChanged() {
 	if s == nil {
 		return
 	}
 	select {
-	case s.readdr <- struct{}{}:
+	case s.addrsChanged <- struct{}{}:
 	default:
 	}
 }
 
 // onAttempt reports the result of dialing a contact, which may have come from the registry.
-func (s *hostRegistry) reached(p PeerID, err error) {
+func (s *hostRegistry) onAttempt(p PeerID, err error) {
 	if s == nil || err == nil {
 		return
 	}
@@ -247,8 +247,8 @@ func (s *hostRegistry) status() RegistryStatus {
 
 // alone reports whether the node has no neighbors.
 func (d *Discovery) alone() bool {
-	d.neighbours.mu.Lock()
-	defer d.neighbours.mu.Unlock()
-	_, alone := d.neighbours.core.Alone()
+	d.neighbors.mu.Lock()
+	defer d.neighbors.mu.Unlock()
+	_, alone := d.neighbors.core.Alone()
 	return alone
 }

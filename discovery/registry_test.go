@@ -23,10 +23,10 @@ func registryDir(t *testing.T) string {
 
 func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newSimNetwork(t)
 	o := nodeOptions{registry: true, Config: Config{RegistryDir: registryDir(t)}}
 	a, b, c := w.start(o), w.start(o), w.start(o)
-	meet(t, time.Minute, a, b, c)
+	waitConverged(t, time.Minute, a, b, c)
 	s := b.Status()
 	if len(s.Registry.Dirs) != 1 || s.Registry.Dirs[0] != o.RegistryDir || s.Registry.Err != nil {
 		t.Errorf("status %+v", s.Registry)
@@ -70,18 +70,18 @@ func TestNodesFindEachOtherThroughTheRegistry(t *testing.T) {
 }
 
 // An unusable registry directory is reported, and the node works without it.
-func TestRegistryThatCannotBeUsed(t *testing.T) {
+func TestUnusableRegistryIsReported(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newSimNetwork(t)
 	dir := registryDir(t)
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
 	a := w.node()
 	b := w.start(nodeOptions{registry: true, bootstrap: []*testNode{a}, Config: Config{RegistryDir: dir}})
-	meet(t, time.Minute, a, b)
+	waitConverged(t, time.Minute, a, b)
 	s := b.Status()
-	if s.Registry.Err == nil || !hasAll(s.String(), "same-host registry not used", "open to other users") {
+	if s.Registry.Err == nil || !containsAll(s.String(), "same-host registry not used", "open to other users") {
 		t.Errorf("status %v", s)
 	}
 	if !b.log.has("same-host registry not used") {
@@ -98,7 +98,7 @@ func TestRegistryAfterLogout(t *testing.T) {
 	t.Setenv(local.Env, "")
 	t.Setenv("XDG_RUNTIME_DIR", session)
 	t.Setenv("TMPDIR", temp)
-	node := newWorld(t).start(nodeOptions{registry: true})
+	node := newSimNetwork(t).start(nodeOptions{registry: true})
 	usable := func(n int) func() bool {
 		return func() bool { s := node.Status().Registry; return s.Err == nil && len(s.Dirs) == n }
 	}
@@ -108,7 +108,7 @@ func TestRegistryAfterLogout(t *testing.T) {
 		return os.WriteFile(session, nil, 0o600) == nil
 	})
 	eventually(t, time.Minute, "one directory is in use", usable(1))
-	time.Sleep(2 * lookAlone)
+	time.Sleep(2 * registryPollAlone)
 	if n := node.log.count("same-host registry"); n != 1 || node.log.has("level=WARN") {
 		t.Errorf("%d lines about the registry after a logout, want one line below warning level:\n%s", n, node.log.warnings())
 	}

@@ -23,7 +23,7 @@ import (
 
 // Nodes that start together with one seed address converge within five seconds. The test runs 100 nodes, or the number
 // in MOSAIK_NODES. docs/performance.md has the figures that it logs for 1,000 nodes.
-func TestManyNodesFromOneAddress(t *testing.T) {
+func TestManyNodesConvergeFromOneSeed(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	n := 100
@@ -34,15 +34,15 @@ func TestManyNodesFromOneAddress(t *testing.T) {
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newSimNetwork(t)
 		sent := new(atomic.Int64)
 		before := usage()
-		began := time.Now()
+		startedAt := time.Now()
 		nodes := make([]*Discovery, n)
 		hosts := make([]transport.Host, n)
 		for i := range nodes {
 			key := numberedKey(i)
-			hosts[i] = &countingHost{Host: w.bare(key, i), sent: sent}
+			hosts[i] = &countingHost{Host: w.numberedHost(key, i), sent: sent}
 			env := agent.Env{Host: hosts[i], Key: key, Network: w.network, Logger: slog.New(slog.DiscardHandler)}
 			if i > 0 {
 				env.Peers = []string{"/memory/1000000"}
@@ -55,7 +55,7 @@ func TestManyNodesFromOneAddress(t *testing.T) {
 		}
 		defer func() {
 			for i, d := range nodes {
-				inner{d}.Kill()
+				nodeAgent{d}.Kill()
 				hosts[i].Kill()
 			}
 		}()
@@ -68,16 +68,16 @@ func TestManyNodesFromOneAddress(t *testing.T) {
 			return true
 		}
 		for !all() {
-			if time.Since(began) > time.Minute {
+			if time.Since(startedAt) > time.Minute {
 				fewest := n
 				for _, d := range nodes {
 					fewest = min(fewest, d.Catalog().Len())
 				}
-				t.Fatalf("after %v a node sees %d of %d peers", time.Since(began), fewest, n-1)
+				t.Fatalf("after %v a node sees %d of %d peers", time.Since(startedAt), fewest, n-1)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		took := time.Since(began)
+		took := time.Since(startedAt)
 		joined := usage().sub(before)
 		t.Logf("%d nodes: converged after %v; per node: %d KB sent, %v of CPU time, %d KB of memory, %d connections",
 			n, took, sent.Load()/int64(n)/1000, (joined.cpu / time.Duration(n)).Round(time.Millisecond/10), joined.heap/int64(n)/1000, connections(hosts)/n)
@@ -98,7 +98,7 @@ func TestManyNodesFromOneAddress(t *testing.T) {
 }
 
 // numberedHost opens a host at the i-th fixed address.
-func (w *world) bare(key ed25519.PrivateKey, i int) transport.Host {
+func (w *simNetwork) numberedHost(key ed25519.PrivateKey, i int) transport.Host {
 	h, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key, Listen: []string{"/memory/" + strconv.Itoa(1_000_000+i)}})
 	if err != nil {
 		w.t.Fatal(err)
@@ -114,23 +114,25 @@ func connections(hosts []transport.Host) (n int) {
 }
 
 // resourceUsage is the CPU time and memory used by this process.
-type used struct {
+type resourceUsage struct {
 	cpu  time.Duration
 	heap int64
 }
 
-func usage() used {
+func usage() resourceUsage {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return used{}
+		return resourceUsage{}
 	}
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return used{time.Duration(u.Utime.Nano() + u.Stime.Nano()), int64(m.HeapAlloc + m.StackInuse)}
+	return resourceUsage{time.Duration(u.Utime.Nano() + u.Stime.Nano()), int64(m.HeapAlloc + m.StackInuse)}
 }
 
-func (u used) sub(o used) used { return used{u.cpu - o.cpu, u.heap - o.heap} }
+func (u resourceUsage) sub(o resourceUsage) resourceUsage {
+	return resourceUsage{u.cpu - o.cpu, u.heap - o.heap}
+}
 
 // countingHost counts the bytes written to its streams.
 type countingHost struct {

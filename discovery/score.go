@@ -13,10 +13,10 @@ import (
 // Penalties for misbehaving peers. A forged signature is never accidental and causes an immediate ban. A malformed
 // message may be accidental and counts as a strike.
 const (
-	banFor       = 10 * time.Minute
+	banDuration  = 10 * time.Minute
 	strikesToBan = 3
 	// strikeTTL is the time after which strikes are forgotten.
-	strikeFor = 10 * time.Minute
+	strikeTTL = 10 * time.Minute
 )
 
 // Rate limit for the syncs that one peer may request, per second.
@@ -29,42 +29,42 @@ const (
 const maxScores = 1024
 
 // scoreboard tracks each peer's protocol violations and sync requests.
-type scores struct {
+type scoreboard struct {
 	// warnings rate-limits the log messages about violations.
 	warnings *rate.Limiter
 
 	mu    sync.Mutex
-	peers map[PeerID]*record
+	peers map[PeerID]*peerScore
 }
 
-type record struct {
+type peerScore struct {
 	strikes int
 	last    time.Time
 	serves  *rate.Limiter
 }
 
-func newScores() *scores {
-	return &scores{warnings: rate.NewLimiter(rate.Every(warnEvery), warnBurst), peers: make(map[PeerID]*record)}
+func newScoreboard() *scoreboard {
+	return &scoreboard{warnings: rate.NewLimiter(rate.Every(warnInterval), warnBurst), peers: make(map[PeerID]*peerScore)}
 }
 
 // getLocked returns a peer's score, creating it if necessary.
-func (c *scores) of(p PeerID, now time.Time) *record {
+func (c *scoreboard) getLocked(p PeerID, now time.Time) *peerScore {
 	r := c.peers[p]
 	if r == nil {
 		if len(c.peers) >= maxScores {
-			c.forgetOldest()
+			c.evictOldest()
 		}
-		r = &record{serves: rate.NewLimiter(serveRate, serveBurst)}
+		r = &peerScore{serves: rate.NewLimiter(serveRate, serveBurst)}
 		c.peers[p] = r
 	}
-	if now.Sub(r.last) > strikeFor {
+	if now.Sub(r.last) > strikeTTL {
 		r.strikes = 0
 	}
 	r.last = now
 	return r
 }
 
-func (c *scores) forgetOldest() {
+func (c *scoreboard) evictOldest() {
 	var oldest PeerID
 	var last time.Time
 	for p, r := range c.peers {
@@ -76,10 +76,10 @@ func (c *scores) forgetOldest() {
 }
 
 // strike records a violation and reports whether the peer should be banned.
-func (c *scores) strike(p PeerID, now time.Time) bool {
+func (c *scoreboard) strike(p PeerID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := c.of(p, now)
+	r := c.getLocked(p, now)
 	r.strikes++
 	if r.strikes < strikesToBan {
 		return false
@@ -89,21 +89,21 @@ func (c *scores) strike(p PeerID, now time.Time) bool {
 }
 
 // allowSync reports whether the peer's rate limit permits a sync now.
-func (c *scores) mayAsk(p PeerID, now time.Time) bool {
+func (c *scoreboard) allowSync(p PeerID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.of(p, now).serves.AllowN(now, 1)
+	return c.getLocked(p, now).serves.AllowN(now, 1)
 }
 
 // Rate limit for warnings about misbehaving peers. Identities are free, so the number of such peers is unbounded.
 // Excess warnings are logged at debug level, and the counters record all of them.
 const (
-	warnBurst = 20
-	warnEvery = time.Second
+	warnBurst    = 20
+	warnInterval = time.Second
 )
 
 // logPenalty logs the action taken against a misbehaving peer.
-func (d *Discovery) warn(what string, p PeerID, reason string) {
+func (d *Discovery) logPenalty(what string, p PeerID, reason string) {
 	level := slog.LevelWarn
 	if !d.scores.warnings.Allow() {
 		level = slog.LevelDebug
@@ -112,14 +112,14 @@ func (d *Discovery) warn(what string, p PeerID, reason string) {
 }
 
 // penalize closes the connections of a peer that violated the protocol, and bans the peer on its third strike.
-func (d *Discovery) blame(p PeerID, what string) {
-	d.store.refuse("violation")
+func (d *Discovery) penalize(p PeerID, what string) {
+	d.store.countRejection("violation")
 	if d.scores.strike(p, time.Now()) {
-		d.warn("peer banned", p, what)
-		d.store.refuse("banned")
-		d.host.Ban(p, banFor)
+		d.logPenalty("peer banned", p, what)
+		d.store.countRejection("banned")
+		d.host.Ban(p, banDuration)
 		return
 	}
-	d.warn("peer disconnected", p, what)
+	d.logPenalty("peer disconnected", p, what)
 	d.host.Disconnect(p, link.CodeProtocolViolation)
 }

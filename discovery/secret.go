@@ -17,81 +17,81 @@ import (
 // Limits for tracking and logging peers with a different network secret. Any program that knows the network name can
 // cause a mismatch, under any number of identities.
 const (
-	strangersMost = 64
+	maxMismatches = 64
 	// maxPendingRejections limits the rejected handshakes that are waiting to be processed.
-	strangersNoted = 64
+	maxPendingRejections = 64
 	// mismatchTTL is how long a peer is kept after its last rejection. Nodes redial a missing peer more often than
 	// this, even if they have neighbors.
-	strangerStays = 3 * time.Minute
+	mismatchTTL = 3 * time.Minute
 	// mismatchWarnInterval is the minimum time between warnings about one peer.
-	strangerAgain = 10 * time.Minute
+	mismatchWarnInterval = 10 * time.Minute
 	// mismatchWarnBurst is the number of warnings logged before the limit of one per minute applies.
-	strangersBurst = 8
+	mismatchWarnBurst = 8
 )
 
 // mismatchTable tracks the peers that have this network's ID but a different network secret.
-type strangers struct {
+type mismatchTable struct {
 	// mu guards all following fields.
-	mu    sync.Mutex
-	loud  *rate.Limiter
-	peers map[PeerID]*stranger
+	mu       sync.Mutex
+	warnings *rate.Limiter
+	peers    map[PeerID]*mismatch
 }
 
-type stranger struct {
-	since, last, told time.Time
-	times             int
+type mismatch struct {
+	since, last, warnedAt time.Time
+	times                 int
 }
 
-func newStrangers() *strangers {
-	return &strangers{loud: rate.NewLimiter(rate.Every(time.Minute), strangersBurst), peers: make(map[PeerID]*stranger)}
+func newMismatchTable() *mismatchTable {
+	return &mismatchTable{warnings: rate.NewLimiter(rate.Every(time.Minute), mismatchWarnBurst), peers: make(map[PeerID]*mismatch)}
 }
 
 // record records a rejected handshake and reports whether to log it.
-func (s *strangers) refused(p PeerID, now time.Time) (warn bool) {
+func (s *mismatchTable) record(p PeerID, now time.Time) (warn bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expireLocked(now)
 	k := s.peers[p]
 	if k == nil {
-		if len(s.peers) >= strangersMost {
+		if len(s.peers) >= maxMismatches {
 			return false
 		}
-		k = &stranger{since: now}
+		k = &mismatch{since: now}
 		s.peers[p] = k
 	}
 	k.last = now
 	k.times++
-	if !k.told.IsZero() && now.Sub(k.told) < strangerAgain || !s.loud.AllowN(now, 1) {
+	if !k.warnedAt.IsZero() && now.Sub(k.warnedAt) < mismatchWarnInterval || !s.warnings.AllowN(now, 1) {
 		return false
 	}
-	k.told = now
+	k.warnedAt = now
 	return true
 }
 
 // forget removes a peer after a successful handshake.
-func (s *strangers) forget(p PeerID) {
+func (s *mismatchTable) forget(p PeerID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.peers, p)
 }
 
-func (s *strangers) expireLocked(now time.Time) {
+func (s *mismatchTable) expireLocked(now time.Time) {
 	for p, k := range s.peers {
-		if now.Sub(k.last) > strangerStays {
+		if now.Sub(k.last) > mismatchTTL {
 			delete(s.peers, p)
 		}
 	}
 }
 
 // count returns the number of tracked peers. If the result is maxMismatches, there may be more.
-func (s *strangers) count(now time.Time) int {
+func (s *mismatchTable) count(now time.Time) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expireLocked(now)
 	return len(s.peers)
 }
 
-func (s *strangers) status(now time.Time) []StrangerStatus {
+func (s *mismatchTable) status(now time.Time) []StrangerStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expireLocked(now)
@@ -104,41 +104,41 @@ func (s *strangers) status(now time.Time) []StrangerStatus {
 }
 
 // onRejectedHandshake queues a handshake that failed because of the secret or the version.
-func (c *conns) noteRefused(e transport.Event) {
+func (c *connMonitor) onRejectedHandshake(e transport.Event) {
 	if e.Code != link.CodeBadProof && e.Code != link.CodeIncompatibleVersion {
 		return
 	}
 	c.mu.Lock()
-	if len(c.refused) < strangersNoted {
-		c.refused[e.Peer] = e
+	if len(c.rejected) < maxPendingRejections {
+		c.rejected[e.Peer] = e
 	}
 	c.mu.Unlock()
 	c.wake()
 }
 
 // drainRejected returns and clears the events queued by onRejectedHandshake.
-func (c *conns) takeRefused() map[PeerID]transport.Event {
+func (c *connMonitor) drainRejected() map[PeerID]transport.Event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.refused) == 0 {
+	if len(c.rejected) == 0 {
 		return nil
 	}
-	out := c.refused
-	c.refused = make(map[PeerID]transport.Event)
+	out := c.rejected
+	c.rejected = make(map[PeerID]transport.Event)
 	return out
 }
 
 // SecretMismatches implements [agent.Agent].
-func (d inner) SecretMismatches() (out []agent.SecretMismatch) {
-	for _, s := range d.estranged.status(time.Now()) {
+func (d nodeAgent) SecretMismatches() (out []agent.SecretMismatch) {
+	for _, s := range d.mismatches.status(time.Now()) {
 		out = append(out, agent.SecretMismatch(s))
 	}
 	return out
 }
 
 // recordSecretMismatch records and logs a peer with a different network secret.
-func (d *Discovery) estrange(p PeerID) {
-	if d.estranged.refused(p, time.Now()) {
+func (d *Discovery) recordSecretMismatch(p PeerID) {
+	if d.mismatches.record(p, time.Now()) {
 		d.log.Warn("rejected a peer of this network: it has another network secret, or only one of the two nodes has one", "peer", p)
 	}
 }
@@ -147,23 +147,23 @@ func (d *Discovery) estrange(p PeerID) {
 // key, or some peers have the same network name but a different secret. It is normally empty. The status of groups and
 // streams includes this note.
 func (d *Discovery) Note() string {
-	if (inner{d}).HasDuplicate() {
+	if (nodeAgent{d}).HasDuplicate() {
 		return duplicateNote
 	}
-	n := d.estranged.count(time.Now())
+	n := d.mismatches.count(time.Now())
 	if n == 0 {
 		return ""
 	}
-	return strangersNote(n)
+	return mismatchNote(n)
 }
 
 // mismatchNote describes n peers that were rejected because of their secret.
-func strangersNote(n int) string {
+func mismatchNote(n int) string {
 	text := humanize.Count(n, "peer") + " of this network"
 	switch {
 	case n == 1:
 		text += " is"
-	case n >= strangersMost:
+	case n >= maxMismatches:
 		text += " or more are"
 	default:
 		text += " are"

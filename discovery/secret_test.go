@@ -10,15 +10,15 @@ import (
 )
 
 // The number of secret mismatches that are tracked and logged is bounded, and old mismatches expire.
-func TestStrangersAreBounded(t *testing.T) {
+func TestSecretMismatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &Discovery{estranged: newStrangers(), store: new(store)}
+		d := &Discovery{mismatches: newMismatchTable(), store: new(store)}
 		if d.Note() != "" {
 			t.Errorf("note without mismatches = %q, want none", d.Note())
 		}
 		warned := 0
 		stranger := func(n int) {
-			if d.estranged.refused(id.PeerIDOf(numberedKey(n)), time.Now()) {
+			if d.mismatches.record(id.PeerIDOf(numberedKey(n)), time.Now()) {
 				warned++
 			}
 		}
@@ -30,14 +30,14 @@ func TestStrangersAreBounded(t *testing.T) {
 		for n := range 1000 {
 			stranger(n)
 		}
-		if n := d.estranged.count(time.Now()); n != strangersMost || len(d.estranged.status(time.Now())) != strangersMost {
-			t.Errorf("%d mismatches tracked, want %d", n, strangersMost)
+		if n := d.mismatches.count(time.Now()); n != maxMismatches || len(d.mismatches.status(time.Now())) != maxMismatches {
+			t.Errorf("%d mismatches tracked, want %d", n, maxMismatches)
 		}
 		if !strings.HasPrefix(d.Note(), "64 peers of this network or more are rejected") {
 			t.Errorf("note at the limit = %q", d.Note())
 		}
-		if warned != strangersBurst {
-			t.Errorf("warned %d times at once, want %d", warned, strangersBurst)
+		if warned != mismatchWarnBurst {
+			t.Errorf("warned %d times at once, want %d", warned, mismatchWarnBurst)
 		}
 		for range 600 {
 			time.Sleep(time.Second)
@@ -45,14 +45,14 @@ func TestStrangersAreBounded(t *testing.T) {
 				stranger(n)
 			}
 		}
-		if warned > strangersBurst+11 {
+		if warned > mismatchWarnBurst+11 {
 			t.Errorf("warned %d times after ten minutes", warned)
 		}
-		d.estranged.forget(id.PeerIDOf(numberedKey(0)))
-		if n := len(d.estranged.status(time.Now())); n != 19 {
+		d.mismatches.forget(id.PeerIDOf(numberedKey(0)))
+		if n := len(d.mismatches.status(time.Now())); n != 19 {
 			t.Errorf("%d mismatches are left, want 19", n)
 		}
-		time.Sleep(strangerStays + time.Second)
+		time.Sleep(mismatchTTL + time.Second)
 		if d.Note() != "" {
 			t.Errorf("note after expiry = %q, want none", d.Note())
 		}

@@ -10,7 +10,7 @@ import (
 // A partition outlasts PurgeAfter, and the only bootstrap peer crashes in the meantime. The two sides still reconnect
 // after the partition heals.
 func TestPartitionOutlivesBootstrap(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(5, nodeOptions{})
 		time.Sleep(10 * time.Second)
 		side := []id.PeerID{nodes[0].self, nodes[1].self, nodes[2].self}
@@ -31,6 +31,6 @@ func TestPartitionOutlivesBootstrap(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		meet(t, time.Second, rest...)
+		waitConverged(t, time.Second, rest...)
 	})
 }

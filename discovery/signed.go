@@ -55,10 +55,10 @@ func (s *SignedPeerEntry) UnmarshalBinary(data []byte) error {
 }
 
 // MarshalEntry implements [agent.Agent].
-func (d inner) MarshalEntry() []byte { return d.MeSigned().s.Append(nil) }
+func (d nodeAgent) MarshalEntry() []byte { return d.MeSigned().s.Append(nil) }
 
 // ApplyEntry implements [agent.Agent].
-func (d inner) ApplyEntry(data []byte) error {
+func (d nodeAgent) ApplyEntry(data []byte) error {
 	var e SignedPeerEntry
 	if err := e.UnmarshalBinary(data); err != nil {
 		return err

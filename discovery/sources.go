@@ -15,36 +15,36 @@ type source struct {
 	agent.Source
 	d *Discovery
 	// addrsChanged signals that the node's addresses changed. Its capacity is one.
-	readdr chan struct{}
-	mu     sync.Mutex
+	addrsChanged chan struct{}
+	mu           sync.Mutex
 	// err is the error last passed to SetError. It is guarded by mu.
-	trouble error
+	err error
 
 	firstRoundDone atomic.Bool
 }
 
 func newSources(d *Discovery, all []agent.Source) (out []*source) {
 	for _, s := range all {
-		out = append(out, &source{Source: s, d: d, readdr: make(chan struct{}, 1)})
+		out = append(out, &source{Source: s, d: d, addrsChanged: make(chan struct{}, 1)})
 	}
 	return out
 }
 
 // notifySources signals all sources that the node's addresses changed.
-func movedAll(all []*source) {
+func notifySources(all []*source) {
 	for _, s := range all {
 		select {
-		case s.readdr <- struct{}{}:
+		case s.addrsChanged <- struct{}{}:
 		default:
 		}
 	}
 }
 
-func (s *source) Self() PeerAddr                  { return s.d.ownAddr() }
+func (s *source) Self() PeerAddr                  { return s.d.localAddr() }
 func (s *source) Listeners() []transport.Listener { return s.d.host.Listeners() }
 func (s *source) AddAddrs(a PeerAddr)             { s.d.host.Learn(a) }
 func (s *source) Unlisted() bool                  { return s.d.env.Unlisted }
-func (s *source) AddrsChanged() <-chan struct{}   { return s.readdr }
+func (s *source) AddrsChanged() <-chan struct{}   { return s.addrsChanged }
 func (s *source) Alone() bool                     { return s.d.alone() }
 func (s *source) NumPeers() int                   { return s.d.store.size() }
 func (s *source) Knows(p PeerID) bool             { return s.d.store.known(p) }
@@ -55,13 +55,13 @@ func (s *source) NumLost() int {
 	store := s.d.store
 	store.mu.Lock()
 	defer store.mu.Unlock()
-	return store.core.Losses()
+	return store.core.NumLost()
 }
 
 func (s *source) Found(a PeerAddr) {
-	s.d.confirmed(a)
+	s.d.addConfirmed(a)
 	if !s.firstRoundDone.Load() {
-		s.d.neighbours.await(a.ID)
+		s.d.neighbors.await(a.ID)
 	}
 }
 
@@ -71,8 +71,8 @@ func (s *source) Identify(ctx context.Context, site transport.Site) (PeerID, err
 
 func (s *source) SetError(err error) {
 	s.mu.Lock()
-	before := s.trouble
-	s.trouble = err
+	before := s.err
+	s.err = err
 	s.mu.Unlock()
 	switch {
 	case err != nil && (before == nil || before.Error() != err.Error()):
@@ -91,10 +91,10 @@ type WayStatus struct {
 	Err error
 }
 
-func waysOf(all []*source) (out []WayStatus) {
+func sourceStatus(all []*source) (out []WayStatus) {
 	for _, s := range all {
 		s.mu.Lock()
-		out = append(out, WayStatus{Name: s.Name(), Err: s.trouble})
+		out = append(out, WayStatus{Name: s.Name(), Err: s.err})
 		s.mu.Unlock()
 	}
 	return out

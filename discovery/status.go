@@ -64,7 +64,7 @@ type Status struct {
 
 	names *names.Table
 	// unreachableSelf is true if other nodes cannot reach this node although they need to.
-	secluded bool
+	unreachableSelf bool
 	// isolated is true if Unreachable is not empty and the node knows no peer on another host.
 	isolated bool
 }
@@ -185,24 +185,24 @@ func (d *Discovery) Status() Status {
 		Version:  c.Local().Version(),
 		Peers:    c.Len(),
 		Registry: d.registry.status(),
-		Ways:     waysOf(d.sources),
+		Ways:     sourceStatus(d.sources),
 
-		Strangers: d.estranged.status(time.Now()),
+		Strangers: d.mismatches.status(time.Now()),
 	}
 	d.describeUnreachable(&out, c)
 	outlook := d.host.Outlook()
-	out.Reach = describeOutlook(outlook, d.env.Names)
-	out.secluded = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Transient
+	out.Reach = describeReachability(outlook, d.env.Names)
+	out.unreachableSelf = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Transient
 	for _, c := range d.host.Connections() {
 		out.Connections = append(out.Connections, ConnectionStatus(c))
 	}
 	s := d.store
 	s.mu.Lock()
-	out.Tombstones = s.core.Departures()
-	out.Lost = s.core.Losses()
-	out.Announce = d.cfg.announceEvery(s.core.Len())
-	out.Refused = maps.Clone(s.refused)
-	out.RefusedBy = maps.Clone(s.refusedByPeers)
+	out.Tombstones = s.core.NumTombstones()
+	out.Lost = s.core.NumLost()
+	out.Announce = d.cfg.heartbeatInterval(s.core.Len())
+	out.Refused = maps.Clone(s.rejected)
+	out.RefusedBy = maps.Clone(s.rejectedByPeers)
 	out.Drift = s.drift
 	out.Duplicate = s.duplicateLocked()
 	s.mu.Unlock()
@@ -211,37 +211,37 @@ func (d *Discovery) Status() Status {
 	out.LastSync = d.syncs.last
 	d.syncs.mu.Unlock()
 
-	h := d.neighbours
+	h := d.neighbors
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	out.AloneSince, _ = h.core.Alone()
 	for p, n := range h.links {
 		l, _ := h.core.Get(p)
-		out.Neighbours = append(out.Neighbours, NeighbourStatus{p, l.Dialled, l.Since, n.w.Waiting()})
+		out.Neighbours = append(out.Neighbours, NeighbourStatus{p, l.Dialed, l.Since, n.w.Waiting()})
 	}
 	slices.SortFunc(out.Neighbours, func(a, b NeighbourStatus) int { return a.Peer.Compare(b.Peer) })
-	out.Contacts = h.contactStatus()
+	out.Contacts = h.contactStatusLocked()
 	return out
 }
 
 // Unanswered returns the contacts that were configured at startup and that this node has never seen in the network.
 // Package groups does not bootstrap a group while there are any.
 func (d *Discovery) Unanswered() []ContactStatus {
-	d.neighbours.mu.Lock()
-	defer d.neighbours.mu.Unlock()
-	return slices.DeleteFunc(d.neighbours.contactStatus(), func(c ContactStatus) bool {
+	d.neighbors.mu.Lock()
+	defer d.neighbors.mu.Unlock()
+	return slices.DeleteFunc(d.neighbors.contactStatusLocked(), func(c ContactStatus) bool {
 		return c.Origin != overlay.Bootstrap.String() || c.Known || c.Own || !c.Answered.IsZero()
 	})
 }
 
 // contactStatusLocked returns the status of all seed addresses and contacts.
-func (h *neighbours) contactStatus() (out []ContactStatus) {
+func (h *neighborSet) contactStatusLocked() (out []ContactStatus) {
 	_, alone := h.core.Alone()
 	for _, a := range h.addresses.All() {
-		c := ContactStatus{Address: a.Text, Origin: overlay.Bootstrap.String(), Fails: a.Retry.Fails, Next: a.Next(), Err: a.Err}
+		c := ContactStatus{Address: a.Raw, Origin: overlay.Bootstrap.String(), Fails: a.Retry.Fails, Next: a.Next(), Err: a.Err}
 		for _, s := range a.Relevant() {
 			c := c
-			c.Addr, c.Answered = PeerAddr{ID: cmp.Or(s.Refused, s.Peer), Addrs: s.Addrs}, s.Answered
+			c.Addr, c.Answered = PeerAddr{ID: cmp.Or(s.Rejected, s.Peer), Addrs: s.Addrs}, s.LastResponse
 			c.Own = s.Peer == h.d.self
 			c.Known = !c.Own && !s.Peer.IsZero() && h.d.store.known(s.Peer)
 			if s.Err != nil {
@@ -249,13 +249,13 @@ func (h *neighbours) contactStatus() (out []ContactStatus) {
 			}
 			out = append(out, c)
 		}
-		if len(a.Spots) == 0 {
+		if len(a.Targets) == 0 {
 			out = append(out, c)
 		}
 	}
 	for _, k := range h.contacts.All() {
 		out = append(out, ContactStatus{
-			Addr: k.Addr, Origin: k.Why(), Known: h.d.store.known(k.Addr.ID), Answered: k.Answered, Seen: k.Seen,
+			Addr: k.Addr, Origin: k.Reason(), Known: h.d.store.known(k.Addr.ID), Answered: k.LastResponse, Seen: k.Seen,
 			Fails: k.Retry.Fails, Next: k.Next(alone), Err: k.Err,
 		})
 	}
@@ -296,13 +296,13 @@ func (s Status) String() string {
 
 // minFailsForNote is the number of failures after which a discovered contact appears in the notes. A killed process
 // stays in the same-host registry for a short time.
-const foundFails = 3
+const minFailsForNote = 3
 
 // noAddressNote applies to a node that listens on all interfaces but cannot enumerate them.
 const noAddressNote = "the addresses of this host are unknown, so other nodes cannot dial this node: set an address with mosaik.WithAdvertise"
 
 // isDeparture reports whether a sync failed because the peer shut down gracefully.
-func departs(err error) bool {
+func isDeparture(err error) bool {
 	code := link.CodeOf(err)
 	return code == link.CodeShutdown || code == link.CodeDeparted
 }
@@ -319,7 +319,7 @@ func (s Status) notes() (out reason.List) {
 		switch {
 		case c.Known || c.Own || c.Err == nil:
 		case link.CodeOf(c.Err) == link.CodeBadProof: // reported with Strangers below
-		case c.Origin == overlay.Found.String() && c.Fails < foundFails:
+		case c.Origin == overlay.Found.String() && c.Fails < minFailsForNote:
 		case c.Origin == overlay.Remembered.String():
 			silent = append(silent, c)
 		// reached before; the services that need the peer report its absence
@@ -339,7 +339,7 @@ func (s Status) notes() (out reason.List) {
 	out = append(out, s.unreachableNotes()...)
 	if len(s.Strangers) > 0 {
 		x := slices.MaxFunc(s.Strangers, func(a, b StrangerStatus) int { return a.Last.Compare(b.Last) })
-		out.Addf(status.CodeSecretMismatch, "%s; the latest was %s at %s", strangersNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Moment(x.Last))
+		out.Addf(status.CodeSecretMismatch, "%s; the latest was %s at %s", mismatchNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Moment(x.Last))
 	}
 	if s.Drift != nil {
 		side := "behind"
@@ -357,7 +357,7 @@ func (s Status) notes() (out reason.List) {
 	if s.Registry.Err != nil {
 		out.Addf(status.CodeRegistryUnusable, "same-host registry not used: %v", s.Registry.Err)
 	}
-	if s.secluded {
+	if s.unreachableSelf {
 		out.Add(status.CodeNoInbound, s.Reach)
 	}
 	for _, w := range s.Ways {
@@ -365,7 +365,7 @@ func (s Status) notes() (out reason.List) {
 			out.Addf(reason.CodeOf(w.Err, status.CodeSourceFailed), "%s: %v", w.Name, w.Err)
 		}
 	}
-	if s.LastSync.Err != nil && !departs(s.LastSync.Err) {
+	if s.LastSync.Err != nil && !isDeparture(s.LastSync.Err) {
 		out.Addf(status.CodeSyncFailed, "last catalog sync failed: %v", s.LastSync.Err)
 	}
 	return out

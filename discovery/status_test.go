@@ -17,7 +17,7 @@ import (
 )
 
 func TestStatus(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(3, nodeOptions{})
 		time.Sleep(time.Second)
 		s := nodes[1].Status()
@@ -43,16 +43,16 @@ func TestStatus(t *testing.T) {
 }
 
 // addresslessHost is a host that does not know any of its addresses.
-type homeless struct{ transport.Host }
+type addresslessHost struct{ transport.Host }
 
-func (h homeless) Addr() id.PeerAddr { return id.PeerAddr{ID: h.ID()} }
+func (h addresslessHost) Addr() id.PeerAddr { return id.PeerAddr{ID: h.ID()} }
 
 // A node without addresses reports the problem and its remedy, in a note and once in the log.
 func TestNoAddress(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
-		b := w.start(nodeOptions{bootstrap: []*testNode{a}, wrap: func(h transport.Host) transport.Host { return homeless{h} }})
-		meet(t, 10*time.Second, a, b)
+		b := w.start(nodeOptions{bootstrap: []*testNode{a}, wrap: func(h transport.Host) transport.Host { return addresslessHost{h} }})
+		waitConverged(t, 10*time.Second, a, b)
 		if notes := b.Status().Notes(); len(notes) != 1 || !strings.Contains(notes[0], "mosaik.WithAdvertise") {
 			t.Errorf("notes: %q", notes)
 		}
@@ -67,11 +67,11 @@ func TestNoAddress(t *testing.T) {
 
 // defects: 58
 func TestMetrics(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		reg := prometheus.NewPedanticRegistry()
 		a := w.start(nodeOptions{metrics: reg})
 		b := w.node(a)
-		meet(t, time.Second, a, b)
+		waitConverged(t, time.Second, a, b)
 		if err := b.AddTags("x"); err != nil {
 			t.Fatal(err)
 		}
@@ -124,7 +124,7 @@ func TestMetrics(t *testing.T) {
 			"mosaik_discovery_peers_updated_total": 1, "mosaik_discovery_peers_departed_total": 0, "mosaik_discovery_refused_total foreign": 1,
 			"mosaik_discovery_catalog_syncs_failed_total": 0,
 		})
-		if n := testutil.ToFloat64(a.count.syncs); n < 1 {
+		if n := testutil.ToFloat64(a.metrics.syncs); n < 1 {
 			t.Errorf("%v syncs, want at least 1", n)
 		}
 		b.stop()
@@ -134,7 +134,7 @@ func TestMetrics(t *testing.T) {
 		// A second node with the same registerer adds to the same series, and withdraws its contribution when it
 		// closes.
 		second := w.start(nodeOptions{metrics: reg, bootstrap: []*testNode{a}})
-		meet(t, time.Second, a, second)
+		waitConverged(t, time.Second, a, second)
 		time.Sleep(time.Second)
 		check(map[string]float64{"mosaik_discovery_catalog_size": 4})
 		second.stop()
@@ -144,9 +144,9 @@ func TestMetrics(t *testing.T) {
 }
 
 // A startup error names the invalid setting, and no instance is returned.
-func TestStartFails(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		host := w.raw(w.newKey())
+func TestStartRejectsInvalidSettings(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		host := w.rawHost(w.newKey())
 		var many []string
 		for n := range MaxTags + 1 {
 			many = append(many, fmt.Sprint(n))
@@ -168,7 +168,7 @@ func TestStartFails(t *testing.T) {
 }
 
 // A sync that fails because the peer departed causes no note, but other failures do.
-func TestNotesOfComparisons(t *testing.T) {
+func TestSyncFailureNotes(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[link.Code]int{link.CodeShutdown: 0, link.CodeDeparted: 0, link.CodeOverloaded: 1} {
 		s := Status{Self: id.PeerAddr{Addrs: []string{"/memory/1"}}, LastSync: SyncStatus{Err: &link.CloseError{Code: code, Remote: true}}}

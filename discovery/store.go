@@ -16,12 +16,12 @@ import (
 // Delays before changes appear in the snapshot. Building a snapshot takes time proportional to the number of peers, so
 // large catalogs batch changes, while small catalogs publish them almost immediately.
 const (
-	flushPerPeer = 10 * time.Microsecond
-	flushMax     = 50 * time.Millisecond
+	flushDelayPerPeer = 10 * time.Microsecond
+	maxFlushDelay     = 50 * time.Millisecond
 	// lazyFlushDelay applies to changes that no caller waits for, such as heartbeats and refined round-trip times.
-	flushQuiet = time.Second
+	lazyFlushDelay = time.Second
 	// maxPendingEvents is the number of unpublished events that forces a flush.
-	eventsMax = 4096
+	maxPendingEvents = 4096
 )
 
 // Rate limit for changes to one peer's entry: a burst of contentBurst, then one per contentRefill.
@@ -34,12 +34,12 @@ const (
 // visible before its events.
 type store struct {
 	// epoch is the base of the store's clock, in Unix milliseconds.
-	opened int64
+	epoch int64
 	// elapsed is agent.Env.Elapsed.
 	elapsed func() time.Duration
 	maxRTT  time.Duration
 	bus     *eventBus
-	count   *metrics
+	metrics *metrics
 	current atomic.Pointer[snapshot]
 	// kick signals that a deadline has moved earlier. Its capacity is one.
 	kick chan struct{}
@@ -53,27 +53,27 @@ type store struct {
 	// dirty is true if the snapshot is out of date.
 	dirty bool
 	// notify is true if the next flush must signal the watchers.
-	loud    bool
+	notify  bool
 	flushed time.Time
 	// flushDue is the deadline of the next flush. It is zero if no flush is pending.
 	flushDue time.Time
 
 	// The remaining fields hold diagnostics for Status and the log.
-	refused        map[string]uint64
-	refusedByPeers map[string]uint64
-	drift          *DriftStatus
-	duplicate      *DuplicateStatus
+	rejected        map[string]uint64
+	rejectedByPeers map[string]uint64
+	drift           *DriftStatus
+	duplicate       *DuplicateStatus
 	// warnedAt holds the time of the last warning of each kind.
-	told map[string]time.Time
+	warnedAt map[string]time.Time
 }
 
 func newStore(d *Discovery, first SignedPeerEntry) *store {
 	s := &store{
-		opened:  time.Now().Add(-d.env.Elapsed()).UnixMilli(),
+		epoch:   time.Now().Add(-d.env.Elapsed()).UnixMilli(),
 		elapsed: d.env.Elapsed,
 		maxRTT:  d.cfg.MaxRTT,
 		bus:     d.bus,
-		count:   d.count,
+		metrics: d.metrics,
 		kick:    make(chan struct{}, 1),
 		core: catalog.New(catalog.Config{
 			Self:       d.self,
@@ -83,12 +83,12 @@ func newStore(d *Discovery, first SignedPeerEntry) *store {
 			Burst:      contentBurst,
 			Refill:     contentRefill,
 		}),
-		rtt:            make(rtt.Table),
-		refused:        make(map[string]uint64),
-		refusedByPeers: make(map[string]uint64),
-		told:           make(map[string]time.Time),
+		rtt:             make(rtt.Table),
+		rejected:        make(map[string]uint64),
+		rejectedByPeers: make(map[string]uint64),
+		warnedAt:        make(map[string]time.Time),
 	}
-	s.core.SetLocal(&catalog.Record{Entry: first.s.Entry, Signed: first.s, Heard: s.now()})
+	s.core.SetLocal(&catalog.Record{Entry: first.s.Entry, Signed: first.s, LastSeen: s.now()})
 	s.flushLocked()
 	return s
 }
@@ -96,45 +96,45 @@ func newStore(d *Discovery, first SignedPeerEntry) *store {
 // now returns the catalog's clock in Unix milliseconds. The clock starts at the wall time and then advances
 // monotonically, so setting the wall clock does not age peers. It does advance while the system is suspended; otherwise
 // this node would resurrect peers that left in the meantime.
-func (s *store) now() int64 { return s.opened + s.elapsed().Milliseconds() }
+func (s *store) now() int64 { return s.epoch + s.elapsed().Milliseconds() }
 
 // Catalog returns a snapshot of the catalog. It never blocks. Changes to this node's entry appear immediately, and
 // received changes appear within 50 ms.
 func (d *Discovery) Catalog() Catalog { return Catalog{d.store.current.Load()} }
 
 // change runs fn on the core with the mutex held. The result of fn determines how soon the change is published.
-func (s *store) change(fn func(c *catalog.Core, now int64) noise) {
+func (s *store) change(fn func(c *catalog.Core, now int64) urgency) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := s.core.Next()
-	s.note(fn(s.core, s.now()))
-	if s.core.Next() < before {
+	before := s.core.NextDeadline()
+	s.scheduleFlushLocked(fn(s.core, s.now()))
+	if s.core.NextDeadline() < before {
 		s.wakeLocked()
 	}
 }
 
 // urgency determines how soon a change is published.
-type noise uint8
+type urgency uint8
 
 const (
-	silent noise = iota // nothing changed
-	quiet               // within lazyFlushDelay
-	loud                // within maxFlushDelay, and watchers are signaled
-	urgent              // before the call returns, and watchers are signaled
+	flushNone urgency = iota // nothing changed
+	flushLazy                // within lazyFlushDelay
+	flushSoon                // within maxFlushDelay, and watchers are signaled
+	flushNow                 // before the call returns, and watchers are signaled
 )
 
-func (s *store) note(n noise) {
-	if n == silent {
+func (s *store) scheduleFlushLocked(n urgency) {
+	if n == flushNone {
 		return
 	}
 	s.dirty = true
-	s.loud = s.loud || n >= loud
+	s.notify = s.notify || n >= flushSoon
 	at := time.Now()
-	due := at.Add(flushQuiet)
-	if n >= loud {
-		due = s.flushed.Add(min(flushMax, time.Duration(s.core.Len())*flushPerPeer))
+	due := at.Add(lazyFlushDelay)
+	if n >= flushSoon {
+		due = s.flushed.Add(min(maxFlushDelay, time.Duration(s.core.Len())*flushDelayPerPeer))
 	}
-	if n == urgent || !due.After(at) || len(s.events) >= eventsMax {
+	if n == flushNow || !due.After(at) || len(s.events) >= maxPendingEvents {
 		s.flushLocked()
 	} else if s.flushDue.IsZero() || due.Before(s.flushDue) {
 		s.flushDue = due
@@ -166,12 +166,12 @@ func (s *store) flushLocked() {
 	}
 	snap := newSnapshot(s.core, estimates, s.maxRTT)
 	s.current.Store(snap)
-	s.count.catalogSize.set(len(snap.signed) + len(snap.unsigned))
-	s.count.lost.set(len(snap.lost))
-	s.bus.publish(s.events, s.loud)
+	s.metrics.catalogSize.set(len(snap.signed) + len(snap.unsigned))
+	s.metrics.lost.set(len(snap.lost))
+	s.bus.publish(s.events, s.notify)
 	clear(s.events)
 	s.events = s.events[:0]
-	s.dirty, s.loud = false, false
+	s.dirty, s.notify = false, false
 	s.flushed, s.flushDue = time.Now(), time.Time{}
 }
 
@@ -187,19 +187,19 @@ func (d *Discovery) runStore() {
 		case <-timer.C:
 		}
 		d.expire()
-		timer.Reset(d.store.untilDue())
+		timer.Reset(d.store.flushIfDue())
 	}
 }
 
 // flushIfDue flushes if a flush is due, and returns the time until the next deadline.
-func (s *store) untilDue() time.Duration {
+func (s *store) flushIfDue() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.flushDue.IsZero() && !s.flushDue.After(time.Now()) {
 		s.flushLocked()
 	}
 	wait := time.Minute // bounded because timers stop while the system is suspended
-	if next := s.core.Next() - s.now(); next < wait.Milliseconds() {
+	if next := s.core.NextDeadline() - s.now(); next < wait.Milliseconds() {
 		wait = time.Duration(next) * time.Millisecond
 	}
 	if !s.flushDue.IsZero() {
@@ -213,8 +213,8 @@ func (d *Discovery) expire() {
 	var released []catalog.Outcome
 	var expired []catalog.Expired
 	var forgotten []PeerID
-	d.store.change(func(c *catalog.Core, now int64) noise {
-		n := silent
+	d.store.change(func(c *catalog.Core, now int64) urgency {
+		n := flushNone
 		expired, forgotten = c.Expire(now)
 		for _, x := range expired {
 			if x.WasLost {
@@ -222,65 +222,65 @@ func (d *Discovery) expire() {
 			} else {
 				d.store.departedLocked(x.Record, Silent)
 			}
-			n = loud
+			n = flushSoon
 		}
 		released = c.Release(now)
 		for _, out := range released {
-			n = max(n, d.store.outcomeLocked(out))
+			n = max(n, d.store.recordOutcomeLocked(out))
 		}
 		return n
 	})
 	for _, x := range expired {
 		d.env.Names.Left(x.Entry.Peer)
 	}
-	d.neighbours.remember(expired)
+	d.neighbors.remember(expired)
 	for _, p := range forgotten {
 		d.host.Forget(p)
 	}
 	for _, out := range released {
-		d.after(out, PeerID{}, nil)
+		d.propagate(out, PeerID{}, nil)
 	}
 }
 
 // recordOutcomeLocked queues the events for an applied update and returns how soon to publish them.
-func (s *store) outcomeLocked(out catalog.Outcome) noise {
+func (s *store) recordOutcomeLocked(out catalog.Outcome) urgency {
 	switch out.Verdict {
 	case catalog.Added:
 		s.discoveredLocked(out.After)
 		if out.Before != nil { // the peer had an unsigned entry
 			s.events[len(s.events)-1].Kind = Updated
 		}
-		return loud
+		return flushSoon
 	case catalog.Updated, catalog.Refreshed:
 		switch {
 		case out.Lost:
-			return quiet // lost peers are hidden
+			return flushLazy // lost peers are hidden
 		case out.WasLost:
 			s.discoveredLocked(out.After)
-			return loud
+			return flushSoon
 		case out.Verdict == catalog.Refreshed:
-			return quiet
+			return flushLazy
 		}
 		s.events = append(s.events, Event{Kind: Updated, Peer: out.After.Entry.Peer, Entry: PeerEntry{out.After.Entry}})
-		s.count.updated.Inc()
-		return loud
+		s.metrics.updated.Inc()
+		return flushSoon
 	case catalog.Departed:
 		switch {
 		case out.Before == nil:
-			return silent
+			return flushNone
 		case out.WasLost:
 			s.rtt.Remove(out.Before.Entry.Peer)
-			return loud
+			return flushSoon
 		}
 		s.departedLocked(out.Before, Left)
-		return loud
+		return flushSoon
 	}
-	return silent
+	return flushNone
 }
 
 func (s *store) discoveredLocked(r *catalog.Record) {
 	s.events = append(s.events, Event{Kind: Discovered, Peer: r.Entry.Peer, Entry: PeerEntry{r.Entry}})
-	s.count.discovered.Inc()
+	s.metrics.discovered.Inc()
 }
 
 func (s *store) departedLocked(r *catalog.Record, why DepartReason) {
@@ -288,7 +288,7 @@ func (s *store) departedLocked(r *catalog.Record, why DepartReason) {
 	s.rtt.Remove(p)
 	s.events = append(s.events, Event{Kind: Departed, Peer: p, Entry: PeerEntry{r.Entry}, Reason: why})
 	if why != Removed {
-		s.count.departed.Inc()
+		s.metrics.departed.Inc()
 	}
 }
 
@@ -296,7 +296,7 @@ func (s *store) departedLocked(r *catalog.Record, why DepartReason) {
 func (s *store) items() []antientropy.Item {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]antientropy.Item, 0, s.core.Len()+s.core.Departures()+1)
+	out := make([]antientropy.Item, 0, s.core.Len()+s.core.NumTombstones()+1)
 	s.core.Each(s.now(), func(u wire.Update) { out = append(out, antientropy.ItemOf(u)) })
 	return out
 }
@@ -312,7 +312,7 @@ func (s *store) lookup(p PeerID) (wire.Update, bool) {
 func (s *store) local() wire.Update {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.core.Introduction()
+	return s.core.LocalUpdate()
 }
 
 // candidates returns the peers that could become neighbors. It includes lost peers, so that they are redialed.
@@ -349,29 +349,29 @@ func (s *store) silence(p PeerID) time.Duration {
 	if r == nil {
 		return 0
 	}
-	return time.Duration(s.now()-r.Heard) * time.Millisecond
+	return time.Duration(s.now()-r.LastSeen) * time.Millisecond
 }
 
 // markLost marks a peer as lost, unless the catalog has a later incarnation than the given incarnation. Zero matches
 // any incarnation.
-func (s *store) lose(p PeerID, meant transport.Incarnation) (lost bool) {
-	s.change(func(c *catalog.Core, now int64) noise {
-		if r := c.Get(p); r != nil && meant != 0 && r.Entry.Start > int64(meant) {
-			return silent
+func (s *store) markLost(p PeerID, incarnation transport.Incarnation) (lost bool) {
+	s.change(func(c *catalog.Core, now int64) urgency {
+		if r := c.Get(p); r != nil && incarnation != 0 && r.Entry.Start > int64(incarnation) {
+			return flushNone
 		}
-		r := c.Lose(p, now)
+		r := c.MarkLost(p, now)
 		if lost = r != nil; !lost {
-			return silent
+			return flushNone
 		}
 		s.events = append(s.events, Event{Kind: Departed, Peer: p, Entry: PeerEntry{r.Entry}, Reason: Lost})
-		s.count.departed.Inc()
-		return loud
+		s.metrics.departed.Inc()
+		return flushSoon
 	})
 	return lost
 }
 
 // isLost reports whether the instance is the peer's latest known incarnation and is lost.
-func (s *store) lostLife(l life) bool {
+func (s *store) isLost(l peerInstance) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.core.Get(l.peer)
@@ -379,14 +379,14 @@ func (s *store) lostLife(l life) bool {
 }
 
 // markReachable clears a peer's lost state and reports whether the peer was lost.
-func (s *store) find(p PeerID) (found bool) {
-	s.change(func(c *catalog.Core, now int64) noise {
-		r := c.Find(p)
+func (s *store) markReachable(p PeerID) (found bool) {
+	s.change(func(c *catalog.Core, now int64) urgency {
+		r := c.MarkReachable(p)
 		if found = r != nil; !found {
-			return silent
+			return flushNone
 		}
 		s.discoveredLocked(r)
-		return loud
+		return flushSoon
 	})
 	return found
 }

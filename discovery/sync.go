@@ -19,14 +19,14 @@ const protocolSync = "discovery/sync/4"
 const (
 	syncTimeout = 30 * time.Second
 	// maxSyncReadBytes limits what one side reads in an exchange. Exceeding it is a protocol violation.
-	syncBytes = 16 << 20
+	maxSyncReadBytes = 16 << 20
 	// maxSyncSendBytes limits the updates that one side sends in an exchange. The rest goes into the next exchange.
-	syncSend = 8 << 20
+	maxSyncSendBytes = 8 << 20
 	// maxSyncRounds limits the consecutive exchanges in one sync.
-	syncRounds = 16
+	maxSyncRounds = 16
 	// maxServedSyncs limits concurrent inbound syncs. Further syncs wait for up to syncQueueTimeout.
-	syncsServed  = 16
-	syncPatience = 5 * time.Second
+	maxServedSyncs   = 16
+	syncQueueTimeout = 5 * time.Second
 )
 
 // ErrSelf reports an attempt to reach the node itself.
@@ -36,39 +36,39 @@ var ErrSelf = errors.New("discovery: the peer is this node")
 var errUnfinished = errors.New("catalogs differ too much for one sync")
 
 // syncLimiter limits the syncs in progress, in total and per peer.
-type syncs struct {
+type syncLimiter struct {
 	// serving is a semaphore for inbound syncs.
 	serving chan struct{}
 
 	// mu guards all following fields.
-	mu     sync.Mutex
-	asking map[PeerID]chan struct{}
-	served map[PeerID]bool
-	last   SyncStatus
+	mu       sync.Mutex
+	outbound map[PeerID]chan struct{}
+	inbound  map[PeerID]bool
+	last     SyncStatus
 }
 
-func newSyncs() *syncs {
-	return &syncs{
-		serving: make(chan struct{}, syncsServed),
-		asking:  make(map[PeerID]chan struct{}),
-		served:  make(map[PeerID]bool),
+func newSyncLimiter() *syncLimiter {
+	return &syncLimiter{
+		serving:  make(chan struct{}, maxServedSyncs),
+		outbound: make(map[PeerID]chan struct{}),
+		inbound:  make(map[PeerID]bool),
 	}
 }
 
 // acquireOutbound waits until this node has no other outbound sync with the peer.
-func (s *syncs) ask(ctx context.Context, p PeerID) (done func(), err error) {
+func (s *syncLimiter) acquireOutbound(ctx context.Context, p PeerID) (done func(), err error) {
 	for {
 		s.mu.Lock()
-		busy := s.asking[p]
+		busy := s.outbound[p]
 		if busy == nil {
-			end := make(chan struct{})
-			s.asking[p] = end
+			finished := make(chan struct{})
+			s.outbound[p] = finished
 			s.mu.Unlock()
 			return func() {
 				s.mu.Lock()
-				delete(s.asking, p)
+				delete(s.outbound, p)
 				s.mu.Unlock()
-				close(end)
+				close(finished)
 			}, nil
 		}
 		s.mu.Unlock()
@@ -82,25 +82,25 @@ func (s *syncs) ask(ctx context.Context, p PeerID) (done func(), err error) {
 
 // acquireInbound waits for a slot to serve the peer. It fails if the peer is already being served or the wait times
 // out.
-func (s *syncs) serve(ctx context.Context, p PeerID) (done func(), ok bool) {
+func (s *syncLimiter) acquireInbound(ctx context.Context, p PeerID) (done func(), ok bool) {
 	s.mu.Lock()
-	if s.served[p] {
+	if s.inbound[p] {
 		s.mu.Unlock()
 		return nil, false
 	}
-	s.served[p] = true
+	s.inbound[p] = true
 	s.mu.Unlock()
 	forget := func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.served, p)
+		delete(s.inbound, p)
 	}
-	patience := time.NewTimer(syncPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(syncQueueTimeout)
+	defer timeout.Stop()
 	select {
 	case s.serving <- struct{}{}:
 		return func() { <-s.serving; forget() }, true
-	case <-patience.C:
+	case <-timeout.C:
 	case <-ctx.Done():
 	}
 	forget()
@@ -118,17 +118,17 @@ func (d *Discovery) Dial(ctx context.Context, peers ...PeerAddr) error {
 	}
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, maxContacts)
+	slots := make(chan struct{}, maxConcurrentDials)
 	for i, a := range peers {
 		if a.ID == d.self {
 			continue
 		}
 		slots <- struct{}{}
-		d.neighbours.claim(a)
+		d.neighbors.startAttempt(a)
 		wg.Go(func() {
 			defer func() { <-slots }()
-			errs[i] = d.reach(ctx, a)
-			d.neighbours.reached(a.ID, errs[i])
+			errs[i] = d.connectAndSync(ctx, a)
+			d.neighbors.finishAttempt(a.ID, errs[i])
 		})
 	}
 	wg.Wait()
@@ -145,11 +145,11 @@ func (d *Discovery) SyncWith(ctx context.Context, peer PeerAddr) error {
 	case peer.ID == d.self:
 		return ErrSelf
 	}
-	return d.reach(ctx, peer)
+	return d.connectAndSync(ctx, peer)
 }
 
 // connectAndSync connects to a peer and synchronizes catalogs with it.
-func (d *Discovery) reach(ctx context.Context, a PeerAddr) error {
+func (d *Discovery) connectAndSync(ctx context.Context, a PeerAddr) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.loopCtx, cancel)()
@@ -159,43 +159,43 @@ func (d *Discovery) reach(ctx context.Context, a PeerAddr) error {
 	if err := d.host.Connect(ctx, a); err != nil {
 		return fmt.Errorf("discovery: reach %s: %w", d.Describe(a.ID), err)
 	}
-	return d.compareWith(ctx, a.ID)
+	return d.runSync(ctx, a.ID)
 }
 
 // dialContact makes one attempt to reach a contact and records the result.
-func (d *Discovery) reachOut(a PeerAddr) {
+func (d *Discovery) dialContact(a PeerAddr) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, 2*dialTimeout)
 	defer cancel()
-	d.checkReach(a.Addrs)
-	err := d.reach(ctx, a)
+	d.warnIfLoopbackOnly(a.Addrs)
+	err := d.connectAndSync(ctx, a)
 	if err != nil && d.loopCtx.Err() == nil {
 		d.log.Debug("contact not reached", "peer", a.ID, "err", err)
 	}
-	d.neighbours.reached(a.ID, err)
+	d.neighbors.finishAttempt(a.ID, err)
 	if d.registry != nil {
-		d.registry.reached(a.ID, err)
+		d.registry.onAttempt(a.ID, err)
 	}
 }
 
 // runSync synchronizes catalogs with a peer, as the initiator.
-func (d *Discovery) compareWith(ctx context.Context, p PeerID) error {
-	done, err := d.syncs.ask(ctx, p)
+func (d *Discovery) runSync(ctx context.Context, p PeerID) error {
+	done, err := d.syncs.acquireOutbound(ctx, p)
 	if err != nil {
 		return fmt.Errorf("discovery: sync with %s: %w", d.Describe(p), err)
 	}
 	defer done()
 	status := SyncStatus{Peer: p, At: time.Now()}
-	again := true
+	canRetry := true
 	for round := 1; ; round++ {
 		x, err := d.exchangeWith(ctx, p)
-		if again && x != nil && broke(err) && ctx.Err() == nil {
-			again = false // retry once, because the connection may predate a restart of the peer
+		if canRetry && x != nil && isConnectionLoss(err) && ctx.Err() == nil {
+			canRetry = false // retry once, because the connection may predate a restart of the peer
 			continue
 		}
 		if x != nil {
 			status.Sent += x.sent
 			status.Received += x.received
-			if err == nil && x.more && round == syncRounds {
+			if err == nil && x.more && round == maxSyncRounds {
 				err = errUnfinished
 			}
 		}
@@ -204,19 +204,19 @@ func (d *Discovery) compareWith(ctx context.Context, p PeerID) error {
 		}
 	}
 	status.Took = time.Since(status.At)
-	d.syncs.note(status)
+	d.syncs.setLast(status)
 	if status.Err != nil {
-		d.count.syncsFailed.Inc()
+		d.metrics.syncsFailed.Inc()
 		return fmt.Errorf("discovery: sync with %s: %w", d.Describe(p), status.Err)
 	}
-	d.count.syncs.Inc()
+	d.metrics.syncs.Inc()
 	d.log.Debug("catalogs synchronized", "peer", p, "sent", status.Sent, "received", status.Received, "took", status.Took)
 	return nil
 }
 
 // isConnectionLoss reports whether an exchange failed because its connection broke, rather than because of a message.
-func broke(err error) bool {
-	_, isViolation := errors.AsType[*errViolation](err)
+func isConnectionLoss(err error) bool {
+	_, isViolation := errors.AsType[*violationError](err)
 	if err == nil || isViolation || errors.Is(err, wire.ErrBadSignature) || isTimeout(err) {
 		return false
 	}
@@ -224,7 +224,7 @@ func broke(err error) bool {
 	return code == link.CodeUnexpectedClose || code == link.CodeSupplanted
 }
 
-func (s *syncs) note(status SyncStatus) {
+func (s *syncLimiter) setLast(status SyncStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last = status
@@ -237,28 +237,28 @@ func (d *Discovery) exchangeWith(ctx context.Context, p PeerID) (*exchange, erro
 	if err != nil {
 		return nil, err
 	}
-	if !d.enter(s) {
+	if !d.trackStream(s) {
 		if !d.closed() {
 			return nil, &link.CloseError{Code: link.CodeOverloaded}
 		}
 		return nil, ErrClosed
 	}
-	defer d.leave(s)
+	defer d.untrackStream(s)
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
 	x := d.newExchange(s)
-	return x, d.finish(ctx, x, x.ask(ctx))
+	return x, d.closeExchange(ctx, x, x.initiate(ctx))
 }
 
 // closeExchange closes the stream of an exchange. A completed exchange succeeds even if closing fails, because the peer
 // may have closed the stream first.
-func (d *Discovery) finish(ctx context.Context, x *exchange, err error) error {
+func (d *Discovery) closeExchange(ctx context.Context, x *exchange, err error) error {
 	d.store.flush()
 	if err == nil {
 		x.w.Close(ctx)
 		x.stream.Close()
 		return nil
 	}
-	d.fail(x.stream, err)
+	d.abortStream(x.stream, err)
 	x.w.Abort(link.CodeOf(err))
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -268,18 +268,18 @@ func (d *Discovery) finish(ctx context.Context, x *exchange, err error) error {
 
 // serveSync handles an inbound sync or notification.
 func (d *Discovery) serveSync(s transport.Stream) {
-	if !d.enter(s) {
+	if !d.trackStream(s) {
 		return
 	}
-	defer d.leave(s)
-	if !d.scores.mayAsk(s.Peer(), time.Now()) {
-		d.store.refuse("overloaded")
+	defer d.untrackStream(s)
+	if !d.scores.allowSync(s.Peer(), time.Now()) {
+		d.store.countRejection("overloaded")
 		s.Abort(link.CodeOverloaded)
 		return
 	}
-	done, ok := d.syncs.serve(d.loopCtx, s.Peer())
+	done, ok := d.syncs.acquireInbound(d.loopCtx, s.Peer())
 	if !ok {
-		d.store.refuse("overloaded")
+		d.store.countRejection("overloaded")
 		s.Abort(link.CodeOverloaded)
 		return
 	}
@@ -287,5 +287,5 @@ func (d *Discovery) serveSync(s transport.Stream) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, syncTimeout)
 	defer cancel()
 	x := d.newExchange(s)
-	d.finish(ctx, x, x.serve(ctx))
+	d.closeExchange(ctx, x, x.serve(ctx))
 }

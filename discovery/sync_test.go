@@ -19,8 +19,8 @@ import (
 )
 
 // Frames to a slow neighbor are dropped, and a later sync delivers their content.
-func TestSlowNeighbourCatchesUp(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestSlowNeighborCatchesUp(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		nodes := w.nodes(2, nodeOptions{Config: Config{SyncInterval: time.Hour}})
 		a, b := nodes[0], nodes[1]
 		w.fabric.SetLink(a.self, b.self, simnet.Link{Delay: time.Millisecond, Bandwidth: 200_000})
@@ -43,7 +43,7 @@ func TestSlowNeighbourCatchesUp(t *testing.T) {
 				t.Fatalf("entry %d: %v", n, got)
 			}
 		}
-		if testutil.ToFloat64(a.count.dropped) == 0 {
+		if testutil.ToFloat64(a.metrics.dropped) == 0 {
 			t.Error("precondition failed: no frame was dropped")
 		}
 		eventually(t, 2*time.Minute, "the slow neighbor has all entries", func() bool { return b.Catalog().Len() == 81 })
@@ -53,7 +53,7 @@ func TestSlowNeighbourCatchesUp(t *testing.T) {
 // Catalogs that differ by more than fits into one exchange are synchronized in several exchanges.
 func TestLargeCatalogs(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a, b := w.node(), w.node()
 		const n = 360 // entries of 48 KB each
 		for i := range n {
@@ -92,7 +92,7 @@ func TestLargeCatalogs(t *testing.T) {
 }
 
 func TestSyncWith(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a, b := w.node(), w.node()
 		ctx := context.Background()
 		if err := a.SyncWith(ctx, a.host.Addr()); !errors.Is(err, ErrSelf) {
@@ -139,13 +139,13 @@ func TestSyncWith(t *testing.T) {
 }
 
 func TestDial(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a, b, c := w.node(), w.node(), w.node()
 		ctx := context.Background()
 		if err := a.Dial(ctx, a.host.Addr(), b.host.Addr(), c.host.Addr()); err != nil {
 			t.Fatal(err)
 		}
-		meet(t, time.Second, a, b, c)
+		waitConverged(t, time.Second, a, b, c)
 
 		// A peer that is not running yet is retried until it starts.
 		key := w.newKey()
@@ -165,9 +165,9 @@ func TestDial(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		late := &testNode{inner{d}, host, key, nil}
+		late := &testNode{nodeAgent{d}, host, key, nil}
 		t.Cleanup(late.stop)
-		meet(t, 2*time.Minute, a, b, c, late)
+		waitConverged(t, 2*time.Minute, a, b, c, late)
 		a.stop()
 		if err := a.Dial(ctx, b.host.Addr()); !errors.Is(err, ErrClosed) {
 			t.Errorf("after Close: %v", err)
@@ -178,8 +178,8 @@ func TestDial(t *testing.T) {
 // A node whose bootstrap peers are all down finds them when they start. Until then, its status reports them.
 //
 // defects: 57
-func TestBootstrapPeersThatComeLater(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+func TestBootstrapPeerStartsLate(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.node()
 		key, addr := a.key, a.host.Addr()
 		a.kill()
@@ -189,7 +189,7 @@ func TestBootstrapPeersThatComeLater(t *testing.T) {
 		if s.AloneSince.IsZero() || len(s.Contacts) != 1 || s.Contacts[0].Fails < 3 || s.Contacts[0].Origin != "bootstrap" {
 			t.Errorf("status of an isolated node: %+v", s)
 		}
-		if text := s.String(); text == "" || !hasAll(text, "no neighbor since", "does not respond") {
+		if text := s.String(); text == "" || !containsAll(text, "no neighbor since", "does not respond") {
 			t.Errorf("Status.String() = %q", text)
 		}
 		host, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key, Listen: addr.Addrs})
@@ -200,9 +200,9 @@ func TestBootstrapPeersThatComeLater(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a = &testNode{inner{d}, host, key, nil}
+		a = &testNode{nodeAgent{d}, host, key, nil}
 		t.Cleanup(a.stop)
-		meet(t, 40*time.Second, a, b)
+		waitConverged(t, 40*time.Second, a, b)
 	})
 }
 
@@ -210,7 +210,7 @@ func TestBootstrapPeersThatComeLater(t *testing.T) {
 //
 // defects: 52
 func TestForeignNetworks(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		a := w.nodes(2, nodeOptions{})
 		b := w.nodes(3, nodeOptions{network: id.Of("another")})
 		ctx := context.Background()

@@ -25,7 +25,7 @@ const (
 
 // unreachableTTL returns how long an address is kept after the last attempt. A source redials the address within that
 // time if it is still announced.
-func unreachableFor(way string) time.Duration {
+func unreachableTTL(way string) time.Duration {
 	if way == "lan" {
 		return 3 * time.Minute
 	}
@@ -57,7 +57,7 @@ func (u UnreachableStatus) Problem() string {
 }
 
 // unreachableSet records the announced addresses that were dialed without success. It is safe for concurrent use.
-type unreachable struct {
+type unreachableSet struct {
 	mu sync.Mutex
 	// attempts holds the dials that failed or are in flight, oldest first.
 	attempts []*announcedDial
@@ -66,7 +66,7 @@ type unreachable struct {
 }
 
 // addOwn records a public address of this host. It ignores the zero address.
-func (u *unreachable) addOwn(ip netip.Addr) {
+func (u *unreachableSet) addOwn(ip netip.Addr) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if ip.IsValid() && !slices.Contains(u.own, ip) {
@@ -82,7 +82,7 @@ type announcedDial struct {
 }
 
 // startDial records the start of a dial. The caller passes the result to the returned function.
-func (u *unreachable) begin(way string, site transport.Site, now time.Time) (done func(error)) {
+func (u *unreachableSet) startDial(way string, site transport.Site, now time.Time) (done func(error)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	a := &announcedDial{UnreachableStatus{Way: way, Addrs: slices.Clone(site), Since: now}, now}
@@ -106,11 +106,11 @@ func (u *unreachable) begin(way string, site transport.Site, now time.Time) (don
 
 // status returns the unreachable addresses. It first removes expired addresses, this host's addresses, and addresses
 // for which known returns true.
-func (u *unreachable) status(now time.Time, known func(addr string) bool) (out []UnreachableStatus) {
+func (u *unreachableSet) status(now time.Time, known func(addr string) bool) (out []UnreachableStatus) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.attempts = slices.DeleteFunc(u.attempts, func(a *announcedDial) bool {
-		return now.Sub(a.last) > unreachableFor(a.Way) || slices.Contains(u.own, transport.IPOf(a.Addrs[0])) ||
+		return now.Sub(a.last) > unreachableTTL(a.Way) || slices.Contains(u.own, transport.IPOf(a.Addrs[0])) ||
 			slices.ContainsFunc(a.Addrs, known)
 	})
 	for _, a := range u.attempts {
@@ -128,7 +128,7 @@ func (d *Discovery) identifyAnnounced(ctx context.Context, way string, site tran
 	if len(site) == 0 {
 		return d.host.Identify(ctx, site)
 	}
-	done := d.unreachable.begin(way, site, time.Now())
+	done := d.unreachable.startDial(way, site, time.Now())
 	who, err := d.host.Identify(ctx, site)
 	done(err)
 	return who, err
@@ -154,7 +154,7 @@ func (d *Discovery) describeUnreachable(out *Status, c Catalog) {
 		return
 	}
 	for p := range c.Peers() {
-		if !(inner{d}).OnThisHost(p.Addr()) {
+		if !(nodeAgent{d}).OnThisHost(p.Addr()) {
 			return
 		}
 	}
@@ -162,7 +162,7 @@ func (d *Discovery) describeUnreachable(out *Status, c Catalog) {
 }
 
 // OnThisHost implements [agent.Agent].
-func (d inner) OnThisHost(p PeerAddr) bool {
+func (d nodeAgent) OnThisHost(p PeerAddr) bool {
 	if d.registry != nil {
 		for _, reg := range d.registry.regs {
 			if f, ok := reg.Find(p.ID); ok && !f.Gone() {

@@ -14,14 +14,14 @@ import (
 )
 
 // dialingSource is a source that dials each address that it receives.
-type announcements struct {
+type dialingSource struct {
 	way   string
 	sites chan transport.Site
 }
 
-func (a *announcements) Name() string { return a.way }
+func (a *dialingSource) Name() string { return a.way }
 
-func (a *announcements) Run(ctx context.Context, node agent.Node) {
+func (a *dialingSource) Run(ctx context.Context, node agent.Node) {
 	for {
 		select {
 		case site := <-a.sites:
@@ -38,30 +38,30 @@ func (a *announcements) Run(ctx context.Context, node agent.Node) {
 func TestUnreachableAnnouncement(t *testing.T) {
 	for name, c := range map[string]struct {
 		way, want string
-		end       func(w *world, a, b *testNode, source *announcements)
+		end       func(w *simNetwork, a, b *testNode, source *dialingSource)
 	}{
-		"the address responds": {"lan", "announces itself on the LAN", func(w *world, _, b *testNode, source *announcements) {
+		"the address responds": {"lan", "announces itself on the LAN", func(w *simNetwork, _, b *testNode, source *dialingSource) {
 			w.fabric.Heal()
 			source.sites <- b.host.Addr().Addrs
 		}},
-		"the peer connects from its side": {"lan", "firewall", func(w *world, a, b *testNode, _ *announcements) {
+		"the peer connects from its side": {"lan", "firewall", func(w *simNetwork, a, b *testNode, _ *dialingSource) {
 			w.fabric.Heal()
 			if err := b.Dial(w.t.Context(), a.host.Addr()); err != nil {
 				w.t.Fatal(err)
 			}
 		}},
-		"the announcement is not repeated": {"dht", "the DHT lists", func(*world, *testNode, *testNode, *announcements) {
-			time.Sleep(unreachableFor("dht"))
+		"the announcement is not repeated": {"dht", "the DHT lists", func(*simNetwork, *testNode, *testNode, *dialingSource) {
+			time.Sleep(unreachableTTL("dht"))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				source := &announcements{c.way, make(chan transport.Site)}
+			runSim(t, func(t *testing.T, w *simNetwork) {
+				source := &dialingSource{c.way, make(chan transport.Site)}
 				a, b := w.start(nodeOptions{sources: []agent.Source{source}}), w.node()
 				w.fabric.Isolate(b.self)
 				source.sites <- b.host.Addr().Addrs
 				noted := func() bool {
-					return hasAll(strings.Join(a.Status().Notes(), "\n"), c.want, b.host.Addr().Addrs[0]+" does not respond")
+					return containsAll(strings.Join(a.Status().Notes(), "\n"), c.want, b.host.Addr().Addrs[0]+" does not respond")
 				}
 				eventually(t, 2*time.Second, "the dial in flight is reported", noted)
 				eventually(t, time.Minute, "the dial fails", func() bool { return a.Status().Unreachable[0].Err != nil })
@@ -77,10 +77,10 @@ func TestUnreachableAnnouncement(t *testing.T) {
 
 // A stale announcement causes no note on a node that has a peer on another host.
 func TestUnreachableAnnouncementInWorkingNetwork(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		source := &announcements{"dht", make(chan transport.Site)}
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		source := &dialingSource{"dht", make(chan transport.Site)}
 		a := w.start(nodeOptions{sources: []agent.Source{source}})
-		meet(t, 10*time.Second, a, w.node(a))
+		waitConverged(t, 10*time.Second, a, w.node(a))
 		source.sites <- transport.Site{"/memory/999"}
 		eventually(t, time.Minute, "the dial fails", func() bool { return len(a.Status().Unreachable) == 1 })
 		if notes := a.Status().Notes(); len(notes) > 0 {
@@ -91,10 +91,10 @@ func TestUnreachableAnnouncementInWorkingNetwork(t *testing.T) {
 
 func TestUnreachableIsBounded(t *testing.T) {
 	t.Parallel()
-	var u unreachable
+	var u unreachableSet
 	now := time.Now()
 	for i := range 3 * maxUnreachable {
-		u.begin("lan", transport.Site{fmt.Sprint("/memory/", i/2)}, now)(errors.New("timeout"))
+		u.startDial("lan", transport.Site{fmt.Sprint("/memory/", i/2)}, now)(errors.New("timeout"))
 	}
 	s := Status{Unreachable: u.status(now, func(string) bool { return false }), isolated: true}
 	if notes := s.unreachableNotes(); len(s.Unreachable) != maxUnreachable || len(notes) != maxUnreachableNotes+1 {
@@ -105,10 +105,10 @@ func TestUnreachableIsBounded(t *testing.T) {
 // A host behind a NAT finds its own announcement in the DHT, and often cannot dial it.
 func TestUnreachableOmitsOwnAddress(t *testing.T) {
 	t.Parallel()
-	var u unreachable
+	var u unreachableSet
 	now := time.Now()
 	u.addOwn(netip.MustParseAddr("198.51.100.1"))
-	u.begin("dht", transport.Site{"/ip4/198.51.100.1/tcp/4001"}, now)(errors.New("timeout"))
+	u.startDial("dht", transport.Site{"/ip4/198.51.100.1/tcp/4001"}, now)(errors.New("timeout"))
 	if got := u.status(now, func(string) bool { return false }); len(got) > 0 {
 		t.Errorf("got %v", got)
 	}

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 }
 
 // simNetwork is a simulated network and the ID of the mosaik network that runs on it.
-type world struct {
+type simNetwork struct {
 	t       *testing.T
 	fabric  *simnet.Fabric
 	network id.ID
@@ -41,25 +41,25 @@ type world struct {
 
 // testNode is a node on a simulated network.
 type testNode struct {
-	inner
+	nodeAgent
 	host transport.Host
 	key  ed25519.PrivateKey
 	log  *logBuffer
 }
 
 // runSim runs a test in virtual time on a simulated network.
-func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
+func runSim(t *testing.T, test func(t *testing.T, w *simNetwork)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
+	synctest.Test(t, func(t *testing.T) { test(t, newSimNetwork(t)) })
 }
 
-func newWorld(t *testing.T) *world {
-	return &world{t: t, fabric: simnet.New(simnet.Options{Seed: 1}), network: id.Of("discovery test")}
+func newSimNetwork(t *testing.T) *simNetwork {
+	return &simNetwork{t: t, fabric: simnet.New(simnet.Options{Seed: 1}), network: id.Of("discovery test")}
 }
 
 // newKey returns a key that has not been used on this network yet.
-func (w *world) newKey() ed25519.PrivateKey {
+func (w *simNetwork) newKey() ed25519.PrivateKey {
 	w.keys++
 	return keyOf(w.keys)
 }
@@ -77,7 +77,7 @@ func numberedKey(n int) ed25519.PrivateKey {
 }
 
 // containsAll reports whether text contains all parts.
-func hasAll(text string, parts ...string) bool {
+func containsAll(text string, parts ...string) bool {
 	for _, p := range parts {
 		if !strings.Contains(text, p) {
 			return false
@@ -100,7 +100,7 @@ type nodeOptions struct {
 	registry  bool
 	sources   []agent.Source
 	unlisted  bool
-	passing   bool
+	transient bool
 	speaks    transport.Versions
 	book      agent.AddressBook
 	metrics   prometheus.Registerer
@@ -109,7 +109,7 @@ type nodeOptions struct {
 	wrap      func(transport.Host) transport.Host
 }
 
-func (w *world) start(o nodeOptions) *testNode {
+func (w *simNetwork) start(o nodeOptions) *testNode {
 	w.t.Helper()
 	if o.key == nil {
 		o.key = w.newKey()
@@ -132,38 +132,38 @@ func (w *world) start(o nodeOptions) *testNode {
 	}
 	log := new(logBuffer)
 	d, err := start(agent.Env{
-		Host: host, Key: o.key, Network: o.network, Bootstrap: peers, Peers: o.peers, Tags: o.tags, Registry: o.registry, Sources: o.sources, Unlisted: o.unlisted, Transient: o.passing, Book: o.book, Metrics: o.metrics, Clock: o.clock, Elapsed: o.elapsed,
+		Host: host, Key: o.key, Network: o.network, Bootstrap: peers, Peers: o.peers, Tags: o.tags, Registry: o.registry, Sources: o.sources, Unlisted: o.unlisted, Transient: o.transient, Book: o.book, Metrics: o.metrics, Clock: o.clock, Elapsed: o.elapsed,
 		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}, o.Config)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n := &testNode{inner{d}, host, o.key, log}
+	n := &testNode{nodeAgent{d}, host, o.key, log}
 	w.t.Cleanup(n.stop)
 	return n
 }
 
 // node starts a default node.
-func (w *world) node(bootstrap ...*testNode) *testNode {
+func (w *simNetwork) node(bootstrap ...*testNode) *testNode {
 	w.t.Helper()
 	return w.start(nodeOptions{bootstrap: bootstrap})
 }
 
 // nodes starts n nodes, with the first node as the bootstrap peer of the others, and waits until their catalogs
 // converge.
-func (w *world) nodes(n int, o nodeOptions) []*testNode {
+func (w *simNetwork) nodes(n int, o nodeOptions) []*testNode {
 	w.t.Helper()
 	out := []*testNode{w.start(o)}
 	o.bootstrap = append(o.bootstrap, out[0])
 	for len(out) < n {
 		out = append(out, w.start(o))
 	}
-	meet(w.t, 10*time.Second, out...)
+	waitConverged(w.t, 10*time.Second, out...)
 	return out
 }
 
 // rawHost opens a host without discovery, for tests that send frames directly.
-func (w *world) raw(key ed25519.PrivateKey) transport.Host {
+func (w *simNetwork) rawHost(key ed25519.PrivateKey) transport.Host {
 	w.t.Helper()
 	h, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key})
 	if err != nil {
@@ -204,7 +204,7 @@ func eventually(t *testing.T, within time.Duration, what string, holds func() bo
 }
 
 // waitConverged waits until every node sees every other node.
-func meet(t *testing.T, within time.Duration, nodes ...*testNode) {
+func waitConverged(t *testing.T, within time.Duration, nodes ...*testNode) {
 	t.Helper()
 	eventually(t, within, "all catalogs converge", func() bool {
 		for _, n := range nodes {
@@ -219,15 +219,15 @@ func meet(t *testing.T, within time.Duration, nodes ...*testNode) {
 }
 
 // eventRecorder collects the events of a node.
-type listener struct {
+type eventRecorder struct {
 	mu     sync.Mutex
 	events []Event
 	times  []time.Time
 }
 
 // recordEvents subscribes to a node's events for the rest of the test.
-func (n *testNode) listen(t *testing.T) *listener {
-	l := new(listener)
+func (n *testNode) recordEvents(t *testing.T) *eventRecorder {
+	l := new(eventRecorder)
 	ctx, cancel := context.WithCancel(context.Background())
 	seq := n.Events(ctx)
 	done := make(chan struct{})
@@ -245,7 +245,7 @@ func (n *testNode) listen(t *testing.T) *listener {
 }
 
 // count returns the number of matching events.
-func (l *listener) count(match func(Event) bool) (n int) {
+func (l *eventRecorder) count(match func(Event) bool) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.events {
@@ -257,7 +257,7 @@ func (l *listener) count(match func(Event) bool) (n int) {
 }
 
 // waitFor waits for an event of the given kind about a node, and returns it.
-func (l *listener) got(t *testing.T, within time.Duration, kind EventKind, about *testNode) Event {
+func (l *eventRecorder) waitFor(t *testing.T, within time.Duration, kind EventKind, about *testNode) Event {
 	t.Helper()
 	var out Event
 	eventually(t, within, fmt.Sprintf("%v %v", kind, about.self.Short()), func() bool {
@@ -275,13 +275,13 @@ func (l *listener) got(t *testing.T, within time.Duration, kind EventKind, about
 }
 
 // clear discards the recorded events.
-func (l *listener) clear() {
+func (l *eventRecorder) clear() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.events, l.times = nil, nil
 }
 
-func (l *listener) String() string {
+func (l *eventRecorder) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return fmt.Sprint(l.events)

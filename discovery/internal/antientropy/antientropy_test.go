@@ -30,8 +30,8 @@ func entry(p id.PeerID, start, update int64, content byte) *wire.Signed {
 	return s
 }
 
-func beat(p id.PeerID, start, content, at int64) *wire.Beat {
-	return &wire.Beat{Peer: p, Start: start, Content: content, At: at}
+func heartbeat(p id.PeerID, start, content, at int64) *wire.Heartbeat {
+	return &wire.Heartbeat{Peer: p, Start: start, Version: content, At: at}
 }
 
 func newCore(self byte) *catalog.Core {
@@ -51,34 +51,34 @@ func items(c *catalog.Core) []Item {
 
 // exchange runs a complete sync between two catalogs, as the driver does over a stream, and returns the amounts
 // transferred.
-func exchange(asks, serves *catalog.Core, salt wire.Salt) (rows, sent, wanted int) {
-	mine, theirs := items(asks), items(serves)
+func exchange(initiator, responder *catalog.Core, salt wire.Salt) (rows, sent, wanted int) {
+	mine, theirs := items(initiator), items(responder)
 	n := Buckets(len(mine))
 	differing := Differing(Digests(mine, salt, step, n), Digests(theirs, salt, step, n))
-	var answer []wire.Row
+	var reply []wire.Row
 	at := make(map[wire.Prefix]id.PeerID)
 	for _, it := range In(theirs, differing, n) {
-		answer = append(answer, it.Row)
+		reply = append(reply, it.Row)
 		at[it.Prefix] = it.Peer
 	}
-	plan := Compare(In(mine, differing, n), answer, step, func(*wire.Row) bool { return true })
+	plan := Compare(In(mine, differing, n), reply, step, func(*wire.Row) bool { return true })
 	for _, p := range plan.Send {
-		u, _ := asks.Lookup(p, t0)
-		serves.Apply(u, t0)
+		u, _ := initiator.Lookup(p, t0)
+		responder.Apply(u, t0)
 	}
-	for _, p := range plan.SendBeats {
-		u, _ := asks.Lookup(p, t0)
-		serves.Apply(wire.Update{Beat: u.Beat}, t0)
+	for _, p := range plan.SendHeartbeats {
+		u, _ := initiator.Lookup(p, t0)
+		responder.Apply(wire.Update{Heartbeat: u.Heartbeat}, t0)
 	}
 	for _, p := range plan.Want.Entries {
-		u, _ := serves.Lookup(at[p], t0)
-		asks.Apply(u, t0)
+		u, _ := responder.Lookup(at[p], t0)
+		initiator.Apply(u, t0)
 	}
-	for _, p := range plan.Want.Beats {
-		u, _ := serves.Lookup(at[p], t0)
-		asks.Apply(wire.Update{Beat: u.Beat}, t0)
+	for _, p := range plan.Want.Heartbeats {
+		u, _ := responder.Lookup(at[p], t0)
+		initiator.Apply(wire.Update{Heartbeat: u.Heartbeat}, t0)
 	}
-	return len(answer), len(plan.Send) + len(plan.SendBeats), len(plan.Want.Entries) + len(plan.Want.Beats)
+	return len(reply), len(plan.Send) + len(plan.SendHeartbeats), len(plan.Want.Entries) + len(plan.Want.Heartbeats)
 }
 
 // genUpdate draws an update about one of a few dozen peers. It covers several versions, one version with two contents,
@@ -91,9 +91,9 @@ func genUpdate(t *rapid.T) wire.Update {
 	u := wire.Update{Entry: entry(p, start, update, rapid.ByteRange(1, 2).Draw(t, "content"))}
 	switch rapid.IntRange(0, 3).Draw(t, "kind") {
 	case 0:
-		return wire.Update{Depart: &wire.Depart{Peer: p, Start: start, At: at}}
+		return wire.Update{Departure: &wire.Departure{Peer: p, Start: start, At: at}}
 	case 1:
-		u.Beat = beat(p, start, update, at)
+		u.Heartbeat = heartbeat(p, start, update, at)
 	}
 	return u
 }
@@ -101,7 +101,7 @@ func genUpdate(t *rapid.T) wire.Update {
 // One sync makes any two catalogs equal, and a second sync transfers nothing.
 //
 // defects: 52
-func TestOneComparisonIsEnough(t *testing.T) {
+func TestOneSyncConverges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newCore(1), newCore(2)
@@ -134,7 +134,7 @@ func describe(c *catalog.Core) string {
 	out := ""
 	for _, it := range all {
 		out += fmt.Sprintf("%x start %d update %d departed %v check %x age %d\n",
-			it.Prefix, it.Start, it.Update, it.Departed, it.Check, age(&it.Row, step))
+			it.Prefix, it.Start, it.Update, it.Departed, it.Check, aliveStep(&it.Row, step))
 	}
 	return out
 }
@@ -168,7 +168,7 @@ func TestDigests(t *testing.T) {
 			if it.Departed {
 				return // the departure time is irrelevant
 			}
-			it.Alive += step
+			it.LastAlive += step
 		}
 		want := []uint32{bucket(list[at].Prefix, n)}
 		if d := Differing(digests, Digests(changed, salt, step, n)); !slices.Equal(d, want) {
@@ -195,7 +195,7 @@ func TestBuckets(t *testing.T) {
 }
 
 // Duplicate rows and prefix collisions are harmless, and unacceptable rows are not requested.
-func TestCompareOddities(t *testing.T) {
+func TestCompareIgnoresDuplicateAndUnacceptableRows(t *testing.T) {
 	t.Parallel()
 	p := id.PeerID{1}
 	mine := []Item{ItemOf(wire.Update{Entry: entry(p, t0, t0, 1)})}
@@ -205,14 +205,14 @@ func TestCompareOddities(t *testing.T) {
 	if plan := Compare(mine, []wire.Row{newer, newer, newer}, step, all); len(plan.Want.Entries) != 1 || len(plan.Send) != 0 {
 		t.Errorf("plan for a repeated row: %+v", plan)
 	}
-	stranger := wire.Row{Prefix: wire.Prefix{9}, Start: 1, Update: 1, Alive: 1}
+	stranger := wire.Row{Prefix: wire.Prefix{9}, Start: 1, Update: 1, LastAlive: 1}
 	none := func(*wire.Row) bool { return false }
-	if plan := Compare(mine, []wire.Row{newer, stranger}, step, none); len(plan.Want.Entries)+len(plan.Want.Beats) != 0 {
+	if plan := Compare(mine, []wire.Row{newer, stranger}, step, none); len(plan.Want.Entries)+len(plan.Want.Heartbeats) != 0 {
 		t.Errorf("requests an unacceptable row: %+v", plan)
 	}
 	fresher := mine[0].Row
-	fresher.Alive += 5 * step
-	if plan := Compare(mine, []wire.Row{fresher}, step, none); len(plan.Want.Beats) != 0 || len(plan.SendBeats) != 0 {
+	fresher.LastAlive += 5 * step
+	if plan := Compare(mine, []wire.Row{fresher}, step, none); len(plan.Want.Heartbeats) != 0 || len(plan.SendHeartbeats) != 0 {
 		t.Errorf("requests an unacceptable heartbeat: %+v", plan)
 	}
 }

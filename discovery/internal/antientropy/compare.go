@@ -27,22 +27,22 @@ type Plan struct {
 	// Send lists the peers whose entry or departure must be sent.
 	Send []id.PeerID
 	// SendHeartbeats lists the peers for which only the latest heartbeat must be sent.
-	SendBeats []id.PeerID
+	SendHeartbeats []id.PeerID
 	// Want lists the entries and heartbeats to request.
 	Want wire.Prefixes
 }
 
 // Compare plans the exchange between local items and remote rows from the same buckets. It requests only rows for which
 // accept returns true.
-func Compare(mine []Item, theirs []wire.Row, step int64, accept func(*wire.Row) bool) Plan {
+func Compare(local []Item, remote []wire.Row, step int64, accept func(*wire.Row) bool) Plan {
 	var plan Plan
-	at := make(map[wire.Prefix]int, len(mine))
-	for i := range mine {
-		at[mine[i].Prefix] = i
+	at := make(map[wire.Prefix]int, len(local))
+	for i := range local {
+		at[local[i].Prefix] = i
 	}
-	met := make([]bool, len(mine))
-	for i := range theirs {
-		t := &theirs[i]
+	matched := make([]bool, len(local))
+	for i := range remote {
+		t := &remote[i]
 		j, ok := at[t.Prefix]
 		if !ok {
 			if accept(t) {
@@ -50,27 +50,27 @@ func Compare(mine []Item, theirs []wire.Row, step int64, accept func(*wire.Row) 
 			}
 			continue
 		}
-		if met[j] {
+		if matched[j] {
 			continue // ignore a duplicate row
 		}
-		met[j] = true
-		plan.settle(&mine[j], t, step, accept)
+		matched[j] = true
+		plan.reconcile(&local[j], t, step, accept)
 	}
-	for j := range mine {
-		if !met[j] {
-			plan.Send = append(plan.Send, mine[j].Peer)
+	for j := range local {
+		if !matched[j] {
+			plan.Send = append(plan.Send, local[j].Peer)
 		}
 	}
 	return plan
 }
 
 // reconcile plans the exchange for a peer that both sides know.
-func (p *Plan) settle(m *Item, t *wire.Row, step int64, accept func(*wire.Row) bool) {
+func (p *Plan) reconcile(m *Item, t *wire.Row, step int64, accept func(*wire.Row) bool) {
 	newer := cmp.Or(cmp.Compare(m.Start, t.Start), cmp.Compare(rank(&m.Row), rank(t)), cmp.Compare(m.Update, t.Update))
 	// Equal versions with different content mean that the peer has signed both. The sides exchange them and then choose
 	// the same winner.
-	twins := newer == 0 && !m.Departed && m.Check != t.Check
-	send, want := newer > 0 || twins, newer < 0 || twins
+	conflicting := newer == 0 && !m.Departed && m.Check != t.Check
+	send, want := newer > 0 || conflicting, newer < 0 || conflicting
 	if send {
 		p.Send = append(p.Send, m.Peer)
 	}
@@ -82,10 +82,10 @@ func (p *Plan) settle(m *Item, t *wire.Row, step int64, accept func(*wire.Row) b
 	}
 	// An entry carries the latest heartbeat with it. However, the side with the older entry may have the newer
 	// heartbeat.
-	switch fresher := cmp.Compare(age(&m.Row, step), age(t, step)); {
+	switch fresher := cmp.Compare(aliveStep(&m.Row, step), aliveStep(t, step)); {
 	case fresher > 0 && !send:
-		p.SendBeats = append(p.SendBeats, m.Peer)
+		p.SendHeartbeats = append(p.SendHeartbeats, m.Peer)
 	case fresher < 0 && !want && accept(t):
-		p.Want.Beats = append(p.Want.Beats, t.Prefix)
+		p.Want.Heartbeats = append(p.Want.Heartbeats, t.Prefix)
 	}
 }

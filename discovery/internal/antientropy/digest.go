@@ -29,15 +29,15 @@ type Item struct {
 // ItemOf returns the item for an update, which must contain an entry or a departure.
 func ItemOf(u wire.Update) Item {
 	it := Item{Peer: u.Peer(), Row: wire.Row{Prefix: wire.PrefixOf(u.Peer()), Start: u.Start(), Age: u.Age}}
-	if u.Depart != nil {
+	if u.Departure != nil {
 		it.Departed = true
-		it.Alive = u.Depart.At
+		it.LastAlive = u.Departure.At
 		return it
 	}
 	it.Update = u.Entry.Entry.Update
-	it.Alive = it.Update
-	if u.Beat != nil {
-		it.Alive = max(it.Alive, u.Beat.At)
+	it.LastAlive = it.Update
+	if u.Heartbeat != nil {
+		it.LastAlive = max(it.LastAlive, u.Heartbeat.At)
 	}
 	it.Check = binary.BigEndian.Uint32(u.Entry.Sig[:])
 	return it
@@ -70,7 +70,7 @@ func Digests(items []Item, salt wire.Salt, step int64, n int) []uint64 {
 		b := append(buf[:0], it.Peer[:]...)
 		b = binary.BigEndian.AppendUint64(b, uint64(it.Start))
 		b = binary.BigEndian.AppendUint64(b, uint64(it.Update))
-		b = binary.BigEndian.AppendUint64(b, uint64(age(&it.Row, step)))
+		b = binary.BigEndian.AppendUint64(b, uint64(aliveStep(&it.Row, step)))
 		b = append(b, byte(rank(&it.Row)))
 		b = binary.BigEndian.AppendUint32(b, it.Check)
 		h.Reset()
@@ -82,11 +82,11 @@ func Digests(items []Item, salt wire.Salt, step int64, n int) []uint64 {
 }
 
 // aliveStep returns a row's heartbeat time in units of step. It returns zero for a departure, whose time is irrelevant.
-func age(r *wire.Row, step int64) int64 {
+func aliveStep(r *wire.Row, step int64) int64 {
 	if r.Departed {
 		return 0
 	}
-	return r.Alive / step
+	return r.LastAlive / step
 }
 
 func rank(r *wire.Row) int {

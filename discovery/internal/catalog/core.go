@@ -33,7 +33,7 @@ type Config struct {
 }
 
 // MinHeartbeatGap is the minimum time between two accepted heartbeats of one peer, in milliseconds.
-const BeatGap = 200
+const MinHeartbeatGap = 200
 
 // Record is the state of a live peer. It is immutable.
 type Record struct {
@@ -41,57 +41,57 @@ type Record struct {
 	// Signed is nil for an unsigned entry.
 	Signed *wire.Signed
 	// Heartbeat is the latest heartbeat of this incarnation, or nil.
-	Beat *wire.Beat
+	Heartbeat *wire.Heartbeat
 	// LastSeen is the time of the latest heartbeat or update, according to this node's clock. For an unsigned entry it
 	// is the time of insertion.
-	Heard int64
+	LastSeen int64
 }
 
 // LastAlive returns the time of the latest heartbeat or update, according to the peer's clock.
-func (r *Record) Alive() int64 {
-	if r.Beat != nil {
-		return max(r.Entry.Update, r.Beat.At)
+func (r *Record) LastAlive() int64 {
+	if r.Heartbeat != nil {
+		return max(r.Entry.Update, r.Heartbeat.At)
 	}
 	return r.Entry.Update
 }
 
 // update returns the record in the form in which it is gossiped.
 func (r *Record) update(now int64) wire.Update {
-	return wire.Update{Entry: r.Signed, Beat: r.Beat, Age: max(0, now-r.Heard)}
+	return wire.Update{Entry: r.Signed, Heartbeat: r.Heartbeat, Age: max(0, now-r.LastSeen)}
 }
 
 // MaxGossipDelay is how long after a loss an earlier heartbeat may still arrive through other nodes, in milliseconds.
-const LateNews = 1000
+const MaxGossipDelay = 1000
 
 // maxHeld limits the number of peers with a held update. Further updates are dropped, and a later sync recovers them.
 const maxHeld = 1024
 
 // tombstone records a departed peer.
 type tombstone struct {
-	*wire.Depart
+	*wire.Departure
 	// departedAt is the time of the departure, according to this node's clock.
-	heard int64
+	departedAt int64
 	// until is the time after which the tombstone expires.
 	until int64
 }
 
 func (t *tombstone) update(now int64) wire.Update {
-	return wire.Update{Depart: t.Depart, Age: max(0, now-t.heard)}
+	return wire.Update{Departure: t.Departure, Age: max(0, now-t.departedAt)}
 }
 
 // heldUpdate is a rate-limited update that is waiting to be applied.
-type held struct {
+type heldUpdate struct {
 	wire.Update
 	since int64
 }
 
 // peerState is the state of one remote peer. It has a record, a tombstone, or only a held update.
-type origin struct {
+type peerState struct {
 	rec    *Record
 	tomb   *tombstone
 	tokens bucket
 	// held is the newest rate-limited update, or nil.
-	held *held
+	held *heldUpdate
 	// lost is the time at which the peer became unreachable. It is zero if the peer is reachable or has not been
 	// dialed.
 	lost int64
@@ -99,20 +99,20 @@ type origin struct {
 
 // Core is the state of a catalog. It is not safe for concurrent use.
 type Core struct {
-	cfg     Config
-	local   *Record
-	origins map[id.PeerID]*origin
+	cfg   Config
+	local *Record
+	peers map[id.PeerID]*peerState
 	// numTombstones and numLost count the peers in these states.
-	graves int
-	losses int
+	numTombstones int
+	numLost       int
 	// held indexes the peers that have a held update.
-	held map[id.PeerID]*origin
+	held map[id.PeerID]*peerState
 	// sorted holds the signed records, sorted by peer ID.
-	order []*Record
+	sorted []*Record
 	// shared is true if sorted was returned to a caller and must be copied before the next write.
 	shared bool
 	// unsigned holds the records added by Insert.
-	extra map[id.PeerID]*Record
+	unsigned map[id.PeerID]*Record
 
 	// expiry is a lower bound for the next expiration.
 	expiry int64
@@ -121,11 +121,11 @@ type Core struct {
 // New returns an empty core.
 func New(cfg Config) *Core {
 	return &Core{
-		cfg:     cfg,
-		origins: make(map[id.PeerID]*origin),
-		held:    make(map[id.PeerID]*origin),
-		extra:   make(map[id.PeerID]*Record),
-		expiry:  never,
+		cfg:      cfg,
+		peers:    make(map[id.PeerID]*peerState),
+		held:     make(map[id.PeerID]*peerState),
+		unsigned: make(map[id.PeerID]*Record),
+		expiry:   never,
 	}
 }
 
@@ -139,19 +139,19 @@ func (c *Core) SetLocal(r *Record) { c.local = r }
 func (c *Core) Local() *Record { return c.local }
 
 // LocalUpdate returns this node's record in the form in which it is gossiped.
-func (c *Core) Introduction() wire.Update {
-	return wire.Update{Entry: c.local.Signed, Beat: c.local.Beat}
+func (c *Core) LocalUpdate() wire.Update {
+	return wire.Update{Entry: c.local.Signed, Heartbeat: c.local.Heartbeat}
 }
 
 // Len returns the number of signed peers, excluding this node.
-func (c *Core) Len() int { return len(c.order) }
+func (c *Core) Len() int { return len(c.sorted) }
 
 // NumTombstones returns the number of tombstones.
-func (c *Core) Departures() int { return c.graves }
+func (c *Core) NumTombstones() int { return c.numTombstones }
 
 // Get returns the signed record of another peer, or nil.
 func (c *Core) Get(p id.PeerID) *Record {
-	if o := c.origins[p]; o != nil {
+	if o := c.peers[p]; o != nil {
 		return o.rec
 	}
 	return nil
@@ -163,9 +163,9 @@ func (c *Core) Lookup(p id.PeerID, now int64) (wire.Update, bool) {
 		if c.local == nil {
 			return wire.Update{}, false
 		}
-		return c.Introduction(), true
+		return c.LocalUpdate(), true
 	}
-	switch o := c.origins[p]; {
+	switch o := c.peers[p]; {
 	case o == nil:
 	case o.rec != nil:
 		return o.rec.update(now), true
@@ -178,16 +178,16 @@ func (c *Core) Lookup(p id.PeerID, now int64) (wire.Update, bool) {
 // Signed returns the peers' signed records, sorted by peer ID. The core never modifies the returned slice.
 func (c *Core) Signed() []*Record {
 	c.shared = true
-	return c.order
+	return c.sorted
 }
 
 // Unsigned returns the unsigned records, sorted by peer ID.
 func (c *Core) Unsigned() []*Record {
-	if len(c.extra) == 0 {
+	if len(c.unsigned) == 0 {
 		return nil
 	}
-	out := make([]*Record, 0, len(c.extra))
-	for _, r := range c.extra {
+	out := make([]*Record, 0, len(c.unsigned))
+	for _, r := range c.unsigned {
 		out = append(out, r)
 	}
 	slices.SortFunc(out, func(a, b *Record) int { return a.Entry.Peer.Compare(b.Entry.Peer) })
@@ -198,13 +198,13 @@ func (c *Core) Unsigned() []*Record {
 func (c *Core) Each(now int64, fn func(wire.Update)) {
 	oldest := now - c.cfg.PurgeAfter
 	if c.local != nil {
-		fn(c.Introduction())
+		fn(c.LocalUpdate())
 	}
-	for _, o := range c.origins {
+	for _, o := range c.peers {
 		switch {
-		case o.rec != nil && o.rec.Heard >= oldest:
+		case o.rec != nil && o.rec.LastSeen >= oldest:
 			fn(o.rec.update(now))
-		case o.tomb != nil && o.tomb.heard >= oldest:
+		case o.tomb != nil && o.tomb.departedAt >= oldest:
 			fn(o.tomb.update(now))
 		}
 	}
@@ -220,38 +220,38 @@ func compare(a, b *wire.Signed) int {
 }
 
 // putRecord stores r as its peer's record.
-func (c *Core) put(o *origin, r *Record) {
-	at, found := slices.BinarySearchFunc(c.order, r.Entry.Peer, comparePeer)
-	c.own()
+func (c *Core) putRecord(o *peerState, r *Record) {
+	at, found := slices.BinarySearchFunc(c.sorted, r.Entry.Peer, comparePeer)
+	c.unshare()
 	if found {
-		c.order[at] = r
+		c.sorted[at] = r
 	} else {
-		c.order = slices.Insert(c.order, at, r)
+		c.sorted = slices.Insert(c.sorted, at, r)
 	}
 	if o.tomb != nil { // the tombstone is from an earlier incarnation
 		o.tomb = nil
-		c.graves--
+		c.numTombstones--
 	}
 	o.rec = r
-	c.expireAfter(r.Heard + c.cfg.PurgeAfter)
+	c.expireAfter(r.LastSeen + c.cfg.PurgeAfter)
 }
 
 // removeRecord removes a peer's record.
-func (c *Core) take(o *origin) {
+func (c *Core) removeRecord(o *peerState) {
 	if o.rec == nil {
 		return
 	}
-	if at, found := slices.BinarySearchFunc(c.order, o.rec.Entry.Peer, comparePeer); found {
-		c.own()
-		c.order = slices.Delete(c.order, at, at+1)
+	if at, found := slices.BinarySearchFunc(c.sorted, o.rec.Entry.Peer, comparePeer); found {
+		c.unshare()
+		c.sorted = slices.Delete(c.sorted, at, at+1)
 	}
 	o.rec = nil
-	c.find(o)
+	c.clearLost(o)
 }
 
-func (c *Core) own() {
+func (c *Core) unshare() {
 	if c.shared {
-		c.order = slices.Clone(c.order)
+		c.sorted = slices.Clone(c.sorted)
 		c.shared = false
 	}
 }

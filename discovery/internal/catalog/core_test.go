@@ -47,16 +47,16 @@ func entry(p id.PeerID, start, update int64, tags ...string) *wire.Signed {
 	return &wire.Signed{Entry: e, Body: e.Append(nil)}
 }
 
-func says(p id.PeerID, start, update int64, tags ...string) wire.Update {
+func entryUpdate(p id.PeerID, start, update int64, tags ...string) wire.Update {
 	return wire.Update{Entry: entry(p, start, update, tags...)}
 }
 
-func beats(p id.PeerID, start, content, at int64) wire.Update {
-	return wire.Update{Beat: &wire.Beat{Peer: p, Start: start, Content: content, At: at}}
+func heartbeatUpdate(p id.PeerID, start, content, at int64) wire.Update {
+	return wire.Update{Heartbeat: &wire.Heartbeat{Peer: p, Start: start, Version: content, At: at}}
 }
 
-func leaves(p id.PeerID, start, at int64) wire.Update {
-	return wire.Update{Depart: &wire.Depart{Peer: p, Start: start, At: at}}
+func departureUpdate(p id.PeerID, start, at int64) wire.Update {
+	return wire.Update{Departure: &wire.Departure{Peer: p, Start: start, At: at}}
 }
 
 // aged returns u with the given age.
@@ -75,7 +75,7 @@ type step struct {
 func run(t *testing.T, c *Core, steps ...step) {
 	t.Helper()
 	for i, s := range steps {
-		seen := c.Examine(s.u)
+		seen := c.Classify(s.u)
 		got := c.Apply(s.u, s.at)
 		if got.Verdict != s.want {
 			t.Fatalf("step %d: %v, want %v", i, got.Verdict, s.want)
@@ -94,63 +94,63 @@ func run(t *testing.T, c *Core, steps ...step) {
 func TestVerdicts(t *testing.T) {
 	t.Parallel()
 	p, q := peer(1), peer(2)
-	foreign := says(p, t0, t0)
+	foreign := entryUpdate(p, t0, t0)
 	foreign.Entry.Entry.Network = id.Of("another")
-	both := says(p, t0, t0+5000, "x")
-	both.Beat = beats(p, t0, t0+5000, t0+9000).Beat
+	both := entryUpdate(p, t0, t0+5000, "x")
+	both.Heartbeat = heartbeatUpdate(p, t0, t0+5000, t0+9000).Heartbeat
 	for name, steps := range map[string][]step{
 		"new, again, newer, older": {
-			{says(p, t0, t0), t0, Added}, {says(p, t0, t0), t0, Known},
-			{says(p, t0, t0+1), t0 + 1, Updated}, {says(p, t0, t0), t0 + 1, Known},
+			{entryUpdate(p, t0, t0), t0, Added}, {entryUpdate(p, t0, t0), t0, Known},
+			{entryUpdate(p, t0, t0+1), t0 + 1, Updated}, {entryUpdate(p, t0, t0), t0 + 1, Known},
 		},
 		"a newer incarnation wins over a newer change": {
-			{says(p, t0, t0+500), t0 + 500, Added}, {says(p, t0+1, t0+1), t0 + 500, Updated}, {says(p, t0, t0+600), t0 + 700, Known},
+			{entryUpdate(p, t0, t0+500), t0 + 500, Added}, {entryUpdate(p, t0+1, t0+1), t0 + 500, Updated}, {entryUpdate(p, t0, t0+600), t0 + 700, Known},
 		},
 		"two contents of one version: the larger encoding wins": {
-			{says(p, t0, t0, "a"), t0, Added}, {says(p, t0, t0, "a", "b"), t0, Updated}, {says(p, t0, t0, "a"), t0, Known},
+			{entryUpdate(p, t0, t0, "a"), t0, Added}, {entryUpdate(p, t0, t0, "a", "b"), t0, Updated}, {entryUpdate(p, t0, t0, "a"), t0, Known},
 		},
 		"heartbeats": {
-			{beats(p, t0, t0, t0+1000), t0, Missing}, {says(p, t0, t0), t0, Added},
-			{beats(p, t0, t0, t0+1000), t0, Refreshed}, {beats(p, t0, t0, t0+1000), t0, Known},
-			{beats(p, t0, t0, t0+1000+BeatGap-1), t0, Known}, {beats(p, t0, t0, t0+1000+BeatGap), t0, Refreshed},
-			{beats(p, t0, t0+1, t0+5000), t0, Missing}, {beats(p, t0+1, t0+1, t0+5000), t0, Missing},
-			{beats(p, t0-1, t0-1, t0+5000), t0, Known},
+			{heartbeatUpdate(p, t0, t0, t0+1000), t0, Missing}, {entryUpdate(p, t0, t0), t0, Added},
+			{heartbeatUpdate(p, t0, t0, t0+1000), t0, Refreshed}, {heartbeatUpdate(p, t0, t0, t0+1000), t0, Known},
+			{heartbeatUpdate(p, t0, t0, t0+1000+MinHeartbeatGap-1), t0, Known}, {heartbeatUpdate(p, t0, t0, t0+1000+MinHeartbeatGap), t0, Refreshed},
+			{heartbeatUpdate(p, t0, t0+1, t0+5000), t0, Missing}, {heartbeatUpdate(p, t0+1, t0+1, t0+5000), t0, Missing},
+			{heartbeatUpdate(p, t0-1, t0-1, t0+5000), t0, Known},
 		},
 		"an entry with a heartbeat": {
-			{both, t0, Added}, {says(p, t0, t0+5000, "x"), t0, Known}, {beats(p, t0, t0, t0+9000), t0, Known},
+			{both, t0, Added}, {entryUpdate(p, t0, t0+5000, "x"), t0, Known}, {heartbeatUpdate(p, t0, t0, t0+9000), t0, Known},
 		},
 		"the same entry with a newer heartbeat": {
-			{says(p, t0, t0+5000, "x"), t0, Added}, {both, t0, Refreshed}, {both, t0, Known},
+			{entryUpdate(p, t0, t0+5000, "x"), t0, Added}, {both, t0, Refreshed}, {both, t0, Known},
 		},
 		"departure of a known peer": {
-			{says(p, t0, t0), t0, Added}, {leaves(p, t0, t0+1), t0, Departed}, {leaves(p, t0, t0+1), t0, Known},
-			{says(p, t0, t0+9), t0, Gone}, {beats(p, t0, t0, t0+9), t0, Gone}, {leaves(p, t0-1, t0+9), t0, Known},
+			{entryUpdate(p, t0, t0), t0, Added}, {departureUpdate(p, t0, t0+1), t0, Departed}, {departureUpdate(p, t0, t0+1), t0, Known},
+			{entryUpdate(p, t0, t0+9), t0, Gone}, {heartbeatUpdate(p, t0, t0, t0+9), t0, Gone}, {departureUpdate(p, t0-1, t0+9), t0, Known},
 		},
-		"departure of an unknown peer": {{leaves(p, t0, t0), t0, Departed}, {says(p, t0, t0), t0, Gone}},
+		"departure of an unknown peer": {{departureUpdate(p, t0, t0), t0, Departed}, {entryUpdate(p, t0, t0), t0, Gone}},
 		"a peer returns with a new incarnation": {
-			{leaves(p, t0, t0), t0, Departed}, {says(p, t0+1, t0+1), t0, Added}, {leaves(p, t0, t0+9), t0, Known},
-			{leaves(p, t0+1, t0+9), t0, Departed},
+			{departureUpdate(p, t0, t0), t0, Departed}, {entryUpdate(p, t0+1, t0+1), t0, Added}, {departureUpdate(p, t0, t0+9), t0, Known},
+			{departureUpdate(p, t0+1, t0+9), t0, Departed},
 		},
 		"departure of an unknown incarnation": {
-			{says(p, t0, t0), t0, Added}, {leaves(p, t0+7, t0+8), t0, Departed}, {says(p, t0+7, t0+7), t0, Gone},
+			{entryUpdate(p, t0, t0), t0, Added}, {departureUpdate(p, t0+7, t0+8), t0, Departed}, {entryUpdate(p, t0+7, t0+7), t0, Gone},
 		},
-		"departures of others change nothing": {{says(p, t0, t0), t0, Added}, {leaves(q, t0, t0), t0, Departed}, {says(p, t0, t0), t0, Known}},
+		"departures of others change nothing": {{entryUpdate(p, t0, t0), t0, Added}, {departureUpdate(q, t0, t0), t0, Departed}, {entryUpdate(p, t0, t0), t0, Known}},
 		"clocks that are far ahead or behind": {
-			{says(p, 1<<45, 1<<45), t0, Added}, {beats(p, 1<<45, 1<<45, 1<<45+BeatGap), t0 + 300, Refreshed},
-			{says(q, 1, 1), 1 << 40, Added}, {beats(q, 1, 1, 1+BeatGap), 1<<40 + 300, Refreshed}, {leaves(q, 1, 900), 1<<40 + 400, Departed},
+			{entryUpdate(p, 1<<45, 1<<45), t0, Added}, {heartbeatUpdate(p, 1<<45, 1<<45, 1<<45+MinHeartbeatGap), t0 + 300, Refreshed},
+			{entryUpdate(q, 1, 1), 1 << 40, Added}, {heartbeatUpdate(q, 1, 1, 1+MinHeartbeatGap), 1<<40 + 300, Refreshed}, {departureUpdate(q, 1, 900), 1<<40 + 400, Departed},
 		},
 		"outdated updates": {
-			{aged(says(p, t0, t0), purge+1), t0, Outdated}, {aged(says(p, t0, t0), purge), t0, Added},
-			{aged(beats(p, t0, t0, t0+1000), purge+1), t0, Outdated}, {aged(leaves(p, t0, t0), purge+1), t0, Outdated},
+			{aged(entryUpdate(p, t0, t0), purge+1), t0, Outdated}, {aged(entryUpdate(p, t0, t0), purge), t0, Added},
+			{aged(heartbeatUpdate(p, t0, t0, t0+1000), purge+1), t0, Outdated}, {aged(departureUpdate(p, t0, t0), purge+1), t0, Outdated},
 		},
 		"another network": {{foreign, t0, Foreign}},
 		"stale updates about this node": {
-			{says(self, t0, t0), t0, Known}, {says(self, t0-5, t0-1), t0, Known}, {leaves(self, t0-1, t0), t0, Known},
-			{beats(self, t0, t0, t0), t0, Known}, {beats(self, t0-1, t0-1, t0+9), t0, Known},
+			{entryUpdate(self, t0, t0), t0, Known}, {entryUpdate(self, t0-5, t0-1), t0, Known}, {departureUpdate(self, t0-1, t0), t0, Known},
+			{heartbeatUpdate(self, t0, t0, t0), t0, Known}, {heartbeatUpdate(self, t0-1, t0-1, t0+9), t0, Known},
 		},
 		"another node with this node's identity": {
-			{says(self, t0+1, t0+1), t0, Conflict}, {says(self, t0, t0+1), t0, Conflict}, {leaves(self, t0, t0+1), t0, Conflict},
-			{beats(self, t0, t0, t0+1), t0, Conflict}, {beats(self, t0+1, t0+1, t0+1), t0, Conflict},
+			{entryUpdate(self, t0+1, t0+1), t0, Conflict}, {entryUpdate(self, t0, t0+1), t0, Conflict}, {departureUpdate(self, t0, t0+1), t0, Conflict},
+			{heartbeatUpdate(self, t0, t0, t0+1), t0, Conflict}, {heartbeatUpdate(self, t0+1, t0+1, t0+1), t0, Conflict},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -175,7 +175,7 @@ func TestVerdictNames(t *testing.T) {
 			t.Errorf("verdict %d is called %q", v, name)
 		}
 		seen[name] = true
-		if v.Changed() && v.Refused() {
+		if v.Changed() && v.Rejected() {
 			t.Errorf("%v is both a change and a rejection", v)
 		}
 	}
@@ -184,25 +184,25 @@ func TestVerdictNames(t *testing.T) {
 	}
 }
 
-func TestPassedOnIsWhatWasNews(t *testing.T) {
+func TestForwardContainsOnlyChanges(t *testing.T) {
 	t.Parallel()
 	c := newCore()
 	p := peer(1)
-	u := says(p, t0, t0)
-	u.Beat = beats(p, t0, t0, t0+5000).Beat
-	if out := c.Apply(u, t0); out.Tell.Entry != u.Entry || out.Tell.Beat != u.Beat {
-		t.Errorf("new peer: forwarded %+v, want the entry and the heartbeat", out.Tell)
+	u := entryUpdate(p, t0, t0)
+	u.Heartbeat = heartbeatUpdate(p, t0, t0, t0+5000).Heartbeat
+	if out := c.Apply(u, t0); out.Forward.Entry != u.Entry || out.Forward.Heartbeat != u.Heartbeat {
+		t.Errorf("new peer: forwarded %+v, want the entry and the heartbeat", out.Forward)
 	}
-	b := beats(p, t0, t0, t0+9000)
-	if out := c.Apply(b, t0); out.Tell.Entry != nil || out.Tell.Beat != b.Beat {
-		t.Errorf("heartbeat: forwarded %+v, want only the heartbeat", out.Tell)
+	b := heartbeatUpdate(p, t0, t0, t0+9000)
+	if out := c.Apply(b, t0); out.Forward.Entry != nil || out.Forward.Heartbeat != b.Heartbeat {
+		t.Errorf("heartbeat: forwarded %+v, want only the heartbeat", out.Forward)
 	}
-	n := says(p, t0, t0+1)
-	if out := c.Apply(n, t0); out.Tell.Entry != n.Entry || out.Tell.Beat != b.Beat {
-		t.Errorf("new entry: forwarded %+v, want the entry and the previous heartbeat", out.Tell)
+	n := entryUpdate(p, t0, t0+1)
+	if out := c.Apply(n, t0); out.Forward.Entry != n.Entry || out.Forward.Heartbeat != b.Heartbeat {
+		t.Errorf("new entry: forwarded %+v, want the entry and the previous heartbeat", out.Forward)
 	}
-	n = says(p, t0+10, t0+10)
-	if out := c.Apply(n, t0); out.Tell.Beat != nil {
+	n = entryUpdate(p, t0+10, t0+10)
+	if out := c.Apply(n, t0); out.Forward.Heartbeat != nil {
 		t.Errorf("new incarnation: forwarded the old incarnation's heartbeat")
 	}
 }
@@ -213,15 +213,15 @@ func TestBounds(t *testing.T) {
 	t.Run("peers", func(t *testing.T) {
 		c := newCore(few)
 		run(t, c,
-			step{says(peer(1), t0, t0), t0, Added}, step{says(peer(2), t0, t0), t0, Added}, step{says(peer(3), t0, t0), t0, Added},
-			step{says(peer(4), t0, t0), t0, Full}, step{says(peer(3), t0, t0+1), t0, Updated},
-			step{leaves(peer(3), t0, t0+1), t0, Departed}, step{says(peer(4), t0, t0), t0, Added})
+			step{entryUpdate(peer(1), t0, t0), t0, Added}, step{entryUpdate(peer(2), t0, t0), t0, Added}, step{entryUpdate(peer(3), t0, t0), t0, Added},
+			step{entryUpdate(peer(4), t0, t0), t0, Full}, step{entryUpdate(peer(3), t0, t0+1), t0, Updated},
+			step{departureUpdate(peer(3), t0, t0+1), t0, Departed}, step{entryUpdate(peer(4), t0, t0), t0, Added})
 	})
 	t.Run("departures of unknown peers", func(t *testing.T) {
 		c := newCore(few)
 		run(t, c,
-			step{leaves(peer(1), t0, t0), t0, Departed}, step{leaves(peer(2), t0, t0), t0, Departed}, step{leaves(peer(3), t0, t0), t0, Departed},
-			step{leaves(peer(4), t0, t0), t0, Full}, step{says(peer(4), t0, t0), t0, Added}, step{leaves(peer(4), t0, t0), t0, Departed})
+			step{departureUpdate(peer(1), t0, t0), t0, Departed}, step{departureUpdate(peer(2), t0, t0), t0, Departed}, step{departureUpdate(peer(3), t0, t0), t0, Departed},
+			step{departureUpdate(peer(4), t0, t0), t0, Full}, step{entryUpdate(peer(4), t0, t0), t0, Added}, step{departureUpdate(peer(4), t0, t0), t0, Departed})
 	})
 	// Identities are free, so an unbounded sequence of peers that join and leave must not exhaust memory.
 	t.Run("churn", func(t *testing.T) {
@@ -229,12 +229,12 @@ func TestBounds(t *testing.T) {
 		full := 0
 		for n := range byte(200) {
 			p := peer(n + 1)
-			if c.Apply(says(p, t0, t0), t0).Verdict == Full {
+			if c.Apply(entryUpdate(p, t0, t0), t0).Verdict == Full {
 				full++
 			}
-			c.Apply(leaves(p, t0, t0), t0)
+			c.Apply(departureUpdate(p, t0, t0), t0)
 		}
-		if got := len(c.origins); got > 6 || full == 0 {
+		if got := len(c.peers); got > 6 || full == 0 {
 			t.Errorf("%d peers are tracked, %d were rejected", got, full)
 		}
 	})
@@ -271,10 +271,10 @@ func TestUnsigned(t *testing.T) {
 	if c.GetUnsigned(p) == nil || c.Get(p) != nil || c.Len() != 0 || len(c.Unsigned()) != 1 {
 		t.Error("the entry is not stored as unsigned")
 	}
-	if _, told := c.Lookup(p, t0); told {
+	if _, yielded := c.Lookup(p, t0); yielded {
 		t.Error("an unsigned entry would be gossiped")
 	}
-	out := c.Apply(says(p, t0, t0), t0)
+	out := c.Apply(entryUpdate(p, t0, t0), t0)
 	if out.Verdict != Added || out.Before == nil || out.Before.Signed != nil || c.GetUnsigned(p) != nil {
 		t.Errorf("the signed entry did not replace the unsigned entry: %+v", out)
 	}
@@ -300,13 +300,13 @@ func TestExpire(t *testing.T) {
 		return out
 	}
 	run(t, c,
-		step{says(peer(1), t0, t0), t0, Added},
-		step{says(peer(2), t0, t0), t0, Added},
-		step{beats(peer(2), t0, t0, t0+10_000), t0 + 10_000, Refreshed},
-		step{aged(leaves(peer(3), t0, t0+2000), 8000), t0 + 10_000, Departed})
+		step{entryUpdate(peer(1), t0, t0), t0, Added},
+		step{entryUpdate(peer(2), t0, t0), t0, Added},
+		step{heartbeatUpdate(peer(2), t0, t0, t0+10_000), t0 + 10_000, Refreshed},
+		step{aged(departureUpdate(peer(3), t0, t0+2000), 8000), t0 + 10_000, Departed})
 	c.Insert(entry(peer(4), t0, t0).Entry, t0+1000)
-	if c.Next() > t0+purge+1 {
-		t.Errorf("next deadline is %d, but the first record expires after %d", c.Next(), t0+purge)
+	if c.NextDeadline() > t0+purge+1 {
+		t.Errorf("next deadline is %d, but the first record expires after %d", c.NextDeadline(), t0+purge)
 	}
 	if got := dropped(t0 + purge); got != nil {
 		t.Errorf("%v expired too early", got)
@@ -317,61 +317,61 @@ func TestExpire(t *testing.T) {
 	if got := dropped(t0 + 1000 + purge + 1); !slices.Equal(got, []id.PeerID{peer(4)}) {
 		t.Errorf("%v expired, want the unsigned peer 4", got)
 	}
-	if c.Departures() != 1 {
+	if c.NumTombstones() != 1 {
 		t.Error("the tombstone expired too early")
 	}
-	if got := dropped(t0 + 2000 + purge + 1); got != nil || c.Departures() != 0 {
-		t.Errorf("%v expired, %d tombstones are left", got, c.Departures())
+	if got := dropped(t0 + 2000 + purge + 1); got != nil || c.NumTombstones() != 0 {
+		t.Errorf("%v expired, %d tombstones are left", got, c.NumTombstones())
 	}
 	if got := dropped(t0 + 10_000 + purge + 1); !slices.Equal(got, []id.PeerID{peer(2)}) {
 		t.Errorf("%v expired, want peer 2", got)
 	}
-	if len(c.origins) != 0 || c.Next() != never {
-		t.Errorf("%d peers are left, next deadline is %d", len(c.origins), c.Next())
+	if len(c.peers) != 0 || c.NextDeadline() != never {
+		t.Errorf("%d peers are left, next deadline is %d", len(c.peers), c.NextDeadline())
 	}
 	slices.SortFunc(forgotten, id.PeerID.Compare)
 	if want := []id.PeerID{peer(1), peer(2), peer(3)}; !slices.Equal(forgotten, want) {
 		t.Errorf("%v were forgotten, want %v", forgotten, want)
 	}
-	run(t, c, step{says(peer(1), t0+purge, t0+purge), t0 + purge + 2, Added})
+	run(t, c, step{entryUpdate(peer(1), t0+purge, t0+purge), t0 + purge + 2, Added})
 }
 
 // A tombstone is kept for as long as an update that it must block could be accepted.
 //
 // defects: 55
-func TestTombstoneOutlivesWhatItKeepsOut(t *testing.T) {
+func TestTombstoneOutlivesStaleUpdates(t *testing.T) {
 	t.Parallel()
 	c := newCore()
 	p := peer(1)
-	last := beats(p, t0, t0, t0+5000)
-	run(t, c, step{says(p, t0, t0), t0, Added}, step{last, t0 + 5000, Refreshed}, step{leaves(p, t0, t0+5000), t0 + 5000, Departed})
+	last := heartbeatUpdate(p, t0, t0, t0+5000)
+	run(t, c, step{entryUpdate(p, t0, t0), t0, Added}, step{last, t0 + 5000, Refreshed}, step{departureUpdate(p, t0, t0+5000), t0 + 5000, Departed})
 	for now := t0 + 5000; now < t0+2*purge; now += 1000 {
 		c.Expire(now)
-		both := aged(says(p, t0, t0), now-t0-5000)
-		both.Beat = last.Beat
+		both := aged(entryUpdate(p, t0, t0), now-t0-5000)
+		both.Heartbeat = last.Heartbeat
 		if v := c.Apply(both, now).Verdict; v != Gone && v != Outdated {
 			t.Fatalf("%v ms after the departure the peer was %v", now-t0, v)
 		}
 	}
 }
 
-func TestEachTellsWhatOthersWouldTake(t *testing.T) {
+func TestEachSkipsOutdatedAndUnsigned(t *testing.T) {
 	t.Parallel()
 	c := newCore()
-	run(t, c, step{says(peer(1), t0, t0), t0, Added}, step{leaves(peer(2), t0, t0+5000), t0 + 5000, Departed})
+	run(t, c, step{entryUpdate(peer(1), t0, t0), t0, Added}, step{departureUpdate(peer(2), t0, t0+5000), t0 + 5000, Departed})
 	c.Insert(entry(peer(3), t0, t0).Entry, t0)
-	told := func(now int64) (out []id.PeerID) {
+	yielded := func(now int64) (out []id.PeerID) {
 		c.Each(now, func(u wire.Update) { out = append(out, u.Peer()) })
 		slices.SortFunc(out, id.PeerID.Compare)
 		return out
 	}
-	if got := told(t0); !slices.Equal(got, []id.PeerID{self, peer(1), peer(2)}) {
+	if got := yielded(t0); !slices.Equal(got, []id.PeerID{self, peer(1), peer(2)}) {
 		t.Errorf("Each yielded %v", got)
 	}
-	if got := told(t0 + purge + 1); !slices.Equal(got, []id.PeerID{self, peer(2)}) {
+	if got := yielded(t0 + purge + 1); !slices.Equal(got, []id.PeerID{self, peer(2)}) {
 		t.Errorf("Each yielded %v, but peer 1 is too old", got)
 	}
-	for _, p := range told(t0) {
+	for _, p := range yielded(t0) {
 		if u, ok := c.Lookup(p, t0); !ok || u.Peer() != p {
 			t.Errorf("lookup of %v: %+v, %v", p, u, ok)
 		}
@@ -379,10 +379,10 @@ func TestEachTellsWhatOthersWouldTake(t *testing.T) {
 }
 
 // An update keeps aging on every hop, so a chain of nodes cannot keep a dead peer alive.
-func TestNewsAges(t *testing.T) {
+func TestUpdatesAgeAcrossHops(t *testing.T) {
 	t.Parallel()
 	p, now := peer(1), t0
-	u := says(p, t0, t0)
+	u := entryUpdate(p, t0, t0)
 	for hop := 0; ; hop++ {
 		c := newCore()
 		if v := c.Apply(u, now).Verdict; v != Added {
@@ -403,10 +403,10 @@ func TestNewsAges(t *testing.T) {
 func TestSnapshotsDoNotChange(t *testing.T) {
 	t.Parallel()
 	c := newCore()
-	run(t, c, step{says(peer(5), t0, t0), t0, Added}, step{says(peer(7), t0, t0), t0, Added})
+	run(t, c, step{entryUpdate(peer(5), t0, t0), t0, Added}, step{entryUpdate(peer(7), t0, t0), t0, Added})
 	before := c.Signed()
 	kept := slices.Clone(before)
-	run(t, c, step{says(peer(6), t0, t0), t0, Added}, step{says(peer(5), t0, t0+1), t0, Updated}, step{leaves(peer(7), t0, t0), t0, Departed})
+	run(t, c, step{entryUpdate(peer(6), t0, t0), t0, Added}, step{entryUpdate(peer(5), t0, t0+1), t0, Updated}, step{departureUpdate(peer(7), t0, t0), t0, Departed})
 	if !slices.Equal(before, kept) {
 		t.Error("the list changed under its reader")
 	}
@@ -415,16 +415,16 @@ func TestSnapshotsDoNotChange(t *testing.T) {
 	}
 }
 
-func TestAnOriginThatChangesTooOftenIsSlowedDown(t *testing.T) {
+func TestEntryChangesAreRateLimited(t *testing.T) {
 	t.Parallel()
 	c := newCore(func(c *Config) { c.Burst, c.Refill = 3, 1000 })
 	p := peer(1)
 	run(t, c,
-		step{says(p, t0, t0), t0, Added}, step{says(p, t0, t0+1), t0, Updated}, step{says(p, t0, t0+2), t0, Updated},
-		step{says(p, t0, t0+3), t0, Held}, step{says(p, t0, t0+5), t0, Held}, step{says(p, t0, t0+4), t0, Held},
-		step{beats(p, t0, t0+2, t0+900), t0, Refreshed}, // heartbeats are not rate limited
-		step{says(peer(2), t0, t0), t0, Added})          // other peers are not affected
-	if due := c.Next(); due <= t0 || due > t0+1002 {
+		step{entryUpdate(p, t0, t0), t0, Added}, step{entryUpdate(p, t0, t0+1), t0, Updated}, step{entryUpdate(p, t0, t0+2), t0, Updated},
+		step{entryUpdate(p, t0, t0+3), t0, Held}, step{entryUpdate(p, t0, t0+5), t0, Held}, step{entryUpdate(p, t0, t0+4), t0, Held},
+		step{heartbeatUpdate(p, t0, t0+2, t0+900), t0, Refreshed}, // heartbeats are not rate limited
+		step{entryUpdate(peer(2), t0, t0), t0, Added})             // other peers are not affected
+	if due := c.NextDeadline(); due <= t0 || due > t0+1002 {
 		t.Errorf("due again at %d, want within a second of %d", due, t0)
 	}
 	if out := c.Release(t0 + 900); out != nil {
@@ -434,19 +434,19 @@ func TestAnOriginThatChangesTooOftenIsSlowedDown(t *testing.T) {
 	if len(out) != 1 || out[0].Verdict != Updated || out[0].After.Entry.Update != t0+5 {
 		t.Errorf("released %+v, want only the latest version", out)
 	}
-	run(t, c, step{leaves(p, t0, t0+1100), t0 + 1100, Departed}) // departures are never held
+	run(t, c, step{departureUpdate(p, t0, t0+1100), t0 + 1100, Departed}) // departures are never held
 	if out := c.Release(t0 + 60_000); out != nil {
 		t.Errorf("released %+v although nothing is held", out)
 	}
 }
 
-func TestWhatIsHeldIsBounded(t *testing.T) {
+func TestHeldUpdatesAreBounded(t *testing.T) {
 	t.Parallel()
 	c := newCore(func(c *Config) { c.Burst, c.MaxPeers = 1, 1<<20 })
 	for n := range maxHeld + 100 {
 		p := id.PeerID{byte(n), byte(n >> 8), 1}
-		c.Apply(says(p, t0, t0), t0)
-		c.Apply(says(p, t0, t0+1), t0)
+		c.Apply(entryUpdate(p, t0, t0), t0)
+		c.Apply(entryUpdate(p, t0, t0+1), t0)
 	}
 	if len(c.held) != maxHeld {
 		t.Errorf("%d updates are held, want %d", len(c.held), maxHeld)

@@ -21,30 +21,30 @@ func (c *Core) Expire(now int64) (dropped []Expired, forgotten []id.PeerID) {
 		return nil, nil
 	}
 	c.expiry = never
-	for p, o := range c.origins {
+	for p, o := range c.peers {
 		switch {
-		case o.rec != nil && now-o.rec.Heard > c.cfg.PurgeAfter:
+		case o.rec != nil && now-o.rec.LastSeen > c.cfg.PurgeAfter:
 			dropped = append(dropped, Expired{o.rec, o.lost != 0})
-			c.take(o)
+			c.removeRecord(o)
 		case o.rec != nil:
-			c.expireAfter(o.rec.Heard + c.cfg.PurgeAfter)
+			c.expireAfter(o.rec.LastSeen + c.cfg.PurgeAfter)
 		case o.tomb != nil && now > o.tomb.until:
 			o.tomb = nil
-			c.graves--
+			c.numTombstones--
 		case o.tomb != nil:
 			c.expireAfter(o.tomb.until)
 		}
 		if o.rec == nil && o.tomb == nil && o.held == nil {
-			delete(c.origins, p)
+			delete(c.peers, p)
 			forgotten = append(forgotten, p)
 		}
 	}
-	for p, r := range c.extra {
-		if now-r.Heard > c.cfg.PurgeAfter {
-			delete(c.extra, p)
+	for p, r := range c.unsigned {
+		if now-r.LastSeen > c.cfg.PurgeAfter {
+			delete(c.unsigned, p)
 			dropped = append(dropped, Expired{Record: r})
 		} else {
-			c.expireAfter(r.Heard + c.cfg.PurgeAfter)
+			c.expireAfter(r.LastSeen + c.cfg.PurgeAfter)
 		}
 	}
 	slices.SortFunc(dropped, func(a, b Expired) int { return a.Entry.Peer.Compare(b.Entry.Peer) })
@@ -59,21 +59,21 @@ func (c *Core) Insert(e *wire.Entry, now int64) (*Record, bool) {
 	if p == c.cfg.Self || p.IsZero() || e.Network != c.cfg.Network || c.Get(p) != nil {
 		return nil, false
 	}
-	if c.extra[p] == nil && len(c.extra) >= c.cfg.MaxPeers {
+	if c.unsigned[p] == nil && len(c.unsigned) >= c.cfg.MaxPeers {
 		return nil, false
 	}
-	r := &Record{Entry: e, Heard: now}
-	c.extra[p] = r
+	r := &Record{Entry: e, LastSeen: now}
+	c.unsigned[p] = r
 	c.expireAfter(now + c.cfg.PurgeAfter)
 	return r, true
 }
 
 // GetUnsigned returns the unsigned record of a peer, or nil.
-func (c *Core) GetUnsigned(p id.PeerID) *Record { return c.extra[p] }
+func (c *Core) GetUnsigned(p id.PeerID) *Record { return c.unsigned[p] }
 
 // Remove removes an unsigned entry. It returns nil if there was none.
 func (c *Core) Remove(p id.PeerID) *Record {
-	r := c.extra[p]
-	delete(c.extra, p)
+	r := c.unsigned[p]
+	delete(c.unsigned, p)
 	return r
 }

@@ -4,16 +4,16 @@ import "github.com/mosaik-go/mosaik/discovery/internal/wire"
 
 // bucket is a token bucket that rate-limits the changes to one peer's entry. Times are in milliseconds.
 type bucket struct {
-	tokens float64
-	at     int64
+	tokens     float64
+	refilledAt int64
 }
 
 func newBucket(burst int, now int64) bucket { return bucket{float64(burst), now} }
 
 func (b *bucket) take(burst int, refill, now int64) bool {
-	if now > b.at {
-		b.tokens = min(float64(burst), b.tokens+float64(now-b.at)/float64(refill))
-		b.at = now
+	if now > b.refilledAt {
+		b.tokens = min(float64(burst), b.tokens+float64(now-b.refilledAt)/float64(refill))
+		b.refilledAt = now
 	}
 	if b.tokens < 1 {
 		return false
@@ -23,18 +23,18 @@ func (b *bucket) take(burst int, refill, now int64) bool {
 }
 
 // nextToken returns the time at which the next token is available.
-func (b *bucket) ready(refill int64) int64 {
-	return b.at + int64((1-b.tokens)*float64(refill)) + 1
+func (b *bucket) nextToken(refill int64) int64 {
+	return b.refilledAt + int64((1-b.tokens)*float64(refill)) + 1
 }
 
 // hold defers a rate-limited update. Only the newest version is kept, so intermediate versions are never applied or
 // forwarded.
-func (c *Core) hold(o *origin, u wire.Update, now int64) {
+func (c *Core) hold(o *peerState, u wire.Update, now int64) {
 	if o.held == nil && len(c.held) >= maxHeld {
 		return
 	}
 	if o.held == nil || compare(u.Entry, o.held.Entry) > 0 {
-		o.held = &held{u, now}
+		o.held = &heldUpdate{u, now}
 		c.held[u.Peer()] = o
 	}
 }
@@ -43,7 +43,7 @@ func (c *Core) hold(o *origin, u wire.Update, now int64) {
 func (c *Core) Release(now int64) []Outcome {
 	var out []Outcome
 	for p, o := range c.held {
-		if o.tokens.ready(c.cfg.Refill) > now {
+		if o.tokens.nextToken(c.cfg.Refill) > now {
 			continue
 		}
 		u := o.held.Update
@@ -56,10 +56,10 @@ func (c *Core) Release(now int64) []Outcome {
 }
 
 // NextDeadline returns the earliest time at which Release or Expire has work to do.
-func (c *Core) Next() int64 {
+func (c *Core) NextDeadline() int64 {
 	next := c.expiry
 	for _, o := range c.held {
-		next = min(next, o.tokens.ready(c.cfg.Refill))
+		next = min(next, o.tokens.nextToken(c.cfg.Refill))
 	}
 	return next
 }

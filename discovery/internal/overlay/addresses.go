@@ -13,42 +13,42 @@ import (
 // Intervals between checks of a seed address.
 const (
 	// resolveInterval applies if all peers behind the address are known. A DNS name may gain new hosts in the meantime.
-	lookAgain = 60 * time.Second
+	resolveInterval = 60 * time.Second
 	// maxSeedBackoff is the maximum backoff while a peer is missing. It is short because a node that starts at the
 	// address may know no other node.
-	lookMax = 20 * time.Second
+	maxSeedBackoff = 20 * time.Second
 	// overdueCheckInterval applies if a known peer responds but its heartbeats are overdue.
-	checkAgain = 20 * time.Second
+	overdueCheckInterval = 20 * time.Second
 	// presencePollInterval is how often to test for overdue heartbeats.
-	checkTick = 5 * time.Second
+	presencePollInterval = 5 * time.Second
 )
 
 // Address is a seed address without a peer identity: host:port, a DNS name or a multiaddr. It is retried indefinitely.
 type Address struct {
 	// Raw is the address as it was configured.
-	Text string
+	Raw string
 	// Targets holds the hosts that the address resolved to at the last check.
-	Spots []Spot
+	Targets []Target
 	// Err is the error of the last name resolution.
 	Err   error
 	Retry Retry
-	Complaint
+	LogThrottle
 
-	busy    bool
-	settled bool      // all of its peers were present at the last call to Due
-	greeted bool      // queued for TakeReached, and no peer has been absent since
-	looked  time.Time // when the last check finished
+	busy      bool
+	settled   bool      // all of its peers were present at the last call to Due
+	reported  bool      // queued for TakeReached, and no peer has been absent since
+	checkedAt time.Time // when the last check finished
 }
 
 // Target is one host that a seed address resolves to.
-type Spot struct {
+type Target struct {
 	Addrs []string
 	// Peer is the last node of this network that responded, possibly this node. It is zero if none ever did.
 	Peer id.PeerID
 	// LastResponse is the last time that Peer responded or was in the catalog.
-	Answered time.Time
+	LastResponse time.Time
 	// Rejected is the node that responded to the last attempt but failed the handshake. It is zero otherwise.
-	Refused id.PeerID
+	Rejected id.PeerID
 	// Checked is the time of the last successful check.
 	Checked time.Time
 	// Err is the error of the last attempt.
@@ -58,28 +58,28 @@ type Spot struct {
 // Relevant returns the targets whose failures matter. A name often resolves to the IPv4 and IPv6 addresses of one host,
 // of which only one works. An address family that has never responded is therefore ignored if another family has
 // responded.
-func (a *Address) Relevant() []Spot {
-	family := func(s Spot) string {
+func (a *Address) Relevant() []Target {
+	family := func(s Target) string {
 		if len(s.Addrs) == 0 {
 			return ""
 		}
 		return strings.SplitN(s.Addrs[0], "/", 3)[1]
 	}
-	answers := make(map[string]bool)
-	for _, s := range a.Spots {
-		if !s.Answered.IsZero() {
-			answers[family(s)] = true
+	responded := make(map[string]bool)
+	for _, s := range a.Targets {
+		if !s.LastResponse.IsZero() {
+			responded[family(s)] = true
 		}
 	}
-	if len(answers) == 0 {
-		return a.Spots
+	if len(responded) == 0 {
+		return a.Targets
 	}
-	return slices.DeleteFunc(slices.Clone(a.Spots), func(s Spot) bool { return !answers[family(s)] })
+	return slices.DeleteFunc(slices.Clone(a.Targets), func(s Target) bool { return !responded[family(s)] })
 }
 
 // Failure returns the errors of name resolution and of all relevant targets, or nil if there are none.
 func (a *Address) Failure() error {
-	var all failures
+	var all multiError
 	if a.Err != nil {
 		all = append(all, a.Err)
 	}
@@ -99,16 +99,16 @@ func (a *Address) Failure() error {
 }
 
 // multiError combines the errors of several hosts behind one name.
-type failures []error
+type multiError []error
 
 // maxErrorsShown limits the number of errors in the message of a multiError.
-const failuresShown = 3
+const maxErrorsShown = 3
 
-func (f failures) Error() string {
+func (f multiError) Error() string {
 	var texts []string
 	for _, err := range f {
-		if len(texts) == failuresShown {
-			texts = append(texts, fmt.Sprintf("and %d more", len(f)-failuresShown))
+		if len(texts) == maxErrorsShown {
+			texts = append(texts, fmt.Sprintf("and %d more", len(f)-maxErrorsShown))
 			break
 		}
 		texts = append(texts, err.Error())
@@ -116,22 +116,22 @@ func (f failures) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-func (f failures) Unwrap() []error { return f }
+func (f multiError) Unwrap() []error { return f }
 
 // Next returns the earliest time of the next check.
 func (a *Address) Next() time.Time {
 	if a.settled {
-		return a.looked.Add(lookAgain)
+		return a.checkedAt.Add(resolveInterval)
 	}
 	return a.Retry.At
 }
 
 // Addresses schedules the checks of a node's seed addresses. It is not safe for concurrent use.
 type Addresses struct {
-	self id.PeerID
-	rng  *rand.Rand
-	list []*Address
-	met  []Address
+	self    id.PeerID
+	rng     *rand.Rand
+	list    []*Address
+	reached []Address
 }
 
 // NewAddresses returns a list of the given seed addresses, without duplicates.
@@ -139,14 +139,14 @@ func NewAddresses(self id.PeerID, rng *rand.Rand, texts []string) *Addresses {
 	a := &Addresses{self: self, rng: rng}
 	for _, text := range texts {
 		if a.get(text) == nil {
-			a.list = append(a.list, &Address{Text: text})
+			a.list = append(a.list, &Address{Raw: text})
 		}
 	}
 	return a
 }
 
 func (a *Addresses) get(text string) *Address {
-	if i := slices.IndexFunc(a.list, func(k *Address) bool { return k.Text == text }); i >= 0 {
+	if i := slices.IndexFunc(a.list, func(k *Address) bool { return k.Raw == text }); i >= 0 {
 		return a.list[i]
 	}
 	return nil
@@ -158,32 +158,32 @@ type Presence uint8
 // The values of Presence, in ascending order of confidence.
 const (
 	Absent  Presence = iota // not in the catalog, or lost
-	Quiet                   // heartbeats are overdue, so the process may have exited
+	Overdue                 // heartbeats are overdue, so the process may have exited
 	Present                 // connected, or heartbeats arrive on time
 )
 
 // Due returns the addresses to check now and the time of the next call. It keeps at most max checks in flight. The
 // caller must report each check with Done.
-func (a *Addresses) Due(now time.Time, of func(id.PeerID) Presence, alone bool, max int) (due []Address, next time.Time) {
+func (a *Addresses) Due(now time.Time, presence func(id.PeerID) Presence, alone bool, max int) (due []Address, next time.Time) {
 	for _, k := range a.list {
 		if k.busy {
 			max--
 			continue
 		}
 		was := k.settled
-		least := k.least(now, a.self, of, alone)
-		k.settled = least == Present
+		lowest := k.updatePresence(now, a.self, presence, alone)
+		k.settled = lowest == Present
 		if was && !k.settled {
 			k.Retry = Retry{}
 		}
-		if k.settled && !k.greeted {
-			k.reached()
-			a.met = append(a.met, k.copy())
+		if k.settled && !k.reported {
+			k.reset()
+			a.reached = append(a.reached, k.copy())
 		}
-		k.greeted = least != Absent && (k.greeted || k.settled)
+		k.reported = lowest != Absent && (k.reported || k.settled)
 		if at := k.Next(); now.Before(at) {
 			if k.settled {
-				at = earlier(at, now.Add(checkTick))
+				at = earlier(at, now.Add(presencePollInterval))
 			}
 			next = earlier(next, at)
 		} else if max > 0 {
@@ -198,50 +198,50 @@ func (a *Addresses) Due(now time.Time, of func(id.PeerID) Presence, alone bool, 
 // updatePresence refreshes the targets whose peers are present, and returns the lowest presence among the relevant
 // targets. A target that is this node counts as absent while the node has no neighbors, because the same address may
 // lead to other nodes at another time.
-func (a *Address) least(now time.Time, self id.PeerID, of func(id.PeerID) Presence, alone bool) Presence {
-	for i := range a.Spots {
-		if s := &a.Spots[i]; s.Peer != self && of(s.Peer) == Present {
-			s.Answered, s.Err = now, nil
+func (a *Address) updatePresence(now time.Time, self id.PeerID, presence func(id.PeerID) Presence, alone bool) Presence {
+	for i := range a.Targets {
+		if s := &a.Targets[i]; s.Peer != self && presence(s.Peer) == Present {
+			s.LastResponse, s.Err = now, nil
 		}
 	}
 	relevant := a.Relevant()
 	if len(relevant) == 0 {
 		return Absent
 	}
-	least := Present
+	lowest := Present
 	for _, s := range relevant {
-		is := of(s.Peer)
+		is := presence(s.Peer)
 		if s.Peer == self && !alone {
 			is = Present
 		}
 		switch {
-		case is == Present, is == Quiet && s.Err == nil && now.Sub(s.Checked) < checkAgain:
-		case is == Quiet:
-			least = min(least, Quiet)
+		case is == Present, is == Overdue && s.Err == nil && now.Sub(s.Checked) < overdueCheckInterval:
+		case is == Overdue:
+			lowest = min(lowest, Overdue)
 		default:
 			return Absent
 		}
 	}
-	return least
+	return lowest
 }
 
 // Done records the result of a check. If targets is empty, the previous targets are kept.
-func (a *Addresses) Done(text string, spots []Spot, err error, now time.Time) Address {
+func (a *Addresses) Done(text string, targets []Target, err error, now time.Time) Address {
 	k := a.get(text)
-	k.busy, k.looked, k.Err = false, now, err
-	for i := range spots {
-		s := &spots[i]
-		if at := k.spot(s.Addrs); at != nil && s.Err != nil {
+	k.busy, k.checkedAt, k.Err = false, now, err
+	for i := range targets {
+		s := &targets[i]
+		if at := k.target(s.Addrs); at != nil && s.Err != nil {
 			s.Peer = at.Peer // Learn may have set it during the check
 		}
 	}
-	if len(spots) > 0 {
-		k.Spots = spots
+	if len(targets) > 0 {
+		k.Targets = targets
 	}
-	if k.Failure() == nil && !k.Own(a.self) {
-		k.Retry = Retry{At: now.Add(retryMin)} // avoid a tight loop if the catalog rejected the entry
+	if k.Failure() == nil && !k.IsSelf(a.self) {
+		k.Retry = Retry{At: now.Add(minBackoff)} // avoid a tight loop if the catalog rejected the entry
 	} else {
-		k.Retry = Retry{Fails: k.Retry.Fails + 1, At: now.Add(pause(retryMin, lookMax, k.Retry.Fails, a.rng))}
+		k.Retry = Retry{Fails: k.Retry.Fails + 1, At: now.Add(backoffDelay(minBackoff, maxSeedBackoff, k.Retry.Fails, a.rng))}
 	}
 	return k.copy()
 }
@@ -250,51 +250,51 @@ func (a *Addresses) Done(text string, spots []Spot, err error, now time.Time) Ad
 // moment.
 func (a *Addresses) Learn(addr id.PeerAddr) {
 	for _, k := range a.list {
-		for i := range k.Spots {
-			if s := &k.Spots[i]; slices.ContainsFunc(s.Addrs, func(o string) bool { return slices.Contains(addr.Addrs, o) }) {
+		for i := range k.Targets {
+			if s := &k.Targets[i]; slices.ContainsFunc(s.Addrs, func(o string) bool { return slices.Contains(addr.Addrs, o) }) {
 				s.Peer = addr.ID
 			}
 		}
 	}
 }
 
-func (a *Address) spot(addrs []string) *Spot {
-	if i := slices.IndexFunc(a.Spots, func(s Spot) bool { return slices.Equal(s.Addrs, addrs) }); i >= 0 {
-		return &a.Spots[i]
+func (a *Address) target(addrs []string) *Target {
+	if i := slices.IndexFunc(a.Targets, func(s Target) bool { return slices.Equal(s.Addrs, addrs) }); i >= 0 {
+		return &a.Targets[i]
 	}
 	return nil
 }
 
 // ShouldLog reports whether to log a failed check; see [LogThrottle].
-func (a *Addresses) Tell(text, reason string, now time.Time) bool {
+func (a *Addresses) ShouldLog(text, reason string, now time.Time) bool {
 	k := a.get(text)
-	k.unnamed = k.Err != nil
-	return k.tell(reason, now)
+	k.unresolved = k.Err != nil
+	return k.allow(reason, now)
 }
 
 // IsSelf reports whether the address leads only to this node.
-func (a *Address) Own(self id.PeerID) bool {
+func (a *Address) IsSelf(self id.PeerID) bool {
 	relevant := a.Relevant()
-	return len(relevant) > 0 && !slices.ContainsFunc(relevant, func(s Spot) bool { return s.Peer != self })
+	return len(relevant) > 0 && !slices.ContainsFunc(relevant, func(s Target) bool { return s.Peer != self })
 }
 
 func (a *Address) copy() Address {
 	out := *a
-	out.Spots = slices.Clone(a.Spots)
+	out.Targets = slices.Clone(a.Targets)
 	return out
 }
 
 // TakeReached returns the addresses whose peers have all entered the catalog since the last call.
-func (a *Addresses) Met() []Address {
-	out := a.met
-	a.met = nil
+func (a *Addresses) TakeReached() []Address {
+	out := a.reached
+	a.reached = nil
 	return out
 }
 
 // NumMissing returns the number of addresses with a peer that is missing from the catalog.
-func (a *Addresses) Sought() (n int) {
+func (a *Addresses) NumMissing() (n int) {
 	for _, k := range a.list {
-		if !k.settled && !k.Own(a.self) {
+		if !k.settled && !k.IsSelf(a.self) {
 			n++
 		}
 	}
@@ -304,8 +304,8 @@ func (a *Addresses) Sought() (n int) {
 // Untried returns the addresses whose first check has not finished.
 func (a *Addresses) Untried() (out []string) {
 	for _, k := range a.list {
-		if k.looked.IsZero() {
-			out = append(out, k.Text)
+		if k.checkedAt.IsZero() {
+			out = append(out, k.Raw)
 		}
 	}
 	return out

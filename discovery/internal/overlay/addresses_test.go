@@ -15,22 +15,22 @@ func newAddresses(texts ...string) *Addresses {
 }
 
 // A name with IPv4 and IPv6 addresses counts as reached if one address family responds.
-func TestAddressOfTwoFamilies(t *testing.T) {
+func TestDualStackAddress(t *testing.T) {
 	t.Parallel()
 	a := newAddresses("localhost", "localhost")
 	if due, _ := a.Due(t0, func(id.PeerID) Presence { return Absent }, true, 8); len(due) != 1 {
 		t.Fatalf("due %+v", due)
 	}
-	six := Spot{Addrs: []string{"/ip6/::1/tcp/1"}, Err: errDown}
-	if k := a.Done("localhost", []Spot{six, {Addrs: []string{"/ip4/127.0.0.1/tcp/1"}, Err: errDown}}, nil, t0); k.Failure() == nil || len(k.Relevant()) != 2 {
+	six := Target{Addrs: []string{"/ip6/::1/tcp/1"}, Err: errDown}
+	if k := a.Done("localhost", []Target{six, {Addrs: []string{"/ip4/127.0.0.1/tcp/1"}, Err: errDown}}, nil, t0); k.Failure() == nil || len(k.Relevant()) != 2 {
 		t.Errorf("nothing responds: %+v", k)
 	}
-	four := Spot{Addrs: []string{"/ip4/127.0.0.1/tcp/1"}, Peer: peer(1), Answered: t0}
-	dead := Spot{Addrs: []string{"/ip4/127.0.0.2/tcp/1"}, Err: errDown}
-	if k := a.Done("localhost", []Spot{six, four, dead}, nil, t0); len(k.Relevant()) != 2 || k.Failure() != errDown {
+	four := Target{Addrs: []string{"/ip4/127.0.0.1/tcp/1"}, Peer: peer(1), LastResponse: t0}
+	dead := Target{Addrs: []string{"/ip4/127.0.0.2/tcp/1"}, Err: errDown}
+	if k := a.Done("localhost", []Target{six, four, dead}, nil, t0); len(k.Relevant()) != 2 || k.Failure() != errDown {
 		t.Errorf("one of two hosts in a family responds: %+v, %v", k.Relevant(), k.Failure())
 	}
-	if k := a.Done("localhost", []Spot{six, four}, nil, t0); k.Failure() != nil {
+	if k := a.Done("localhost", []Target{six, four}, nil, t0); k.Failure() != nil {
 		t.Errorf("one family responds: %v", k.Failure())
 	}
 	of := func(p id.PeerID) Presence {
@@ -39,38 +39,38 @@ func TestAddressOfTwoFamilies(t *testing.T) {
 		}
 		return Absent
 	}
-	if due, next := a.Due(t0.Add(time.Second), of, false, 8); len(due) != 0 || !next.Equal(t0.Add(time.Second+checkTick)) || a.Sought() != 0 || len(a.Met()) != 1 {
+	if due, next := a.Due(t0.Add(time.Second), of, false, 8); len(due) != 0 || !next.Equal(t0.Add(time.Second+presencePollInterval)) || a.NumMissing() != 0 || len(a.TakeReached()) != 1 {
 		t.Errorf("due %+v, next check at %v", due, next)
 	}
 }
 
-func TestComplaint(t *testing.T) {
+func TestLogThrottle(t *testing.T) {
 	t.Parallel()
-	var c Complaint
+	var c LogThrottle
 	for i, x := range []struct {
 		after  time.Duration
 		reason string
 		want   bool
 	}{
-		{0, "", false}, {tellAfter, "", true}, {time.Minute, "", false}, {time.Minute, "refused", true}, {2 * time.Minute, "refused", false},
-		{time.Minute + tellAgain, "refused", true},
+		{0, "", false}, {logDelay, "", true}, {time.Minute, "", false}, {time.Minute, "refused", true}, {2 * time.Minute, "refused", false},
+		{time.Minute + logRepeatInterval, "refused", true},
 	} {
-		if got := c.tell(x.reason, t0.Add(x.after)); got != x.want {
+		if got := c.allow(x.reason, t0.Add(x.after)); got != x.want {
 			t.Errorf("%d: after %v with reason %q: %v", i, x.after, x.reason, got)
 		}
 	}
-	c.reached()
-	if c.tell("", t0) || c.tell("", t0.Add(tellLater-1)) || !c.tell("", t0.Add(tellLater)) {
+	c.reset()
+	if c.allow("", t0) || c.allow("", t0.Add(logDelayLong-1)) || !c.allow("", t0.Add(logDelayLong)) {
 		t.Error("a contact that was reached before does not get the longer delay")
 	}
 }
 
 // The failures of many hosts behind one name are summarized in one message.
-func TestFailureOfManyMachines(t *testing.T) {
+func TestFailureOfManyHostsIsSummarized(t *testing.T) {
 	t.Parallel()
-	a := &Address{Text: "nodes.example"}
+	a := &Address{Raw: "nodes.example"}
 	for range 16 {
-		a.Spots = append(a.Spots, Spot{Addrs: []string{"/ip4/10.0.0.1/tcp/1"}, Err: errDown})
+		a.Targets = append(a.Targets, Target{Addrs: []string{"/ip4/10.0.0.1/tcp/1"}, Err: errDown})
 	}
 	err := a.Failure()
 	if want := strings.Repeat(errDown.Error()+"; ", 3) + "and 13 more"; err.Error() != want || !errors.Is(err, errDown) {

@@ -5,41 +5,41 @@ import "time"
 // Delays before an unresponsive contact is logged.
 const (
 	// logDelay is the default delay. Nodes that start together often miss each other at first.
-	tellAfter = 3 * time.Second
+	logDelay = 3 * time.Second
 	// logDelayLong applies to a contact that may be restarting, and to a name that does not resolve.
-	tellLater = time.Minute
+	logDelayLong = time.Minute
 	// logRepeatInterval is the time before the same failure is logged again.
-	tellAgain = time.Hour
+	logRepeatInterval = time.Hour
 )
 
 // LogThrottle decides when to log that a contact is unreachable.
-type Complaint struct {
+type LogThrottle struct {
 	// since is the time of the first failure, and loggedAt is the time of the last log message.
-	since, told time.Time
+	since, loggedAt time.Time
 	// reason is the reason given in the last log message.
 	reason string
 	// reachedBefore is true if the contact has been reached at least once.
-	met bool
+	reachedBefore bool
 	// unresolved is true if the name does not resolve, which is normal before its host has started.
-	unnamed bool
+	unresolved bool
 }
 
 // allow reports whether to log a failure. A failure with a reason is logged immediately. An empty reason means no
 // response, which is logged only if it persists.
-func (c *Complaint) tell(reason string, now time.Time) bool {
+func (c *LogThrottle) allow(reason string, now time.Time) bool {
 	if c.since.IsZero() {
 		c.since = now
 	}
-	patience := tellAfter
-	if c.met || c.unnamed {
-		patience = tellLater
+	delay := logDelay
+	if c.reachedBefore || c.unresolved {
+		delay = logDelayLong
 	}
-	if reason == "" && now.Sub(c.since) < patience || !c.told.IsZero() && reason == c.reason && now.Sub(c.told) < tellAgain {
+	if reason == "" && now.Sub(c.since) < delay || !c.loggedAt.IsZero() && reason == c.reason && now.Sub(c.loggedAt) < logRepeatInterval {
 		return false
 	}
-	c.told, c.reason = now, reason
+	c.loggedAt, c.reason = now, reason
 	return true
 }
 
 // reset clears the failure state after the contact was reached.
-func (c *Complaint) reached() { *c = Complaint{met: true} }
+func (c *LogThrottle) reset() { *c = LogThrottle{reachedBefore: true} }

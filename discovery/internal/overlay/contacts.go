@@ -22,16 +22,16 @@ type Origin uint8
 const (
 	Found      Origin = iota + 1 // reported by the registry or a source; dropped after several failures
 	Remembered                   // purged from the catalog; retried for days, see [Contacts.Remember]
-	Dialled                      // passed to Dial by the program; retried indefinitely
+	Dialed                       // passed to Dial by the program; retried indefinitely
 	Bootstrap                    // configured at startup; retried indefinitely and never evicted
 )
 
 // connectedRetryDelay is the minimum delay between attempts to reach a missing contact while this node has neighbors.
 // These attempts reunite two halves of a network that have purged each other during a partition.
-const retryInCompany = 60 * time.Second
+const connectedRetryDelay = 60 * time.Second
 
 // maxFoundFailures is the number of consecutive failures after which a Found contact is dropped.
-const giveUpAfter = 6
+const maxFoundFailures = 6
 
 // String returns "found", "remembered", "dialled" or "bootstrap".
 func (o Origin) String() string {
@@ -40,7 +40,7 @@ func (o Origin) String() string {
 		return "found"
 	case Remembered:
 		return "remembered"
-	case Dialled:
+	case Dialed:
 		return "dialled"
 	case Bootstrap:
 		return "bootstrap"
@@ -60,25 +60,25 @@ type Contact struct {
 	// Retry holds the failure count and the time of the next attempt while this node has no neighbors.
 	Retry Retry
 	// NextConnected is the time of the next attempt while this node has neighbors.
-	Calm time.Time
+	NextConnected time.Time
 	// Err is the error of the last attempt.
 	Err error
 
 	// LastResponse is the last time that the peer was reached or seen in the catalog. Zero means never.
-	Answered time.Time
-	Complaint
+	LastResponse time.Time
+	LogThrottle
 
-	met  bool // the peer was in the catalog at the last call to Due
-	left bool // the peer announced its departure
-	busy bool
-	seq  int
+	inCatalog bool // the peer was in the catalog at the last call to Due
+	departed  bool // the peer announced its departure
+	busy      bool
+	seq       int
 
-	awaited bool // see Await
-	again   bool // EndBackoff was called during the attempt in flight
+	awaited  bool // see Await
+	retryNow bool // EndBackoff was called during the attempt in flight
 }
 
 // Reason returns why the contact is dialed: its origin, or "member".
-func (k *Contact) Why() string {
+func (k *Contact) Reason() string {
 	if k.Member && k.Origin <= Remembered {
 		return "member"
 	}
@@ -90,7 +90,7 @@ func (k *Contact) Next(alone bool) time.Time {
 	if alone {
 		return k.Retry.At
 	}
-	return k.Calm
+	return k.NextConnected
 }
 
 // Contacts schedules the dials to contacts. Contacts that are in the catalog are not dialed. It is not safe for
@@ -103,10 +103,10 @@ type Contacts struct {
 	// members holds the expected members of each group.
 	members map[id.ID][]id.PeerID
 	// numMissing is the number of contacts that were not in the catalog at the last call to Due.
-	sought int
+	numMissing int
 	// reached holds the next result of TakeReached.
-	met []Contact
-	seq int
+	reached []Contact
+	seq     int
 }
 
 // NewContacts returns an empty list. Remembered contacts are dropped after they have been silent for seekFor.
@@ -125,13 +125,13 @@ func NewContacts(self id.PeerID, seekFor time.Duration, rng *rand.Rand) *Contact
 func (c *Contacts) Add(addr id.PeerAddr, from Origin) {
 	k := c.list[addr.ID]
 	if k == nil {
-		if from != Bootstrap && c.count(Found)+c.count(Dialled) >= MaxContacts && !c.forget() {
+		if from != Bootstrap && c.count(Found)+c.count(Dialed) >= MaxContacts && !c.evict() {
 			return
 		}
 		k = c.put(addr.ID)
 	}
 	k.Origin = max(k.Origin, from)
-	k.learn(addr.Addrs)
+	k.addAddrs(addr.Addrs)
 }
 
 func (c *Contacts) put(p id.PeerID) *Contact {
@@ -142,11 +142,11 @@ func (c *Contacts) put(p id.PeerID) *Contact {
 }
 
 // addAddrs adds addresses. A new address makes the contact due immediately.
-func (k *Contact) learn(addrs []string) {
+func (k *Contact) addAddrs(addrs []string) {
 	for _, a := range addrs {
 		if !slices.Contains(k.Addr.Addrs, a) {
 			k.Addr.Addrs = append(slices.Clone(k.Addr.Addrs), a)
-			k.hurry()
+			k.resetBackoff()
 		}
 	}
 	if extra := len(k.Addr.Addrs) - maxAddrs; extra > 0 {
@@ -154,7 +154,7 @@ func (k *Contact) learn(addrs []string) {
 	}
 }
 
-func (k *Contact) hurry() { k.Retry, k.Calm = Retry{}, time.Time{} }
+func (k *Contact) resetBackoff() { k.Retry, k.NextConnected = Retry{}, time.Time{} }
 
 // count returns the number of contacts with the origin.
 func (c *Contacts) count(of Origin) (n int) {
@@ -168,10 +168,10 @@ func (c *Contacts) count(of Origin) (n int) {
 
 // evict removes the oldest Found contact or, if there is none, the oldest Dialed contact. It skips members and contacts
 // that are being dialed, and reports whether it removed a contact.
-func (c *Contacts) forget() bool {
+func (c *Contacts) evict() bool {
 	var first *Contact
 	for _, k := range c.list {
-		if k.Origin != Found && k.Origin != Dialled || k.Member || k.busy {
+		if k.Origin != Found && k.Origin != Dialed || k.Member || k.busy {
 			continue
 		}
 		if first == nil || cmp.Or(cmp.Compare(k.Origin, first.Origin), cmp.Compare(k.seq, first.seq)) < 0 {
@@ -189,35 +189,35 @@ func (c *Contacts) forget() bool {
 // caller must report each attempt with Done.
 func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, max int) (due []id.PeerAddr, next time.Time) {
 	waiting := make([]*Contact, 0, len(c.list))
-	c.sought = 0
-	seeking := 0
+	c.numMissing = 0
+	rememberedDials := 0
 	for p, k := range c.list {
 		switch {
 		case k.busy:
 			max--
 			if !known(p) {
-				c.sought++
+				c.numMissing++
 			}
 			if k.onlyRemembered() {
-				seeking++
+				rememberedDials++
 			}
 		case known(p):
-			k.hurry()
-			k.Err, k.left, k.Answered, k.awaited = nil, false, now, false
-			k.reached()
-			if !k.met {
-				k.met = true
+			k.resetBackoff()
+			k.Err, k.departed, k.LastResponse, k.awaited = nil, false, now, false
+			k.reset()
+			if !k.inCatalog {
+				k.inCatalog = true
 				if k.Origin == Bootstrap {
-					c.met = append(c.met, *k)
+					c.reached = append(c.reached, *k)
 				}
 			}
 			if k.onlyRemembered() {
 				delete(c.list, p)
 			}
-		case c.outlived(k, now):
+		case c.expired(k, now):
 			delete(c.list, p)
 		default:
-			k.met = false
+			k.inCatalog = false
 			waiting = append(waiting, k)
 		}
 	}
@@ -230,17 +230,17 @@ func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, ma
 		}
 		return cmp.Or(a.Next(alone).Compare(b.Next(alone)), cmp.Compare(a.seq, b.seq))
 	})
-	c.sought += len(waiting)
+	c.numMissing += len(waiting)
 	for _, k := range waiting {
 		if at := k.Next(alone); now.Before(at) {
 			next = earlier(next, at)
 			continue
 		}
 		if k.onlyRemembered() {
-			if seeking >= seekAtOnce {
+			if rememberedDials >= maxRememberedDials {
 				continue // Due is called again when an attempt finishes
 			}
-			seeking++
+			rememberedDials++
 		}
 		if max > 0 {
 			max--
@@ -252,7 +252,7 @@ func (c *Contacts) Due(now time.Time, known func(id.PeerID) bool, alone bool, ma
 }
 
 // StartAttempt records an attempt that Due did not schedule. The caller must report its result with Done.
-func (c *Contacts) Claim(p id.PeerID) {
+func (c *Contacts) StartAttempt(p id.PeerID) {
 	if k := c.list[p]; k != nil {
 		k.busy = true
 	}
@@ -264,55 +264,55 @@ func (c *Contacts) Done(p id.PeerID, err error, now time.Time) {
 	if k == nil {
 		return
 	}
-	again := k.again && err != nil
-	k.busy, k.again, k.awaited = false, false, k.awaited && again
+	again := k.retryNow && err != nil
+	k.busy, k.retryNow, k.awaited = false, false, k.awaited && again
 	k.Err = err
 	if err == nil {
-		k.Answered = now
-		k.Retry = Retry{At: now.Add(retryMin)} // avoid a tight loop if the catalog rejected the entry
-		k.Calm = k.Retry.At
+		k.LastResponse = now
+		k.Retry = Retry{At: now.Add(minBackoff)} // avoid a tight loop if the catalog rejected the entry
+		k.NextConnected = k.Retry.At
 		return
 	}
-	c.postpone(k, now)
+	c.backOff(k, now)
 	if again {
 		c.EndBackoff(p)
-	} else if k.Origin == Found && !k.Member && k.Retry.Fails >= giveUpAfter {
+	} else if k.Origin == Found && !k.Member && k.Retry.Fails >= maxFoundFailures {
 		delete(c.list, p)
 	}
 }
 
 // backOff schedules the next attempt after a failure.
-func (c *Contacts) postpone(k *Contact, now time.Time) {
+func (c *Contacts) backOff(k *Contact, now time.Time) {
 	fails := k.Retry.Fails
 	k.Retry = k.Retry.Next(now, c.rng)
 	switch {
 	case k.Member, k.Origin == Bootstrap: // a group may be waiting for the peer, or the peer may know no other node
-		k.Calm = k.Retry.At
+		k.NextConnected = k.Retry.At
 	case k.Origin == Remembered:
-		k.Retry.At = now.Add(pause(retryMin, seekAlone, fails, c.rng))
-		k.Calm = now.Add(pause(retryInCompany, seekInCompany, fails, c.rng))
+		k.Retry.At = now.Add(backoffDelay(minBackoff, maxRememberedBackoffAlone, fails, c.rng))
+		k.NextConnected = now.Add(backoffDelay(connectedRetryDelay, maxRememberedBackoff, fails, c.rng))
 	default:
-		k.Calm = k.Retry.At.Add(retryInCompany)
+		k.NextConnected = k.Retry.At.Add(connectedRetryDelay)
 	}
 }
 
 // ShouldLog reports whether to log a failed attempt; see [LogThrottle]. Only failures of bootstrap contacts are logged.
-func (c *Contacts) Tell(p id.PeerID, reason string, now time.Time) bool {
+func (c *Contacts) ShouldLog(p id.PeerID, reason string, now time.Time) bool {
 	k := c.list[p]
-	return k != nil && k.Origin == Bootstrap && k.tell(reason, now)
+	return k != nil && k.Origin == Bootstrap && k.allow(reason, now)
 }
 
 // TakeReached returns the bootstrap contacts that have entered the catalog since the last call.
-func (c *Contacts) Met() []Contact {
-	out := c.met
-	c.met = nil
+func (c *Contacts) TakeReached() []Contact {
+	out := c.reached
+	c.reached = nil
 	return out
 }
 
 // ResetBackoff makes a contact due immediately and clears its failure count.
-func (c *Contacts) Hurry(p id.PeerID) {
+func (c *Contacts) ResetBackoff(p id.PeerID) {
 	if k := c.list[p]; k != nil {
-		k.hurry()
+		k.resetBackoff()
 	}
 }
 
@@ -321,7 +321,7 @@ func (c *Contacts) Hurry(p id.PeerID) {
 // address.
 func (c *Contacts) EndBackoff(p id.PeerID) {
 	if k := c.list[p]; k != nil {
-		k.Retry.At, k.Calm, k.again = time.Time{}, time.Time{}, k.busy
+		k.Retry.At, k.NextConnected, k.retryNow = time.Time{}, time.Time{}, k.busy
 	}
 }
 

@@ -30,7 +30,7 @@ func TestContactsAreTriedInOrder(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
 	c.Add(at(peer(2), "/b"), Bootstrap)
-	c.Add(at(peer(1), "/a"), Dialled)
+	c.Add(at(peer(1), "/a"), Dialed)
 	c.Add(at(peer(3), "/c"), Found)
 	got, _ := c.Due(t0, noneKnown, true, 2)
 	if len(got) != 2 || got[0].ID != peer(2) || got[1].ID != peer(1) {
@@ -45,7 +45,7 @@ func TestContactsAreTriedInOrder(t *testing.T) {
 	}
 }
 
-func TestContactsThatAreKnownAreLeftAlone(t *testing.T) {
+func TestKnownContactsAreNotDialed(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
 	c.Add(at(peer(1)), Bootstrap)
@@ -78,8 +78,8 @@ func TestContactRetries(t *testing.T) {
 			t.Fatalf("attempt %d: tried again at once", n)
 		}
 		_, next := c.Due(now, noneKnown, true, 8)
-		if pause := next.Sub(now); pause <= 0 || pause > retryMax*5/4 {
-			t.Fatalf("attempt %d: the next is in %v", n, pause)
+		if delay := next.Sub(now); delay <= 0 || delay > maxBackoff*5/4 {
+			t.Fatalf("attempt %d: the next is in %v", n, delay)
 		}
 		now = next
 	}
@@ -88,12 +88,12 @@ func TestContactRetries(t *testing.T) {
 	}
 	// A node with neighbors retries less often. Bootstrap contacts are an exception, because no other node may lead to
 	// them.
-	if _, next := c.Due(now.Add(-time.Millisecond), noneKnown, false, 8); next.Sub(now) > retryMax*5/4 {
+	if _, next := c.Due(now.Add(-time.Millisecond), noneKnown, false, 8); next.Sub(now) > maxBackoff*5/4 {
 		t.Errorf("with neighbors, the next attempt is in %v", next.Sub(now))
 	}
-	c.Add(at(peer(2), "/a"), Dialled)
+	c.Add(at(peer(2), "/a"), Dialed)
 	c.Done(peer(2), errDown, now)
-	if k, _ := c.Get(peer(2)); k.Next(false).Sub(now) < retryInCompany {
+	if k, _ := c.Get(peer(2)); k.Next(false).Sub(now) < connectedRetryDelay {
 		t.Errorf("with neighbors, the next attempt to reach a Dialed contact is in %v", k.Next(false).Sub(now))
 	}
 	// A new address or ResetBackoff makes the contact due immediately.
@@ -107,18 +107,18 @@ func TestContactRetries(t *testing.T) {
 	if got := due(c, now); len(got) != 0 {
 		t.Errorf("with nothing new: due %v", got)
 	}
-	c.Hurry(peer(1))
+	c.ResetBackoff(peer(1))
 	if got := due(c, now); len(got) != 1 {
 		t.Errorf("after ResetBackoff: due %v", got)
 	}
 }
 
-func TestFoundContactsAreGivenUp(t *testing.T) {
+func TestFoundContactsAreDropped(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
 	c.Add(at(peer(1)), Found)
-	c.Add(at(peer(2)), Dialled)
-	for n := range giveUpAfter {
+	c.Add(at(peer(2)), Dialed)
+	for n := range maxFoundFailures {
 		now := t0.Add(time.Duration(n) * time.Hour)
 		if got := due(c, now); len(got) != 2 {
 			t.Fatalf("attempt %d: due %v", n, got)
@@ -136,7 +136,7 @@ func TestContactsAreBounded(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
 	c.Add(at(peer(0)), Bootstrap)
-	c.Add(at(peer(1)), Dialled)
+	c.Add(at(peer(1)), Dialed)
 	c.Add(at(peer(2)), Found)
 	due(c, t0) // contacts that are being dialed are not evicted
 	for n := 3; n < 1000; n++ {
@@ -175,18 +175,18 @@ func TestBootstrapContactsLeaveRoom(t *testing.T) {
 	for n := range MaxContacts + 10 {
 		c.Add(at(peer(n)), Bootstrap)
 	}
-	c.Add(at(peer(1000)), Dialled)
+	c.Add(at(peer(1000)), Dialed)
 	if all := c.All(); len(all) != MaxContacts+11 {
 		t.Errorf("%d contacts, want %d bootstrap contacts and the Dialed contact", len(all), MaxContacts+10)
 	}
 }
 
-func TestClaim(t *testing.T) {
+func TestStartAttemptSuppressesDials(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
-	c.Add(at(peer(1)), Dialled)
-	c.Claim(peer(1))
-	c.Claim(peer(2)) // unknown
+	c.Add(at(peer(1)), Dialed)
+	c.StartAttempt(peer(1))
+	c.StartAttempt(peer(2)) // unknown
 	if got := due(c, t0); len(got) != 0 {
 		t.Errorf("due %v, though an attempt is in flight", got)
 	}
@@ -198,7 +198,7 @@ func TestClaim(t *testing.T) {
 
 func TestOriginNames(t *testing.T) {
 	t.Parallel()
-	for o, want := range map[Origin]string{Found: "found", Remembered: "remembered", Dialled: "dialled", Bootstrap: "bootstrap"} {
+	for o, want := range map[Origin]string{Found: "found", Remembered: "remembered", Dialed: "dialled", Bootstrap: "bootstrap"} {
 		if o.String() != want {
 			t.Errorf("%d is called %q, want %q", o, o, want)
 		}

@@ -25,20 +25,20 @@ import (
 type Config struct {
 	Self id.PeerID
 	// Outbound is the target number of outbound links.
-	Dial int
+	Outbound int
 	// MaxInbound is the maximum number of inbound links.
-	Accept int
+	MaxInbound int
 	// SwapInterval is the time between neighbor rotations.
-	Swap time.Duration
+	SwapInterval time.Duration
 }
 
 // Link describes an established link.
 type Link struct {
 	// Dialed is true if this node opened the link.
-	Dialled bool
-	Since   time.Time
+	Dialed bool
+	Since  time.Time
 	// Closing is true if the link is closing gracefully. It then does not count toward any limit.
-	Leaving bool
+	Closing bool
 }
 
 // Core is the state of a node's gossip links. It is not safe for concurrent use.
@@ -46,7 +46,7 @@ type Core struct {
 	cfg      Config
 	rng      *rand.Rand
 	links    map[id.PeerID]Link
-	dialling map[id.PeerID]bool
+	dialing  map[id.PeerID]bool
 	retries  map[id.PeerID]Retry
 	nextSwap time.Time
 	// alone is the time since which the node has had no links. It is zero while there is a link.
@@ -59,9 +59,9 @@ func New(cfg Config, rng *rand.Rand, now time.Time) *Core {
 		cfg:      cfg,
 		rng:      rng,
 		links:    make(map[id.PeerID]Link),
-		dialling: make(map[id.PeerID]bool),
+		dialing:  make(map[id.PeerID]bool),
 		retries:  make(map[id.PeerID]Retry),
-		nextSwap: now.Add(cfg.Swap),
+		nextSwap: now.Add(cfg.SwapInterval),
 		alone:    now,
 	}
 }
@@ -78,19 +78,19 @@ type Plan struct {
 // needed.
 func (c *Core) Step(now time.Time, candidates func() []id.PeerID) Plan {
 	var plan Plan
-	dialled, _ := c.count()
-	target := c.cfg.Dial
+	dialed, _ := c.count()
+	target := c.cfg.Outbound
 	if !now.Before(c.nextSwap) {
-		c.nextSwap = now.Add(c.cfg.Swap)
-		if dialled >= target {
+		c.nextSwap = now.Add(c.cfg.SwapInterval)
+		if dialed >= target {
 			target++ // the new link displaces the oldest link in a later step
 		}
 	}
 	plan.Next = c.nextSwap
-	if dialled > c.cfg.Dial {
-		plan.Drop = append(plan.Drop, c.oldestDialled())
+	if dialed > c.cfg.Outbound {
+		plan.Drop = append(plan.Drop, c.oldestOutbound())
 	}
-	need := target - dialled - len(c.dialling)
+	need := target - dialed - len(c.dialing)
 	if need <= 0 {
 		return plan
 	}
@@ -99,7 +99,7 @@ func (c *Core) Step(now time.Time, candidates func() []id.PeerID) Plan {
 	var ready []id.PeerID
 	for _, p := range all {
 		known[p] = true
-		if _, linked := c.links[p]; linked || c.dialling[p] || p == c.cfg.Self {
+		if _, linked := c.links[p]; linked || c.dialing[p] || p == c.cfg.Self {
 			continue
 		}
 		if r, ok := c.retries[p]; ok && now.Before(r.At) {
@@ -112,7 +112,7 @@ func (c *Core) Step(now time.Time, candidates func() []id.PeerID) Plan {
 	for need > 0 && len(ready) > 0 {
 		i := c.rng.IntN(len(ready))
 		plan.Dial = append(plan.Dial, ready[i])
-		c.dialling[ready[i]] = true
+		c.dialing[ready[i]] = true
 		ready[i] = ready[len(ready)-1]
 		ready = ready[:len(ready)-1]
 		need--
@@ -129,29 +129,29 @@ func earlier(a, b time.Time) time.Time {
 
 // Failed records a failed dial and backs off.
 func (c *Core) Failed(p id.PeerID, now time.Time) {
-	delete(c.dialling, p)
+	delete(c.dialing, p)
 	c.retries[p] = c.retries[p].Next(now, c.rng)
 }
 
 // Unneeded records a dial that was abandoned because a link already exists.
 func (c *Core) Unneeded(p id.PeerID, now time.Time) {
-	delete(c.dialling, p)
-	c.retries[p] = Retry{At: now.Add(retryMin)}
+	delete(c.dialing, p)
+	c.retries[p] = Retry{At: now.Add(minBackoff)}
 }
 
 // Decision is the response to an inbound link.
-type Answer uint8
+type Decision uint8
 
 // The values of Decision.
 const (
-	Accept    Answer = iota + 1
-	Duplicate        // reject the link and keep the existing link
-	Crowded          // reject the link because MaxInbound is reached
+	Accept    Decision = iota + 1
+	Duplicate          // reject the link and keep the existing link
+	Full               // reject the link because MaxInbound is reached
 )
 
 // Incoming decides whether to accept an inbound link. It does not change the links. A peer that reports having no
 // neighbors is accepted even at capacity; drop then names the neighbor to disconnect in exchange.
-func (c *Core) Incoming(p id.PeerID, lonely bool) (answer Answer, drop id.PeerID) {
+func (c *Core) Incoming(p id.PeerID, isolated bool) (decision Decision, drop id.PeerID) {
 	if _, ok := c.links[p]; ok {
 		if c.Replaces(p, false) {
 			return Accept, id.PeerID{}
@@ -159,39 +159,39 @@ func (c *Core) Incoming(p id.PeerID, lonely bool) (answer Answer, drop id.PeerID
 		return Duplicate, id.PeerID{}
 	}
 	_, accepted := c.count()
-	if accepted < c.cfg.Accept {
+	if accepted < c.cfg.MaxInbound {
 		return Accept, id.PeerID{}
 	}
-	if !lonely {
-		return Crowded, id.PeerID{}
+	if !isolated {
+		return Full, id.PeerID{}
 	}
-	return Accept, c.randomAccepted()
+	return Accept, c.randomInbound()
 }
 
 // Replaces reports whether a new link to a peer replaces the existing link. If both sides dialed, the link dialed by
 // the smaller ID wins. If the same side dialed twice, the newer link wins. Both sides reach the same decision.
-func (c *Core) Replaces(p id.PeerID, dialled bool) bool {
+func (c *Core) Replaces(p id.PeerID, dialed bool) bool {
 	old, ok := c.links[p]
-	if !ok || old.Leaving || old.Dialled == dialled {
+	if !ok || old.Closing || old.Dialed == dialed {
 		return true
 	}
-	return dialled == (c.cfg.Self.Compare(p) < 0)
+	return dialed == (c.cfg.Self.Compare(p) < 0)
 }
 
 // Up records an established link, replacing any earlier link to the peer.
-func (c *Core) Up(p id.PeerID, dialled bool, now time.Time) {
-	c.links[p] = Link{Dialled: dialled, Since: now}
-	if dialled {
-		delete(c.dialling, p)
+func (c *Core) Up(p id.PeerID, dialed bool, now time.Time) {
+	c.links[p] = Link{Dialed: dialed, Since: now}
+	if dialed {
+		delete(c.dialing, p)
 	}
 	delete(c.retries, p)
 	c.alone = time.Time{}
 }
 
 // StartClose records that this node is closing a link gracefully. The caller must call Down afterward.
-func (c *Core) Leave(p id.PeerID) {
+func (c *Core) StartClose(p id.PeerID) {
 	if l, ok := c.links[p]; ok {
-		l.Leaving = true
+		l.Closing = true
 		c.links[p] = l
 	}
 }
@@ -202,7 +202,7 @@ func (c *Core) Down(p id.PeerID, failed bool, now time.Time) {
 	if failed {
 		c.retries[p] = c.retries[p].Next(now, c.rng)
 	} else {
-		c.retries[p] = Retry{At: now.Add(retryMin)}
+		c.retries[p] = Retry{At: now.Add(minBackoff)}
 	}
 	if len(c.links) == 0 && c.alone.IsZero() {
 		c.alone = now
@@ -223,24 +223,24 @@ func (c *Core) Get(p id.PeerID) (Link, bool) {
 
 // Random returns a random neighbor whose link is not closing.
 func (c *Core) Random() (id.PeerID, bool) {
-	return c.pick(func(l Link) bool { return !l.Leaving })
+	return c.pick(func(l Link) bool { return !l.Closing })
 }
 
-func (c *Core) count() (dialled, accepted int) {
+func (c *Core) count() (dialed, accepted int) {
 	for _, l := range c.links {
 		switch {
-		case l.Leaving:
-		case l.Dialled:
-			dialled++
+		case l.Closing:
+		case l.Dialed:
+			dialed++
 		default:
 			accepted++
 		}
 	}
-	return dialled, accepted
+	return dialed, accepted
 }
 
-func (c *Core) randomAccepted() id.PeerID {
-	p, _ := c.pick(func(l Link) bool { return !l.Dialled && !l.Leaving })
+func (c *Core) randomInbound() id.PeerID {
+	p, _ := c.pick(func(l Link) bool { return !l.Dialed && !l.Closing })
 	return p
 }
 
@@ -258,11 +258,11 @@ func (c *Core) pick(which func(Link) bool) (id.PeerID, bool) {
 	return out[c.rng.IntN(len(out))], true
 }
 
-func (c *Core) oldestDialled() id.PeerID {
+func (c *Core) oldestOutbound() id.PeerID {
 	var oldest id.PeerID
 	var since time.Time
 	for p, l := range c.links {
-		if l.Dialled && !l.Leaving && (since.IsZero() || cmp.Or(l.Since.Compare(since), p.Compare(oldest)) < 0) {
+		if l.Dialed && !l.Closing && (since.IsZero() || cmp.Or(l.Since.Compare(since), p.Compare(oldest)) < 0) {
 			oldest, since = p, l.Since
 		}
 	}

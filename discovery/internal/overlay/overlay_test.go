@@ -27,26 +27,26 @@ func peers(from, to int) (out []id.PeerID) {
 }
 
 func newOverlay(self id.PeerID, seed uint64) *Core {
-	return New(Config{Self: self, Dial: 3, Accept: 12, Swap: time.Minute}, rand.New(rand.NewPCG(seed, 1)), t0)
+	return New(Config{Self: self, Outbound: 3, MaxInbound: 12, SwapInterval: time.Minute}, rand.New(rand.NewPCG(seed, 1)), t0)
 }
 
-func among(list []id.PeerID) func() []id.PeerID { return func() []id.PeerID { return list } }
+func candidatesOf(list []id.PeerID) func() []id.PeerID { return func() []id.PeerID { return list } }
 
-func TestStepDialsWhatIsMissing(t *testing.T) {
+func TestStepDialsMissingLinks(t *testing.T) {
 	t.Parallel()
 	c := newOverlay(peer(0), 1)
 	all := peers(0, 20)
-	plan := c.Step(t0, among(all))
+	plan := c.Step(t0, candidatesOf(all))
 	if len(plan.Dial) != 3 || slices.Contains(plan.Dial, peer(0)) || len(slices.Compact(slices.SortedFunc(slices.Values(plan.Dial), id.PeerID.Compare))) != 3 {
 		t.Fatalf("dials %v, want three others", plan.Dial)
 	}
-	if again := c.Step(t0, among(all)); len(again.Dial) != 0 {
+	if again := c.Step(t0, candidatesOf(all)); len(again.Dial) != 0 {
 		t.Errorf("dials %v while three dials are in flight", again.Dial)
 	}
 	c.Up(plan.Dial[0], true, t0)
 	c.Failed(plan.Dial[1], t0)
 	c.Unneeded(plan.Dial[2], t0)
-	next := c.Step(t0, among(all))
+	next := c.Step(t0, candidatesOf(all))
 	if len(next.Dial) != 2 {
 		t.Errorf("dials %v, want two more", next.Dial)
 	}
@@ -64,9 +64,9 @@ func TestStepDialsWhatIsMissing(t *testing.T) {
 func TestStepWaitsForRetries(t *testing.T) {
 	t.Parallel()
 	c := newOverlay(peer(0), 1)
-	only := among(peers(1, 2))
+	only := candidatesOf(peers(1, 2))
 	now := t0
-	var pauses []time.Duration
+	var delays []time.Duration
 	for range 12 {
 		plan := c.Step(now, only)
 		if len(plan.Dial) != 1 {
@@ -77,16 +77,16 @@ func TestStepWaitsForRetries(t *testing.T) {
 		if len(next.Dial) != 0 {
 			t.Fatalf("dials again at once")
 		}
-		pauses = append(pauses, c.retries[peer(1)].At.Sub(now))
+		delays = append(delays, c.retries[peer(1)].At.Sub(now))
 		now = c.retries[peer(1)].At
 	}
-	if first := pauses[0]; first < retryMin*3/4 || first > retryMin*5/4 {
-		t.Errorf("the first backoff is %v, want about %v", first, retryMin)
+	if first := delays[0]; first < minBackoff*3/4 || first > minBackoff*5/4 {
+		t.Errorf("the first backoff is %v, want about %v", first, minBackoff)
 	}
-	if last := pauses[11]; last < retryMax*3/4 || last > retryMax*5/4 {
-		t.Errorf("the last backoff is %v, want about %v", last, retryMax)
+	if last := delays[11]; last < maxBackoff*3/4 || last > maxBackoff*5/4 {
+		t.Errorf("the last backoff is %v, want about %v", last, maxBackoff)
 	}
-	c.Step(now, among(nil)) // the peer has left the catalog
+	c.Step(now, candidatesOf(nil)) // the peer has left the catalog
 	if len(c.retries) != 0 {
 		t.Error("remembers failures of peers that are gone")
 	}
@@ -96,25 +96,25 @@ func TestSwap(t *testing.T) {
 	t.Parallel()
 	c := newOverlay(peer(0), 1)
 	all := peers(1, 50)
-	for i, p := range c.Step(t0, among(all)).Dial {
+	for i, p := range c.Step(t0, candidatesOf(all)).Dial {
 		c.Up(p, true, t0.Add(time.Duration(i)*time.Second))
 	}
-	oldest := c.oldestDialled()
-	if plan := c.Step(t0.Add(59*time.Second), among(all)); len(plan.Dial)+len(plan.Drop) != 0 {
+	oldest := c.oldestOutbound()
+	if plan := c.Step(t0.Add(59*time.Second), candidatesOf(all)); len(plan.Dial)+len(plan.Drop) != 0 {
 		t.Fatalf("swaps too early: %+v", plan)
 	}
 	now := t0.Add(time.Minute)
-	plan := c.Step(now, among(all))
+	plan := c.Step(now, candidatesOf(all))
 	if len(plan.Dial) != 1 || len(plan.Drop) != 0 {
 		t.Fatalf("plan = %+v, want one dial before any drop", plan)
 	}
 	c.Up(plan.Dial[0], true, now)
-	plan = c.Step(now, among(all))
+	plan = c.Step(now, candidatesOf(all))
 	if !slices.Equal(plan.Drop, []id.PeerID{oldest}) {
 		t.Fatalf("drops %v, want the oldest, %v", plan.Drop, oldest)
 	}
-	c.Leave(oldest)
-	if again := c.Step(now, among(all)); len(again.Drop)+len(again.Dial) != 0 {
+	c.StartClose(oldest)
+	if again := c.Step(now, candidatesOf(all)); len(again.Drop)+len(again.Dial) != 0 {
 		t.Errorf("plan while the oldest link closes = %+v, want no action", again)
 	}
 	c.Down(oldest, false, now)
@@ -127,24 +127,24 @@ func TestIncoming(t *testing.T) {
 	t.Parallel()
 	c := newOverlay(peer(100), 1)
 	for n := range 12 {
-		if answer, drop := c.Incoming(peer(n), false); answer != Accept || drop != (id.PeerID{}) {
-			t.Fatalf("link %d: %v, drop %v", n, answer, drop)
+		if decision, drop := c.Incoming(peer(n), false); decision != Accept || drop != (id.PeerID{}) {
+			t.Fatalf("link %d: %v, drop %v", n, decision, drop)
 		}
 		c.Up(peer(n), false, t0)
 	}
-	if answer, _ := c.Incoming(peer(50), false); answer != Crowded {
-		t.Errorf("a thirteenth link: %v, want Full", answer)
+	if decision, _ := c.Incoming(peer(50), false); decision != Full {
+		t.Errorf("a thirteenth link: %v, want Full", decision)
 	}
 	// A peer without neighbors is never rejected.
 	for n := 50; n < 60; n++ {
-		answer, drop := c.Incoming(peer(n), true)
-		if answer != Accept {
-			t.Fatalf("an isolated peer: %v", answer)
+		decision, drop := c.Incoming(peer(n), true)
+		if decision != Accept {
+			t.Fatalf("an isolated peer: %v", decision)
 		}
-		if l, ok := c.Get(drop); !ok || l.Dialled || l.Leaving {
+		if l, ok := c.Get(drop); !ok || l.Dialed || l.Closing {
 			t.Fatalf("in exchange %v is dropped, which is %+v, %v", drop, l, ok)
 		}
-		c.Leave(drop) // as the driver does; the link goes down later
+		c.StartClose(drop) // as the driver does; the link goes down later
 		c.Up(peer(n), false, t0)
 		if _, accepted := c.count(); accepted != 12 {
 			t.Fatalf("%d accepted links, want 12", accepted)
@@ -165,12 +165,12 @@ func TestCrossingDialsAgree(t *testing.T) {
 				other = b
 			}
 			c := newOverlay(self, 1)
-			up := func(dialled bool) {
-				if !c.Replaces(other, dialled) {
+			up := func(dialed bool) {
+				if !c.Replaces(other, dialed) {
 					return
 				}
-				c.Up(other, dialled, t0)
-				keeps[self] = fmt.Sprintf("dialed by %v", map[bool]id.PeerID{true: self, false: other}[dialled].Short())
+				c.Up(other, dialed, t0)
+				keeps[self] = fmt.Sprintf("dialed by %v", map[bool]id.PeerID{true: self, false: other}[dialed].Short())
 			}
 			first := rapid.Bool().Draw(t, "first")
 			up(first)
@@ -193,16 +193,16 @@ func TestReplaces(t *testing.T) {
 	if !c.Replaces(small, true) {
 		t.Error("a newer outbound link does not replace the older link")
 	}
-	if answer, _ := c.Incoming(small, false); answer != Accept {
-		t.Errorf("a link that the smaller identity dialed: %v", answer)
+	if decision, _ := c.Incoming(small, false); decision != Accept {
+		t.Errorf("a link that the smaller identity dialed: %v", decision)
 	}
 	c.Up(large, true, t0)
-	if answer, _ := c.Incoming(large, false); answer != Duplicate {
-		t.Errorf("a link that the larger identity dialed: %v", answer)
+	if decision, _ := c.Incoming(large, false); decision != Duplicate {
+		t.Errorf("a link that the larger identity dialed: %v", decision)
 	}
-	c.Leave(large)
-	if answer, _ := c.Incoming(large, false); answer != Accept {
-		t.Errorf("a link that replaces a closing link: %v", answer)
+	c.StartClose(large)
+	if decision, _ := c.Incoming(large, false); decision != Accept {
+		t.Errorf("a link that replaces a closing link: %v", decision)
 	}
 }
 
@@ -235,7 +235,7 @@ func TestNetworksAreConnected(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		n := 2 + rng.IntN(120)
-		w := newPlayground(n, seed)
+		w := newSimOverlay(n, seed)
 		for round := range 30 {
 			w.round()
 			if round%5 == 4 { // some links break
@@ -250,35 +250,35 @@ func TestNetworksAreConnected(t *testing.T) {
 			t.Errorf("seed %d: of %d nodes only %d are connected to the first", seed, n, part)
 		}
 		for i, c := range w.nodes {
-			dialled, accepted := c.count()
-			if dialled > 4 || accepted > 12 {
-				t.Errorf("seed %d: node %d has %d outbound and %d inbound links", seed, i, dialled, accepted)
+			dialed, accepted := c.count()
+			if dialed > 4 || accepted > 12 {
+				t.Errorf("seed %d: node %d has %d outbound and %d inbound links", seed, i, dialed, accepted)
 			}
 		}
 	}
 }
 
 // simOverlay is a network of cores whose links are established instantly.
-type playground struct {
+type simOverlay struct {
 	nodes []*Core
 	all   []id.PeerID
 	now   time.Time
 }
 
-func newPlayground(n int, seed uint64) *playground {
-	w := &playground{all: peers(0, n), now: t0}
+func newSimOverlay(n int, seed uint64) *simOverlay {
+	w := &simOverlay{all: peers(0, n), now: t0}
 	for i := range n {
 		w.nodes = append(w.nodes, newOverlay(peer(i), seed<<16+uint64(i)))
 	}
 	return w
 }
 
-func (w *playground) index(p id.PeerID) int { return slices.Index(w.all, p) }
+func (w *simOverlay) index(p id.PeerID) int { return slices.Index(w.all, p) }
 
-func (w *playground) round() {
+func (w *simOverlay) round() {
 	w.now = w.now.Add(2 * time.Second)
 	for i, c := range w.nodes {
-		plan := c.Step(w.now, among(w.all))
+		plan := c.Step(w.now, candidatesOf(w.all))
 		for _, p := range plan.Drop {
 			w.down(i, w.index(p), false)
 		}
@@ -288,11 +288,11 @@ func (w *playground) round() {
 	}
 }
 
-func (w *playground) dial(from, to int) {
+func (w *simOverlay) dial(from, to int) {
 	a, b := w.nodes[from], w.nodes[to]
-	answer, drop := b.Incoming(peer(from), a.Len() == 0)
-	switch answer {
-	case Crowded:
+	decision, drop := b.Incoming(peer(from), a.Len() == 0)
+	switch decision {
+	case Full:
 		a.Failed(peer(to), w.now)
 		return
 	case Duplicate:
@@ -309,12 +309,12 @@ func (w *playground) dial(from, to int) {
 	a.Up(peer(to), true, w.now)
 }
 
-func (w *playground) down(a, b int, failed bool) {
+func (w *simOverlay) down(a, b int, failed bool) {
 	w.nodes[a].Down(peer(b), failed, w.now)
 	w.nodes[b].Down(peer(a), failed, w.now)
 }
 
-func (w *playground) breakLink(rng *rand.Rand) {
+func (w *simOverlay) breakLink(rng *rand.Rand) {
 	i := rng.IntN(len(w.nodes))
 	if p, ok := w.nodes[i].Random(); ok {
 		w.down(i, w.index(p), true)
@@ -322,7 +322,7 @@ func (w *playground) breakLink(rng *rand.Rand) {
 }
 
 // component returns the size of the connected component that contains the given node.
-func (w *playground) component(from int) int {
+func (w *simOverlay) component(from int) int {
 	seen := map[int]bool{from: true}
 	for queue := []int{from}; len(queue) > 0; queue = queue[1:] {
 		for p := range w.nodes[queue[0]].links {

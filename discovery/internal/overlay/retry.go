@@ -9,8 +9,8 @@ import (
 
 // Bounds of the backoff between attempts to reach one peer.
 const (
-	retryMin = 500 * time.Millisecond
-	retryMax = 30 * time.Second
+	minBackoff = 500 * time.Millisecond
+	maxBackoff = 30 * time.Second
 )
 
 // Retry holds the number of consecutive failures and the time of the next attempt.
@@ -21,10 +21,10 @@ type Retry struct {
 
 // Next returns the state after one more failure.
 func (r Retry) Next(now time.Time, rng *rand.Rand) Retry {
-	return Retry{Fails: r.Fails + 1, At: now.Add(pause(retryMin, retryMax, r.Fails, rng))}
+	return Retry{Fails: r.Fails + 1, At: now.Add(backoffDelay(minBackoff, maxBackoff, r.Fails, rng))}
 }
 
 // backoffDelay returns the jittered exponential delay after the given number of earlier failures.
-func pause(first, most time.Duration, fails int, rng *rand.Rand) time.Duration {
-	return backoff.Exponential(first, most).Delay(fails+1, rng.Float64())
+func backoffDelay(first, limit time.Duration, fails int, rng *rand.Rand) time.Duration {
+	return backoff.Exponential(first, limit).Delay(fails+1, rng.Float64())
 }

@@ -17,13 +17,13 @@ const MaxRemembered = 128
 // Limits for dialing remembered contacts.
 const (
 	// maxRememberedBackoffAlone is the maximum backoff while this node has no neighbors.
-	seekAlone = 2 * time.Minute
+	maxRememberedBackoffAlone = 2 * time.Minute
 	// maxRememberedBackoff is the maximum backoff while it has neighbors.
-	seekInCompany = 15 * time.Minute
+	maxRememberedBackoff = 15 * time.Minute
 	// maxRememberedDials limits concurrent attempts, so that other contacts are not starved.
-	seekAtOnce = 4
+	maxRememberedDials = 4
 	// minRememberedAttempts is the minimum number of attempts, however long the contact has been silent.
-	seekTries = 20
+	minRememberedAttempts = 20
 )
 
 // Remember adds a peer that disappeared from the catalog without announcing its departure. It does nothing if
@@ -44,8 +44,8 @@ func (c *Contacts) Remember(addr id.PeerAddr, seen time.Time) {
 	if seen.After(k.Seen) {
 		k.Seen = seen
 	}
-	k.left = false
-	k.replace(addr.Addrs)
+	k.departed = false
+	k.replaceAddrs(addr.Addrs)
 }
 
 // onlyRemembered reports whether the contact is kept only because it was once in the catalog.
@@ -80,17 +80,17 @@ func CompareDistance(self, a, b id.PeerID) int {
 }
 
 // expired reports whether a remembered contact has been silent for long enough to be dropped.
-func (c *Contacts) outlived(k *Contact, now time.Time) bool {
-	return k.onlyRemembered() && k.Retry.Fails >= seekTries && now.Sub(k.Seen) > c.seekFor
+func (c *Contacts) expired(k *Contact, now time.Time) bool {
+	return k.onlyRemembered() && k.Retry.Fails >= minRememberedAttempts && now.Sub(k.Seen) > c.seekFor
 }
 
 // replaceAddrs adopts the addresses from the peer's latest entry. If the program supplied the contact, the existing
 // addresses are kept as well.
-func (k *Contact) replace(addrs []string) {
+func (k *Contact) replaceAddrs(addrs []string) {
 	if k.Origin <= Remembered && len(addrs) > 0 && !slices.Equal(addrs, k.Addr.Addrs) {
 		k.Addr.Addrs = nil
 	}
-	k.learn(addrs)
+	k.addAddrs(addrs)
 }
 
 // SetMembers sets the peers that a group expects to return, even after a graceful shutdown. They are dialed
@@ -105,9 +105,9 @@ func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 		}
 		if !k.Member {
 			k.Member = true
-			k.hurry()
+			k.resetBackoff()
 		}
-		k.replace(m.Addrs)
+		k.replaceAddrs(m.Addrs)
 	}
 	expected := make(map[id.PeerID]bool)
 	for _, list := range c.members {
@@ -118,7 +118,7 @@ func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 	for p, k := range c.list {
 		if k.Member && !expected[p] {
 			k.Member = false
-			if k.Origin == 0 || k.left && k.Origin <= Remembered {
+			if k.Origin == 0 || k.departed && k.Origin <= Remembered {
 				delete(c.list, p)
 			}
 		}
@@ -128,7 +128,7 @@ func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 // Learn updates the addresses of an expected member from its catalog entry, for use after the entry is gone.
 func (c *Contacts) Learn(addr id.PeerAddr) {
 	if k := c.list[addr.ID]; k != nil && k.Member {
-		k.replace(addr.Addrs)
+		k.replaceAddrs(addr.Addrs)
 	}
 }
 
@@ -138,15 +138,15 @@ func (c *Contacts) Left(p id.PeerID) {
 	switch {
 	case k == nil:
 	case k.Member:
-		k.left = true
-		k.hurry()
+		k.departed = true
+		k.resetBackoff()
 	case k.Origin <= Remembered:
 		delete(c.list, p)
 	}
 }
 
 // NumMissing returns the number of contacts that were not in the catalog at the last call to Due.
-func (c *Contacts) Sought() int { return c.sought }
+func (c *Contacts) NumMissing() int { return c.numMissing }
 
 // Get returns a copy of the contact for a peer.
 func (c *Contacts) Get(p id.PeerID) (Contact, bool) {

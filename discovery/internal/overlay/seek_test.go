@@ -27,12 +27,12 @@ func attempts(c *Contacts, from time.Time, length time.Duration, alone bool) (ou
 	return out
 }
 
-func TestSilentPeersAreSoughtForDays(t *testing.T) {
+func TestSilentPeersAreRetriedForDays(t *testing.T) {
 	t.Parallel()
 	for _, alone := range []bool{false, true} {
-		longest := seekInCompany
+		longest := maxRememberedBackoff
 		if alone {
-			longest = seekAlone
+			longest = maxRememberedBackoffAlone
 		}
 		c := newContacts()
 		c.Remember(at(peer(1), "/a"), t0)
@@ -57,18 +57,18 @@ func TestLongSilentPeersAreTried(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
 	c.Remember(at(peer(1), "/a"), t0.Add(-4*week))
-	if got := len(attempts(c, t0, week, false)); got != seekTries {
-		t.Errorf("%d attempts, want %d", got, seekTries)
+	if got := len(attempts(c, t0, week, false)); got != minRememberedAttempts {
+		t.Errorf("%d attempts, want %d", got, minRememberedAttempts)
 	}
 }
 
-func TestSeekingEnds(t *testing.T) {
+func TestRememberedContactsAreRemoved(t *testing.T) {
 	t.Parallel()
 	c := newContacts()
 	for n := range 4 {
 		c.Remember(at(peer(n), "/a"), t0)
 	}
-	c.Add(at(peer(2), "/b"), Dialled)
+	c.Add(at(peer(2), "/b"), Dialed)
 	c.Left(peer(0))
 	c.Left(peer(2))
 	c.Left(peer(9)) // unknown
@@ -77,8 +77,8 @@ func TestSeekingEnds(t *testing.T) {
 	if all := c.All(); len(all) != 2 || all[0].Addr.ID != peer(2) || all[1].Addr.ID != peer(3) {
 		t.Errorf("contacts = %+v, want the Dialed contact and the silent peer", all)
 	}
-	if c.Sought() != 1 {
-		t.Errorf("%d are missing, want 1", c.Sought())
+	if c.NumMissing() != 1 {
+		t.Errorf("%d are missing, want 1", c.NumMissing())
 	}
 
 	c = NewContacts(id.PeerID{}, -1, c.rng)
@@ -107,12 +107,12 @@ func TestRememberedAreBounded(t *testing.T) {
 	}
 	// Remembered contacts do not starve other contacts, however many there are.
 	due, _ := c.Due(t0, noneKnown, true, 8)
-	if len(due) != seekAtOnce+2 || due[0].ID != peer(5000) || due[1].ID != peer(6000) {
+	if len(due) != maxRememberedDials+2 || due[0].ID != peer(5000) || due[1].ID != peer(6000) {
 		t.Errorf("due = %v", due)
 	}
 }
 
-func TestMembersAreExpectedBack(t *testing.T) {
+func TestMembersAreRetriedIndefinitely(t *testing.T) {
 	t.Parallel()
 	one, two := id.Of("one"), id.Of("two")
 	c := newContacts()
@@ -121,12 +121,12 @@ func TestMembersAreExpectedBack(t *testing.T) {
 	c.Learn(at(peer(1), "/c"))
 	c.Left(peer(1))
 	all := c.All()
-	if len(all) != 2 || !slices.Equal(all[0].Addr.Addrs, []string{"/c"}) || all[0].Why() != "member" {
+	if len(all) != 2 || !slices.Equal(all[0].Addr.Addrs, []string{"/c"}) || all[0].Reason() != "member" {
 		t.Fatalf("contacts are %+v", all)
 	}
 	tries := attempts(c, t0, 30*24*time.Hour, false)
 	for i := 2; i < len(tries); i++ {
-		if gap := tries[i].Sub(tries[i-2]); gap > retryMax*5/2 {
+		if gap := tries[i].Sub(tries[i-2]); gap > maxBackoff*5/2 {
 			t.Fatalf("attempt %d after %v", i, gap)
 		}
 	}
@@ -136,7 +136,7 @@ func TestMembersAreExpectedBack(t *testing.T) {
 	}
 	c.Remember(at(peer(2), "/b"), t0) // the peer fell silent without departing
 	c.SetMembers(two, nil)
-	if all := c.All(); len(all) != 1 || all[0].Why() != "remembered" {
+	if all := c.All(); len(all) != 1 || all[0].Reason() != "remembered" {
 		t.Errorf("after clearing the second group: %+v", all)
 	}
 }

@@ -164,16 +164,16 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 	c.Array(e.Network[:])
 	c.Array(e.Peer[:])
 	name(c, &e.Name)
-	moment(c, &e.Start)
-	moment(c, &e.Update)
+	millis(c, &e.Start)
+	millis(c, &e.Update)
 	if e.Update < e.Start {
 		c.Fail("update time precedes start time")
 	}
 	c.Text(&e.Protocol, maxProtocol)
 	wirefmt.List(c, &e.Addrs, MaxAddrs, 1, func(addr *string, c *wirefmt.Cursor) { c.Text(addr, MaxAddrBytes) })
 	wirefmt.Ascending(c, e.Addrs, strings.Compare)
-	for i, most := range []int{MaxTags, MaxStreams, MaxGroups, MaxFunctions} {
-		named(c, e.named()[i], most)
+	for i, limit := range []int{MaxTags, MaxStreams, MaxGroups, MaxFunctions} {
+		named(c, e.named()[i], limit)
 	}
 	wirefmt.List(c, &e.Tickets, MaxTickets, id.Size+1, func(t *tickets.Ticket, c *wirefmt.Cursor) {
 		c.Array(t.Class[:])

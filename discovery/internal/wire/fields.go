@@ -10,7 +10,7 @@ import (
 const maxTime = 1 << 50
 
 // millis encodes or decodes a time in Unix milliseconds, or a duration in milliseconds.
-func moment(c *wirefmt.Cursor, t *int64) {
+func millis(c *wirefmt.Cursor, t *int64) {
 	ms := uint64(*t)
 	wirefmt.Uint(c, &ms)
 	if c.Writes() {
@@ -29,8 +29,8 @@ func name(c *wirefmt.Cursor, v *string) {
 }
 
 // named encodes or decodes a list that is strictly ascending by ID.
-func named(c *wirefmt.Cursor, list *[]Named, most int) {
-	wirefmt.List(c, list, most, id.Size+1, func(x *Named, c *wirefmt.Cursor) {
+func named(c *wirefmt.Cursor, list *[]Named, limit int) {
+	wirefmt.List(c, list, limit, id.Size+1, func(x *Named, c *wirefmt.Cursor) {
 		c.Array(x.ID[:])
 		name(c, &x.Name)
 	})

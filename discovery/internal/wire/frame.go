@@ -26,20 +26,20 @@ const (
 type Frame interface{ Append(dst []byte) []byte }
 
 const (
-	frameGreet    = 1
-	frameUpdates  = 2
-	frameWants    = 3
-	frameAlive    = 4
-	frameOpen     = 5
-	frameRows     = 6
-	framePrefixes = 7
-	frameDone     = 8
+	frameGreeting  = 1
+	frameUpdates   = 2
+	frameWants     = 3
+	frameKeepAlive = 4
+	frameOpen      = 5
+	frameRows      = 6
+	framePrefixes  = 7
+	frameDone      = 8
 )
 
 // Greeting is the first frame that each side sends on a gossip link.
-type Greet struct {
+type Greeting struct {
 	// Isolated is true if the sender has no other neighbor.
-	Lonely bool
+	Isolated bool
 	// Clock is the sender's wall clock, in Unix milliseconds.
 	Clock int64
 	// Self is the sender's entry.
@@ -53,13 +53,13 @@ type Updates []Update
 type Wants []id.PeerID
 
 // KeepAlive is an empty frame that keeps an idle link from timing out.
-type Alive struct{}
+type KeepAlive struct{}
 
 // Done marks the end of one side's turn in a sync.
 type Done struct{}
 
 // Append implements [Frame].
-func (g *Greet) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameGreet), g) }
+func (g *Greeting) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameGreeting), g) }
 
 // Append implements [Frame].
 func (u Updates) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameUpdates), &u) }
@@ -68,15 +68,15 @@ func (u Updates) Append(dst []byte) []byte { return wirefmt.Append(append(dst, f
 func (w Wants) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameWants), &w) }
 
 // Append implements [Frame].
-func (Alive) Append(dst []byte) []byte { return append(dst, frameAlive) }
+func (KeepAlive) Append(dst []byte) []byte { return append(dst, frameKeepAlive) }
 
 // Append implements [Frame].
 func (Done) Append(dst []byte) []byte { return append(dst, frameDone) }
 
 // Fields implements [wirefmt.Message].
-func (g *Greet) Fields(c *wirefmt.Cursor) {
-	c.Bool(&g.Lonely)
-	moment(c, &g.Clock)
+func (g *Greeting) Fields(c *wirefmt.Cursor) {
+	c.Bool(&g.Isolated)
+	millis(c, &g.Clock)
 	if g.Self.Fields(c); g.Self.Entry == nil {
 		c.Fail("greeting without an entry")
 	}
@@ -100,8 +100,8 @@ func Decode(body []byte) (Frame, error) {
 	c := wirefmt.From(body[1:])
 	var f Frame
 	switch body[0] {
-	case frameGreet:
-		g := new(Greet)
+	case frameGreeting:
+		g := new(Greeting)
 		g.Fields(&c)
 		f = g
 	case frameUpdates:
@@ -112,8 +112,8 @@ func Decode(body []byte) (Frame, error) {
 		w := Wants{}
 		w.Fields(&c)
 		f = w
-	case frameAlive:
-		f = Alive{}
+	case frameKeepAlive:
+		f = KeepAlive{}
 	case frameOpen:
 		o := new(Open)
 		o.Fields(&c)

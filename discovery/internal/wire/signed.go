@@ -14,9 +14,9 @@ var ErrBadSignature = errors.New("bad signature")
 
 // Domain separators for signatures. The signed message is the separator, the network ID and the encoded value.
 const (
-	domainEntry  = "mosaik/discovery/entry/1\x00"
-	domainBeat   = "mosaik/discovery/beat/1\x00"
-	domainDepart = "mosaik/discovery/depart/1\x00"
+	domainEntry     = "mosaik/discovery/entry/1\x00"
+	domainHeartbeat = "mosaik/discovery/beat/1\x00"
+	domainDeparture = "mosaik/discovery/depart/1\x00"
 )
 
 // Signature is an Ed25519 signature (RFC 8032).
@@ -84,76 +84,76 @@ func DecodeSigned(b []byte) (*Signed, error) {
 
 // Heartbeat states that the peer was alive at time At, in incarnation Start, and that its entry's update time was
 // Version.
-type Beat struct {
+type Heartbeat struct {
 	Peer               id.PeerID
-	Start, Content, At int64
+	Start, Version, At int64
 	Sig                Signature
 }
 
 // signedFields encodes or decodes the fields that the signature covers.
-func (b *Beat) said(c *wirefmt.Cursor) {
+func (b *Heartbeat) signedFields(c *wirefmt.Cursor) {
 	c.Array(b.Peer[:])
-	moment(c, &b.Start)
-	moment(c, &b.Content)
-	moment(c, &b.At)
+	millis(c, &b.Start)
+	millis(c, &b.Version)
+	millis(c, &b.At)
 }
 
-func (b *Beat) body() []byte { return said(b.said) }
+func (b *Heartbeat) body() []byte { return encodeFields(b.signedFields) }
 
 // encodeFields returns the encoding of the given fields.
-func said(fieldsOf func(*wirefmt.Cursor)) []byte {
+func encodeFields(fieldsOf func(*wirefmt.Cursor)) []byte {
 	c := wirefmt.To(make([]byte, 0, id.Size+3*8))
 	fieldsOf(&c)
 	return c.Written()
 }
 
 // Sign signs the heartbeat for a network.
-func (b *Beat) Sign(network id.ID, key ed25519.PrivateKey) {
-	b.Sig = sign(key, domainBeat, network, b.body())
+func (b *Heartbeat) Sign(network id.ID, key ed25519.PrivateKey) {
+	b.Sig = sign(key, domainHeartbeat, network, b.body())
 }
 
 // Verify checks the signature for a network.
-func (b *Beat) Verify(network id.ID) error {
-	return verify(b.Peer, domainBeat, network, b.body(), &b.Sig)
+func (b *Heartbeat) Verify(network id.ID) error {
+	return verify(b.Peer, domainHeartbeat, network, b.body(), &b.Sig)
 }
 
 // Fields implements [wirefmt.Message].
-func (b *Beat) Fields(c *wirefmt.Cursor) {
-	b.said(c)
+func (b *Heartbeat) Fields(c *wirefmt.Cursor) {
+	b.signedFields(c)
 	c.Array(b.Sig[:])
-	if b.At < b.Content || b.Content < b.Start {
+	if b.At < b.Version || b.Version < b.Start {
 		c.Fail("heartbeat times out of order")
 	}
 }
 
 // Departure states that incarnation Start of the peer, and all earlier incarnations, have left the network permanently.
-type Depart struct {
+type Departure struct {
 	Peer      id.PeerID
 	Start, At int64
 	Sig       Signature
 }
 
-func (d *Depart) said(c *wirefmt.Cursor) {
+func (d *Departure) signedFields(c *wirefmt.Cursor) {
 	c.Array(d.Peer[:])
-	moment(c, &d.Start)
-	moment(c, &d.At)
+	millis(c, &d.Start)
+	millis(c, &d.At)
 }
 
-func (d *Depart) body() []byte { return said(d.said) }
+func (d *Departure) body() []byte { return encodeFields(d.signedFields) }
 
 // Sign signs the departure for a network.
-func (d *Depart) Sign(network id.ID, key ed25519.PrivateKey) {
-	d.Sig = sign(key, domainDepart, network, d.body())
+func (d *Departure) Sign(network id.ID, key ed25519.PrivateKey) {
+	d.Sig = sign(key, domainDeparture, network, d.body())
 }
 
 // Verify checks the signature for a network.
-func (d *Depart) Verify(network id.ID) error {
-	return verify(d.Peer, domainDepart, network, d.body(), &d.Sig)
+func (d *Departure) Verify(network id.ID) error {
+	return verify(d.Peer, domainDeparture, network, d.body(), &d.Sig)
 }
 
 // Fields implements [wirefmt.Message].
-func (d *Depart) Fields(c *wirefmt.Cursor) {
-	d.said(c)
+func (d *Departure) Fields(c *wirefmt.Cursor) {
+	d.signedFields(c)
 	c.Array(d.Sig[:])
 	if d.At < d.Start {
 		c.Fail("departure times out of order")

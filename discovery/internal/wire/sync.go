@@ -38,8 +38,8 @@ type Row struct {
 	// Update is the entry's update time. It is zero if the peer has departed.
 	Update int64
 	// LastAlive is the time of the latest heartbeat, update or departure, according to the peer's clock.
-	Alive    int64
-	Departed bool
+	LastAlive int64
+	Departed  bool
 	// Check distinguishes entries that have the same version but different content.
 	Check uint32
 	// Age is the same as [Update.Age].
@@ -54,7 +54,7 @@ type Rows struct {
 }
 
 // Prefixes requests the full state of some peers, and only the latest heartbeat of other peers.
-type Prefixes struct{ Entries, Beats []Prefix }
+type Prefixes struct{ Entries, Heartbeats []Prefix }
 
 // Append implements [Frame].
 func (o *Open) Append(dst []byte) []byte { return wirefmt.Append(append(dst, frameOpen), o) }
@@ -62,7 +62,7 @@ func (o *Open) Append(dst []byte) []byte { return wirefmt.Append(append(dst, fra
 // Fields implements [wirefmt.Message].
 func (o *Open) Fields(c *wirefmt.Cursor) {
 	c.Array(o.Salt[:])
-	if moment(c, &o.Step); o.Step == 0 {
+	if millis(c, &o.Step); o.Step == 0 {
 		c.Fail("step is zero")
 	}
 	buckets := uint8(bits.TrailingZeros(uint(len(o.Digests))))
@@ -102,12 +102,12 @@ func (rs *Rows) Fields(c *wirefmt.Cursor) {
 	wirefmt.Ascending(c, rs.Buckets, cmp.Compare)
 	wirefmt.List(c, &rs.Rows, MaxRows, minRow, func(row *Row, c *wirefmt.Cursor) {
 		c.Array(row.Prefix[:])
-		moment(c, &row.Start)
-		moment(c, &row.Update)
-		moment(c, &row.Alive)
+		millis(c, &row.Start)
+		millis(c, &row.Update)
+		millis(c, &row.LastAlive)
 		c.Bool(&row.Departed)
 		c.Fixed32(&row.Check)
-		moment(c, &row.Age)
+		millis(c, &row.Age)
 	})
 }
 
@@ -116,7 +116,7 @@ func (p *Prefixes) Append(dst []byte) []byte { return wirefmt.Append(append(dst,
 
 // Fields implements [wirefmt.Message].
 func (p *Prefixes) Fields(c *wirefmt.Cursor) {
-	for _, list := range []*[]Prefix{&p.Entries, &p.Beats} {
+	for _, list := range []*[]Prefix{&p.Entries, &p.Heartbeats} {
 		wirefmt.List(c, list, MaxRows, PrefixSize, func(x *Prefix, c *wirefmt.Cursor) { c.Array(x[:]) })
 	}
 }

@@ -8,9 +8,9 @@ import (
 // Update is one gossip message about one peer: an entry with or without its latest heartbeat, a heartbeat alone, or a
 // departure. If both Entry and Heartbeat are set, they belong to the same peer and incarnation.
 type Update struct {
-	Entry  *Signed
-	Beat   *Beat
-	Depart *Depart
+	Entry     *Signed
+	Heartbeat *Heartbeat
+	Departure *Departure
 	// Age is the sender's estimate of the milliseconds since the update was created. It is not signed.
 	Age int64
 }
@@ -18,49 +18,49 @@ type Update struct {
 // Peer returns the peer that the update is about.
 func (u Update) Peer() id.PeerID {
 	switch {
-	case u.Depart != nil:
-		return u.Depart.Peer
+	case u.Departure != nil:
+		return u.Departure.Peer
 	case u.Entry != nil:
 		return u.Entry.Peer
 	default:
-		return u.Beat.Peer
+		return u.Heartbeat.Peer
 	}
 }
 
 // Start returns the incarnation that the update is about.
 func (u Update) Start() int64 {
 	switch {
-	case u.Depart != nil:
-		return u.Depart.Start
+	case u.Departure != nil:
+		return u.Departure.Start
 	case u.Entry != nil:
 		return u.Entry.Start
 	default:
-		return u.Beat.Start
+		return u.Heartbeat.Start
 	}
 }
 
 // Verify checks all signatures. The caller must already have checked the entry's network ID.
 func (u Update) Verify(network id.ID) error {
-	if u.Depart != nil {
-		return u.Depart.Verify(network)
+	if u.Departure != nil {
+		return u.Departure.Verify(network)
 	}
 	if u.Entry != nil {
 		if err := u.Entry.Verify(); err != nil {
 			return err
 		}
 	}
-	if u.Beat != nil {
-		return u.Beat.Verify(network)
+	if u.Heartbeat != nil {
+		return u.Heartbeat.Verify(network)
 	}
 	return nil
 }
 
 // Kinds of updates on the wire.
 const (
-	kindEntry         = 1
-	kindBeat          = 2
-	kindDepart        = 3
-	kindEntryWithBeat = 4
+	kindEntry              = 1
+	kindHeartbeat          = 2
+	kindDeparture          = 3
+	kindEntryWithHeartbeat = 4
 )
 
 // minUpdate is the minimum encoded size of an update. The smallest update is a departure: kind, peer, two times,
@@ -75,12 +75,12 @@ func (u *Update) Fields(c *wirefmt.Cursor) {
 		switch kind {
 		case kindEntry:
 			u.Entry = new(Signed)
-		case kindBeat:
-			u.Beat = new(Beat)
-		case kindDepart:
-			u.Depart = new(Depart)
-		case kindEntryWithBeat:
-			u.Entry, u.Beat = new(Signed), new(Beat)
+		case kindHeartbeat:
+			u.Heartbeat = new(Heartbeat)
+		case kindDeparture:
+			u.Departure = new(Departure)
+		case kindEntryWithHeartbeat:
+			u.Entry, u.Heartbeat = new(Signed), new(Heartbeat)
 		default:
 			c.Fail("unknown update kind %d", kind)
 		}
@@ -88,28 +88,28 @@ func (u *Update) Fields(c *wirefmt.Cursor) {
 	if u.Entry != nil {
 		u.Entry.Fields(c)
 	}
-	if u.Beat != nil {
-		u.Beat.Fields(c)
+	if u.Heartbeat != nil {
+		u.Heartbeat.Fields(c)
 	}
-	if u.Depart != nil {
-		u.Depart.Fields(c)
+	if u.Departure != nil {
+		u.Departure.Fields(c)
 	}
-	moment(c, &u.Age)
-	if c.Err() == nil && kind == kindEntryWithBeat && (u.Beat.Peer != u.Entry.Peer || u.Beat.Start != u.Entry.Start) {
+	millis(c, &u.Age)
+	if c.Err() == nil && kind == kindEntryWithHeartbeat && (u.Heartbeat.Peer != u.Entry.Peer || u.Heartbeat.Start != u.Entry.Start) {
 		c.Fail("heartbeat and entry belong to different peers or incarnations")
 	}
 }
 
 func (u *Update) kind() byte {
 	switch {
-	case u.Depart != nil:
-		return kindDepart
+	case u.Departure != nil:
+		return kindDeparture
 	case u.Entry == nil:
-		return kindBeat
-	case u.Beat == nil:
+		return kindHeartbeat
+	case u.Heartbeat == nil:
 		return kindEntry
 	default:
-		return kindEntryWithBeat
+		return kindEntryWithHeartbeat
 	}
 }
 

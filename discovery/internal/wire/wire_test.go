@@ -54,37 +54,37 @@ func genEntry(t *rapid.T) *Entry {
 }
 
 func genUpdate(t *rapid.T) Update {
-	u := genNews(t)
+	u := genPayload(t)
 	u.Age = rapid.Int64Range(0, 1<<20).Draw(t, "age")
 	return u
 }
 
-func genNews(t *rapid.T) Update {
+func genPayload(t *rapid.T) Update {
 	kind := rapid.IntRange(1, 4).Draw(t, "kind")
 	e := genEntry(t)
 	at := e.Update + rapid.Int64Range(0, 1000).Draw(t, "at")
-	beat := &Beat{Peer: e.Peer, Start: e.Start, Content: e.Update, At: at}
+	beat := &Heartbeat{Peer: e.Peer, Start: e.Start, Version: e.Update, At: at}
 	beat.Sign(testNetwork, testKey)
-	depart := &Depart{Peer: e.Peer, Start: e.Start, At: at}
+	depart := &Departure{Peer: e.Peer, Start: e.Start, At: at}
 	depart.Sign(testNetwork, testKey)
 	switch kind {
 	case kindEntry:
 		return Update{Entry: SignEntry(e, testKey)}
-	case kindBeat:
-		return Update{Beat: beat}
-	case kindDepart:
-		return Update{Depart: depart}
+	case kindHeartbeat:
+		return Update{Heartbeat: beat}
+	case kindDeparture:
+		return Update{Departure: depart}
 	default:
-		return Update{Entry: SignEntry(e, testKey), Beat: beat}
+		return Update{Entry: SignEntry(e, testKey), Heartbeat: beat}
 	}
 }
 
 func genFrame(t *rapid.T) Frame {
 	prefixes := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Prefix { id := genID(t, "prefix"); return Prefix(id[:PrefixSize]) }), 0, 3)
-	switch rapid.IntRange(frameGreet, frameDone).Draw(t, "frame") {
-	case frameGreet:
+	switch rapid.IntRange(frameGreeting, frameDone).Draw(t, "frame") {
+	case frameGreeting:
 		e := genEntry(t)
-		return &Greet{Lonely: rapid.Bool().Draw(t, "lonely"), Clock: rapid.Int64Range(0, 1<<41).Draw(t, "clock"), Self: Update{Entry: SignEntry(e, testKey)}}
+		return &Greeting{Isolated: rapid.Bool().Draw(t, "lonely"), Clock: rapid.Int64Range(0, 1<<41).Draw(t, "clock"), Self: Update{Entry: SignEntry(e, testKey)}}
 	case frameUpdates:
 		u := Updates{}
 		for range rapid.IntRange(0, 3).Draw(t, "n") {
@@ -97,8 +97,8 @@ func genFrame(t *rapid.T) Frame {
 			w[i] = id.PeerID(genID(t, "want"))
 		}
 		return w
-	case frameAlive:
-		return Alive{}
+	case frameKeepAlive:
+		return KeepAlive{}
 	case frameOpen:
 		o := &Open{Step: rapid.Int64Range(1, 1<<40).Draw(t, "step"), Self: Update{Entry: SignEntry(genEntry(t), testKey)}}
 		o.Digests = make([]uint64, 16<<rapid.IntRange(0, 2).Draw(t, "buckets"))
@@ -114,18 +114,18 @@ func genFrame(t *rapid.T) Frame {
 		for range rapid.IntRange(0, 3).Draw(t, "rows") {
 			p := genID(t, "row")
 			rs.Rows = append(rs.Rows, Row{
-				Prefix: Prefix(p[:PrefixSize]), Start: 1, Update: 1 << 40, Alive: 1 << 41,
+				Prefix: Prefix(p[:PrefixSize]), Start: 1, Update: 1 << 40, LastAlive: 1 << 41,
 				Departed: rapid.Bool().Draw(t, "departed"), Check: rapid.Uint32().Draw(t, "check"), Age: rapid.Int64Range(0, 1<<20).Draw(t, "age"),
 			})
 		}
 		return rs
 	case framePrefixes:
-		p := &Prefixes{Entries: prefixes.Draw(t, "entries"), Beats: prefixes.Draw(t, "beats")}
+		p := &Prefixes{Entries: prefixes.Draw(t, "entries"), Heartbeats: prefixes.Draw(t, "beats")}
 		if len(p.Entries) == 0 {
 			p.Entries = nil
 		}
-		if len(p.Beats) == 0 {
-			p.Beats = nil
+		if len(p.Heartbeats) == 0 {
+			p.Heartbeats = nil
 		}
 		return p
 	default:
@@ -133,7 +133,7 @@ func genFrame(t *rapid.T) Frame {
 	}
 }
 
-func TestFramesSurviveTheWire(t *testing.T) {
+func TestFrameRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		f := genFrame(t)
@@ -148,7 +148,7 @@ func TestFramesSurviveTheWire(t *testing.T) {
 	})
 }
 
-func TestNoFrameIsDecodedFromAPrefixOrWithATail(t *testing.T) {
+func TestDecodeRejectsTruncatedAndPaddedFrames(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		body := genFrame(t).Append(nil)
@@ -163,7 +163,7 @@ func TestNoFrameIsDecodedFromAPrefixOrWithATail(t *testing.T) {
 	})
 }
 
-func TestEntrySurvivesTheWire(t *testing.T) {
+func TestEntryRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		e := genEntry(t)
@@ -199,7 +199,7 @@ func TestChangedBytesNeverVerify(t *testing.T) {
 func TestSignaturesAreBoundToNetworkAndKind(t *testing.T) {
 	t.Parallel()
 	peer := id.PeerIDOf(testKey)
-	b := &Beat{Peer: peer, Start: 1, Content: 2, At: 3}
+	b := &Heartbeat{Peer: peer, Start: 1, Version: 2, At: 3}
 	b.Sign(testNetwork, testKey)
 	if err := b.Verify(testNetwork); err != nil {
 		t.Error(err)
@@ -207,7 +207,7 @@ func TestSignaturesAreBoundToNetworkAndKind(t *testing.T) {
 	if err := b.Verify(id.Of("other")); !errors.Is(err, ErrBadSignature) {
 		t.Errorf("heartbeat on another network: %v", err)
 	}
-	d := &Depart{Peer: peer, Start: 1, At: 3}
+	d := &Departure{Peer: peer, Start: 1, At: 3}
 	d.Sign(testNetwork, testKey)
 	if err := d.Verify(testNetwork); err != nil {
 		t.Error(err)
@@ -216,13 +216,13 @@ func TestSignaturesAreBoundToNetworkAndKind(t *testing.T) {
 		t.Errorf("departure on another network: %v", err)
 	}
 	// A signature over the same bytes in another domain must not verify.
-	crossed := &Depart{Peer: peer, Start: 1, At: 3, Sig: sign(testKey, domainBeat, testNetwork, d.body())}
+	crossed := &Departure{Peer: peer, Start: 1, At: 3, Sig: sign(testKey, domainHeartbeat, testNetwork, d.body())}
 	if err := crossed.Verify(testNetwork); !errors.Is(err, ErrBadSignature) {
 		t.Errorf("departure with a heartbeat's signature: %v", err)
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeEntryRejectsInvalidInput(t *testing.T) {
 	t.Parallel()
 	peer := id.PeerIDOf(testKey)
 	good := &Entry{Network: testNetwork, Peer: peer, Start: 5, Update: 9, Protocol: "p", Tags: []Named{{id.Of("a"), "a"}, {id.Of("b"), ""}}}
@@ -261,13 +261,13 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-func TestUpdateOfTwoPeersIsRefused(t *testing.T) {
+func TestUpdateAboutTwoPeersIsRejected(t *testing.T) {
 	t.Parallel()
 	other := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{8}, ed25519.SeedSize))
 	e := SignEntry(&Entry{Network: testNetwork, Peer: id.PeerIDOf(testKey), Start: 1, Update: 1}, testKey)
-	b := &Beat{Peer: id.PeerIDOf(other), Start: 1, Content: 1, At: 1}
+	b := &Heartbeat{Peer: id.PeerIDOf(other), Start: 1, Version: 1, At: 1}
 	b.Sign(testNetwork, other)
-	if f, err := Decode((Updates{{Entry: e, Beat: b}}).Append(nil)); !errors.Is(err, wirefmt.ErrMalformed) {
+	if f, err := Decode((Updates{{Entry: e, Heartbeat: b}}).Append(nil)); !errors.Is(err, wirefmt.ErrMalformed) {
 		t.Errorf("got %#v, %v", f, err)
 	}
 }
@@ -276,7 +276,7 @@ func TestUpdateOfTwoPeersIsRefused(t *testing.T) {
 // allocations.
 //
 // defects: 51
-func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
+func TestDeclaredLengthsDoNotAllocate(t *testing.T) {
 	huge := binary.AppendUvarint(nil, 1<<40)
 	many := binary.AppendUvarint(nil, MaxRows)
 	head := append([]byte{entryFormat}, make([]byte, 2*id.Size+1)...) // no name
@@ -284,7 +284,7 @@ func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 		return slices.Concat(append([][]byte{head, {1}, {1}, {0}}, rest...)...) // start, update, no protocol
 	}
 	inGreeting := func(entry []byte) []byte {
-		return slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, binary.AppendUvarint(nil, uint64(len(entry))), entry, make([]byte, 64))
+		return slices.Concat([]byte{frameGreeting, 0, 0, kindEntry}, binary.AppendUvarint(nil, uint64(len(entry))), entry, make([]byte, 64))
 	}
 	for name, body := range map[string][]byte{
 		"updates":      slices.Concat([]byte{frameUpdates}, binary.AppendUvarint(nil, MaxUpdates)),
@@ -293,8 +293,8 @@ func TestAnnouncedLengthsAllocateNothing(t *testing.T) {
 		"rows":         slices.Concat([]byte{frameRows, 0}, many),
 		"prefixes":     slices.Concat([]byte{framePrefixes}, many),
 		"digests":      slices.Concat([]byte{frameOpen}, make([]byte, 16), []byte{1, 14}),
-		"an entry":     slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, binary.AppendUvarint(nil, MaxEntryBytes)),
-		"a huge entry": slices.Concat([]byte{frameGreet, 0, 0, kindEntry}, huge),
+		"an entry":     slices.Concat([]byte{frameGreeting, 0, 0, kindEntry}, binary.AppendUvarint(nil, MaxEntryBytes)),
+		"a huge entry": slices.Concat([]byte{frameGreeting, 0, 0, kindEntry}, huge),
 		"addresses":    inGreeting(entry([]byte{MaxAddrs})),
 		"tags":         inGreeting(entry([]byte{0}, binary.AppendUvarint(nil, MaxTags))),
 		"streams":      inGreeting(entry([]byte{0, 0}, binary.AppendUvarint(nil, MaxStreams))),
@@ -326,11 +326,11 @@ func TestGoldenBytes(t *testing.T) {
 		Tickets: []tickets.Ticket{{Class: id.ID{4}, Data: []byte("t")}},
 	}
 	s := SignEntry(e, testKey)
-	b := &Beat{Peer: e.Peer, Start: 1000, Content: 1001, At: 1002}
+	b := &Heartbeat{Peer: e.Peer, Start: 1000, Version: 1001, At: 1002}
 	b.Sign(e.Network, testKey)
-	d := &Depart{Peer: e.Peer, Start: 1000, At: 1003}
+	d := &Departure{Peer: e.Peer, Start: 1000, At: 1003}
 	d.Sign(e.Network, testKey)
-	got := id.Of(hex.EncodeToString(Updates{{Entry: s}, {Beat: b}, {Depart: d}, {Entry: s, Beat: b}}.Append(nil))).String()
+	got := id.Of(hex.EncodeToString(Updates{{Entry: s}, {Heartbeat: b}, {Departure: d}, {Entry: s, Heartbeat: b}}.Append(nil))).String()
 	const want = "caa35c0afbf8325bd3f193327218176d6a094dd9e7545a7ebacee997aa218872"
 	if got != want {
 		t.Errorf("digest of the encoding is %s, want %s", got, want)
@@ -338,7 +338,7 @@ func TestGoldenBytes(t *testing.T) {
 }
 
 // An oversize entry loses as few display names as possible, and loses group names before stream and tag names.
-func TestFit(t *testing.T) {
+func TestFitDropsNames(t *testing.T) {
 	t.Parallel()
 	list := func(n int, kind byte) (out []Named) {
 		for i := range n {
@@ -364,7 +364,7 @@ func TestFit(t *testing.T) {
 }
 
 // defects: 65
-func TestCheckNamesWhatIsTooMuch(t *testing.T) {
+func TestCheckNamesExceededLimit(t *testing.T) {
 	t.Parallel()
 	big := make([]tickets.Ticket, 5)
 	for i := range big {
