@@ -42,13 +42,13 @@ func (d *Discovery) checkSeed(a overlay.Address) {
 	if d.loopCtx.Err() != nil {
 		return
 	}
-	h := d.neighbors
-	h.mu.Lock()
-	a = h.addresses.Done(a.Raw, targets, err, time.Now())
-	h.mu.Unlock()
-	h.wake()
+	ns := d.neighbors
+	ns.mu.Lock()
+	a = ns.addresses.Done(a.Raw, targets, err, time.Now())
+	ns.mu.Unlock()
+	ns.wake()
 	if err := a.Failure(); err != nil {
-		h.logContactFailure(a.Raw, err, func(reason string) bool { return h.addresses.ShouldLog(a.Raw, reason, time.Now()) })
+		ns.logContactFailure(a.Raw, err, func(reason string) bool { return ns.addresses.ShouldLog(a.Raw, reason, time.Now()) })
 	}
 }
 
@@ -59,17 +59,17 @@ func (d *Discovery) addDiscovered(a PeerAddr) {
 	}
 }
 
-// addConfirmed is like addDiscovered for a peer that has just responded. It also ends the contact's backoff.
+// addConfirmed is like addDiscovered for a peer that has just responded. It also cancels the contact's backoff.
 func (d *Discovery) addConfirmed(a PeerAddr) {
 	if d.store.known(a.ID) {
 		return
 	}
-	h := d.neighbors
-	h.addContact(a, overlay.Found)
-	h.mu.Lock()
-	h.contacts.EndBackoff(a.ID)
-	h.mu.Unlock()
-	h.wake()
+	ns := d.neighbors
+	ns.addContact(a, overlay.Found)
+	ns.mu.Lock()
+	ns.contacts.EndBackoff(a.ID)
+	ns.mu.Unlock()
+	ns.wake()
 }
 
 // checkTarget identifies the node at a target and connects to it.
@@ -108,9 +108,9 @@ func (d *Discovery) presence(p PeerID) overlay.Presence {
 // otherNetworkNote explains that a contact belongs to another network, and what to check.
 const otherNetworkNote = "is in another network: check the network name on both nodes, and the port, because each network on a host has its own port"
 
-// logContactFailure logs a failed attempt to reach a contact if shouldLog allows it. It calls shouldLog with h.mu held.
-func (h *neighborSet) logContactFailure(contact any, err error, shouldLog func(reason string) bool) {
-	if h.d.loopCtx.Err() != nil {
+// logContactFailure logs a failed attempt to reach a contact if shouldLog allows it. It calls shouldLog with ns.mu held.
+func (ns *neighborSet) logContactFailure(contact any, err error, shouldLog func(reason string) bool) {
+	if ns.d.loopCtx.Err() != nil {
 		return
 	}
 	reason, text := "", "contact does not respond; retrying"
@@ -125,11 +125,11 @@ func (h *neighborSet) logContactFailure(contact any, err error, shouldLog func(r
 			text = "contact " + otherNetworkNote
 		}
 	}
-	h.mu.Lock()
+	ns.mu.Lock()
 	due := shouldLog(reason)
-	h.mu.Unlock()
+	ns.mu.Unlock()
 	if due {
-		h.d.log.Warn(text, "contact", contact, "err", err)
+		ns.d.log.Warn(text, "contact", contact, "err", err)
 	}
 }
 
@@ -140,17 +140,17 @@ func rejectedLocally(err error) bool {
 }
 
 // logReachedContacts logs the configured contacts that have entered the catalog since the last call.
-func (h *neighborSet) logReachedContacts() {
-	h.mu.Lock()
-	contacts, addresses := h.contacts.TakeReached(), h.addresses.TakeReached()
-	h.mu.Unlock()
+func (ns *neighborSet) logReachedContacts() {
+	ns.mu.Lock()
+	contacts, addresses := ns.contacts.TakeReached(), ns.addresses.TakeReached()
+	ns.mu.Unlock()
 	for _, k := range contacts {
-		h.d.log.Info("contact reached", "contact", k.Addr.ID)
+		ns.d.log.Info("contact reached", "contact", k.Addr.ID)
 	}
 	for _, a := range addresses {
 		for _, s := range a.Relevant() {
-			if s.Peer != h.d.self {
-				h.d.log.Info("contact reached", "contact", a.Raw, "peer", s.Peer)
+			if s.Peer != ns.d.self {
+				ns.d.log.Info("contact reached", "contact", a.Raw, "peer", s.Peer)
 			}
 		}
 	}

@@ -200,7 +200,7 @@ func TestReplacedPeerWithoutConnection(t *testing.T) {
 		a := w.start(nodeOptions{key: key, bootstrap: []*testNode{b}, peers: []string{addr}})
 		waitConverged(t, 10*time.Second, a, b, there)
 		time.Sleep(10 * time.Second)
-		if err := there.AddTags("news"); err != nil { // the new entry carries the address
+		if err := there.AddTags("changed"); err != nil { // the new entry carries the address
 			t.Fatal(err)
 		}
 		eventually(t, time.Minute, "the address leads to a known peer", func() bool { return a.Status().Contacts[0].Known })

@@ -93,3 +93,19 @@ func ExampleDiscovery_Dial() {
 	fmt.Println("a knows b:", known)
 	// Output: a knows b: true
 }
+
+// Watch suits code that needs only the current catalog, not each individual change.
+func ExampleDiscovery_Watch() {
+	a, b, done := openTwo()
+	defer done()
+	changed, cancel := a.Discovery().Watch()
+	defer cancel()
+	for {
+		if p, ok := a.Discovery().Catalog().Get(b.ID()); ok {
+			fmt.Println(p.Name(), "has joined")
+			break
+		}
+		<-changed
+	}
+	// Output: b has joined
+}

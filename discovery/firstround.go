@@ -42,14 +42,14 @@ func (d nodeAgent) FirstRoundPending() string {
 			pending = append(pending, describeFirstRound(s.Name()))
 		}
 	}
-	h := d.neighbors
-	h.mu.Lock()
-	targets := h.addresses.Untried()
-	for _, p := range h.contacts.Awaited() {
+	ns := d.neighbors
+	ns.mu.Lock()
+	targets := ns.addresses.Untried()
+	for _, p := range ns.contacts.Awaited() {
 		targets = append(targets, d.Describe(p))
 	}
 	expired := time.Now().After(d.firstRound.deadline)
-	h.mu.Unlock()
+	ns.mu.Unlock()
 	if len(targets) > maxPendingShown {
 		targets = []string{humanize.Count(len(targets), "peer")}
 	}
@@ -81,25 +81,25 @@ func describeFirstRound(source string) string {
 }
 
 // await makes the first round wait for the next attempt to reach a contact.
-func (h *neighborSet) await(p PeerID) {
-	h.mu.Lock()
-	h.contacts.Await(p)
-	h.mu.Unlock()
-	h.wake()
+func (ns *neighborSet) await(p PeerID) {
+	ns.mu.Lock()
+	ns.contacts.Await(p)
+	ns.mu.Unlock()
+	ns.wake()
 }
 
 // awaitBookLocked makes the first round wait for the most recently seen peers of an address book, which a store may supply
 // long after the node has started. Peers on this host are left to the same-host registry.
-func (h *neighborSet) awaitBookLocked(peers []bookEntry) {
-	if _, alone := h.core.Alone(); !alone {
+func (ns *neighborSet) awaitBookLocked(peers []bookEntry) {
+	if _, alone := ns.core.Alone(); !alone {
 		return
 	}
 	peers = slices.DeleteFunc(slices.Clone(peers), func(e bookEntry) bool { return allOnLoopback(e.Peer.Addrs) })
 	slices.SortStableFunc(peers, func(a, b bookEntry) int { return b.Seen.Compare(a.Seen) })
 	for _, e := range peers[:min(len(peers), maxAwaitedFromBook)] {
-		if k, _ := h.contacts.Get(e.Peer.ID); k.Retry.Fails == 0 {
-			h.contacts.Await(e.Peer.ID)
-			h.d.firstRound.deadline = time.Now().Add(maxFirstRound)
+		if k, _ := ns.contacts.Get(e.Peer.ID); k.Retry.Fails == 0 {
+			ns.contacts.Await(e.Peer.ID)
+			ns.d.firstRound.deadline = time.Now().Add(maxFirstRound)
 		}
 	}
 }

@@ -290,102 +290,102 @@ func (d *Discovery) serveWants(n *neighbor, wants wire.Wants) {
 }
 
 // greet queues this node's greeting as the first frame of a link.
-func (h *neighborSet) greet(n *neighbor) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.greetLocked(n)
+func (ns *neighborSet) greet(n *neighbor) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.greetLocked(n)
 }
 
-func (h *neighborSet) greetLocked(n *neighbor) {
-	g := wire.Greeting{Isolated: h.core.Len() == 0, Clock: max(0, h.d.env.Clock().UnixMilli()), Self: h.d.store.local()}
-	h.send(n, time.Now(), g.Append(nil))
+func (ns *neighborSet) greetLocked(n *neighbor) {
+	g := wire.Greeting{Isolated: ns.core.Len() == 0, Clock: max(0, ns.d.env.Clock().UnixMilli()), Self: ns.d.store.local()}
+	ns.send(n, time.Now(), g.Append(nil))
 }
 
 // admit turns an inbound stream into a link. If it rejects the stream, it returns nil and a close code.
-func (h *neighborSet) admit(s transport.Stream, isolated bool) (*neighbor, link.Code) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closing {
+func (ns *neighborSet) admit(s transport.Stream, isolated bool) (*neighbor, link.Code) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if ns.closing {
 		return nil, link.CodeShutdown
 	}
-	decision, drop := h.core.Incoming(s.Peer(), isolated)
+	decision, drop := ns.core.Incoming(s.Peer(), isolated)
 	switch decision {
 	case overlay.Duplicate:
 		return nil, link.CodeSuccess
 	case overlay.Full:
 		return nil, link.CodeOverloaded
 	}
-	if n := h.links[drop]; n != nil {
-		h.closeLink(n)
+	if n := ns.links[drop]; n != nil {
+		ns.closeLink(n)
 	}
-	n := h.d.newNeighbor(s, false)
-	h.greetLocked(n)
-	h.addLocked(n)
+	n := ns.d.newNeighbor(s, false)
+	ns.greetLocked(n)
+	ns.addLocked(n)
 	return n, 0
 }
 
 // addOutbound turns an outbound stream into a link. It returns false if an existing link takes precedence or the node
 // is closing.
-func (h *neighborSet) addOutbound(n *neighbor) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closing || !h.core.Replaces(n.peer, true) {
+func (ns *neighborSet) addOutbound(n *neighbor) bool {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if ns.closing || !ns.core.Replaces(n.peer, true) {
 		return false
 	}
 	n.needsSync = true // the dialer initiates a sync to catch up
-	h.addLocked(n)
+	ns.addLocked(n)
 	return true
 }
 
-func (h *neighborSet) addLocked(n *neighbor) {
-	if old := h.links[n.peer]; old != nil {
-		h.closeLink(old)
+func (ns *neighborSet) addLocked(n *neighbor) {
+	if old := ns.links[n.peer]; old != nil {
+		ns.closeLink(old)
 	}
-	h.links[n.peer] = n
-	h.core.Up(n.peer, n.dialed, time.Now())
-	h.d.metrics.neighbors.set(len(h.links))
-	h.wake()
+	ns.links[n.peer] = n
+	ns.core.Up(n.peer, n.dialed, time.Now())
+	ns.d.metrics.neighbors.set(len(ns.links))
+	ns.wake()
 }
 
 // remove unregisters a link. It returns false if another link has already replaced it.
-func (h *neighborSet) remove(n *neighbor, failed bool) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.links[n.peer] != n {
+func (ns *neighborSet) remove(n *neighbor, failed bool) bool {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if ns.links[n.peer] != n {
 		return false
 	}
-	delete(h.links, n.peer)
-	h.core.Down(n.peer, failed && !n.closing, time.Now())
-	h.d.metrics.neighbors.set(len(h.links))
-	h.wake()
+	delete(ns.links, n.peer)
+	ns.core.Down(n.peer, failed && !n.closing, time.Now())
+	ns.d.metrics.neighbors.set(len(ns.links))
+	ns.wake()
 	return true
 }
 
 // dialFailed records a dial that did not result in a link.
-func (h *neighborSet) dialFailed(p PeerID, err error) {
-	h.d.onDialFailure(p, err)
-	if h.d.loopCtx.Err() == nil {
-		h.d.log.Debug("failed to open a gossip link", "peer", p, "err", err)
+func (ns *neighborSet) dialFailed(p PeerID, err error) {
+	ns.d.onDialFailure(p, err)
+	if ns.d.loopCtx.Err() == nil {
+		ns.d.log.Debug("failed to open a gossip link", "peer", p, "err", err)
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	if link.CodeOf(err) == link.CodeSuccess {
-		h.core.Unneeded(p, time.Now())
+		ns.core.Unneeded(p, time.Now())
 	} else {
-		h.core.Failed(p, time.Now())
+		ns.core.Failed(p, time.Now())
 	}
-	h.wake()
+	ns.wake()
 }
 
-func (h *neighborSet) sendTo(n *neighbor, body []byte) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.send(n, time.Now(), body)
+func (ns *neighborSet) sendTo(n *neighbor, body []byte) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.send(n, time.Now(), body)
 }
 
-func (h *neighborSet) scheduleSync(n *neighbor) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (ns *neighborSet) scheduleSync(n *neighbor) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	n.needsSync = true
-	h.wake()
+	ns.wake()
 }

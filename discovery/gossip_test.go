@@ -35,7 +35,7 @@ func TestFiftyNodes(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for i, n := range nodes {
 			if got := len(n.Status().Neighbours); got < 3 || got > 15 {
-				t.Errorf("node %d has %d neighbours", i, got)
+				t.Errorf("node %d has %d neighbors", i, got)
 			}
 		}
 		if err := nodes[17].AddTags("fresh"); err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// atMost scales a limit for an idle host to this tier. Only the long tier assumes an idle host.
-func atMost(d time.Duration) time.Duration { return tier.Pick(6*d, 6*d, d) }
+// timeLimit scales a limit for an idle host to this tier. Only the long tier assumes an idle host.
+func timeLimit(d time.Duration) time.Duration { return tier.Pick(6*d, 6*d, d) }
 
 // These scenarios run on real nodes over loopback.
 
@@ -23,7 +23,7 @@ func atMost(d time.Duration) time.Duration { return tier.Pick(6*d, 6*d, d) }
 // The test is not parallel because it measures time.
 func TestConvergeWithBootstrap(t *testing.T) {
 	net := testnet.Loopback(t, 1, testnet.Patience(3*time.Minute))
-	clock := startClock()
+	watch := startStopwatch()
 	for range 10 {
 		net.Add(mosaik.WithBootstrap(net.Node(0).Addr()))
 	}
@@ -35,8 +35,8 @@ func TestConvergeWithBootstrap(t *testing.T) {
 		}
 		return nil
 	})
-	if took := clock.took(); took > atMost(10*time.Second) {
-		t.Errorf("it took %v, want less than %v", took, atMost(10*time.Second))
+	if took := watch.elapsed(); took > timeLimit(10*time.Second) {
+		t.Errorf("it took %v, want less than %v", took, timeLimit(10*time.Second))
 	}
 }
 
@@ -131,11 +131,11 @@ func TestFiftyNodesFromOneBootstrapAddress(t *testing.T) {
 		nodes = 15 // the race detector makes handshakes too slow for 50 nodes
 	}
 	net := testnet.Loopback(t, 1, testnet.Patience(3*time.Minute))
-	clock := startClock()
+	watch := startStopwatch()
 	for range nodes - 1 {
 		net.Add(mosaik.WithBootstrap(net.Node(0).Addr()))
 	}
-	opened := clock.took()
+	opened := watch.elapsed()
 	net.WaitUntil("all catalogs converge", func() error {
 		for i, n := range net.Nodes() {
 			if got := n.Discovery().Catalog().Len(); got != nodes-1 {
@@ -144,9 +144,9 @@ func TestFiftyNodesFromOneBootstrapAddress(t *testing.T) {
 		}
 		return nil
 	})
-	took := clock.took()
-	t.Logf("converged after %v, including %v to start the nodes; wall time %v", took, opened, time.Since(clock.began))
-	if took > atMost(5*time.Second) {
-		t.Errorf("converged after %v, want less than %v", took, atMost(5*time.Second))
+	took := watch.elapsed()
+	t.Logf("converged after %v, including %v to start the nodes; wall time %v", took, opened, time.Since(watch.startedAt))
+	if took > timeLimit(5*time.Second) {
+		t.Errorf("converged after %v, want less than %v", took, timeLimit(5*time.Second))
 	}
 }

@@ -211,16 +211,16 @@ func (d *Discovery) Status() Status {
 	out.LastSync = d.syncs.last
 	d.syncs.mu.Unlock()
 
-	h := d.neighbors
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	out.AloneSince, _ = h.core.Alone()
-	for p, n := range h.links {
-		l, _ := h.core.Get(p)
+	ns := d.neighbors
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	out.AloneSince, _ = ns.core.Alone()
+	for p, n := range ns.links {
+		l, _ := ns.core.Get(p)
 		out.Neighbours = append(out.Neighbours, NeighbourStatus{p, l.Dialed, l.Since, n.w.Waiting()})
 	}
 	slices.SortFunc(out.Neighbours, func(a, b NeighbourStatus) int { return a.Peer.Compare(b.Peer) })
-	out.Contacts = h.contactStatusLocked()
+	out.Contacts = ns.contactStatusLocked()
 	return out
 }
 
@@ -235,15 +235,15 @@ func (d *Discovery) Unanswered() []ContactStatus {
 }
 
 // contactStatusLocked returns the status of all seed addresses and contacts.
-func (h *neighborSet) contactStatusLocked() (out []ContactStatus) {
-	_, alone := h.core.Alone()
-	for _, a := range h.addresses.All() {
+func (ns *neighborSet) contactStatusLocked() (out []ContactStatus) {
+	_, alone := ns.core.Alone()
+	for _, a := range ns.addresses.All() {
 		c := ContactStatus{Address: a.Raw, Origin: overlay.Bootstrap.String(), Fails: a.Retry.Fails, Next: a.Next(), Err: a.Err}
 		for _, s := range a.Relevant() {
 			c := c
 			c.Addr, c.Answered = PeerAddr{ID: cmp.Or(s.Rejected, s.Peer), Addrs: s.Addrs}, s.LastResponse
-			c.Own = s.Peer == h.d.self
-			c.Known = !c.Own && !s.Peer.IsZero() && h.d.store.known(s.Peer)
+			c.Own = s.Peer == ns.d.self
+			c.Known = !c.Own && !s.Peer.IsZero() && ns.d.store.known(s.Peer)
 			if s.Err != nil {
 				c.Err = s.Err
 			}
@@ -253,9 +253,9 @@ func (h *neighborSet) contactStatusLocked() (out []ContactStatus) {
 			out = append(out, c)
 		}
 	}
-	for _, k := range h.contacts.All() {
+	for _, k := range ns.contacts.All() {
 		out = append(out, ContactStatus{
-			Addr: k.Addr, Origin: k.Reason(), Known: h.d.store.known(k.Addr.ID), Answered: k.LastResponse, Seen: k.Seen,
+			Addr: k.Addr, Origin: k.Reason(), Known: ns.d.store.known(k.Addr.ID), Answered: k.LastResponse, Seen: k.Seen,
 			Fails: k.Retry.Fails, Next: k.Next(alone), Err: k.Err,
 		})
 	}

@@ -25,7 +25,7 @@ func TestStatus(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		if len(s.Neighbours) != 2 || !s.AloneSince.IsZero() || s.Neighbours[0].Since.IsZero() {
-			t.Errorf("neighbours %+v, alone since %v", s.Neighbours, s.AloneSince)
+			t.Errorf("neighbors %+v, alone since %v", s.Neighbours, s.AloneSince)
 		}
 		if len(s.Connections) != 2 || s.Connections[0].Peer.Compare(s.Connections[1].Peer) >= 0 || s.Connections[0].Since.IsZero() {
 			t.Errorf("connections %+v", s.Connections)

@@ -85,7 +85,7 @@ func exchange(initiator, responder *catalog.Core, salt wire.Salt) (rows, sent, w
 // heartbeats that are whole steps apart, and departures.
 func genUpdate(t *rapid.T) wire.Update {
 	p := id.PeerID{100 + rapid.ByteRange(0, 50).Draw(t, "peer")}
-	start := t0 + 1000*rapid.Int64Range(0, 1).Draw(t, "life")
+	start := t0 + 1000*rapid.Int64Range(0, 1).Draw(t, "incarnation")
 	update := start + rapid.Int64Range(0, 2).Draw(t, "change")
 	at := t0 + 2000 + step*rapid.Int64Range(0, 3).Draw(t, "steps")
 	u := wire.Update{Entry: entry(p, start, update, rapid.ByteRange(1, 2).Draw(t, "content"))}
@@ -105,7 +105,7 @@ func TestOneSyncConverges(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := newCore(1), newCore(2)
-		for _, u := range rapid.SliceOfN(rapid.Custom(genUpdate), 0, 60).Draw(t, "news") {
+		for _, u := range rapid.SliceOfN(rapid.Custom(genUpdate), 0, 60).Draw(t, "updates") {
 			switch rapid.IntRange(0, 2).Draw(t, "received by") {
 			case 0:
 				a.Apply(u, t0)
@@ -144,7 +144,7 @@ func TestDigests(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCore(1)
-		for _, u := range rapid.SliceOfN(rapid.Custom(genUpdate), 1, 40).Draw(t, "news") {
+		for _, u := range rapid.SliceOfN(rapid.Custom(genUpdate), 1, 40).Draw(t, "updates") {
 			c.Apply(u, t0)
 		}
 		list := items(c)

@@ -17,7 +17,7 @@ import (
 func genUpdates(t *rapid.T) []wire.Update {
 	one := rapid.Custom(func(t *rapid.T) wire.Update {
 		p := peer(rapid.ByteRange(1, 2).Draw(t, "peer"))
-		start := t0 + 100_000*rapid.Int64Range(0, 1).Draw(t, "life")
+		start := t0 + 100_000*rapid.Int64Range(0, 1).Draw(t, "incarnation")
 		update := start + 1000*rapid.Int64Range(0, 2).Draw(t, "change")
 		at := update + 1000*rapid.Int64Range(0, 5).Draw(t, "later") // steps are larger than MinHeartbeatGap
 		tag := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "content")
@@ -34,7 +34,7 @@ func genUpdates(t *rapid.T) []wire.Update {
 			return entryUpdate(p, start, update, tag)
 		}
 	})
-	return rapid.SliceOfN(one, 0, 25).Draw(t, "news")
+	return rapid.SliceOfN(one, 0, 25).Draw(t, "updates")
 }
 
 // deliver applies the updates repeatedly until nothing changes, which models the requests for missing entries.

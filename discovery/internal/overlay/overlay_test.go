@@ -217,10 +217,10 @@ func TestAlone(t *testing.T) {
 	}
 	c.Up(peer(1), false, t0)
 	if _, alone := c.Alone(); alone {
-		t.Error("alone with a neighbour")
+		t.Error("alone with a neighbor")
 	}
 	if p, ok := c.Random(); !ok || p != peer(1) {
-		t.Errorf("the only neighbour is %v, %v", p, ok)
+		t.Errorf("the only neighbor is %v, %v", p, ok)
 	}
 	later := t0.Add(time.Hour)
 	c.Down(peer(1), true, later)

@@ -84,7 +84,7 @@ func genFrame(t *rapid.T) Frame {
 	switch rapid.IntRange(frameGreeting, frameDone).Draw(t, "frame") {
 	case frameGreeting:
 		e := genEntry(t)
-		return &Greeting{Isolated: rapid.Bool().Draw(t, "lonely"), Clock: rapid.Int64Range(0, 1<<41).Draw(t, "clock"), Self: Update{Entry: SignEntry(e, testKey)}}
+		return &Greeting{Isolated: rapid.Bool().Draw(t, "isolated"), Clock: rapid.Int64Range(0, 1<<41).Draw(t, "clock"), Self: Update{Entry: SignEntry(e, testKey)}}
 	case frameUpdates:
 		u := Updates{}
 		for range rapid.IntRange(0, 3).Draw(t, "n") {
@@ -120,7 +120,7 @@ func genFrame(t *rapid.T) Frame {
 		}
 		return rs
 	case framePrefixes:
-		p := &Prefixes{Entries: prefixes.Draw(t, "entries"), Heartbeats: prefixes.Draw(t, "beats")}
+		p := &Prefixes{Entries: prefixes.Draw(t, "entries"), Heartbeats: prefixes.Draw(t, "heartbeats")}
 		if len(p.Entries) == 0 {
 			p.Entries = nil
 		}
@@ -175,7 +175,7 @@ func TestEntryRoundTrip(t *testing.T) {
 			t.Fatalf("got  %+v\nwant %+v", got, e)
 		}
 		if n := len(e.Append(nil)); n > e.size() {
-			t.Fatalf("entry has %d bytes, size says at most %d", n, e.size())
+			t.Fatalf("entry has %d bytes, size returned %d", n, e.size())
 		}
 	})
 }

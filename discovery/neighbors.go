@@ -98,133 +98,133 @@ func newNeighborSet(d *Discovery, rng *rand.Rand) *neighborSet {
 	}
 }
 
-func (h *neighborSet) wake() {
+func (ns *neighborSet) wake() {
 	select {
-	case h.kick <- struct{}{}:
+	case ns.kick <- struct{}{}:
 	default:
 	}
 }
 
 // addContact adds a peer to the contacts.
-func (h *neighborSet) addContact(a PeerAddr, from overlay.Origin) {
-	if a.ID == h.d.self || a.ID.IsZero() {
+func (ns *neighborSet) addContact(a PeerAddr, from overlay.Origin) {
+	if a.ID == ns.d.self || a.ID.IsZero() {
 		return
 	}
-	h.mu.Lock()
-	h.contacts.Add(a, from)
-	h.mu.Unlock()
-	h.wake()
+	ns.mu.Lock()
+	ns.contacts.Add(a, from)
+	ns.mu.Unlock()
+	ns.wake()
 }
 
 // startAttempt adds a contact that the caller dials itself. The caller must then call finishAttempt.
-func (h *neighborSet) startAttempt(a PeerAddr) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (ns *neighborSet) startAttempt(a PeerAddr) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	if !a.ID.IsZero() {
-		h.contacts.Add(a, overlay.Dialed)
-		h.contacts.StartAttempt(a.ID)
+		ns.contacts.Add(a, overlay.Dialed)
+		ns.contacts.StartAttempt(a.ID)
 	}
 }
 
 // finishAttempt records the result of an attempt to reach a contact.
-func (h *neighborSet) finishAttempt(p PeerID, err error) {
-	h.mu.Lock()
-	before, _ := h.contacts.Get(p)
-	h.contacts.Done(p, err, time.Now())
-	h.mu.Unlock()
-	h.wake()
+func (ns *neighborSet) finishAttempt(p PeerID, err error) {
+	ns.mu.Lock()
+	before, _ := ns.contacts.Get(p)
+	ns.contacts.Done(p, err, time.Now())
+	ns.mu.Unlock()
+	ns.wake()
 	if err == nil {
-		h.logReconnected(before)
+		ns.logReconnected(before)
 		return
 	}
-	h.logContactFailure(p, err, func(reason string) bool { return h.contacts.ShouldLog(p, reason, time.Now()) })
+	ns.logContactFailure(p, err, func(reason string) bool { return ns.contacts.ShouldLog(p, reason, time.Now()) })
 }
 
 // resetBackoff clears the backoff of a peer that was just reached, and wakes the loop, which may choose the peer as a
 // neighbor.
-func (h *neighborSet) resetBackoff(p PeerID) {
-	h.mu.Lock()
-	h.contacts.ResetBackoff(p)
-	h.mu.Unlock()
-	h.wake()
+func (ns *neighborSet) resetBackoff(p PeerID) {
+	ns.mu.Lock()
+	ns.contacts.ResetBackoff(p)
+	ns.mu.Unlock()
+	ns.wake()
 }
 
 // runNeighbors maintains the gossip links and dials the contacts.
 func (d *Discovery) runNeighbors() {
-	h := d.neighbors
+	ns := d.neighbors
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-d.loopCtx.Done():
 			return
-		case <-h.kick:
+		case <-ns.kick:
 		case <-timer.C:
 		}
-		next := h.step(time.Now())
-		h.logReachedContacts()
+		next := ns.step(time.Now())
+		ns.logReachedContacts()
 		timer.Reset(max(time.Millisecond, time.Until(next)))
 	}
 }
 
 // step performs all work that is due and returns the time of the next step.
-func (h *neighborSet) step(now time.Time) time.Time {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (ns *neighborSet) step(now time.Time) time.Time {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	next := now.Add(keepAliveInterval)
 	sooner := func(t time.Time) {
 		if !t.IsZero() && t.Before(next) {
 			next = t
 		}
 	}
-	_, alone := h.core.Alone()
-	due, at := h.contacts.Due(now, h.d.store.known, alone, maxConcurrentDials)
+	_, alone := ns.core.Alone()
+	due, at := ns.contacts.Due(now, ns.d.store.known, alone, maxConcurrentDials)
 	sooner(at)
 	for _, a := range due {
-		h.d.loops.Go(func() { h.d.dialContact(a) })
+		ns.d.loops.Go(func() { ns.d.dialContact(a) })
 	}
-	addrList, at := h.addresses.Due(now, h.d.presence, alone, maxConcurrentDials)
+	addrList, at := ns.addresses.Due(now, ns.d.presence, alone, maxConcurrentDials)
 	sooner(at)
 	for _, a := range addrList {
-		h.d.loops.Go(func() { h.d.checkSeed(a) })
+		ns.d.loops.Go(func() { ns.d.checkSeed(a) })
 	}
-	unreached := h.addresses.NumMissing()
-	h.d.metrics.sought.set(h.contacts.NumMissing() + unreached)
-	h.d.metrics.unreached.set(unreached)
-	if h.d.env.Unlisted {
+	unreached := ns.addresses.NumMissing()
+	ns.d.metrics.sought.set(ns.contacts.NumMissing() + unreached)
+	ns.d.metrics.unreached.set(unreached)
+	if ns.d.env.Unlisted {
 		return next // an unlisted node has no neighbors
 	}
-	plan := h.core.Step(now, h.d.store.candidates)
+	plan := ns.core.Step(now, ns.d.store.candidates)
 	sooner(plan.Next)
 	for _, p := range plan.Dial {
-		h.d.loops.Go(func() { h.d.dialLink(p) })
+		ns.d.loops.Go(func() { ns.d.dialLink(p) })
 	}
 	for _, p := range plan.Drop {
-		h.closeLink(h.links[p])
+		ns.closeLink(ns.links[p])
 	}
-	sooner(h.stepSyncs(now))
-	if !h.heartbeatsDue.IsZero() && !now.Before(h.heartbeatsDue) {
-		h.flushHeartbeats(now)
+	sooner(ns.stepSyncs(now))
+	if !ns.heartbeatsDue.IsZero() && !now.Before(ns.heartbeatsDue) {
+		ns.flushHeartbeats(now)
 	}
-	sooner(h.heartbeatsDue)
-	for _, n := range h.links {
+	sooner(ns.heartbeatsDue)
+	for _, n := range ns.links {
 		if now.Sub(n.sentAt) >= keepAliveInterval {
-			h.send(n, now, wire.KeepAlive{}.Append(nil))
+			ns.send(n, now, wire.KeepAlive{}.Append(nil))
 		}
 	}
 	return next
 }
 
 // stepSyncs starts the syncs that are due and returns when the next sync is due.
-func (h *neighborSet) stepSyncs(now time.Time) (next time.Time) {
-	if !now.Before(h.nextSync) {
-		h.nextSync = now.Add(h.d.cfg.SyncInterval)
-		if p, ok := h.core.Random(); ok {
-			h.links[p].needsSync = true
+func (ns *neighborSet) stepSyncs(now time.Time) (next time.Time) {
+	if !now.Before(ns.nextSync) {
+		ns.nextSync = now.Add(ns.d.cfg.SyncInterval)
+		if p, ok := ns.core.Random(); ok {
+			ns.links[p].needsSync = true
 		}
 	}
-	next = h.nextSync
-	for _, n := range h.links {
+	next = ns.nextSync
+	for _, n := range ns.links {
 		if !n.needsSync || n.syncing {
 			continue
 		}
@@ -234,119 +234,119 @@ func (h *neighborSet) stepSyncs(now time.Time) (next time.Time) {
 			}
 			continue
 		}
-		if h.activeSyncs >= maxConcurrentSyncs {
+		if ns.activeSyncs >= maxConcurrentSyncs {
 			continue // a finishing sync wakes the loop
 		}
-		h.activeSyncs++
+		ns.activeSyncs++
 		n.needsSync, n.syncing = false, true
-		h.d.loops.Go(func() { h.syncNeighbor(n) })
+		ns.d.loops.Go(func() { ns.syncNeighbor(n) })
 	}
 	return next
 }
 
-func (h *neighborSet) syncNeighbor(n *neighbor) {
-	err := h.d.runSync(h.d.loopCtx, n.peer)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.activeSyncs--
+func (ns *neighborSet) syncNeighbor(n *neighbor) {
+	err := ns.d.runSync(ns.d.loopCtx, n.peer)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.activeSyncs--
 	n.syncing = false
 	n.syncedAt = time.Now()
-	if err != nil && h.links[n.peer] == n && h.d.loopCtx.Err() == nil {
+	if err != nil && ns.links[n.peer] == n && ns.d.loopCtx.Err() == nil {
 		n.needsSync = true
 		n.syncedAt = n.syncedAt.Add(4 * minSyncGap)
 	}
-	h.wake()
+	ns.wake()
 }
 
 // scheduleSyncAll schedules a sync with every neighbor except the given peer.
-func (h *neighborSet) scheduleSyncAll(except PeerID) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (ns *neighborSet) scheduleSyncAll(except PeerID) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	woken := false
-	for p, n := range h.links {
+	for p, n := range ns.links {
 		if p != except && !n.needsSync {
 			n.needsSync = true
 			woken = true
 		}
 	}
 	if woken {
-		h.wake()
+		ns.wake()
 	}
 }
 
 // broadcast sends an update to all neighbors except its sender and its subject.
-func (h *neighborSet) broadcast(u wire.Update, from PeerID) {
+func (ns *neighborSet) broadcast(u wire.Update, from PeerID) {
 	body := wire.Updates{u}.Append(nil)
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	now := time.Now()
-	for p, n := range h.links {
+	for p, n := range ns.links {
 		if p != from && p != u.Peer() {
-			h.send(n, now, body)
+			ns.send(n, now, body)
 		}
 	}
 }
 
 // send queues a frame. If the neighbor's queue is full, send drops the frame and schedules a sync instead. The caller
-// holds h.mu.
-func (h *neighborSet) send(n *neighbor, now time.Time, body []byte) {
+// holds ns.mu.
+func (ns *neighborSet) send(n *neighbor, now time.Time, body []byte) {
 	if n.closing {
 		return
 	}
 	if !n.w.TryAppend(func(dst []byte) []byte { return append(dst, body...) }) {
-		h.d.metrics.dropped.Inc()
+		ns.d.metrics.dropped.Inc()
 		n.needsSync = true
-		h.wake()
+		ns.wake()
 		return
 	}
 	n.sentAt = now
 }
 
 // queueHeartbeat adds a heartbeat to the next batch, replacing any pending heartbeat of the same peer.
-func (h *neighborSet) queueHeartbeat(b wire.Update, from PeerID) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (ns *neighborSet) queueHeartbeat(b wire.Update, from PeerID) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	now := time.Now()
-	h.heartbeats[b.Peer()] = pendingHeartbeat{b, now, from}
-	if h.heartbeatsDue.IsZero() {
-		h.heartbeatsDue = now.Add(heartbeatBatchDelay)
-		h.wake()
+	ns.heartbeats[b.Peer()] = pendingHeartbeat{b, now, from}
+	if ns.heartbeatsDue.IsZero() {
+		ns.heartbeatsDue = now.Add(heartbeatBatchDelay)
+		ns.wake()
 	}
 }
 
-func (h *neighborSet) flushHeartbeats(now time.Time) {
-	h.heartbeatsDue = time.Time{}
-	for p, n := range h.links {
-		frame := make(wire.Updates, 0, min(len(h.heartbeats), maxHeartbeatsPerFrame))
-		for _, k := range h.heartbeats {
+func (ns *neighborSet) flushHeartbeats(now time.Time) {
+	ns.heartbeatsDue = time.Time{}
+	for p, n := range ns.links {
+		frame := make(wire.Updates, 0, min(len(ns.heartbeats), maxHeartbeatsPerFrame))
+		for _, k := range ns.heartbeats {
 			if k.from == p || k.Peer() == p {
 				continue
 			}
 			k.Age += max(0, now.Sub(k.since).Milliseconds()) // the heartbeat may have been queued after now was read
 			frame = append(frame, k.Update)
 			if len(frame) == maxHeartbeatsPerFrame {
-				h.send(n, now, frame.Append(nil))
+				ns.send(n, now, frame.Append(nil))
 				frame = frame[:0]
 			}
 		}
 		if len(frame) > 0 {
-			h.send(n, now, frame.Append(nil))
+			ns.send(n, now, frame.Append(nil))
 		}
 	}
-	clear(h.heartbeats)
+	clear(ns.heartbeats)
 }
 
 // closeLink closes a link gracefully. The neighbor closes its side after reading the remaining frames. The caller holds
-// h.mu.
-func (h *neighborSet) closeLink(n *neighbor) {
+// ns.mu.
+func (ns *neighborSet) closeLink(n *neighbor) {
 	if n == nil || n.closing {
 		return
 	}
 	n.closing = true
-	if h.links[n.peer] == n {
-		h.core.StartClose(n.peer)
+	if ns.links[n.peer] == n {
+		ns.core.StartClose(n.peer)
 	}
-	h.d.background(n.stream, func() {
+	ns.d.background(n.stream, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), linkCloseTimeout)
 		defer cancel()
 		n.w.Close(ctx)

@@ -71,11 +71,11 @@ func (d *Discovery) linger(ctx context.Context, n *neighbor) {
 }
 
 // close rejects further links and returns the existing links.
-func (h *neighborSet) close() []*neighbor {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.closing = true
-	return slices.Collect(maps.Values(h.links))
+func (ns *neighborSet) close() []*neighbor {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.closing = true
+	return slices.Collect(maps.Values(ns.links))
 }
 
 // nonNeighbors returns up to n peers from the catalog that are not neighbors. It prefers connected peers.

@@ -12,25 +12,25 @@ import (
 // stopwatch measures elapsed time on a shared host. It subtracts the time that this process's threads spent waiting for
 // a CPU. That is an estimate, because several threads can wait at once; the result is never less than the CPU time
 // used.
-type clock struct {
-	began       time.Time
+type stopwatch struct {
+	startedAt   time.Time
 	ran, queued time.Duration
 }
 
-func startClock() clock {
-	ran, queued := schedule()
-	return clock{time.Now(), ran, queued}
+func startStopwatch() stopwatch {
+	ran, queued := schedStats()
+	return stopwatch{time.Now(), ran, queued}
 }
 
 // elapsed returns the time since the start, excluding CPU wait time.
-func (c clock) took() time.Duration {
-	ran, queued := schedule()
-	return max(time.Since(c.began)-(queued-c.queued), ran-c.ran)
+func (c stopwatch) elapsed() time.Duration {
+	ran, queued := schedStats()
+	return max(time.Since(c.startedAt)-(queued-c.queued), ran-c.ran)
 }
 
 // schedStats returns the total time that this process's threads have run and have waited for a CPU, divided by
 // GOMAXPROCS. Both results are zero if the system does not report them.
-func schedule() (running, queueing time.Duration) {
+func schedStats() (running, queueing time.Duration) {
 	threads, _ := filepath.Glob("/proc/self/task/*/schedstat")
 	for _, path := range threads {
 		data, err := os.ReadFile(path)

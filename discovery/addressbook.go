@@ -194,9 +194,9 @@ func (b *bookWriter) save(force bool) {
 func (b *bookWriter) collect() []bookEntry {
 	now := time.Now().UTC()
 	var members, remembered []bookEntry
-	h := b.d.neighbors
-	h.mu.Lock()
-	for _, k := range h.contacts.All() {
+	ns := b.d.neighbors
+	ns.mu.Lock()
+	for _, k := range ns.contacts.All() {
 		switch {
 		case k.Member:
 			members = append(members, bookEntry{k.Addr, now})
@@ -204,7 +204,7 @@ func (b *bookWriter) collect() []bookEntry {
 			remembered = append(remembered, bookEntry{k.Addr, k.Seen.UTC()})
 		}
 	}
-	h.mu.Unlock()
+	ns.mu.Unlock()
 	self := b.d.self
 	slices.SortFunc(remembered, func(x, y bookEntry) int { return overlay.CompareDistance(self, x.Peer.ID, y.Peer.ID) })
 	half := min(len(remembered), maxBookPeers/2)

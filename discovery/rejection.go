@@ -36,7 +36,7 @@ func (d *Discovery) onRejected(p PeerID, why *link.CloseError) {
 	s := d.store
 	s.mu.Lock()
 	s.rejectedByPeers[why.Code.Label()]++
-	warn := why.Code != link.CodeOverloaded && s.shouldWarnLocked("refused by "+why.Code.Label())
+	warn := why.Code != link.CodeOverloaded && s.shouldWarnLocked("rejected by "+why.Code.Label())
 	s.mu.Unlock()
 	switch {
 	case !warn:

@@ -29,43 +29,43 @@ func (d nodeAgent) SetExpectedMembers(group id.ID, members []PeerID) {
 }
 
 // remember adds expired peers to the contacts, so that the node keeps dialing them.
-func (h *neighborSet) remember(expired []catalog.Expired) {
+func (ns *neighborSet) remember(expired []catalog.Expired) {
 	expired = slices.DeleteFunc(expired, func(x catalog.Expired) bool { return x.Signed == nil })
-	if len(expired) == 0 || h.d.cfg.SeekFor < 0 {
+	if len(expired) == 0 || ns.d.cfg.SeekFor < 0 {
 		return
 	}
-	seen := time.Now().Add(-h.d.cfg.PurgeAfter)
-	h.mu.Lock()
+	seen := time.Now().Add(-ns.d.cfg.PurgeAfter)
+	ns.mu.Lock()
 	for _, x := range expired {
-		h.contacts.Remember(PeerEntry{x.Entry}.Addr(), seen)
+		ns.contacts.Remember(PeerEntry{x.Entry}.Addr(), seen)
 	}
-	h.mu.Unlock()
-	h.wake()
-	h.d.log.Info("peers fell silent; this node keeps trying to reach them", "peers", len(expired),
-		"such_as", expired[0].Entry.Peer, "for", h.d.cfg.SeekFor)
+	ns.mu.Unlock()
+	ns.wake()
+	ns.d.log.Info("peers fell silent; this node keeps trying to reach them", "peers", len(expired),
+		"such_as", expired[0].Entry.Peer, "for", ns.d.cfg.SeekFor)
 }
 
 // onDeparture records that a peer announced its departure.
-func (h *neighborSet) onDeparture(p PeerID) {
-	h.mu.Lock()
-	h.contacts.Left(p)
-	h.mu.Unlock()
-	h.wake()
+func (ns *neighborSet) onDeparture(p PeerID) {
+	ns.mu.Lock()
+	ns.contacts.Left(p)
+	ns.mu.Unlock()
+	ns.wake()
 }
 
 // onEntry updates the contacts with the addresses from a peer's latest entry.
-func (h *neighborSet) onEntry(a PeerAddr) {
-	h.mu.Lock()
-	h.contacts.Learn(a)
-	h.addresses.Learn(a)
-	h.contacts.ResetBackoff(a.ID)
-	h.mu.Unlock()
-	h.wake()
+func (ns *neighborSet) onEntry(a PeerAddr) {
+	ns.mu.Lock()
+	ns.contacts.Learn(a)
+	ns.addresses.Learn(a)
+	ns.contacts.ResetBackoff(a.ID)
+	ns.mu.Unlock()
+	ns.wake()
 }
 
 // logReconnected logs that a remembered peer or an expected member was reached after failed attempts.
-func (h *neighborSet) logReconnected(k overlay.Contact) {
+func (ns *neighborSet) logReconnected(k overlay.Contact) {
 	if k.Retry.Fails > 0 && k.Origin != overlay.Bootstrap && (k.Member || k.Origin == overlay.Remembered) {
-		h.d.log.Info("reached a peer that was missing", "peer", k.Addr.ID, "why", k.Reason(), "failed_attempts", k.Retry.Fails)
+		ns.d.log.Info("reached a peer that was missing", "peer", k.Addr.ID, "why", k.Reason(), "failed_attempts", k.Retry.Fails)
 	}
 }
