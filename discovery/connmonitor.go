@@ -12,9 +12,11 @@ import (
 
 // Limits for redialing a peer after its last connection closed.
 const (
-	// redialAfterReset bounds the redial after a connection closed abruptly, which is weaker evidence of a crash.
+	// redialAfterTimeout bounds the redial after a connection timed out. The transport has already waited 6 s, and a
+	// dead process should be detected within 7 s.
 	redialAfterTimeout = 500 * time.Millisecond
-	redialAfterReset   = 3 * time.Second
+	// redialAfterReset bounds the redial after a connection closed abruptly, which is weaker evidence of a crash.
+	redialAfterReset = 3 * time.Second
 	// maxRedials limits concurrent redials. Further redials wait.
 	maxRedials = 64
 

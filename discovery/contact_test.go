@@ -15,17 +15,17 @@ import (
 func TestUnanswered(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		key := w.newKey()
-		there := w.start(nodeOptions{key: key})
-		there.kill()
-		a := w.node(there)
+		remote := w.start(nodeOptions{key: key})
+		remote.kill()
+		a := w.node(remote)
 		time.Sleep(5 * time.Second)
-		if c := a.Unanswered(); len(c) != 1 || c[0].Addr.ID != there.self || c[0].Fails == 0 || c[0].Err == nil {
+		if c := a.Unanswered(); len(c) != 1 || c[0].Addr.ID != remote.self || c[0].Fails == 0 || c[0].Err == nil {
 			t.Fatalf("unanswered: %+v", c)
 		}
-		there = w.start(nodeOptions{key: key, bootstrap: []*testNode{a}}) // at another address
-		waitConverged(t, 10*time.Second, a, there)
+		remote = w.start(nodeOptions{key: key, bootstrap: []*testNode{a}}) // at another address
+		waitConverged(t, 10*time.Second, a, remote)
 		eventually(t, time.Minute, "the contact has responded", func() bool { return !a.Status().Contacts[0].Answered.IsZero() })
-		there.kill()
+		remote.kill()
 		eventually(t, time.Minute, "the contact is lost", func() bool { return !a.Status().Contacts[0].Known })
 		if c := a.Unanswered(); len(c) != 0 {
 			t.Errorf("unanswered: %+v", c)
@@ -67,7 +67,7 @@ func TestSharedSeedList(t *testing.T) {
 		waitConverged(t, 5*time.Second, a, b, c)
 
 		c.kill()
-		eventually(t, time.Minute, "the loss is noticed", func() bool { return !a.sees(c) && !b.sees(c) })
+		eventually(t, time.Minute, "the loss is detected", func() bool { return !a.sees(c) && !b.sees(c) })
 		again := w.start(nodeOptions{listen: list[2]}) // has no seed addresses
 		if again.self == c.self {
 			t.Fatal("the restarted node has the old key")
@@ -125,9 +125,9 @@ const seedResolveInterval = time.Minute
 // The reason for a contact's failure is logged, and is not repeated for a long time.
 func TestContactFailuresAreLogged(t *testing.T) {
 	for name, c := range map[string]struct {
-		there *nodeOptions // the node at the address, or nil
-		pin   bool         // the contact expects a different identity at the address
-		want  string
+		remote *nodeOptions // the node at the address, or nil
+		pin    bool         // the contact expects a different identity at the address
+		want   string
 	}{
 		"no response":   {nil, false, "contact does not respond"},
 		"other network": {&nodeOptions{network: id.Of("another")}, false, "contact is in another network"},
@@ -137,9 +137,9 @@ func TestContactFailuresAreLogged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runSim(t, func(t *testing.T, w *simNetwork) {
 				const addr = "/memory/101"
-				if c.there != nil {
-					c.there.listen = addr
-					w.start(*c.there)
+				if c.remote != nil {
+					c.remote.listen = addr
+					w.start(*c.remote)
 				}
 				o := nodeOptions{peers: []string{addr}}
 				if c.pin {
@@ -191,21 +191,21 @@ func TestLoopbackOnlyWarning(t *testing.T) {
 func TestReplacedPeerWithoutConnection(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		const addr = "/memory/101"
-		there := w.start(nodeOptions{listen: addr})
-		b := w.node(there)
+		remote := w.start(nodeOptions{listen: addr})
+		b := w.node(remote)
 		key := w.newKey()
 		self := id.PeerIDOf(key)
-		w.fabric.Block(self, there.self)
-		w.fabric.Block(there.self, self)
+		w.fabric.Block(self, remote.self)
+		w.fabric.Block(remote.self, self)
 		a := w.start(nodeOptions{key: key, bootstrap: []*testNode{b}, peers: []string{addr}})
-		waitConverged(t, 10*time.Second, a, b, there)
+		waitConverged(t, 10*time.Second, a, b, remote)
 		time.Sleep(10 * time.Second)
-		if err := there.AddTags("changed"); err != nil { // the new entry carries the address
+		if err := remote.AddTags("changed"); err != nil { // the new entry carries the address
 			t.Fatal(err)
 		}
 		eventually(t, time.Minute, "the address leads to a known peer", func() bool { return a.Status().Contacts[0].Known })
 		time.Sleep(10 * time.Minute)
-		there.kill()
+		remote.kill()
 		again := w.start(nodeOptions{listen: addr})
 		waitConverged(t, 30*time.Second, a, b, again)
 	})

@@ -183,9 +183,9 @@ func (ns *neighborSet) step(now time.Time) time.Time {
 	for _, a := range due {
 		ns.d.loops.Go(func() { ns.d.dialContact(a) })
 	}
-	addrList, at := ns.addresses.Due(now, ns.d.presence, alone, maxConcurrentDials)
+	seeds, at := ns.addresses.Due(now, ns.d.presence, alone, maxConcurrentDials)
 	sooner(at)
-	for _, a := range addrList {
+	for _, a := range seeds {
 		ns.d.loops.Go(func() { ns.d.checkSeed(a) })
 	}
 	unreached := ns.addresses.NumMissing()

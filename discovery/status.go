@@ -322,7 +322,7 @@ func (s Status) notes() (out reason.List) {
 		case c.Origin == overlay.Found.String() && c.Fails < minFailsForNote:
 		case c.Origin == overlay.Remembered.String():
 			silent = append(silent, c)
-		// reached before; the services that need the peer report its absence
+		// The contact was reached before, so the services that need it report its absence.
 		case !c.Answered.IsZero() && s.Peers > 0 && c.Refusal() == "":
 		default:
 			c.Address = cmp.Or(c.Address, s.names.Describe(c.Addr.ID))
