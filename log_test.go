@@ -136,7 +136,7 @@ func TestLogHandlerMayAskForStatus(t *testing.T) {
 		}
 	}
 	hermit(t, network, mosaik.WithSecret("another"), mosaik.WithBootstrap(net.Addr()), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
-	logged("peer refused in the hello")
+	logged("peer rejected during the hello")
 	peer := hermit(t, network, mosaik.WithBootstrap(net.Addr()))
 	seeEachOther(t, net, peer)
 	peer.Close()

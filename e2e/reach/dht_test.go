@@ -17,7 +17,7 @@ const (
 // publicDHT is like the DHT on the internet: most of its nodes do not respond, and the round trip takes 100 ms.
 var publicDHT = dhtConfig{nodes: 80, silent: 48, line: line{delay: 50 * time.Millisecond}}
 
-// A server and two homes share only the name of the network.
+// A server and two hosts behind home routers connect, although they share only the network name.
 func TestDHTMeet(t *testing.T) {
 	l := newLab(t)
 	l.dht(dhtConfig{})
@@ -42,7 +42,7 @@ func TestDHTRelayAddress(t *testing.T) {
 	l.meet(promptly, server, a, l.home("second", routerConfig{}).member())
 }
 
-// Twelve pairs of a server and a home meet, although most nodes of the DHT do not respond.
+// Twelve pairs of a server and a home host connect, although most DHT nodes do not respond.
 func TestDHTSilentNodes(t *testing.T) {
 	l := newLab(t)
 	l.dht(publicDHT)
@@ -60,7 +60,7 @@ func TestDHTSilentNodes(t *testing.T) {
 	}
 }
 
-// A server holds a lock. The same command at home must find the lock taken, however slow the DHT is.
+// A server holds a lock. The same command on a home host must find the lock taken, however slow the DHT is.
 func TestDHTLock(t *testing.T) {
 	const pairs, taken = 6, 124
 	l := newLab(t)

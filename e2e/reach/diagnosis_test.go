@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A firewall lets Multicast DNS pass and blocks the only other node. The commands name its address, with and without a node on
-// their own host.
+// A firewall lets mDNS pass but blocks the only other node. The commands report that node's address, whether or not a
+// node runs on their own host.
 func TestDiagnoseLANFirewall(t *testing.T) {
 	l := newLab(t)
 	r := l.router("router", routerConfig{})

@@ -17,11 +17,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// Limits for waiting.
+// Timeouts.
 const (
-	// promptly bounds what takes a few seconds on an idle host. It leaves room for the tests that run in parallel.
+	// shortTimeout bounds steps that take a few seconds on an idle host. It leaves room for the tests that run in
+	// parallel.
 	promptly = 30 * time.Second
-	// recovery is the time within which nodes must meet again after a fault has ended.
+	// recoveryTimeout is the time within which nodes must reconnect after a fault has cleared.
 	recovery = 30 * time.Second
 	poll     = 200 * time.Millisecond
 )
@@ -32,7 +33,7 @@ type lab struct {
 	t       *testing.T
 	core    *host // routes between the public addresses
 	uplinks int
-	logs    string // directory
+	logs    string // directory for the logs of daemons
 	members []*member
 }
 
@@ -71,14 +72,14 @@ func (l *lab) await(timeout time.Duration, what string, holds func() bool) {
 					l.t.Logf("%s%s", s, s.Reach)
 				}
 			}
-			l.t.Fatalf("not within %v: %s", timeout, what)
+			l.t.Fatalf("timed out after %v waiting for: %s", timeout, what)
 		}
 		time.Sleep(poll)
 	}
 	l.t.Logf("after %.1f s: %s", time.Since(start).Seconds(), what)
 }
 
-// hold fails the test unless a condition holds for the whole duration.
+// consistently fails the test unless a condition holds for the whole duration.
 func (l *lab) hold(duration time.Duration, what string, holds func() bool) {
 	l.t.Helper()
 	for start := time.Now(); time.Since(start) < duration; time.Sleep(poll) {
@@ -110,7 +111,7 @@ func (l *lab) host(name string) *host {
 	return h
 }
 
-// line describes a link to the core. The zero value is IPv4 without latency or loss.
+// wanLink describes a link to the core. The zero value is IPv4 without latency or loss.
 type line struct {
 	delay time.Duration // in each direction
 	loss  float64       // fraction of packets, in each direction; needs a delay
@@ -173,7 +174,7 @@ func (h *host) nft(rules string) {
 	proctest.MustRun(h.t, cmd, h.enter())
 }
 
-// enableFirewall applies the default rules of ufw: only responses, ICMP, and multicast for mDNS and UPnP come in.
+// enableFirewall applies the default rules of ufw. They admit only responses, ICMP, and multicast for mDNS and UPnP.
 func (h *host) enableFirewall() {
 	h.t.Helper()
 	h.nft(`table inet wall { chain input { type filter hook input priority 0; policy drop
@@ -199,8 +200,8 @@ func (h *host) run(program string, args ...string) string {
 	return proctest.MustRun(h.t, h.command(program, args...), h.enter())
 }
 
-// mosaik runs the command, and fails the test unless it exits with the code and prints all texts. Line breaks in the output
-// count as spaces. It returns the output.
+// mosaik runs the command, and fails the test unless it exits with the code and prints all given strings. Line breaks
+// in the output count as spaces. It returns the output.
 func (h *host) mosaik(args string, code int, texts ...string) string {
 	h.t.Helper()
 	cmd := h.command("mosaik", strings.Fields(args)...)

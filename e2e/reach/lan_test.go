@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// avahi is an Avahi daemon with a message bus of its own.
+// avahi is an Avahi daemon with a private message bus.
 type avahi struct {
 	*host
 	bus string // environment variable
@@ -82,7 +82,7 @@ func TestLANAvahi(t *testing.T) {
 	l.meet(promptly, a, two.member(onLAN))
 }
 
-// Nodes meet although one or both hosts have the default rules of ufw.
+// Nodes connect although one or both hosts have the default rules of ufw.
 func TestLANFirewall(t *testing.T) {
 	l := newLab(t)
 	r := l.router("router", routerConfig{})
@@ -95,7 +95,7 @@ func TestLANFirewall(t *testing.T) {
 	l.meet(promptly, two.member(onLAN), one.member(onLAN))
 }
 
-// Nodes meet on a LAN without IPv4.
+// Nodes connect on a LAN without IPv4.
 func TestLANWithoutIPv4(t *testing.T) {
 	t.Parallel()
 	for name, via := range map[string]line{"IPv6": {ipv6: true}, "link-local": {}} {
@@ -109,7 +109,7 @@ func TestLANWithoutIPv4(t *testing.T) {
 	}
 }
 
-// A host with two interfaces meets the nodes of both LANs, which cannot reach each other.
+// A host with two interfaces connects to the nodes of both LANs, which cannot reach each other.
 func TestLANTwoInterfaces(t *testing.T) {
 	l := newLab(t)
 	left, right := l.router("router1", routerConfig{}), l.router("router2", routerConfig{subnet: "10.1.0"})

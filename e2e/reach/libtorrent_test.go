@@ -10,12 +10,13 @@ import (
 
 const nameServer = "45.200.0.53"
 
-// dhtRouters gives the names of the public bootstrap routers an address in the lab. Two of them do not respond, which is also
-// reported of the real ones.
+// dhtRouters gives the names of the public bootstrap routers an address in the lab. Two of them do not respond, like
+// their real counterparts according to reports.
 var dhtRouters = []struct {
 	name, addr string
 	port       int
-	// How many nodes the router returns to a new client, and to a client that has asked before. Zero: it does not respond.
+	// first and again are the number of nodes that the router returns to a new and to a known client. Zero means that
+	// the router does not respond.
 	first, again int
 }{
 	{"router.bittorrent.com", "45.201.0.1", 6881, 0, 0},

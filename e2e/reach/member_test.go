@@ -69,7 +69,7 @@ func (m *member) call(other *member) {
 	m.do(request{Op: opCall, Name: other.name})
 }
 
-// stop shuts the node down in order.
+// stop shuts the node down gracefully.
 func (m *member) stop() {
 	m.lab.t.Helper()
 	m.Signal(syscall.SIGTERM)
@@ -105,13 +105,13 @@ func (m *member) relayed() bool {
 	return strings.HasPrefix(m.status().Reach, "others reach this node through")
 }
 
-// awaitNote waits until the status of the node has a note with the text.
+// awaitNote waits until the node's status has a note that contains the string.
 func (m *member) awaitNote(text string) {
 	m.lab.t.Helper()
 	m.lab.await(promptly, m.name+" notes "+text, func() bool { return strings.Contains(strings.Join(m.status().Notes, "\n"), text) })
 }
 
-// connected reports whether each member has a connection to each other one.
+// connected reports whether all members are connected to each other.
 func connected(members ...*member) bool {
 	for _, a := range members {
 		for _, b := range members {
@@ -123,7 +123,7 @@ func connected(members ...*member) bool {
 	return true
 }
 
-// meet waits until the members are connected.
+// awaitConnected waits until all members are connected to each other.
 func (l *lab) meet(timeout time.Duration, members ...*member) {
 	l.t.Helper()
 	var names []string
@@ -133,7 +133,7 @@ func (l *lab) meet(timeout time.Duration, members ...*member) {
 	l.await(timeout, strings.Join(names, ", ")+" are connected", func() bool { return connected(members...) })
 }
 
-// formGroup has three members join a group, and waits until all of them vote.
+// formGroup makes three members join a group, and waits until all of them are voters.
 func (l *lab) formGroup(members ...*member) {
 	l.t.Helper()
 	for _, m := range members {

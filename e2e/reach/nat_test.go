@@ -36,7 +36,7 @@ func TestNAT(t *testing.T) {
 		t.Fatalf("the path through the symmetric NAT is %q, want a relay", consumer.path(producer))
 	}
 	relays[victim].Kill()
-	time.Sleep(15 * time.Second) // the measurement
+	time.Sleep(15 * time.Second) // measurement period
 	got := consumer.tallies()
 	l.checkSteady("items", got.Items)
 	l.checkSteady("commands", got.Commands)
@@ -61,7 +61,7 @@ func TestShortVisits(t *testing.T) {
 	l.home("late", symmetric).member(peers).call(a)
 }
 
-// An office lets no UDP pass except DNS.
+// An office firewall blocks all UDP traffic except DNS.
 func TestNoUDP(t *testing.T) {
 	l := newLab(t)
 	l.dht(dhtConfig{})
@@ -119,7 +119,7 @@ func TestSuspend(t *testing.T) {
 	l.await(recovery, "the laptop can be called", func() bool { return desk.try(request{Op: opCall, Name: laptop.name}).Err == "" })
 }
 
-// A home with IPv6, and IPv4 behind a NAT, meets the server over IPv6. A caller has only IPv4.
+// A home host has IPv6, and IPv4 behind a NAT. It connects to the server over IPv6. A caller has only IPv4.
 func TestDualStack(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]bool{"open IPv6": true, "filtered IPv6": false} {
@@ -140,7 +140,8 @@ func TestDualStack(t *testing.T) {
 	}
 }
 
-// A group spans three sites with round trips of 80, 120 and 160 ms and 1 % loss. No command fails, and the leader stays.
+// A group spans three sites with round trips of 80, 120 and 160 ms and 1% loss. No command fails, and the leader does
+// not change.
 func TestWAN(t *testing.T) {
 	l := newLab(t)
 	var sites []*host

@@ -10,10 +10,10 @@ import (
 
 var symmetric = routerConfig{symmetric: true}
 
-// Six hosts behind one router want the same port. Each gets a mapping, and removes it when it stops.
+// Six hosts behind one router request the same port. Each gets a mapping, and removes it when it stops.
 //
-// It does not run beside the other tests. miniupnpd needs more CPU time for each request as its rules grow, and on a busy host
-// it misses the timeouts of the nodes.
+// The test does not run in parallel with the others. miniupnpd needs more CPU time for each request as its rules grow,
+// and on a loaded host it misses the nodes' timeouts.
 func TestPortMapping(t *testing.T) {
 	for name, c := range map[string]struct {
 		settings string
@@ -47,7 +47,7 @@ func TestPortMapping(t *testing.T) {
 	}
 }
 
-// Two homes whose routers map ports meet without any public node.
+// Two hosts behind routers with port mapping connect without any public node.
 func TestPortMappingWithoutServer(t *testing.T) {
 	t.Parallel()
 	for name, cfg := range map[string]routerConfig{"cone": {}, "symmetric": symmetric} {
@@ -100,6 +100,6 @@ func TestPortMappingDoubleNAT(t *testing.T) {
 	box := r.addHost("box").member(withPeers(cloud.addr))
 	l.await(promptly, "the inner router has the mappings", func() bool { return r.mappings() == 2 })
 	l.await(promptly, "the box has a relay", box.relayed)
-	l.hold(5*time.Second, "the box does not take itself for dialable", func() bool { return !box.dialable() })
+	l.hold(5*time.Second, "the box does not consider itself dialable", func() bool { return !box.dialable() })
 	l.home("laptop", routerConfig{}).member(withPeers(cloud.addr)).call(box)
 }

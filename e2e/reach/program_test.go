@@ -36,13 +36,13 @@ type operation string
 
 const (
 	opStatus  operation = "status"
-	opCall    operation = "call"    // the function of the member Name
-	opJoin    operation = "join"    // a group of three
-	opExecute operation = "execute" // one command
+	opCall    operation = "call"    // call the function of the member Name
+	opJoin    operation = "join"    // join a group of three
+	opExecute operation = "execute" // execute one command
 	opLoad    operation = "load"    // start Callers goroutines that execute commands until the program exits
-	opProduce operation = "produce" // start to send items
-	opConsume operation = "consume" // start to receive them
-	opTallies operation = "tallies" // return and reset them
+	opProduce operation = "produce" // start sending items
+	opConsume operation = "consume" // start receiving items
+	opTallies operation = "tallies" // return and reset the counters
 )
 
 type request struct {
@@ -61,14 +61,14 @@ type response struct {
 type tally struct {
 	Succeeded, Failed int
 	LastError         string
-	LongestGap        time.Duration // without a success
+	LongestGap        time.Duration // longest time without a success
 }
 
 // recorder fills a tally. It is safe for concurrent use.
 type recorder struct {
 	mu    sync.Mutex
 	tally tally
-	last  time.Time // of the latest success
+	last  time.Time // time of the latest success
 }
 
 func (r *recorder) record(err error) {
@@ -90,7 +90,7 @@ func (r *recorder) endGap() {
 	r.last = time.Now()
 }
 
-// take returns the tally since the previous call.
+// flush returns and resets the tally.
 func (r *recorder) take() tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,7 +175,7 @@ func (p *program) handle(ctx context.Context, req request, resp *response) (err 
 	return err
 }
 
-// repeat calls do up to 20 times a second until ctx ends.
+// repeat calls do up to 20 times a second until ctx is canceled.
 func repeat(ctx context.Context, do func()) {
 	for tick := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-tick {
 		do()

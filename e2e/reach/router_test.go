@@ -23,7 +23,7 @@ type routerConfig struct {
 type router struct {
 	*host
 	cfg   routerConfig
-	ports int // hosts on the LAN
+	ports int // number of hosts on the LAN
 }
 
 func (l *lab) router(name string, cfg routerConfig) *router {

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// advertisedAddrs reads the addresses that others are told besides those that the host listens on. host:port stands for
-// TCP and QUIC there; the host may be a name.
+// advertisedAddrs parses the configured addresses that the host publishes in addition to its listen addresses. A
+// host:port address expands to TCP and QUIC, and its host may be a DNS name.
 func advertisedAddrs(texts []string) (out []ma.Multiaddr, err error) {
 	for _, text := range texts {
 		addrs, err := expandAdvertised(text)
@@ -26,7 +26,7 @@ func advertisedAddrs(texts []string) (out []ma.Multiaddr, err error) {
 		out = append(out, addrs...)
 	}
 	if len(out) > addrsMax {
-		return nil, fmt.Errorf("%d advertised addresses, at most %d are kept", len(out), addrsMax)
+		return nil, fmt.Errorf("%d advertised addresses; the limit is %d", len(out), addrsMax)
 	}
 	return out, nil
 }
@@ -53,7 +53,7 @@ func expandAdvertised(text string) ([]ma.Multiaddr, error) {
 	return tcpAndQUIC(family, host, port)
 }
 
-// tcpAndQUIC returns the two addresses that host:port stands for.
+// tcpAndQUIC returns the TCP and QUIC multiaddrs for a host and port.
 func tcpAndQUIC(family, host string, port int) (out []ma.Multiaddr, err error) {
 	for _, format := range []string{"/%s/%s/tcp/%d", "/%s/%s/udp/%d/quic-v1"} {
 		a, err := ma.NewMultiaddr(fmt.Sprintf(format, family, host, port))
@@ -65,20 +65,20 @@ func tcpAndQUIC(family, host string, port int) (out []ma.Multiaddr, err error) {
 	return out, nil
 }
 
-// candidate is an address at which others may reach this host.
+// candidate is an address at which peers may be able to reach this host.
 type candidate struct {
 	addr  ma.Multiaddr
-	ip    netip.Addr // invalid: it has none
-	iface string     // whose address it is; empty: not known
-	given bool       // by the configuration
-	met   bool       // others have reached this host there
+	ip    netip.Addr // invalid for a DNS address
+	iface string     // name of the interface that has the address; empty if unknown
+	given bool       // the address comes from the configuration
+	met   bool       // a peer has reached this host at the address
 }
 
-// rank puts the addresses first that are most likely to work from elsewhere, and returns as many as peers keep: those
-// that were given, then those of the machine's own interfaces, then those of networks of containers and virtual
-// machines. Of the latter two those come first at which others have been, and then each interface's first address
-// before any second one. Loopback addresses are for a node that keeps to its host: elsewhere they mean another machine,
-// so that they are left out unless there is nothing else.
+// rankAddrs returns up to maxAddrs addresses, ordered by how likely they are to work from another host: advertised
+// addresses, then physical interfaces, then container and virtual machine networks. Within the last two classes,
+// confirmed addresses come first, and the first address of every interface precedes any second address.
+//
+// Loopback addresses are omitted unless the reach is Host or there is no other address.
 func rank(all []candidate, reach transport.Reach) []string {
 	away := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return c.ip.IsLoopback() && !c.given })
 	if reach != transport.ReachHost && len(away) > 0 {
@@ -102,7 +102,7 @@ func rank(all []candidate, reach transport.Reach) []string {
 		switch {
 		case c.given:
 			return 0
-		case c.ip.Is4() && c.ip.IsLinkLocalUnicast(): // a machine that found no DHCP server
+		case c.ip.Is4() && c.ip.IsLinkLocalUnicast(): // self-assigned for lack of a DHCP server
 			return 3
 		case virtual(c.iface):
 			return 2
@@ -112,7 +112,7 @@ func rank(all []candidate, reach transport.Reach) []string {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b candidate) int {
 		if a.given && b.given {
-			return 0 // in the order of the configuration
+			return 0 // Keep the order of the configuration.
 		}
 		return cmp.Or(
 			cmp.Compare(group(a), group(b)),
@@ -132,8 +132,8 @@ func rank(all []candidate, reach transport.Reach) []string {
 	return out
 }
 
-// virtualNames are how the interfaces of container and virtual machine networks are called. A bridge of the machine's
-// own, such as br0, is not among them: it has the machine's LAN address.
+// virtualInterfacePrefixes are the name prefixes of container and virtual machine interfaces. Ordinary bridges such as
+// br0 are not listed, because they carry the host's LAN address.
 var virtualNames = []string{
 	"docker", "br-", "veth", "virbr", "vnet", "podman", "cni", "flannel", "cali", "cilium", "weave", "kube", "lxcbr", "lxdbr", "incusbr",
 	"vboxnet", "vmnet", "vEthernet",
@@ -143,8 +143,8 @@ func virtual(iface string) bool {
 	return slices.ContainsFunc(virtualNames, func(prefix string) bool { return strings.HasPrefix(iface, prefix) })
 }
 
-// Addr returns where this host can be dialled: what was advertised, and what it listens on, with "all interfaces" spelled
-// out, and those that lead through relays. The best addresses come first.
+// Addr implements [transport.Host]. It returns the advertised, external and listen addresses, best first, followed by
+// the circuit addresses. Wildcard addresses are expanded.
 func (h *host) Addr() id.PeerAddr {
 	var all []candidate
 	for _, m := range h.advertised {
@@ -186,7 +186,7 @@ func (h *host) Listeners() (out []transport.Listener) {
 	return out
 }
 
-// spellOut replaces each address that stands for all interfaces by theirs.
+// expandWildcards replaces each wildcard address with the interface addresses of the same family.
 func spellOut(listens []ma.Multiaddr, owners map[netip.Addr]string) (out []ma.Multiaddr) {
 	for _, m := range listens {
 		if !manet.IsIPUnspecified(m) {
@@ -218,11 +218,11 @@ func ipIn(m ma.Multiaddr) netip.Addr {
 	return out.Unmap()
 }
 
-// metMax bounds how many own addresses are remembered as good. A machine has fewer.
+// maxConfirmedIPs bounds host.confirmedIPs. Real hosts have fewer addresses.
 const metMax = 256
 
-// workedLocked records the address over which a connection became usable: the peer's where this host dialled, and
-// this host's own otherwise.
+// recordWorkingAddrLocked records the address over which a connection became usable: the peer's address for an outbound
+// connection, and the local address for an inbound connection.
 func (h *host) workedLocked(c *conn, st *peerState) {
 	if c.dialed {
 		st.worked = c.raw.RemoteMultiaddr().String()

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// on returns the two addresses of a host that listens on an IP address of an interface.
+// candidatesOn returns the TCP and QUIC candidates for an IP address of an interface.
 func on(iface, ip string, change ...func(*candidate)) []candidate {
 	family := "ip4"
 	if strings.Contains(ip, ":") {
@@ -48,19 +48,19 @@ func TestRank(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		all  []candidate
-		want []string // the IP addresses, in order; more may follow
-		most int      // how many addresses there are
+		want []string // the first IP addresses, in order
+		most int      // the total number of multiaddrs
 	}{
-		"only loopback":                        {loopback, []string{"127.0.0.1"}, 2},
-		"no loopback beside others":            {slices.Concat(loopback, lan), []string{"192.168.1.7"}, 2},
-		"twelve container networks":            {slices.Concat(loopback, bridges, lan), []string{"192.168.1.7", "172.17.0.1"}, addrsMax},
-		"one container network is in use":      {slices.Concat(bridges[:4], on("docker0", "172.30.0.1", met), lan), []string{"192.168.1.7", "172.30.0.1"}, 8},
-		"many addresses on one interface":      {slices.Concat(many, lan, on("wlan0", "10.0.0.3")), []string{"192.168.1.7", "2001:db8::1", "10.0.0.3"}, addrsMax},
-		"others came in over the second one":   {slices.Concat(on("eth0", "10.0.0.1"), on("eth1", "10.1.0.1", met)), []string{"10.1.0.1", "10.0.0.1"}, 4},
-		"given by hand, in that order":         {slices.Concat(on("", "203.0.113.9", given), on("", "198.51.100.1", given), lan), []string{"203.0.113.9", "198.51.100.1", "192.168.1.7"}, 6},
-		"given by hand and found":              {slices.Concat(on("", "192.168.1.7", given), lan), []string{"192.168.1.7"}, 2},
-		"no DHCP server beside a real address": {slices.Concat(on("eth1", "169.254.3.4"), bridges[:2], lan), []string{"192.168.1.7", "172.17.0.1", "169.254.3.4"}, 6},
-		"a bridge that has the LAN address":    {slices.Concat(bridges[:2], on("br0", "192.168.1.7")), []string{"192.168.1.7", "172.17.0.1"}, 4},
+		"only loopback":                         {loopback, []string{"127.0.0.1"}, 2},
+		"no loopback beside others":             {slices.Concat(loopback, lan), []string{"192.168.1.7"}, 2},
+		"twelve container networks":             {slices.Concat(loopback, bridges, lan), []string{"192.168.1.7", "172.17.0.1"}, addrsMax},
+		"one container network is in use":       {slices.Concat(bridges[:4], on("docker0", "172.30.0.1", met), lan), []string{"192.168.1.7", "172.30.0.1"}, 8},
+		"many addresses on one interface":       {slices.Concat(many, lan, on("wlan0", "10.0.0.3")), []string{"192.168.1.7", "2001:db8::1", "10.0.0.3"}, addrsMax},
+		"second interface is confirmed":         {slices.Concat(on("eth0", "10.0.0.1"), on("eth1", "10.1.0.1", met)), []string{"10.1.0.1", "10.0.0.1"}, 4},
+		"advertised addresses keep their order": {slices.Concat(on("", "203.0.113.9", given), on("", "198.51.100.1", given), lan), []string{"203.0.113.9", "198.51.100.1", "192.168.1.7"}, 6},
+		"advertised and local":                  {slices.Concat(on("", "192.168.1.7", given), lan), []string{"192.168.1.7"}, 2},
+		"no DHCP server beside a real address":  {slices.Concat(on("eth1", "169.254.3.4"), bridges[:2], lan), []string{"192.168.1.7", "172.17.0.1", "169.254.3.4"}, 6},
+		"a bridge that has the LAN address":     {slices.Concat(bridges[:2], on("br0", "192.168.1.7")), []string{"192.168.1.7", "172.17.0.1"}, 4},
 	} {
 		got := rank(c.all, transport.ReachLAN)
 		var ips []string
@@ -70,14 +70,14 @@ func TestRank(t *testing.T) {
 			}
 		}
 		if len(got) != c.most || len(ips) < len(c.want) || !slices.Equal(ips[:len(c.want)], c.want) {
-			t.Errorf("%s: got %v, want %d addresses that begin with %v", name, got, c.most, c.want)
+			t.Errorf("%s: got %v, want %d addresses that start with %v", name, got, c.most, c.want)
 		}
 	}
 	if got := rank(lan, transport.ReachLAN); len(got) != 2 || !strings.Contains(got[0], "/tcp/") {
 		t.Errorf("got %v, want TCP first", got)
 	}
 	if got := rank(slices.Concat(loopback, on("", "203.0.113.9", given)), transport.ReachHost); len(got) != 4 {
-		t.Errorf("of a node that keeps to its host %v are told, want loopback, too", got)
+		t.Errorf("reach Host: got %v, want the loopback addresses too", got)
 	}
 }
 
@@ -101,7 +101,8 @@ func TestAdvertise(t *testing.T) {
 	}
 }
 
-// Link-local IPv6 addresses need a zone, and are for dialling only. Others beside them still work.
+// Link-local IPv6 addresses need a zone, and can be dialed but not listened on. They do not affect a peer's other
+// addresses.
 func TestLinkLocalAddresses(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -110,7 +111,8 @@ func TestLinkLocalAddresses(t *testing.T) {
 		err  error
 		text string
 	}{
-		"/ip6zone/lo/ip6/fe80::1/tcp/4001": {transport.ErrUnreachable, "[fe80::1%lo]:4001"}, // no packet leaves this machine
+		// No packet leaves this host.
+		"/ip6zone/lo/ip6/fe80::1/tcp/4001": {transport.ErrUnreachable, "[fe80::1%lo]:4001"},
 		"/ip6/fe80::1/udp/4001/quic-v1":    {transport.ErrNoAddress, "such as fe80::1%eth0"},
 	} {
 		err := from.Connect(t.Context(), id.PeerAddr{ID: id.PeerIDOf(keyOf(a)), Addrs: []string{a}})

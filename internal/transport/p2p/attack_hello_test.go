@@ -16,7 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Whatever a stranger says instead of a hello, the connection is closed with a reason that both sides can read, and soon.
+// If an attacker sends anything other than a valid hello, the connection is closed in time, with a reason that both
+// sides see.
 func TestHelloAttacks(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -31,27 +32,27 @@ func TestHelloAttacks(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		secret string
-		say    func(net id.ID) []byte // on the control stream; nil: there is none
-		end    bool                   // then end the stream
+		say    func(net id.ID) []byte // sent on the control stream; nil opens no control stream
+		end    bool                   // close the stream afterward
 		code   link.Code
 	}{
 		{"silent connection", "", nil, false, link.CodeTimeout},
 		{"silent control stream", "", func(id.ID) []byte { return nil }, false, link.CodeTimeout},
 		{"half a hello", "", func(net id.ID) []byte { return wrong(func(*hello) {})(net)[:20] }, false, link.CodeTimeout},
-		{"half a hello, then the end", "", func(net id.ID) []byte { return wrong(func(*hello) {})(net)[:20] }, true, link.CodeProtocolViolation},
+		{"half a hello, then EOF", "", func(net id.ID) []byte { return wrong(func(*hello) {})(net)[:20] }, true, link.CodeProtocolViolation},
 		{"oversize frame", "", func(id.ID) []byte { return framed(make([]byte, controlFrameMax+1)) }, false, link.CodeFrameTooLarge},
 		{"4 GiB frame", "", func(id.ID) []byte { return []byte{255, 255, 255, 255} }, false, link.CodeFrameTooLarge},
 		{"empty frame", "", func(id.ID) []byte { return framed(nil) }, false, link.CodeProtocolViolation},
 		{"frame of zeros", "", func(id.ID) []byte { return framed(make([]byte, helloSize)) }, false, link.CodeProtocolViolation},
 		{"random frame", "", func(id.ID) []byte { return framed(random(helloSize)) }, false, 0},
 		{"ping first", "", func(id.ID) []byte { return framed(append([]byte{framePing}, random(pingSize-1)...)) }, false, link.CodeProtocolViolation},
-		{"hello that is too long", "", func(net id.ID) []byte {
+		{"hello that is too large", "", func(net id.ID) []byte {
 			m := helloOf(net)
 			return framed(append(m.encode(), 0))
 		}, false, link.CodeProtocolViolation},
 		{"foreign network", "", wrong(func(m *hello) { m.network = id.Random() }), false, link.CodeDifferentNetwork},
 		{"future version", "", wrong(func(m *hello) { m.speaks = transport.Versions{Min: 200, Max: 201} }), false, link.CodeIncompatibleVersion},
-		{"versions upside down", "", wrong(func(m *hello) { m.speaks = transport.Versions{Min: 1} }), false, link.CodeIncompatibleVersion},
+		{"inverted version range", "", wrong(func(m *hello) { m.speaks = transport.Versions{Min: 1} }), false, link.CodeIncompatibleVersion},
 		{"incarnation zero", "", wrong(func(m *hello) { m.incarnation = 0 }), false, link.CodeProtocolViolation},
 		{"negative incarnation", "", wrong(func(m *hello) { m.incarnation = -1 }), false, link.CodeProtocolViolation},
 		{"two hellos", "", func(net id.ID) []byte {
@@ -59,10 +60,10 @@ func TestHelloAttacks(t *testing.T) {
 			return append(b, b...)
 		}, false, link.CodeProtocolViolation},
 		{"no proof", "", wrong(func(*hello) {}), false, link.CodeTimeout},
-		{"a proof where none is asked", "", func(net id.ID) []byte {
+		{"proof for an open network", "", func(net id.ID) []byte {
 			return append(wrong(func(*hello) {})(net), framed(append([]byte{frameProof}, random(handshake.ProofSize)...))...)
 		}, false, link.CodeBadProof},
-		{"no proof where one is asked", "secret", func(net id.ID) []byte {
+		{"zero proof for a network with a secret", "secret", func(net id.ID) []byte {
 			return append(wrong(func(*hello) {})(net), zeroProof...)
 		}, false, link.CodeBadProof},
 		{"a random proof", "secret", func(net id.ID) []byte {
@@ -89,18 +90,18 @@ func TestHelloAttacks(t *testing.T) {
 					t.Errorf("closed after %v, want %v at most", took, helloTimeout)
 				}
 				want := c.code
-				if want == 0 { // several are right
+				if want == 0 { // Several codes are valid.
 					want = got
 					if got != link.CodeProtocolViolation && got != link.CodeDifferentNetwork {
-						t.Errorf("the attacker is told %v", got)
+						t.Errorf("the attacker received %v", got)
 					}
 				}
-				// Who opens no control stream is told nothing on it, and the connection's own reason can be lost.
+				// Without a control stream there is no close frame, and the connection's own code can be lost.
 				if got != want && (c.say != nil || got != link.CodeUnexpectedClose) {
-					t.Errorf("the attacker is told %v, want %v", got, want)
+					t.Errorf("the attacker received %v, want %v", got, want)
 				}
 				v.wantRefused(a, want)
-				eventually(t, "the refusal is counted", func() bool {
+				eventually(t, "the rejection is counted", func() bool {
 					return v.counted("mosaik_network_refused_total", want.String()) >= 1
 				})
 				v.checkHonest("after the attack")
@@ -109,7 +110,7 @@ func TestHelloAttacks(t *testing.T) {
 	}
 }
 
-// silentWatch opens a stream that says nothing, to see why the connection ends. It is not a control stream.
+// silentWatch opens an idle stream to observe why the connection closes. It is not a control stream.
 func silentWatch(a *attacker, c network.Conn) network.Stream { return a.open(c) }
 
 func random(n int) []byte {
@@ -118,7 +119,7 @@ func random(n int) []byte {
 	return b
 }
 
-// A hello in drops, each in time for an idle limit, must still be over in time.
+// The hello timeout also applies to a hello that arrives one byte at a time, too fast for an idle timeout.
 //
 // defects: 50
 func TestHelloInDrops(t *testing.T) {
@@ -138,7 +139,7 @@ func TestHelloInDrops(t *testing.T) {
 			}
 		}()
 		if got := told(s); got != link.CodeTimeout {
-			t.Errorf("the attacker is told %v, want %v", got, link.CodeTimeout)
+			t.Errorf("the attacker received %v, want %v", got, link.CodeTimeout)
 		}
 		if took := time.Since(start); took > helloTimeout+slack {
 			t.Errorf("closed after %v", took)
@@ -147,7 +148,7 @@ func TestHelloInDrops(t *testing.T) {
 	})
 }
 
-// Once in, a peer that breaks the rules of the control stream is out again, and others do not notice.
+// A connected peer that violates the control stream protocol is disconnected. Other peers are not affected.
 func TestControlAttacks(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -168,27 +169,27 @@ func TestControlAttacks(t *testing.T) {
 		{"hello again", framed(func() []byte { m := helloOf(id.Random()); return m.encode() }()), false, link.CodeProtocolViolation},
 		{"silence", nil, false, link.CodeTimeout},
 		{"half a frame, then silence", ping[:7], false, link.CodeTimeout},
-		{"goodbye", framed(goodbye(link.CodeShutdown)), false, link.CodeShutdown},
-		{"goodbye without a reason", framed([]byte{frameGoodbye}), false, link.CodeProtocolViolation},
+		{"close frame", framed(goodbye(link.CodeShutdown)), false, link.CodeShutdown},
+		{"close frame without a code", framed([]byte{frameGoodbye}), false, link.CodeProtocolViolation},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onBoth(t, func(t *testing.T, listen string) {
 				v := newVictim(t, listen, "")
 				a := newAttacker(t, listen)
 				s := a.join(a.dial(v.host), v.network)
-				eventually(t, "the attacker is in", func() bool { return v.Connected(a.id) })
+				eventually(t, "the attacker is connected", func() bool { return v.Connected(a.id) })
 				start := time.Now()
 				s.Write(c.say)
 				if c.end {
 					s.CloseWrite()
 				}
 				if got := told(s); got != c.code {
-					t.Errorf("the attacker is told %v, want %v", got, c.code)
+					t.Errorf("the attacker received %v, want %v", got, c.code)
 				}
 				if took := time.Since(start); took > transport.DefaultDeadAfter+slack {
 					t.Errorf("closed after %v", took)
 				}
-				eventually(t, "the attacker is out", func() bool { return !v.Connected(a.id) })
+				eventually(t, "the attacker is disconnected", func() bool { return !v.Connected(a.id) })
 				v.wantClosed(c.code)
 				v.checkHonest("after the attack")
 			})
@@ -196,17 +197,17 @@ func TestControlAttacks(t *testing.T) {
 	}
 }
 
-// Whatever numbers peers give as their reasons to close, there is one series for all that mean nothing here.
+// All unknown close codes share one metric series.
 func TestMadeUpReasons(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		for i := range 3 {
 			a := newAttacker(t, listen)
 			s := a.join(a.dial(v.host), v.network)
-			eventually(t, "the attacker is in", func() bool { return v.Connected(a.id) })
+			eventually(t, "the attacker is connected", func() bool { return v.Connected(a.id) })
 			s.Write(framed(goodbye(link.Code(70_000 + i))))
 			told(s)
-			eventually(t, "the attacker is out", func() bool { return !v.Connected(a.id) })
+			eventually(t, "the attacker is disconnected", func() bool { return !v.Connected(a.id) })
 		}
 		eventually(t, "three connections count as closed for another reason", func() bool {
 			return v.counted("mosaik_network_connections_closed_total", link.Code(70_000).Label()) == 3
@@ -215,7 +216,7 @@ func TestMadeUpReasons(t *testing.T) {
 	})
 }
 
-// A flood of pings is not answered for ever.
+// A peer that floods pings is disconnected.
 func TestPingFlood(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
@@ -229,16 +230,16 @@ func TestPingFlood(t *testing.T) {
 				}
 			}
 		}()
-		// Who floods may not find the reason behind its own flood.
+		// The close frame may be lost behind the flood.
 		if got := told(s); got != link.CodeOverloaded && got != link.CodeUnexpectedClose {
-			t.Errorf("the attacker is told %v, want %v", got, link.CodeOverloaded)
+			t.Errorf("the attacker received %v, want %v", got, link.CodeOverloaded)
 		}
 		v.wantClosed(link.CodeOverloaded)
 		v.checkHonest("after the flood")
 	})
 }
 
-// Only one control stream: a second one could replace the heartbeat, or be a second opinion on who the peer is.
+// A second control stream is a protocol violation. It could replace the heartbeat or contradict the first hello.
 func TestSecondControlStream(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
@@ -248,19 +249,19 @@ func TestSecondControlStream(t *testing.T) {
 		m := helloOf(v.network)
 		a.open(raw, append(header(controlProtocol), framed(m.encode())...)...)
 		if got := told(s); got != link.CodeProtocolViolation {
-			t.Errorf("the attacker is told %v, want %v", got, link.CodeProtocolViolation)
+			t.Errorf("the attacker received %v, want %v", got, link.CodeProtocolViolation)
 		}
 		v.checkHonest("after the attack")
 	})
 }
 
-// A pong with any number but the latest ping's cannot change the round-trip time.
+// A pong that does not match the latest ping does not change the round-trip time.
 func TestForgedPong(t *testing.T) {
 	t.Parallel()
 	v := newVictim(t, overTCP, "")
 	a := newAttacker(t, overTCP)
 	s := a.join(a.dial(v.host), v.network)
-	eventually(t, "the attacker is in", func() bool { return v.Connected(a.id) })
+	eventually(t, "the attacker is connected", func() bool { return v.Connected(a.id) })
 	before, ok := v.RTT(a.id)
 	if !ok {
 		t.Fatal("the hello did not measure a round trip")
@@ -270,17 +271,16 @@ func TestForgedPong(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(500 * time.Millisecond) // they are read by now; if not, the test is only weaker
+	time.Sleep(500 * time.Millisecond) // Let the host read the pongs. If it is slower, the test still passes.
 	if after, _ := v.RTT(a.id); after != before {
 		t.Errorf("the round-trip time went from %v to %v", before, after)
 	}
 	if !v.Connected(a.id) {
-		t.Error("a late pong is no reason to disconnect")
+		t.Error("a late pong caused a disconnect")
 	}
 }
 
-// A node that does not know the secret learns nothing that lets it in: neither by sending back what it was sent, nor by
-// repeating what it saw another peer say.
+// An attacker without the secret can neither reflect a peer's messages nor replay them to another peer.
 func TestSecretReflectedAndReplayed(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "secret")
@@ -296,13 +296,13 @@ func TestSecretReflectedAndReplayed(t *testing.T) {
 				return
 			}
 			first := append([]byte(nil), theirs...)
-			s.Write(framed(first)) // their own hello, nonce included
+			s.Write(framed(first)) // Reflect the victim's hello, including its nonce.
 			proof, err := r.Next()
 			if err != nil {
 				return
 			}
 			second := append([]byte(nil), proof...)
-			s.Write(framed(second)) // their own proof
+			s.Write(framed(second)) // Reflect the victim's proof.
 			recorded <- [2][]byte{first, second}
 		})
 		addr := id.PeerAddr{ID: a.id}
@@ -310,15 +310,15 @@ func TestSecretReflectedAndReplayed(t *testing.T) {
 			addr.Addrs = append(addr.Addrs, m.String())
 		}
 		if err := v.Connect(t.Context(), addr); link.CodeOf(err) != link.CodeBadProof {
-			t.Fatalf("the victim's dial ends with %v, want a bad proof", err)
+			t.Fatalf("the victim's dial failed with %v, want a bad proof", err)
 		}
 		said := <-recorded
 
-		// The victim's own proof, as initiator towards the attacker, played to another member.
+		// Replay the victim's initiator proof to another member.
 		b := newAttacker(t, listen)
 		s := b.open(b.dial(v.honest), append(header(controlProtocol), append(framed(said[0]), framed(said[1])...)...)...)
 		if got := told(s); got != link.CodeBadProof {
-			t.Errorf("the replay is told %v, want %v", got, link.CodeBadProof)
+			t.Errorf("the replay received %v, want %v", got, link.CodeBadProof)
 		}
 		v.checkHonest("after the attack")
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// socketOf returns the plain address of a host.
+// socketOf returns the socket address of a peer's first multiaddr.
 func socketOf(t *testing.T, a id.PeerAddr) net.Addr {
 	t.Helper()
 	m, err := ma.NewMultiaddr(strings.TrimSuffix(a.Addrs[0], "/quic-v1"))
@@ -31,8 +31,8 @@ func socketOf(t *testing.T, a id.PeerAddr) net.Addr {
 	return addr
 }
 
-// TCP connections that never finish their handshake: silent ones, ones that say nonsense, and ones that stop in the
-// middle of TLS. All are closed in time, and cost little until then.
+// TCP connections that stay silent, send garbage or stall during TLS are closed in time, and use little memory until
+// then.
 func TestHandshakesNeverFinished(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -53,7 +53,7 @@ func TestHandshakesNeverFinished(t *testing.T) {
 		}
 		defer s.Close()
 		switch i % 4 {
-		case 0: // says nothing
+		case 0: // Send nothing.
 		case 1:
 			garbage := make([]byte, 200)
 			rand.Read(garbage)
@@ -92,8 +92,8 @@ func TestHandshakesNeverFinished(t *testing.T) {
 	}
 }
 
-// More connections than one place may have: those beyond the limit are not let in, old peers do not notice, and new ones
-// get in when the time of the others is up.
+// Connections beyond the per-address limit are rejected. Connected peers are not affected, and new peers can connect
+// once the idle connections have timed out.
 func TestMoreConnectionsThanAllowed(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -123,8 +123,8 @@ func TestMoreConnectionsThanAllowed(t *testing.T) {
 		}
 	}
 	t.Logf("%d connections made %d goroutines", attempts, goroutines)
-	if goroutines > 2*maxConnsLocal+150 { // there are two for each that is let in
-		t.Errorf("%d connections made %d goroutines, want %d let in at most", attempts, goroutines, maxConnsLocal)
+	if goroutines > 2*maxConnsLocal+150 { // Each accepted connection has two goroutines.
+		t.Errorf("%d connections made %d goroutines, want at most %d accepted connections", attempts, goroutines, maxConnsLocal)
 	}
 	newcomer := openHost(t, network, overTCP)
 	connectTo(t, newcomer, c.addr)
@@ -133,7 +133,7 @@ func TestMoreConnectionsThanAllowed(t *testing.T) {
 	}
 }
 
-// Datagrams that are no QUIC, or the start of connections that are never completed.
+// Invalid datagrams and incomplete QUIC handshakes do not affect other peers.
 func TestDatagrams(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -150,13 +150,13 @@ func TestDatagrams(t *testing.T) {
 	for i := range 5000 {
 		rand.Read(packet)
 		switch i % 3 {
-		case 0: // the long header of an Initial packet of version 1, random otherwise
+		case 0: // long header of a version 1 Initial packet, followed by random bytes
 			copy(packet, []byte{0xc3, 0, 0, 0, 1, 8})
-		case 1: // the short header of a packet of no connection
+		case 1: // short header for an unknown connection
 			packet[0] = 0x40
 		}
 		if _, err := s.Write(packet); err != nil && !errors.Is(err, net.ErrClosed) {
-			continue // the socket is full; that is the attacker's concern
+			continue // The send buffer is full. Losing a packet does not matter.
 		}
 	}
 	if err := ask(t.Context(), honest, c.addr.ID, "after"); err != nil {

@@ -16,16 +16,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// in returns a connection of the attacker's whose hello is done.
+// admit connects the attacker to the victim and completes the hello.
 func (v *victim) in(a *attacker) network.Conn {
 	v.t.Helper()
 	raw := a.dial(v.host)
 	a.stayIn(raw, v.network)
-	eventually(v.t, "the attacker is in", func() bool { return v.Connected(a.id) })
+	eventually(v.t, "the attacker is connected", func() bool { return v.Connected(a.id) })
 	return raw
 }
 
-// Streams that do not say in time, or not properly, what they are for are refused with a reason. The connection lives.
+// A stream with a late or invalid header is rejected with a reason. The connection stays open.
 //
 // defects: 50
 func TestStreamAttacks(t *testing.T) {
@@ -40,17 +40,17 @@ func TestStreamAttacks(t *testing.T) {
 		{"silence", nil, false, link.CodeTimeout},
 		{"half a header", header("echo")[:3], false, link.CodeTimeout},
 		{"length only", []byte{255}, false, link.CodeTimeout},
-		{"nothing, then the end", nil, true, link.CodeProtocolViolation},
-		{"half a header, then the end", header("echo")[:3], true, link.CodeProtocolViolation},
+		{"immediate EOF", nil, true, link.CodeProtocolViolation},
+		{"half a header, then EOF", header("echo")[:3], true, link.CodeProtocolViolation},
 		{"no name", []byte{0}, false, link.CodeUnknownProtocol},
 		{"unknown name", header("unknown/1"), false, link.CodeUnknownProtocol},
 		{"random name", append([]byte{200}, random(200)...), false, link.CodeUnknownProtocol},
-		{"longest name and much behind it", append([]byte{255}, random(100_000)...), false, link.CodeUnknownProtocol},
+		{"longest name followed by a large payload", append([]byte{255}, random(100_000)...), false, link.CodeUnknownProtocol},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			onBoth(t, func(t *testing.T, listen string) {
 				if c.say == nil && !c.end && listen == overQUIC {
-					t.Skip("in QUIC a stream that says nothing does not exist for the other side")
+					t.Skip("QUIC does not announce a stream before its first byte")
 				}
 				v := newVictim(t, listen, "")
 				a := newAttacker(t, listen)
@@ -61,12 +61,12 @@ func TestStreamAttacks(t *testing.T) {
 					s.CloseWrite()
 				}
 				if got := told(s); got != c.code {
-					t.Errorf("the attacker is told %v, want %v", got, c.code)
+					t.Errorf("the attacker received %v, want %v", got, c.code)
 				}
 				if took := time.Since(start); took > headerTimeout+slack {
-					t.Errorf("refused after %v", took)
+					t.Errorf("rejected after %v", took)
 				}
-				eventually(t, "the refusal is counted", func() bool {
+				eventually(t, "the rejection is counted", func() bool {
 					return v.counted("mosaik_network_refused_total", c.code.String()) >= 1
 				})
 				if !v.Connected(a.id) {
@@ -78,7 +78,7 @@ func TestStreamAttacks(t *testing.T) {
 	}
 }
 
-// A stranger can have few streams before its hello: they are refused with a reason, and all of them with the connection.
+// Only maxEarlyStreams streams may wait for the hello. The others are rejected immediately.
 func TestStreamsBeforeHello(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -94,20 +94,19 @@ func TestStreamsBeforeHello(t *testing.T) {
 		wg.Wait()
 		t.Logf("overloaded %d, timeout %d", reasons[link.CodeOverloaded].Load(), reasons[link.CodeTimeout].Load())
 		if n := reasons[link.CodeOverloaded].Load(); n != 100-maxEarly {
-			t.Errorf("%d of 100 streams were refused at once, want all but %d", n, maxEarly)
+			t.Errorf("%d of 100 streams were rejected immediately, want all but %d", n, maxEarly)
 		}
-		// The others end with the connection. Without a hello its reason may be lost behind the reset.
+		// The waiting streams close with the connection. Without a hello, the reset can discard the close code.
 		timeout, lost := reasons[link.CodeTimeout].Load(), reasons[link.CodeUnexpectedClose].Load()
 		if timeout+lost != maxEarly {
-			t.Errorf("%d and %d of 100 streams ended with the connection, want %d", timeout, lost, maxEarly)
+			t.Errorf("%d and %d of 100 streams closed with the connection, want %d", timeout, lost, maxEarly)
 		}
 		v.wantRefused(a, link.CodeTimeout)
 		v.checkHonest("after the attack")
 	})
 }
 
-// halfOpen opens as many streams as it can, up to a number, that say half a header and no more. It returns those that it
-// could open.
+// halfOpen opens up to n streams and sends an incomplete header on each. It returns the streams that it could open.
 func halfOpen(a *attacker, raw network.Conn, n int, wait time.Duration) []network.Stream {
 	var out []network.Stream
 	for range n {
@@ -124,8 +123,8 @@ func halfOpen(a *attacker, raw network.Conn, n int, wait time.Duration) []networ
 	return out
 }
 
-// Thousand half-open streams of one peer take little memory, do not delay other streams, and are gone after the
-// header's time.
+// A thousand half-open streams from one peer use little memory, do not delay other streams, and close after the header
+// timeout.
 func TestThousandHalfOpenStreams(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -142,12 +141,12 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 		before, _ := c.memory()
 		wait := patience
 		if listen == overQUIC {
-			wait = 200 * time.Millisecond // to open more than the other side allows makes it wait
+			wait = 200 * time.Millisecond // Opening a stream beyond the peer's limit blocks.
 		}
 		start := time.Now()
 		streams := halfOpen(a, raw, 1000, wait)
 		during, goroutines := c.memory()
-		allAtOnce := time.Since(start) < headerTimeout // if not, the first have made room for others by then
+		allAtOnce := time.Since(start) < headerTimeout // Otherwise the first streams have already made room for others.
 
 		var slow []time.Duration
 		for range 50 {
@@ -174,7 +173,7 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 		wg.Wait()
 		after, left := c.calm()
 		slices.Sort(slow)
-		t.Logf("%d streams opened; told %v; memory %d KiB, then %+d KiB and %d goroutines, then %+d KiB and %d; honest echo %v, at most %v",
+		t.Logf("%d streams opened; close codes %v; memory %d KiB, then %+d KiB and %d goroutines, then %+d KiB and %d; honest echo %v, at most %v",
 			len(streams), reasons, before>>10, (during-before)>>10, goroutines, (after-before)>>10, left,
 			slow[25].Round(time.Microsecond), slow[49].Round(time.Microsecond))
 		if grown := during - before; grown > 16<<20 {
@@ -185,15 +184,15 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 		}
 		refused := len(streams) - reasons[link.CodeTimeout]
 		if allAtOnce && reasons[link.CodeTimeout] > maxStreamsIn || reasons[link.CodeOverloaded]+reasons[link.CodeUnexpectedClose] != refused {
-			t.Errorf("the streams are told %v, want at most %d timeouts and for the rest a refusal", reasons, maxStreamsIn)
+			t.Errorf("got close codes %v, want at most %d timeouts and otherwise rejections", reasons, maxStreamsIn)
 		}
 		if listen == overTCP && allAtOnce && reasons[link.CodeOverloaded] < len(streams)/2 {
-			t.Errorf("the streams are told %v, want most to be overloaded", reasons)
+			t.Errorf("got close codes %v, want most to be overloaded", reasons)
 		}
 	})
 }
 
-// Thousands of streams in a row that are opened and aborted leave nothing behind.
+// Opening and aborting thousands of streams leaks none of them.
 func TestStreamChurn(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
@@ -222,8 +221,8 @@ func TestStreamChurn(t *testing.T) {
 	})
 }
 
-// Readers that do not read do not hold up others over TCP. Over QUIC all streams share a window, so two of them stop the
-// connection; then the heartbeat ends it, for a reason, instead of leaving it stuck.
+// Over TCP, stalled readers do not block other streams. Over QUIC, all streams share a window, so two stalled readers
+// block the connection. The heartbeat timeout then closes it.
 func TestStalledReaders(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -244,7 +243,7 @@ func TestStalledReaders(t *testing.T) {
 				t.Fatal(err)
 			}
 			wg.Go(func() {
-				for n := 1; n > 0; { // until nothing more goes in
+				for n := 1; n > 0; { // Write until the stream blocks.
 					s.SetWriteDeadline(time.Now().Add(2 * time.Second))
 					n, _ = s.Write(make([]byte, 64<<10))
 				}

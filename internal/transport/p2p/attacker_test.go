@@ -20,7 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// victim is a host under attack, and an honest peer that uses it all the while.
+// victim is a host under attack, together with an honest peer that stays connected to it.
 type victim struct {
 	*host
 	t       *testing.T
@@ -48,7 +48,7 @@ func newVictim(t *testing.T, listen, secret string) *victim {
 	return v
 }
 
-// checkHonest checks that the honest peer is served, on an old and on a new connection.
+// checkHonest checks that the victim serves honest peers, on an existing connection and on a new connection.
 func (v *victim) checkHonest(when string) {
 	v.t.Helper()
 	newcomer := openHost(v.t, v.network, v.listen, withSecret(v.cfg.Secret))
@@ -61,7 +61,7 @@ func (v *victim) checkHonest(when string) {
 	}
 }
 
-// attacker speaks to hosts through bare libp2p connections, and says what it likes.
+// attacker sends arbitrary bytes to hosts over bare libp2p connections.
 type attacker struct {
 	t     *testing.T
 	id    id.PeerID
@@ -79,7 +79,7 @@ func newAttacker(t *testing.T, listen string) *attacker {
 	return &attacker{t, id.PeerIDOf(key), s}
 }
 
-// openGate lets everything pass.
+// openGate is a connection gater that allows everything.
 type openGate struct{}
 
 var _ connmgr.ConnectionGater = openGate{}
@@ -100,7 +100,7 @@ func (a *attacker) dialAddr(to id.PeerAddr) network.Conn {
 	a.t.Helper()
 	p := a.aimAt(to)
 	var c network.Conn
-	eventually(a.t, "the attacker dials", func() bool { // a busy machine can be too slow for a dial
+	eventually(a.t, "the attacker dials", func() bool { // A dial can time out on a loaded system.
 		a.stack.swarm.Backoff().Clear(p)
 		var err error
 		c, err = a.stack.swarm.DialPeer(a.t.Context(), p)
@@ -109,7 +109,7 @@ func (a *attacker) dialAddr(to id.PeerAddr) network.Conn {
 	return c
 }
 
-// aimAt has the attacker know the addresses of a host.
+// addAddrs adds a host's addresses to the attacker's peerstore.
 func (a *attacker) aimAt(to id.PeerAddr) peer.ID {
 	a.t.Helper()
 	p, err := peerOf(to.ID)
@@ -138,14 +138,14 @@ func (a *attacker) open(c network.Conn, raw ...byte) network.Stream {
 	return s
 }
 
-// header is the start of a stream of the protocol.
+// header returns the stream header for a protocol.
 func header(protocol string) []byte { return append([]byte{byte(len(protocol))}, protocol...) }
 
 func framed(body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-// helloOf is a hello that the network would accept.
+// validHello returns a hello that the network accepts.
 func helloOf(network id.ID) hello {
 	return hello{
 		network: network, speaks: transport.Spoken,
@@ -153,7 +153,7 @@ func helloOf(network id.ID) hello {
 	}
 }
 
-// join does a hello as it should be, on a network without a secret, and returns the control stream.
+// join performs a valid hello on a network without a secret, and returns the control stream.
 func (a *attacker) join(c network.Conn, net id.ID) network.Stream {
 	a.t.Helper()
 	m := helloOf(net)
@@ -172,7 +172,7 @@ func (a *attacker) join(c network.Conn, net id.ID) network.Stream {
 	return s
 }
 
-// stayIn does the hello and keeps the heartbeat of an attacker that wants to stay.
+// joinWithHeartbeat performs the hello and sends pings until the end of the test.
 func (a *attacker) stayIn(c network.Conn, net id.ID) {
 	a.t.Helper()
 	ctl := a.join(c, net)
@@ -199,8 +199,8 @@ func (a *attacker) stayIn(c network.Conn, net id.ID) {
 	}()
 }
 
-// told returns what the other side gives as its reason to close: in a goodbye, if it says one on this stream, or with the
-// connection.
+// readCloseCode reads from s until it closes, and returns the code from the close frame, the stream or the connection.
+// It returns 0 after a timeout.
 func told(s network.Stream) link.Code {
 	s.SetReadDeadline(time.Now().Add(patience))
 	for r := link.NewReader(s, controlFrameMax); ; {
@@ -230,18 +230,18 @@ func (v *victim) wantRefused(a *attacker, code link.Code) {
 				continue
 			}
 			if e.Code != code {
-				v.t.Errorf("the refusal says %v, want %v", e.Code, code)
+				v.t.Errorf("the rejection has code %v, want %v", e.Code, code)
 			}
 			return
 		case <-timer.C:
-			v.t.Errorf("no refusal was reported, want %v", code)
+			v.t.Errorf("no rejection was reported, want %v", code)
 			return
 		}
 	}
 }
 
-// wantClosed waits until the victim has counted a connection that was closed with the code. The other side can know a
-// moment earlier.
+// wantClosed waits until the victim has counted a connection that closed with the code. The attacker can see the code
+// slightly earlier.
 func (v *victim) wantClosed(code link.Code) {
 	v.t.Helper()
 	eventually(v.t, "a connection is closed with "+code.String(), func() bool {
@@ -249,7 +249,7 @@ func (v *victim) wantClosed(code link.Code) {
 	})
 }
 
-// counted returns the value of a counter with the label reason.
+// counterValue returns the sum of a counter's series that have the given reason label.
 func (v *victim) counted(name, reason string) float64 {
 	v.t.Helper()
 	families, err := v.metrics.Gather()

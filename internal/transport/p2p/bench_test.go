@@ -36,7 +36,7 @@ func onEach(b *testing.B, bench func(b *testing.B, from, to transport.Host)) {
 	}
 }
 
-// BenchmarkEcho is a message of 128 bytes there and back on an open stream.
+// BenchmarkEcho measures the round trip of a 128-byte message on an open stream.
 func BenchmarkEcho(b *testing.B) {
 	onEach(b, func(b *testing.B, from, to transport.Host) {
 		to.Handle("echo", echoHandler)
@@ -58,7 +58,7 @@ func BenchmarkEcho(b *testing.B) {
 	})
 }
 
-// BenchmarkOpen is a stream of its own for each such message.
+// BenchmarkOpen measures the round trip of a 128-byte message on a new stream.
 func BenchmarkOpen(b *testing.B) {
 	onEach(b, func(b *testing.B, from, to transport.Host) {
 		to.Handle("echo", echoHandler)
@@ -78,7 +78,7 @@ func BenchmarkOpen(b *testing.B) {
 	})
 }
 
-// BenchmarkFrames is frames of 64 bytes through a link, as many as go.
+// BenchmarkFrames measures the throughput of 64-byte frames on a link.
 func BenchmarkFrames(b *testing.B) {
 	const size = 64
 	onEach(b, func(b *testing.B, from, to transport.Host) {

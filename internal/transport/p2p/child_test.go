@@ -17,18 +17,18 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// childEnv makes the test program be a host in a process of its own, which can be killed and stopped for real.
+// childEnv makes the test binary run a host in a child process, which a test can kill or suspend.
 const childEnv = "MOSAIK_P2P_TEST_HOST"
 
-// childConfig is what a child is opened with.
+// childConfig configures the host of a child process.
 type childConfig struct {
 	Network id.ID
 	Seed    string
 	Listen  string
 }
 
-// runChild is the child's main, if this process is one. It obeys the lines that it reads, answers each with one line, and
-// ends with its input, so that no child outlives its test.
+// runChild runs the child's main loop if this process is a child. It reads one command per line and writes one response
+// line for each. It exits at EOF, so that no child outlives its test.
 func runChild() {
 	text := os.Getenv(childEnv)
 	if text == "" {
@@ -43,7 +43,7 @@ func runChild() {
 		fail(err)
 	}
 	h.Handle("echo", echoHandler)
-	h.Handle("deaf", func(s transport.Stream) { // reads nothing
+	h.Handle("deaf", func(s transport.Stream) { // This handler never reads.
 		<-time.After(time.Hour)
 		s.Close()
 	})
@@ -108,7 +108,7 @@ func startChild(t *testing.T, cfg childConfig) *child {
 	return c
 }
 
-// order has the child do something and returns its answer.
+// command sends a command to the child and returns its response.
 func (c *child) order(format string, args ...any) string {
 	c.t.Helper()
 	return c.Ask(fmt.Sprintf(format, args...))
@@ -122,7 +122,7 @@ func (c *child) connect(to transport.Host) {
 func (c *child) connectTo(to id.PeerAddr) {
 	c.t.Helper()
 	var got string
-	for start := time.Now(); time.Since(start) < patience; { // a busy machine can be too slow at first
+	for start := time.Now(); time.Since(start) < patience; { // The first attempts can time out on a loaded system.
 		if got = c.order("connect %s", to); got == "<nil>" {
 			return
 		}
@@ -130,7 +130,7 @@ func (c *child) connectTo(to id.PeerAddr) {
 	c.t.Fatalf("the child cannot connect: %s", got)
 }
 
-// memory returns what the child uses after a garbage collection.
+// memory returns the child's memory use and goroutine count after a garbage collection.
 func (c *child) memory() (bytes, goroutines int) {
 	c.t.Helper()
 	if _, err := fmt.Sscan(c.order("memory"), &bytes, &goroutines); err != nil {
@@ -139,7 +139,7 @@ func (c *child) memory() (bytes, goroutines int) {
 	return bytes, goroutines
 }
 
-// calm waits until the child has few goroutines, and returns what it uses then.
+// settle waits until the child has few goroutines, and then returns the result of memory.
 func (c *child) calm() (bytes, goroutines int) {
 	c.t.Helper()
 	eventually(c.t, "few goroutines are left", func() bool {

@@ -23,8 +23,8 @@ import (
 
 var circuitListen = ma.StringCast(transport.ThroughRelay)
 
-// circuits is a transport of the library whose connections lead through relays, see package relay. On them stands what
-// stands on a TCP connection.
+// circuitTransport is a libp2p transport for relayed connections; see package relay. They use the same TLS and stream
+// multiplexer as TCP connections.
 type circuits struct {
 	host     *host
 	upgrader tpt.Upgrader
@@ -33,10 +33,11 @@ type circuits struct {
 	accepted chan tpt.CapableConn
 }
 
-// errSecondRelay reports a relay that is itself behind one.
-var errSecondRelay = errors.New("the relay can only be reached through another one")
+// errNestedRelay reports a relay that is itself behind a relay.
+var errSecondRelay = errors.New("the relay is reachable only through another relay")
 
-// addCircuits lets a host dial through relays, and be dialled if it is to be reached from anywhere.
+// addCircuitTransport lets the host dial through relays. With reach Internet, the host also accepts relayed connections
+// and gets a NAT manager.
 func (h *host) addCircuits() error {
 	t := &circuits{
 		host: h, upgrader: h.stack.upgrader, limits: h.stack.limits,
@@ -58,12 +59,12 @@ func (h *host) addCircuits() error {
 	return h.stack.swarm.AddListenAddr(circuitListen)
 }
 
-// circuitConn is a connection through relays below TLS.
+// circuitConn is the raw connection below TLS on a relayed connection.
 type circuitConn struct {
 	*relay.Conn
-	peer          id.PeerID // at the other end, if this one has dialled
+	peer          id.PeerID // the remote peer; zero for an inbound connection
 	local, remote ma.Multiaddr
-	over          string // the transport of the first stream that carried it
+	over          string // "tcp" or "quic": the transport of the first carrier
 }
 
 func (c *circuitConn) LocalAddr() net.Addr           { return circuitAddr{c.local} }
@@ -75,7 +76,7 @@ type circuitAddr struct{ ma.Multiaddr }
 
 func (circuitAddr) Network() string { return "relay" }
 
-// circuitOf returns what a connection stands on if that leads through relays, and otherwise nil.
+// circuitOf returns the circuit below a connection, or nil if the connection is direct.
 func circuitOf(e *ear) *circuitConn {
 	if e == nil {
 		return nil
@@ -87,7 +88,7 @@ func circuitOf(e *ear) *circuitConn {
 	return nil
 }
 
-// Dial implements the library's transport, as do the methods up to SkipResolve.
+// Dial implements [tpt.Transport].
 func (t *circuits) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
 	who, err := idOf(p)
 	if err != nil {
@@ -110,7 +111,7 @@ func (t *circuits) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.Ca
 	return up, nil
 }
 
-// upgrade makes a connection one of the library's. It closes it if that fails.
+// upgrade adds TLS and the stream multiplexer to c. It closes c on failure.
 func (t *circuits) upgrade(ctx context.Context, c *circuitConn, dir network.Direction, p peer.ID) (tpt.CapableConn, error) {
 	scope, err := t.limits.OpenConnection(dir, false, circuitListen)
 	if err != nil {
@@ -127,7 +128,7 @@ func (t *circuits) upgrade(ctx context.Context, c *circuitConn, dir network.Dire
 	return t.upgrader.Upgrade(ctx, t, c, dir, p, scope)
 }
 
-// call opens a circuit: a stream that leads to the peer through the relay in the address.
+// openCircuit opens a stream to the peer through the relay that the address names.
 func (t *circuits) call(ctx context.Context, to ma.Multiaddr, who id.PeerID) (transport.Stream, error) {
 	through, addr, err := relayIn(to)
 	if err != nil {
@@ -157,7 +158,7 @@ func (t *circuits) Listen(ma.Multiaddr) (tpt.Listener, error) {
 	return &circuitListener{circuits: t, closed: make(chan struct{})}, nil
 }
 
-// circuitListener hands the library the connections that others dialled through relays.
+// circuitListener passes inbound relayed connections to the swarm.
 type circuitListener struct {
 	*circuits
 	closed chan struct{}
@@ -183,11 +184,12 @@ func (l *circuitListener) Close() error {
 func (l *circuitListener) Addr() net.Addr          { return circuitAddr{circuitListen} }
 func (l *circuitListener) Multiaddr() ma.Multiaddr { return circuitListen }
 
-// carry takes a stream that carries a connection to this host. It serves [relay.CarrierProtocol].
+// handleCarrier handles a stream of [relay.CarrierProtocol]. The stream carries either a new inbound connection or an
+// existing connection that changes its path.
 func (t *circuits) carry(s transport.Stream) {
 	raw, _, err := t.sessions.Carry(s)
 	if err != nil {
-		t.host.log.Debug("a circuit was not taken", "from", s.Peer(), "err", err)
+		t.host.log.Debug("inbound circuit rejected", "from", s.Peer(), "err", err)
 	}
 	if raw == nil {
 		return
@@ -206,12 +208,12 @@ func (t *circuits) carry(s transport.Stream) {
 	}
 }
 
-// isCircuit reports whether an address leads through a relay.
+// isCircuit reports whether a is a circuit address, which reaches a peer through a relay.
 func isCircuit(a ma.Multiaddr) bool {
 	return len(a) > 0 && a[len(a)-1].Code() == ma.P_CIRCUIT
 }
 
-// circuitAddress returns the address of a peer that is reached through a relay.
+// formatCircuitAddr returns the circuit address for a relay and one of the relay's addresses.
 func circuitAddress(through id.PeerID, at string) (string, error) {
 	p, err := peerOf(through)
 	if err != nil {
@@ -220,7 +222,7 @@ func circuitAddress(through id.PeerID, at string) (string, error) {
 	return at + "/p2p/" + p.String() + transport.ThroughRelay, nil
 }
 
-// relayIn returns the relay in the address of a peer, and where that is.
+// splitCircuitAddr returns the relay in a circuit address, and the relay's own address.
 func relayIn(a ma.Multiaddr) (through id.PeerID, addr string, err error) {
 	if n := len(a); n > 2 && isCircuit(a) && a[n-2].Code() == ma.P_P2P {
 		p, err := peer.Decode(a[n-2].Value())
@@ -230,10 +232,10 @@ func relayIn(a ma.Multiaddr) (through id.PeerID, addr string, err error) {
 		through, err = idOf(p)
 		return through, a[:n-2].String(), err
 	}
-	return through, "", fmt.Errorf("address %s: want that of a relay, /p2p/, its identity and %s", a, transport.ThroughRelay)
+	return through, "", fmt.Errorf("address %s: want a relay address followed by /p2p/, the relay's identity and %s", a, transport.ThroughRelay)
 }
 
-// parseCircuit reads the address of a peer behind a relay.
+// parseCircuit parses and validates a circuit address.
 func parseCircuit(text string) (ma.Multiaddr, error) {
 	a, err := ma.NewMultiaddr(text)
 	if err != nil {
@@ -250,7 +252,7 @@ func parseCircuit(text string) (ma.Multiaddr, error) {
 	return a, err
 }
 
-// relay returns the peer through which the connection leads now, zero if it is direct.
+// relay returns the relay that currently carries the connection, or zero if the path is direct.
 func (c *conn) relay() id.PeerID {
 	if c.circuit == nil {
 		return id.PeerID{}
@@ -261,11 +263,11 @@ func (c *conn) relay() id.PeerID {
 	return id.PeerID{}
 }
 
-// bind gives a connection through relays a key that only the two ends of the TLS on it know, and no relay.
+// bindKey derives the key that authenticates path changes from the TLS session, so that no relay knows it.
 func (c *circuitConn) bind(secure sec.SecureConn) error {
 	s, ok := secure.(*securedConn)
 	if !ok {
-		return fmt.Errorf("a connection through relays with %T, want TLS", secure)
+		return fmt.Errorf("relayed connection is secured with %T, want TLS", secure)
 	}
 	state := s.Conn.ConnectionState()
 	key, err := state.ExportKeyingMaterial("mosaik circuit v1", nil, 32)

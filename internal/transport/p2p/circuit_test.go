@@ -17,18 +17,17 @@ import (
 
 func everywhere(c *transport.Config) { c.Reach = transport.ReachInternet }
 
-// hidden makes a host that peers cannot dial where they see it: it listens at another loopback address than its packets
-// come from.
+// behindNAT makes dial-backs fail: the host listens on a loopback address other than the source address of its packets.
 func hidden(c *transport.Config) {
 	everywhere(c)
 	c.Listen = []string{"/ip4/127.0.0.2/tcp/0"}
 }
 
-// behind returns the addresses of a host that lead through relays, once there are so many relays.
+// waitForRelays waits until the host has the given number of relays, and returns its circuit addresses.
 func behind(t *testing.T, h *host, relays int) id.PeerAddr {
 	t.Helper()
 	var at id.PeerAddr
-	eventually(t, "places at relays", func() bool {
+	eventually(t, "the expected number of reservations", func() bool {
 		at = id.PeerAddr{ID: h.ID()}
 		through := make(map[id.PeerID]bool)
 		for _, a := range h.Addr().Addrs {
@@ -43,7 +42,7 @@ func behind(t *testing.T, h *host, relays int) id.PeerAddr {
 	return at
 }
 
-// pathTo returns the relay of the connection that a host uses to a peer.
+// relayTo returns the relay of the host's connection to a peer. It is zero for a direct connection.
 func pathTo(h *host, p id.PeerID) (relay id.PeerID, ok bool) {
 	for _, c := range h.Connections() {
 		if c.Peer == p {
@@ -53,14 +52,14 @@ func pathTo(h *host, p id.PeerID) (relay id.PeerID, ok bool) {
 	return relay, false
 }
 
-// A host that peers cannot dial is reached through a relay. When that dies, its connections continue through another,
-// and their streams see no error.
+// Peers reach an undialable host through a relay. If the relay crashes, the connections migrate to another relay and
+// their streams see no error.
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	relays := []*host{openHost(t, network, "127.0.0.1:0", everywhere), openHost(t, network, "127.0.0.1:0", everywhere)}
 	target := openHost(t, network, "", hidden)
-	target.Handle(nat.HolePunchProtocol, nil) // the test says when there is a direct connection
+	target.Handle(nat.HolePunchProtocol, nil) // Disable hole punching.
 	for _, r := range relays {
 		connect(t, target, r)
 	}
@@ -92,15 +91,15 @@ func TestRelay(t *testing.T) {
 	began := time.Now()
 	say(t, s, "after")
 	if took := time.Since(began); took > 5*time.Second+slack {
-		t.Errorf("it took %v to go over to another relay", took)
+		t.Errorf("migration to another relay took %v", took)
 	}
 	if now, _ := pathTo(from, target.ID()); now == through || now.IsZero() {
 		t.Errorf("the path is %v, and was %v", now, through)
 	}
 }
 
-// A command that keeps to its host reaches, through a relay, a peer that only the relay can reach. Peers do not dial it
-// in return.
+// A short-lived command with reach Host can dial a peer through a relay, although it accepts no relayed connections
+// itself.
 func TestPassingThroughRelay(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -118,7 +117,7 @@ func TestPassingThroughRelay(t *testing.T) {
 	}
 }
 
-// say sends a text on a stream that echoes.
+// echoOn sends a string on an echo stream and checks the response.
 func say(t *testing.T, s transport.Stream, text string) {
 	t.Helper()
 	s.SetReadDeadline(time.Now().Add(patience))
@@ -131,7 +130,7 @@ func say(t *testing.T, s transport.Stream, text string) {
 	}
 }
 
-// swallowing is a circuit at a relay that begins to drop what it is to copy.
+// blackholeStream is a relay's side of a circuit. It discards all data while on is set.
 type swallowing struct {
 	transport.Stream
 	on *atomic.Bool
@@ -145,7 +144,8 @@ func (s *swallowing) Read(b []byte) (int, error) {
 	}
 }
 
-// behindSwallowing returns a host that is reached through two relays, where that is, and what makes each relay drop all.
+// behindBlackholeRelays returns a host with two relays, its circuit addresses, and a switch for each relay that makes
+// it discard all data.
 func behindSwallowing(t *testing.T, network id.ID) (target *host, at id.PeerAddr, bad map[id.PeerID]*atomic.Bool) {
 	t.Helper()
 	target = openHost(t, network, "", hidden)
@@ -160,8 +160,8 @@ func behindSwallowing(t *testing.T, network id.ID) (target *host, at id.PeerAddr
 	return target, behind(t, target, 2), bad
 }
 
-// A relay that drops what it should copy, and stays connected, is replaced by another one. New connections do not wait for
-// it either.
+// A relay that discards data but stays connected is replaced by another relay. New connections do not wait for it
+// either.
 func TestBadRelay(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -180,22 +180,22 @@ func TestBadRelay(t *testing.T) {
 	began := time.Now()
 	say(t, s, "after")
 	if took := time.Since(began); took > 5*time.Second+slack {
-		t.Errorf("it took %v to go over to another relay", took)
+		t.Errorf("migration to another relay took %v", took)
 	}
 	other := openHost(t, network, "127.0.0.1:0", everywhere)
 	connectTo(t, other, at)
 	if now, _ := pathTo(other, target.ID()); now == through {
-		t.Error("a new connection leads through the relay that drops all")
+		t.Error("a new connection uses the relay that discards data")
 	}
 }
 
-// A direct connection takes over what a relay has carried.
+// A relayed connection migrates to a direct connection, which frees the circuit.
 func TestFromRelayToDirect(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	middle := openHost(t, network, "127.0.0.1:0", everywhere)
 	target := openHost(t, network, "", hidden)
-	target.Handle(nat.HolePunchProtocol, nil) // the test says when there is a direct connection
+	target.Handle(nat.HolePunchProtocol, nil) // Disable hole punching, so that the test controls the direct connection.
 	connect(t, target, middle)
 	from := openHost(t, network, "127.0.0.1:0", everywhere)
 	connectTo(t, from, behind(t, target, 1))
@@ -222,11 +222,11 @@ func TestFromRelayToDirect(t *testing.T) {
 		})
 	}
 	if r, ok := pathTo(from, target.ID()); !ok || !r.IsZero() {
-		t.Errorf("the path is %v, %v; want a direct one", r, ok)
+		t.Errorf("the path is %v, %v; want a direct path", r, ok)
 	}
 }
 
-// A host that is told not to relay gives no places, and says that it can be reached. Others are found.
+// A host with WithoutRelaying reports that it is reachable, but grants no reservations. Its peers find other relays.
 func TestWithoutRelaying(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -234,7 +234,7 @@ func TestWithoutRelaying(t *testing.T) {
 	willing := openHost(t, network, "127.0.0.1:0", everywhere)
 	target := openHost(t, network, "", hidden)
 	connect(t, target, unwilling)
-	eventually(t, "one host can be reached, the other cannot", func() bool {
+	eventually(t, "only one of the hosts is reachable", func() bool {
 		a, b := unwilling.Outlook(), target.Outlook()
 		return a.Known && a.Open && len(a.At) > 0 && b.Known && !b.Open
 	})
@@ -248,7 +248,7 @@ func TestWithoutRelaying(t *testing.T) {
 	}
 }
 
-// A peer that has no place at a relay is not reached through it.
+// A relay opens no circuit to a peer without a reservation.
 func TestNoPlace(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -265,7 +265,7 @@ func TestNoPlace(t *testing.T) {
 	}
 }
 
-// fickle is a place that the relay gives and soon takes back.
+// revokingStream is a relay's side of a reservation. It revokes the reservation shortly after granting it.
 type fickle struct {
 	transport.Stream
 	given bool
@@ -285,7 +285,8 @@ func (s *fickle) Read(b []byte) (int, error) {
 	return s.Stream.Read(b)
 }
 
-// A relay that takes places back is asked less and less often: each time the host's addresses change for the whole network.
+// A host backs off from a relay that keeps revoking reservations, because each address change is announced to the whole
+// network.
 func TestFickleRelay(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -295,14 +296,14 @@ func TestFickleRelay(t *testing.T) {
 	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.nat.ServeRelay(&fickle{Stream: s, count: &given}) })
 	target := openHost(t, network, "", hidden)
 	connect(t, target, r)
-	eventually(t, "a place at the relay", func() bool { return given.Load() > 0 })
+	eventually(t, "a reservation at the relay", func() bool { return given.Load() > 0 })
 	time.Sleep(4 * time.Second)
 	if n := given.Load(); n > 4 {
-		t.Errorf("%d places in four seconds", n)
+		t.Errorf("%d reservations in four seconds", n)
 	}
 }
 
-// The only relay restarts, with the same identity and address: streams through it continue.
+// Streams survive a restart of the only relay with the same identity and address.
 func TestRelayRestarts(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()

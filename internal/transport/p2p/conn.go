@@ -15,52 +15,52 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
-// conn is one connection to a peer. It becomes usable when its hello is done.
+// conn is one connection to a peer. It becomes usable when the hello completes. All int64 times are [monoNow] values.
 type conn struct {
 	host      *host
 	raw       network.Conn
 	peer      id.PeerID
 	transport string
-	dialed    bool // by this side
+	dialed    bool // this side dialed the connection
 	born      time.Time
-	ear       *ear         // of a TCP connection, or one through relays
-	circuit   *circuitConn // what it stands on if it leads through relays; nil: it is direct
+	ear       *ear         // tracks reads on a TCP or relayed connection; nil for QUIC
+	circuit   *circuitConn // the underlying circuit; nil for a direct connection
 
-	ready      chan struct{} // closed when the hello ended, well or not
-	gone       chan struct{} // closed when the connection is over for this host
-	controlled chan struct{} // closed when the control stream is no longer read, if it ever was
-	drained    chan struct{} // capacity one: a token when the last stream was closed
+	ready      chan struct{} // closed when the hello succeeds or fails
+	gone       chan struct{} // closed when the connection is marked closed
+	controlled chan struct{} // closed when the reader of the control stream exits
+	drained    chan struct{} // has capacity one; signaled when the last stream closes
 
-	streams atomic.Int32 // open ones, without the control stream
-	early   atomic.Int32 // incoming ones that wait for the hello
-	heard   atomic.Int64 // when something last arrived on a stream, on the clock
-	used    atomic.Int64 // when a stream was last opened or closed, on the clock
+	streams atomic.Int32 // open streams, excluding the control stream
+	early   atomic.Int32 // inbound streams that are waiting for the hello
+	heard   atomic.Int64 // when the last control frame arrived
+	used    atomic.Int64 // when a stream was last opened or closed
 	said    atomic.Int64 // the incarnation in this side's hello
-	asked   atomic.Int64 // when that was sent, on the clock
-	met     atomic.Int64 // when the peer's first ping came, on the clock; from then on the peer uses the connection, too
+	asked   atomic.Int64 // when this side's hello was sent
+	met     atomic.Int64 // when the peer's first ping arrived, which shows that the peer uses the connection
 
-	// Written before ready is closed.
-	incarnation transport.Incarnation // of the peer
-	speaks      transport.Versions    // likewise
-	order       uint64                // rises with each connection that the same side dialled
+	// These fields are written before ready is closed, and are constant afterward.
+	incarnation transport.Incarnation // the peer's incarnation
+	speaks      transport.Versions    // the protocol versions that the peer supports
+	order       uint64                // increases with each connection that the same side dials
 
-	wasUp bool // was usable at some time; guarded by the host's mutex
+	wasUp bool // the connection has been usable; guarded by host.mu
 
-	hanging atomic.Bool // hangUp was called
+	hanging atomic.Bool // teardown has been called
 
 	puncher nat.HolePuncher // used only if the connection is relayed
 
-	mu      sync.Mutex           // guards all following fields; the host's comes first
-	closed  *link.CloseError     // why it ended
+	mu      sync.Mutex           // guards the following fields; lock host.mu first
+	closed  *link.CloseError     // why the connection closed; nil while it is open
 	isReady bool                 // ready is closed
-	begun   bool                 // there is a control stream
-	greeted bool                 // the hello was done
-	control network.Stream       // the control stream
+	begun   bool                 // the control stream has been claimed
+	greeted bool                 // the hello succeeded
+	control network.Stream       // the control stream; nil until it is open
 	doubled bool                 // there is another connection to the peer
-	silent  map[*stream]struct{} // opened by this side, and the peer does not know of them yet
+	silent  map[*stream]struct{} // outbound streams whose header has not been sent
 }
 
-// connOf returns the record of a library connection, making it on first sight.
+// connOf returns the conn for a libp2p connection. On the first call, it creates the conn and starts the hello.
 func (h *host) connOf(raw network.Conn) *conn {
 	p := raw.RemotePeer()
 	h.mu.Lock()
@@ -117,7 +117,7 @@ func (h *host) connOf(raw network.Conn) *conn {
 	return c
 }
 
-// connected and disconnected are called by the library.
+// connected and disconnected are the swarm's notification callbacks.
 func (h *host) connected(_ network.Network, raw network.Conn) {
 	h.meter.opened.Inc()
 	h.connOf(raw)
@@ -129,17 +129,17 @@ func (h *host) disconnected(_ network.Network, raw network.Conn) {
 		return
 	}
 	if p := raw.RemotePeer(); len(h.stack.swarm.ConnsToPeer(p)) == 0 {
-		h.stack.swarm.Peerstore().RemovePeer(p) // the library would remember its key for ever
+		h.stack.swarm.Peerstore().RemovePeer(p) // Otherwise the peerstore would keep the peer's key forever.
 	}
 	h.start(func() {
 		if c.hasBegun() {
-			<-c.controlled // its reader finds out why
+			<-c.controlled // The reader of the control stream determines the reason.
 		}
 		c.end(c.cause())
 	})
 }
 
-// lose takes out the record of a library connection, and returns it; nil if there is none.
+// removeConn removes and returns the conn for a libp2p connection. It returns nil if there is none.
 func (h *host) lose(raw network.Conn) *conn {
 	p := raw.RemotePeer()
 	h.mu.Lock()
@@ -156,7 +156,7 @@ func (h *host) lose(raw network.Conn) *conn {
 	return c
 }
 
-// greet does this side's part of the hello: the dialler's by itself, the acceptor's by making sure that it comes.
+// runHello starts the hello on an outbound connection. On an inbound connection, it enforces the hello timeout.
 func (c *conn) greet() {
 	if c.dialed {
 		c.dial()
@@ -173,13 +173,13 @@ func (c *conn) greet() {
 		if !c.hasBegun() {
 			break
 		}
-		timer.Reset(2 * farewellWait) // the control stream has the same deadline, and says goodbye
+		timer.Reset(2 * farewellWait) // The control stream has the same deadline. Let it send the reason.
 	}
 	c.close(link.CodeTimeout)
 }
 
-// up makes the connection usable, unless the hello came too late or from a life that is over. It returns the reason
-// if not.
+// markUsable makes the connection usable after a successful hello. It returns a close reason instead if the host or the
+// connection has closed meanwhile, or if the peer's incarnation is outdated.
 func (c *conn) up(theirs hello, rtt time.Duration) *link.CloseError {
 	h := c.host
 	h.mu.Lock()
@@ -233,8 +233,8 @@ func (c *conn) up(theirs hello, rtt time.Duration) *link.CloseError {
 	return nil
 }
 
-// becomeReady ends the hello well, or returns why the connection is over already. The host is locked, so that no caller
-// that waits for ready finds the connection missing from its peer's list.
+// markReady completes the hello, or returns the close reason if the connection is already closed. The caller must hold
+// host.mu, so that a goroutine that waits for ready finds the connection in the peer's list.
 func (c *conn) becomeReady(theirs hello) *link.CloseError {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -253,7 +253,8 @@ func (c *conn) becomeReady(theirs hello) *link.CloseError {
 	return nil
 }
 
-// end notes why the connection is over for this host; the first reason stands.
+// markClosed marks the connection as closed and removes it from its peer. Only the first reason is kept. The socket
+// stays open until [conn.teardown].
 func (c *conn) end(why *link.CloseError) {
 	c.mu.Lock()
 	if c.closed != nil {
@@ -270,15 +271,16 @@ func (c *conn) end(why *link.CloseError) {
 	c.host.lost(c, why)
 }
 
-// lost takes a connection that is over out of its peer's list, and reports what that means.
+// connClosed removes a closed connection from its peer, and updates the metrics, events and log.
 func (h *host) lost(c *conn, why *link.CloseError) {
 	h.meter.close(why.Code)
-	if text, level := h.detach(c, why); text != "" { // not under the mutex: a log handler may use the network
+	// Log without the mutex, because a log handler may use the network.
+	if text, level := h.detach(c, why); text != "" {
 		h.log.Log(h.ctx, level, text, "peer", c.peer, "address", ipIn(c.raw.RemoteMultiaddr()), "reason", why.Reason(), "remote", why.Remote)
 	}
 }
 
-// detach is the part of lost that needs the mutex. It returns what to log, if anything.
+// detachConn is the part of connClosed that holds the mutex. It returns the message to log, which may be empty.
 func (h *host) detach(c *conn, why *link.CloseError) (text string, level slog.Level) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -296,20 +298,20 @@ func (h *host) detach(c *conn, why *link.CloseError) (text string, level slog.Le
 	case refusal(why.Code):
 		h.meter.refuse(why)
 		h.emitLocked(transport.Event{Kind: transport.Refused, Peer: c.peer, Code: why.Code, Detail: why.Detail})
-		// Machines that are busy say their hello too late, and are not to blame.
+		// A hello timeout can be caused by load, so it does not count against the address.
 		if !c.dialed && !why.Remote && why.Code != link.CodeTimeout {
 			h.knocks.refused(origin(c.raw), time.Now())
 		}
 		if h.newsLocked(c.peer, why.Code) {
-			return "peer refused in the hello", slog.LevelInfo
+			return "peer rejected during the hello", slog.LevelInfo
 		}
-		return "peer refused in the hello", slog.LevelDebug // strangers can make any number of these
+		return "peer rejected during the hello", slog.LevelDebug // Anyone can cause any number of rejections.
 	}
 	return "", 0
 }
 
-// newsLocked reports whether a refusal is worth a line in the log: that of one peer for one cause is not again soon,
-// nor are many at once.
+// shouldLogRejectionLocked reports whether to log a rejection at level info. It allows one line per peer and code in
+// each rejectionLogInterval, and limits the total rate.
 func (h *host) newsLocked(p id.PeerID, code link.Code) bool {
 	key, now := loggedRefusal{p, code}, time.Now()
 	if last, ok := h.told[key]; ok && now.Sub(last) < tellAgain || !h.loud.Allow() {
@@ -322,8 +324,8 @@ func (h *host) newsLocked(p id.PeerID, code link.Code) bool {
 	return true
 }
 
-// refusal reports whether a connection that ended with the code before its hello was done was refused, rather than broken
-// or given up in passing.
+// isRejection reports whether a connection that closed with code before the hello completed was rejected, as opposed to
+// broken or abandoned.
 func refusal(code link.Code) bool {
 	switch code {
 	case link.CodeSuccess, link.CodeShutdown, link.CodeUnexpectedClose, link.CodeUnneeded, link.CodeCancelled:
@@ -333,14 +335,14 @@ func refusal(code link.Code) bool {
 	}
 }
 
-// why returns why the connection ended, nil while it lives.
+// closeReason returns why the connection closed, or nil while it is open.
 func (c *conn) why() *link.CloseError {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.closed
 }
 
-// ended returns why the connection ended, as an error that is never nil.
+// closedError returns the close reason as an error that is never nil.
 func (c *conn) ended() error {
 	if why := c.why(); why != nil {
 		return why
@@ -348,7 +350,7 @@ func (c *conn) ended() error {
 	return &link.CloseError{Code: link.CodeUnexpectedClose}
 }
 
-// lastHeard returns when something last arrived, on the clock.
+// lastActivity returns when data last arrived, as a [monoNow] value.
 func (c *conn) lastHeard() int64 {
 	if c.ear != nil {
 		return c.ear.heard.Load()
@@ -356,7 +358,7 @@ func (c *conn) lastHeard() int64 {
 	return c.heard.Load()
 }
 
-// enter and leave count the streams.
+// addStream and removeStream count the open streams.
 func (c *conn) enter() {
 	c.streams.Add(1)
 	c.used.Store(clock())

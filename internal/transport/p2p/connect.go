@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	openTimeout = 10 * time.Second // of Open without a deadline
-	addrsMax    = 16               // addresses kept of one peer, the latest learned
-	addrTTL     = time.Minute      // how long the library keeps the addresses of a dial
+	openTimeout = 10 * time.Second // bounds Open if the context has no deadline
+	addrsMax    = 16               // addresses that are kept per peer
+	addrTTL     = time.Minute      // how long the peerstore keeps the addresses of a dial
 	stalePause  = 5 * time.Millisecond
-	staleLimit  = time.Second // for a connection that has ended to leave the library's books
+	staleLimit  = time.Second // bounds the wait for the swarm to drop a closed connection
 )
 
 func (h *host) Learn(addr id.PeerAddr) {
@@ -33,8 +33,8 @@ func (h *host) Learn(addr id.PeerAddr) {
 	st.addrs = merge(st.addrs, addr.Addrs, st.worked)
 }
 
-// merge adds addresses behind those that are known. When there are too many the latest stay, and the one that worked. The
-// slices are not changed.
+// mergeAddrs appends more to known. If the result exceeds maxAddrs, it keeps the latest addresses and the working
+// address. It does not modify its arguments.
 func merge(known, more []string, worked string) []string {
 	known = slices.DeleteFunc(slices.Clone(known), func(a string) bool { return slices.Contains(more, a) })
 	for _, a := range more {
@@ -57,7 +57,7 @@ func (h *host) Connect(ctx context.Context, addr id.PeerAddr) error {
 	return err
 }
 
-// connect returns a usable connection to the peer, dialling if there is none.
+// connect returns a usable connection to the peer, and dials the peer if there is none.
 func (h *host) connect(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 	if addr.ID == h.self {
 		return nil, transport.ErrSelf
@@ -72,7 +72,7 @@ func (h *host) connect(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 	return nil, fmt.Errorf("p2p: connect to %s: %w", h.cfg.Names.Describe(addr.ID), foreign(err))
 }
 
-// connectDirectly is connect for a connection that does not lead through a relay.
+// connectDirect is like connect, but it accepts only a direct connection.
 func (h *host) connectDirectly(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 	if c := h.directly(addr.ID); c != nil {
 		return c, nil
@@ -84,7 +84,7 @@ func (h *host) connectDirectly(ctx context.Context, addr id.PeerAddr) (*conn, er
 	return c, err
 }
 
-// directly returns a usable direct connection to the peer, nil if there is none.
+// directConn returns a usable direct connection to the peer, or nil.
 func (h *host) directly(p id.PeerID) *conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -118,8 +118,8 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 		if err := h.aim(addr.ID); err != nil && len(h.stack.swarm.ConnsToPeer(p)) == 0 {
 			return nil, err
 		}
-		h.stack.swarm.Backoff().Clear(p) // how often to try is for the callers to say
-		// The peer may be the one to dial, from addresses that are not known here.
+		h.stack.swarm.Backoff().Clear(p) // The callers apply their own backoff.
+		// Stop dialing if the peer connects first, possibly from an address that this host does not know.
 		dialCtx, cancel := h.untilUsable(ctx, addr.ID, direct)
 		raw, err := h.stack.swarm.DialPeer(dialCtx, p)
 		came := dialCtx.Err() != nil && ctx.Err() == nil
@@ -129,7 +129,7 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 			switch {
 			case best != nil || over != nil:
 				return best, over
-			case came: // and went
+			case came: // A connection became usable and has already closed.
 				continue
 			}
 			return nil, fmt.Errorf("%w: %w", transport.ErrUnreachable, dialFailure(err))
@@ -141,7 +141,7 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		// Either this one, or another that came up meanwhile.
+		// Use this connection, or another connection that has become usable meanwhile.
 		if best, err := ready(); best != nil || err != nil {
 			return best, err
 		}
@@ -151,8 +151,8 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 		if over == nil || time.Since(began) > staleLimit {
 			return nil, c.ended()
 		}
-		// The library returned a connection that had ended here and is about to leave its books, or will if it dials
-		// again now.
+		// The swarm returned a connection that is marked closed but not yet removed, or the peer rejected an
+		// incarnation that has since been raised. Dial again.
 		select {
 		case <-time.After(stalePause):
 		case <-ctx.Done():
@@ -161,13 +161,13 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 	}
 }
 
-// outlived reports whether the peer refused this host because of a former life that it exceeds by now.
+// rejectedForOldIncarnation reports whether the peer rejected an incarnation that this host has raised since the hello.
 func (c *conn) outlived() bool {
 	why := c.why()
 	return why != nil && why.Remote && why.Code == link.CodeSupplanted && c.said.Load() < int64(c.host.Incarnation())
 }
 
-// ready returns the connection to use for the peer, nil if there is none, or why there can be none.
+// usableConn returns the best connection to the peer, or nil. It fails if the host is closing or the peer is banned.
 func (h *host) ready(p id.PeerID) (*conn, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -189,7 +189,7 @@ func (h *host) isClosing() bool {
 	return h.closing
 }
 
-// addrsOf returns the known addresses of a peer, which the caller must not change.
+// addrsOf returns the known addresses of a peer. The caller must not modify the slice.
 func (h *host) addrsOf(p id.PeerID) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -199,7 +199,7 @@ func (h *host) addrsOf(p id.PeerID) []string {
 	return nil
 }
 
-// aim tells the library the addresses to dial.
+// setDialAddrs replaces the peer's addresses in the swarm's peerstore. It fails if no address is dialable.
 func (h *host) aim(who id.PeerID) error {
 	texts := h.addrsOf(who)
 	var addrs []ma.Multiaddr
@@ -226,7 +226,7 @@ func (h *host) aim(who id.PeerID) error {
 
 func (h *host) Open(ctx context.Context, p id.PeerID, protocol string) (transport.Stream, error) {
 	if protocol == "" || len(protocol) > headerMax || protocol == controlProtocol {
-		return nil, fmt.Errorf("p2p: open: bad name of a protocol: %q", protocol)
+		return nil, fmt.Errorf("p2p: open: invalid protocol name %q", protocol)
 	}
 	if _, has := ctx.Deadline(); !has {
 		var cancel context.CancelFunc

@@ -16,13 +16,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// noticed is how soon a dead or hanging process must be noticed on an idle machine. The tests allow a busy one more.
+// detectionTime is how soon an idle system must detect a dead or hung process. The tests allow more time under load.
 const (
 	noticed     = 7 * time.Second
 	noticedBusy = noticed + slack
 )
 
-// A process that is killed is noticed, with a stream open and without.
+// A killed process is detected, and its open streams fail.
 func TestKilledProcess(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -42,15 +42,15 @@ func TestKilledProcess(t *testing.T) {
 		seen := watch(t, h)
 		killed := time.Now()
 		c.Kill()
-		e := seen.wait(t, "the death is reported", transport.Disconnected, c.addr.ID, 0)
+		e := seen.wait(t, "the crash is reported", transport.Disconnected, c.addr.ID, 0)
 		took := e.at.Sub(killed)
-		t.Logf("noticed after %v: %v", took.Round(time.Millisecond), e.Code)
+		t.Logf("detected after %v: %v", took.Round(time.Millisecond), e.Code)
 		if took > noticedBusy {
-			t.Errorf("noticed after %v, want %v", took, noticed)
+			t.Errorf("detected after %v, want %v", took, noticed)
 		}
 		s.SetReadDeadline(time.Now().Add(patience))
 		if _, err := io.Copy(io.Discard, s); err == nil || link.CodeOf(err) == link.CodeTimeout && listen == overTCP {
-			t.Errorf("read on a stream of the dead: %v", err)
+			t.Errorf("read on a stream to the killed process: %v", err)
 		}
 		if err := ask(t.Context(), bystander, h.ID(), "hello"); err != nil {
 			t.Errorf("a bystander: %v", err)
@@ -58,8 +58,8 @@ func TestKilledProcess(t *testing.T) {
 	})
 }
 
-// A process that hangs keeps its sockets, and is noticed all the same. When it resumes it learns that it was given up,
-// and can come back.
+// A hung process keeps its sockets open, but is still detected. When it resumes, it sees the disconnect and can
+// reconnect.
 func TestHangingProcess(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -70,14 +70,14 @@ func TestHangingProcess(t *testing.T) {
 		seen := watch(t, h)
 		stopped := time.Now()
 		c.Signal(syscall.SIGSTOP)
-		e := seen.wait(t, "the silence is reported", transport.Disconnected, c.addr.ID, link.CodeTimeout)
+		e := seen.wait(t, "the timeout is reported", transport.Disconnected, c.addr.ID, link.CodeTimeout)
 		took := e.at.Sub(stopped)
-		t.Logf("noticed after %v", took.Round(time.Millisecond))
+		t.Logf("detected after %v", took.Round(time.Millisecond))
 		if took > noticedBusy || took < time.Second {
-			t.Errorf("noticed after %v, want at most %v, and not before heartbeats are missing", took, noticed)
+			t.Errorf("detected after %v, want at most %v, and not before heartbeats are missing", took, noticed)
 		}
 		c.Signal(syscall.SIGCONT)
-		eventually(t, "the process learns of it", func() bool { return strings.Contains(c.order("events"), "2/") })
+		eventually(t, "the process sees the disconnect", func() bool { return strings.Contains(c.order("events"), "2/") })
 		c.connect(h)
 		if err := ask(t.Context(), h, c.addr.ID, "welcome back"); err != nil {
 			t.Error(err)
@@ -85,7 +85,7 @@ func TestHangingProcess(t *testing.T) {
 	})
 }
 
-// A process that was stopped for a moment, less than others wait, stays connected.
+// A process that is suspended for less than the heartbeat timeout stays connected.
 func TestShortStop(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -95,12 +95,12 @@ func TestShortStop(t *testing.T) {
 		c.connect(h)
 		seen := watch(t, h)
 		c.Signal(syscall.SIGSTOP)
-		time.Sleep(2 * time.Second) // its last heartbeat can be as old
+		time.Sleep(2 * time.Second) // Its last heartbeat can be another two seconds old.
 		c.Signal(syscall.SIGCONT)
 		if err := ask(t.Context(), h, c.addr.ID, "awake?"); err != nil {
 			t.Error(err)
 		}
-		time.Sleep(4 * time.Second) // a wrong verdict would fall by now
+		time.Sleep(4 * time.Second) // A false timeout would have fired by now.
 		if e, ok := seen.find(transport.Disconnected, c.addr.ID, 0); ok {
 			t.Errorf("disconnected: %v", e.Code)
 		}
@@ -110,8 +110,8 @@ func TestShortStop(t *testing.T) {
 	})
 }
 
-// Two processes that were stopped together, as when a virtual machine is suspended, find all deadlines passed when they
-// wake up. Neither holds it against the other.
+// Two processes that are suspended together, as in a paused virtual machine, find all deadlines expired when they
+// resume. They stay connected.
 func TestStoppedTogether(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -128,7 +128,7 @@ func TestStoppedTogether(t *testing.T) {
 		for _, c := range c {
 			c.Signal(syscall.SIGCONT)
 		}
-		time.Sleep(3 * time.Second) // a wrong verdict would fall by now
+		time.Sleep(3 * time.Second) // A false timeout would have fired by now.
 		for i, c := range c {
 			if events := c.order("events"); strings.Contains(events, "2/") {
 				t.Errorf("process %d saw %s", i, events)
@@ -137,8 +137,8 @@ func TestStoppedTogether(t *testing.T) {
 	})
 }
 
-// A node that comes back on another port is reachable as soon as it has dialled a peer: connections of its former life
-// are closed then, although nothing says that they are dead.
+// A node that restarts on another port is reachable as soon as it has dialed a peer. The peer closes the connections of
+// the old incarnation without waiting for a timeout.
 func TestRestartOnAnotherPort(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		network := id.Random()
@@ -153,19 +153,20 @@ func TestRestartOnAnotherPort(t *testing.T) {
 		}
 		second.connect(h)
 		start := time.Now()
-		seen.wait(t, "the new life is reported", transport.Connected, second.addr.ID, 0) // its side may be ready a moment earlier
+		// The child's side may be ready slightly earlier.
+		seen.wait(t, "the new incarnation is reported", transport.Connected, second.addr.ID, 0)
 		if err := ask(t.Context(), h, second.addr.ID, "hello again"); err != nil {
 			t.Fatal(err)
 		}
 		took := time.Since(start)
-		t.Logf("first answer after %v", took.Round(time.Millisecond))
+		t.Logf("first response after %v", took.Round(time.Millisecond))
 		if took > noticedBusy {
-			t.Errorf("the first answer took %v, as if the former life had to time out", took)
+			t.Errorf("the first response took %v, as if the old incarnation had to time out", took)
 		}
-		e := seen.wait(t, "the former life is over", transport.Disconnected, second.addr.ID, 0)
-		t.Logf("the former life ended with %v", e.Code)
+		e := seen.wait(t, "the old incarnation is disconnected", transport.Disconnected, second.addr.ID, 0)
+		t.Logf("the old incarnation was disconnected with %v", e.Code)
 		if listen == overQUIC && e.Code != link.CodeSupplanted {
-			t.Errorf("over QUIC only the newer life can end the older: got %v", e.Code)
+			t.Errorf("over QUIC only the new incarnation can disconnect the old incarnation: got %v", e.Code)
 		}
 		if len(h.Peers()) != 1 {
 			t.Errorf("peers are %v", h.Peers())
@@ -173,15 +174,15 @@ func TestRestartOnAnotherPort(t *testing.T) {
 	})
 }
 
-// A node that comes back on the same port is noticed without a word of its own.
+// A restart on the same port is detected even if the new process dials no peer.
 func TestRestartOnTheSamePort(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		network := id.Random()
-		// Patient, so that a child that starts slowly is there before the silence of the first is noticed.
+		// Use a long timeout, so that a slow child restarts before the heartbeat times out.
 		h := openHost(t, network, listen, func(c *transport.Config) { c.DeadAfter = patience - 5*time.Second })
 		first := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})
 		first.connect(h)
-		for range 3 { // QUIC has told how a reset will look by then
+		for range 3 { // By then, QUIC has sent its stateless reset token.
 			if err := ask(t.Context(), h, first.addr.ID, "hello"); err != nil {
 				t.Fatal(err)
 			}
@@ -190,11 +191,11 @@ func TestRestartOnTheSamePort(t *testing.T) {
 		first.Kill()
 		second := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: first.addr.Addrs[0]})
 		start := time.Now()
-		e := seen.wait(t, "the former life is over", transport.Disconnected, second.addr.ID, 0)
+		e := seen.wait(t, "the old incarnation is disconnected", transport.Disconnected, second.addr.ID, 0)
 		took := e.at.Sub(start)
-		t.Logf("noticed after %v: %v", took.Round(time.Millisecond), e.Code)
+		t.Logf("detected after %v: %v", took.Round(time.Millisecond), e.Code)
 		if e.Code == link.CodeTimeout {
-			t.Errorf("noticed after %v, by silence: the next heartbeat should have met a reset", took)
+			t.Errorf("detected after %v, by timeout; the next heartbeat should have caused a reset", took)
 		}
 		connectTo(t, h, second.addr)
 		if err := ask(t.Context(), h, second.addr.ID, "hello again"); err != nil {
@@ -203,7 +204,8 @@ func TestRestartOnTheSamePort(t *testing.T) {
 	})
 }
 
-// Two living processes with one key: the older is turned off everywhere and learns why, the newer works.
+// If two processes run with the same key, peers disconnect the older process and report why. The newer process works
+// normally.
 func TestIdentityOpenedTwice(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		network := id.Random()
@@ -213,23 +215,23 @@ func TestIdentityOpenedTwice(t *testing.T) {
 		older.connect(h)
 		newer := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})
 		newer.connect(h)
-		seen.wait(t, "the older is turned off", transport.Disconnected, older.addr.ID, link.CodeSupplanted)
-		eventually(t, "the older learns of its double", func() bool {
+		seen.wait(t, "the older process is disconnected", transport.Disconnected, older.addr.ID, link.CodeSupplanted)
+		eventually(t, "the older process reports the duplicate identity", func() bool {
 			return strings.Contains(older.order("events"), "4/409")
 		})
 		if got := older.order("connect %s", h.Addr()); !strings.Contains(got, link.CodeSupplanted.String()) {
-			t.Errorf("the older connects again: %s", got)
+			t.Errorf("the older process reconnected: %s", got)
 		}
 		if err := ask(t.Context(), h, newer.addr.ID, "hello"); err != nil {
 			t.Error(err)
 		}
 		if events := newer.order("events"); strings.Contains(events, "4/") || strings.Contains(events, "2/") {
-			t.Errorf("the newer saw %s", events)
+			t.Errorf("the newer process saw %s", events)
 		}
 	})
 }
 
-// An orderly end is seen at once, and as what it is.
+// Peers see a graceful shutdown immediately, with CodeShutdown.
 //
 // defects: 72
 func TestCloseIsSeen(t *testing.T) {
@@ -240,7 +242,7 @@ func TestCloseIsSeen(t *testing.T) {
 		for range 20 {
 			h, other := openHost(t, network, listen), openHost(t, network, listen)
 			connect(t, other, h)
-			s, err := other.Open(t.Context(), h.ID(), "echo") // stays open, with a handler that waits
+			s, err := other.Open(t.Context(), h.ID(), "echo") // The stream stays open, and its handler blocks.
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -252,7 +254,7 @@ func TestCloseIsSeen(t *testing.T) {
 				other.Close()
 				closed <- time.Since(start)
 			}()
-			e := seen.wait(t, "the goodbye is reported", transport.Disconnected, other.ID(), link.CodeShutdown)
+			e := seen.wait(t, "the shutdown is reported", transport.Disconnected, other.ID(), link.CodeShutdown)
 			times = append(times, e.at.Sub(start))
 			if took := <-closed; took > slack {
 				t.Errorf("Close took %v", took)
@@ -260,14 +262,14 @@ func TestCloseIsSeen(t *testing.T) {
 			h.Close()
 		}
 		slices.Sort(times)
-		t.Logf("seen after %v in the middle, %v at most", times[10].Round(10*time.Microsecond), times[19].Round(10*time.Microsecond))
-		if times[0] > time.Second { // the fastest, since it is the machine that makes others slow
-			t.Errorf("the goodbye is seen after %v at least", times[0])
+		t.Logf("seen after %v (median), %v (maximum)", times[10].Round(10*time.Microsecond), times[19].Round(10*time.Microsecond))
+		if times[0] > time.Second { // Check only the fastest run, because load slows down the others.
+			t.Errorf("the shutdown was seen after %v in the fastest run", times[0])
 		}
 	})
 }
 
-// A peer that hangs with everything full does not hold up Close.
+// A hung peer with full buffers does not block Close.
 func TestCloseWithHangingPeer(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		network := id.Random()
@@ -276,7 +278,7 @@ func TestCloseWithHangingPeer(t *testing.T) {
 		c.connect(h)
 		c.Signal(syscall.SIGSTOP)
 		full := make(chan struct{})
-		go func() { // fill what can be filled
+		go func() { // Fill all buffers.
 			defer close(full)
 			for range 4 {
 				s, err := h.Open(t.Context(), c.addr.ID, "deaf")

@@ -19,11 +19,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// The library dials QUIC a moment after TCP, and then takes what is ready first. On loopback and private addresses that
-// is too simple in two ways, which the dialers here mend: a machine that is busy with the handshake over TCP needs
-// longer than that moment, and an address where no process listens any more is waited for in vain.
+// The swarm dials QUIC shortly after TCP and keeps the first connection that is ready. The transports in this file fix
+// two problems that this causes on loopback and private addresses. On a loaded host, the TCP handshake takes longer
+// than its head start. And a QUIC dial to a closed port fails only after a timeout.
 
-// handshakePatience is how long QUIC waits for a handshake that is under way over TCP.
+// tcpHandshakeWait bounds how long a QUIC dial waits for a TCP handshake that is in progress.
 const handshakePatience = time.Second
 
 // portProbeDelay is how long a QUIC dial may take before portClosed starts to probe the port.
@@ -32,7 +32,8 @@ const portProbeDelay = 10 * time.Millisecond
 // portProbeBackoff determines how long each probe waits for an ICMP error.
 var portProbeBackoff = backoff.Policy{Initial: 2 * portProbeDelay, Max: 500 * time.Millisecond, Factor: 2}
 
-// handshakes counts the dials over TCP that have a connection and work on its handshake, by peer.
+// handshakeTracker counts, for each peer, the outbound TCP connections whose handshake is in progress. It is safe for
+// concurrent use.
 type handshakes struct {
 	mu   sync.Mutex
 	with map[peer.ID]*handshakesWith
@@ -40,7 +41,7 @@ type handshakes struct {
 
 type handshakesWith struct {
 	count int
-	none  chan struct{} // closed when the last one is over
+	none  chan struct{} // closed when count drops to zero
 }
 
 func newHandshakes() *handshakes { return &handshakes{with: make(map[peer.ID]*handshakesWith)} }
@@ -66,7 +67,7 @@ func (hs *handshakes) end(p peer.ID) {
 	}
 }
 
-// wait waits until no handshake with the peer is under way, but not for long.
+// wait blocks until no handshake with the peer is in progress, for at most tcpHandshakeWait.
 func (hs *handshakes) wait(ctx context.Context, p peer.ID) error {
 	hs.mu.Lock()
 	w := hs.with[p]
@@ -84,7 +85,7 @@ func (hs *handshakes) wait(ctx context.Context, p peer.ID) error {
 	return ctx.Err()
 }
 
-// tcpDialer is the library's TCP, which here says when a handshake is under way.
+// tcpTransport wraps libp2p's TCP transport and tracks the handshakes that are in progress.
 type tcpDialer struct {
 	*tcp.TcpTransport
 	handshakes *handshakes
@@ -94,7 +95,7 @@ func (t *tcpDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.C
 	return t.DialWithUpdates(ctx, to, p, nil)
 }
 
-// DialWithUpdates dials, and tells the caller when a connection is there.
+// DialWithUpdates dials the peer, and sends an update when the TCP connection is established.
 func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
 	if half, client, _ := network.GetSimultaneousConnect(ctx); half && !client {
 		return nil, errTCPServerRole
@@ -108,10 +109,10 @@ func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer
 		case u := <-connected:
 			t.handshakes.begin(p)
 			defer t.handshakes.end(p)
-			u.Addr = to // the swarm knows the dial by the disguised address
+			u.Addr = to // The swarm identifies the dial by the masked address.
 			select {
 			case updates <- u:
-			default: // the library does without
+			default: // The swarm does not depend on the update.
 			}
 			<-over
 		case <-over:
@@ -120,8 +121,8 @@ func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer
 	return t.TcpTransport.DialWithUpdates(ctx, undisguise(to), p, connected)
 }
 
-// quicDialer is the library's QUIC, which here gives precedence to a handshake over TCP, and does not wait for who is not
-// there.
+// quicTransport wraps libp2p's QUIC transport. On loopback and private addresses, it gives precedence to a TCP
+// handshake that is in progress, and fails quickly if the port is closed.
 type quicDialer struct {
 	tpt.Transport
 	handshakes *handshakes
@@ -153,14 +154,14 @@ func (t *quicDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.
 	cancel(nil)
 	wg.Wait()
 	if err != nil && context.Cause(ctx) == syscall.ECONNREFUSED {
-		err = fmt.Errorf("no process listens: %w", syscall.ECONNREFUSED)
+		err = fmt.Errorf("no process is listening: %w", syscall.ECONNREFUSED)
 	}
 	return c, err
 }
 
-// refused reports whether the machine at an address says that the port is closed, as it does for TCP. A socket that
-// sends to one address alone is told so, which those of QUIC are not; nodes ignore what it sends. It returns false when
-// ctx ends. On Windows it never returns true, because package net disables these reports for UDP sockets.
+// portClosed probes a UDP port until ctx is canceled, and reports whether the remote host responds with "port
+// unreachable". It uses a connected socket, because the unconnected sockets of QUIC do not receive that error. Nodes
+// ignore the probes. On Windows it never returns true, because package net disables these errors for UDP sockets.
 func refused(ctx context.Context, to ma.Multiaddr) bool {
 	timer := time.NewTimer(portProbeDelay)
 	defer timer.Stop()
@@ -181,7 +182,7 @@ func refused(ctx context.Context, to ma.Multiaddr) bool {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		c.SetReadDeadline(time.Now().Add(portProbeBackoff.Delay(attempt, 0)))
-		_, err := c.Write([]byte{0}) // no packet of QUIC begins so
+		_, err := c.Write([]byte{0}) // This is not a valid QUIC packet.
 		if err == nil {
 			_, err = c.Read(make([]byte, 1))
 		}

@@ -13,11 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// atOnce tells what needs no timeout from what ends with the one of local dials. A busy machine may need more for a
-// try, but not for every one.
+// fastFailure distinguishes an immediate result from the local dial timeout. A loaded system may exceed it in some
+// attempts, but not in all.
 const atOnce = dialTimeoutLocal - 500*time.Millisecond
 
-// A dial to ports without a listener fails at once, over TCP and over QUIC.
+// A dial to a closed port fails immediately, over TCP and over QUIC.
 func TestNoListener(t *testing.T) {
 	t.Parallel()
 	for _, listen := range []string{"", overTCP, overQUIC} {
@@ -25,7 +25,7 @@ func TestNoListener(t *testing.T) {
 		from, gone := openHost(t, network, listen), openHost(t, network, listen)
 		addr := gone.Addr()
 		gone.Close()
-		eventually(t, "a refusal at once", func() bool {
+		eventually(t, "an immediate failure", func() bool {
 			start := time.Now()
 			if err := from.Connect(t.Context(), addr); !errors.Is(err, transport.ErrUnreachable) {
 				t.Fatalf("%v: %v", addr, err)
@@ -35,10 +35,10 @@ func TestNoListener(t *testing.T) {
 	}
 }
 
-// A caller that waits for a dial that gets nowhere has a connection as soon as the peer dials.
+// A Connect whose dial hangs succeeds as soon as the peer connects from its side.
 func TestPeerDialsMeanwhile(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts, and says nothing
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections but never responds.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestPeerDialsMeanwhile(t *testing.T) {
 		failed := make(chan error, 1)
 		start := time.Now()
 		go func() { failed <- h.Connect(t.Context(), id.PeerAddr{ID: peer.ID(), Addrs: []string{m.String()}}) }()
-		c, err := silent.Accept() // it has begun
+		c, err := silent.Accept() // The dial has started.
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestPeerDialsMeanwhile(t *testing.T) {
 	})
 }
 
-// TCP is used although its handshake takes longer than its head start, and QUIC when nothing comes of the handshake.
+// TCP is used even if its handshake outlasts its head start. QUIC is used if the TCP handshake hangs.
 func TestSlowHandshake(t *testing.T) {
 	t.Parallel()
 	for want, late := range map[string]time.Duration{"tcp": 100 * time.Millisecond, "quic": time.Minute} {
@@ -85,7 +85,7 @@ func TestSlowHandshake(t *testing.T) {
 				quic = a
 			}
 		}
-		// A machine may be so busy that the handshake takes longer than it may.
+		// On a loaded system, the handshake can exceed tcpHandshakeWait, so retry.
 		eventually(t, "a stream over "+want, func() bool {
 			from := openHost(t, network, "")
 			defer from.Close()

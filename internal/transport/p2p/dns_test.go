@@ -11,13 +11,13 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// nameServer is a DNS server on loopback, whose records a test can change.
+// nameServer is a DNS server on loopback whose records a test can change.
 type nameServer struct {
 	conn net.PacketConn
 
 	mu       sync.Mutex
 	hosts    map[string][]string  // IP addresses by name
-	services map[string][]net.SRV // by name
+	services map[string][]net.SRV // SRV records by name
 }
 
 func newNameServer(t *testing.T) *nameServer {
@@ -45,7 +45,7 @@ func newNameServer(t *testing.T) *nameServer {
 	return s
 }
 
-// resolver asks this server only.
+// resolver returns a resolver that queries only this server.
 func (s *nameServer) resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "udp", s.conn.LocalAddr().String())
@@ -100,8 +100,8 @@ func (s *nameServer) answer(query []byte) []byte {
 	return out
 }
 
-// The records of a service have hosts and ports. Each lookup shows those of that moment, and hosts without an address
-// keep no others away.
+// Each lookup returns the current hosts and ports of a service. A target without an address does not hide the other
+// targets.
 func TestResolveService(t *testing.T) {
 	t.Parallel()
 	dns := newNameServer(t)

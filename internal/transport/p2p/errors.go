@@ -11,7 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// translate gives an error of the library our form. The reason of the stream comes first, then that of the connection.
+// translate converts a libp2p error to the errors of [link.Stream]. The stream's reason takes precedence over the
+// connection's reason.
 func (s *stream) translate(err error) error {
 	if err == nil || err == io.EOF {
 		return err
@@ -32,7 +33,7 @@ func (s *stream) translate(err error) error {
 	return typed
 }
 
-// closeError finds the typed reason in an error of the library, or returns the error.
+// closeError converts a libp2p connection or stream error to a *[link.CloseError]. It returns other errors unchanged.
 func closeError(err error) error {
 	if c, ok := errors.AsType[*network.ConnError](err); ok && c.ErrorCode != 0 {
 		return &link.CloseError{Code: connCode(c.ErrorCode), Remote: c.Remote}
@@ -43,7 +44,7 @@ func closeError(err error) error {
 	return err
 }
 
-// connCode maps the code of a connection. The library uses some of its own, from 0x1000 on.
+// connCode converts a connection error code. libp2p defines its own codes from 0x1000 upward.
 func connCode(code network.ConnErrorCode) link.Code {
 	switch code {
 	case network.ConnResourceLimitExceeded, network.ConnRateLimited:
@@ -63,7 +64,7 @@ func connCode(code network.ConnErrorCode) link.Code {
 	}
 }
 
-// streamCode maps the code of a stream likewise. Zero is what the library gives without a reason.
+// streamCode converts a stream error code. libp2p uses zero for a reset without a reason.
 func streamCode(code network.StreamErrorCode) link.Code {
 	switch code {
 	case network.StreamNoError:

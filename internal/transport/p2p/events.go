@@ -7,17 +7,18 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// eventsMax bounds the events that wait. Beyond it those that tell of refusals and duplicates are dropped, of which
-// strangers can make any number; the others are as many as connections come and go while a watcher is slow.
+// maxQueuedEvents is the queue length at which Refused and DuplicateIdentity events are dropped, because anyone can
+// cause any number of them. Other events are never dropped. Their number is limited by how fast connections open and
+// close.
 const eventsMax = 4096
 
-// events hands out a host's events in order, from a goroutine that exists only while there are any. Watchers do not
-// block, so the queue is no longer than a burst of connections. The host's mutex guards it.
+// eventQueue delivers a host's events in order, from a goroutine that runs only while the queue is not empty. Watchers
+// must not block, so the queue normally holds at most one burst of connections. host.mu guards it.
 type events struct {
 	stopped  bool
 	running  bool
 	queue    []queuedEvent
-	watchers []*watcher // replaced, never changed in place
+	watchers []*watcher // copied on write
 }
 
 type queuedEvent struct {

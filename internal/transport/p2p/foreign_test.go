@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Errors of the library call peers by this module's ids.
+// libp2p's peer IDs in error messages are replaced with mosaik's short IDs.
 func TestForeign(t *testing.T) {
 	t.Parallel()
 	who := id.PeerIDOf(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))

@@ -11,9 +11,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// gater keeps out who cannot be a peer: identities that are not Ed25519 keys, and all peers once the host is closing. It
-// limits connections from addresses whose peers are refused, see [knocks]. Banned peers get as far as the hello, which
-// tells them so.
+// gater implements libp2p's ConnectionGater. It rejects identities that are not Ed25519 keys, and all peers once the
+// host is closing. It also applies the [acceptLimiter]. Banned peers pass the gater, so that the hello can report the
+// ban to them.
 type gater host
 
 func (g *gater) allows(p peer.ID) bool {
@@ -25,7 +25,8 @@ func (g *gater) InterceptPeerDial(p peer.ID) bool                               
 func (g *gater) InterceptAddrDial(peer.ID, ma.Multiaddr) bool                       { return true }
 func (g *gater) InterceptUpgraded(network.Conn) (bool, libcontrol.DisconnectReason) { return true, 0 }
 
-// InterceptAccept is called before the handshake. The library calls it again after that of QUIC, see [stack.addQUIC].
+// InterceptAccept is called before the handshake. For QUIC, libp2p calls it again after the handshake, and that call is
+// ignored; see [stack.addQUIC].
 func (g *gater) InterceptAccept(c network.ConnMultiaddrs) bool {
 	if _, err := c.RemoteMultiaddr().ValueForProtocol(ma.P_QUIC_V1); err == nil {
 		return true
@@ -36,7 +37,7 @@ func (g *gater) InterceptAccept(c network.ConnMultiaddrs) bool {
 		g.meter.refuse(&link.CloseError{Code: link.CodeOverloaded})
 	}
 	if news && g.loud.Allow() {
-		g.log.Warn("most connections from an address are rejected for now: too many of its peers were refused", "address", from)
+		g.log.Warn("rate limiting connections from an address because too many of its peers were rejected", "address", from)
 	}
 	return ok
 }
@@ -52,9 +53,9 @@ func (g *gater) InterceptSecured(dir network.Direction, p peer.ID, c network.Con
 	return true
 }
 
-// crowds reports whether a peer has as many connections as it can have, so that the library closes the next one.
+// atConnLimit reports whether a peer has reached its connection limit, so that libp2p will close the next connection.
 func (g *gater) crowds(p peer.ID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.conns[p]) >= maxConnsPerPeer-1 // one may be under way
+	return len(g.conns[p]) >= maxConnsPerPeer-1 // One more connection may be in progress.
 }

@@ -10,13 +10,15 @@ import (
 )
 
 const (
-	maxRecord  = 16 << 10           // bytes that one record of TLS carries
-	gatherSize = maxMessage + 2<<10 // the multiplexer's longest frame as records, short ones, too
+	maxRecord  = 16 << 10           // payload bytes in one TLS record
+	gatherSize = maxMessage + 2<<10 // fits the largest yamux frame as TLS records, even as small records
 )
 
-// gathering is a secure transport whose connections write what one Write makes in one system call. By itself crypto/tls
-// makes one for each record. Reads have no such buffer: one of 64 KiB gained less than 5 %, since crypto/tls often reads 32 KiB
-// at once, and costs a copy and memory for each connection.
+// coalescingTransport wraps a secure transport so that each Write makes one system call. On its own, crypto/tls makes
+// one system call per record.
+//
+// Reads are not buffered. A 64 KiB read buffer gains less than 5%, because crypto/tls often reads 32 KiB at once, and
+// it costs a copy and memory for each connection.
 type gathering struct{ sec.SecureTransport }
 
 func (t gathering) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
@@ -42,15 +44,15 @@ func gatherUnder(insecure net.Conn, secure func(net.Conn) (sec.SecureConn, error
 	return &gatheredConn{SecureConn: c, raw: raw}, nil
 }
 
-// gatheredConn is a secure connection that stands on a gatherer.
+// coalescedConn is a secure connection on top of a coalescer.
 type gatheredConn struct {
 	sec.SecureConn
 	raw     *gatherer
 	writing sync.Mutex // held during Write and Close
 }
 
-// Write writes b. It returns once all of it was handed to the socket. When that fails it is not known how much was, and
-// no later Write succeeds.
+// Write returns once all of b has been passed to the socket. After a failure, the number of bytes written is unknown
+// and all later writes fail.
 func (c *gatheredConn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
@@ -65,8 +67,8 @@ func (c *gatheredConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Close closes the connection. TLS says goodbye first, but not if a Write is under way, which might be stuck: as in
-// crypto/tls, that is then cut off.
+// Close sends the TLS close_notify alert and closes the connection. If a Write is in progress, it might be blocked, so
+// Close skips the alert and interrupts the Write, as crypto/tls does.
 func (c *gatheredConn) Close() error {
 	if !c.writing.TryLock() {
 		return c.raw.Conn.Close()
@@ -75,14 +77,14 @@ func (c *gatheredConn) Close() error {
 	return c.SecureConn.Close()
 }
 
-// gatherer is the connection below TLS. Between gather and release it collects what is written; at other times, as in the
-// handshake, it passes everything on at once.
+// coalescer is the connection below TLS. It buffers writes between cork and uncork. At other times, such as during the
+// handshake, it passes them through.
 type gatherer struct {
 	net.Conn
 
-	mu  sync.Mutex // held while writing; guards all following fields
-	buf *[]byte    // collected; from the pool, nil while not gathering
-	err error      // why collected bytes were not written: what would follow them makes no sense
+	mu  sync.Mutex // held while writing; guards the following fields
+	buf *[]byte    // pooled buffer of pending bytes; nil unless corked
+	err error      // error of a failed flush; fails all later writes, because the stream has a gap
 }
 
 var gatherBuffers = sync.Pool{New: func() any {
@@ -96,7 +98,7 @@ func (g *gatherer) gather() {
 	g.buf = gatherBuffers.Get().(*[]byte)
 }
 
-// release writes what was collected. It returns why collected bytes were not written, now or earlier.
+// uncork flushes and releases the buffer. It returns the error of this flush or an earlier flush.
 func (g *gatherer) release() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -106,7 +108,7 @@ func (g *gatherer) release() error {
 	return g.err
 }
 
-// flush writes what was collected, unless that failed before.
+// flush writes the buffer, unless an earlier flush has failed.
 func (g *gatherer) flush() {
 	if len(*g.buf) > 0 && g.err == nil {
 		_, g.err = g.Conn.Write(*g.buf)

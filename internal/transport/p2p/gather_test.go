@@ -20,13 +20,13 @@ import (
 	libp2ptls "github.com/libp2p/go-libp2p/p2p/security/tls"
 )
 
-// socket is a connection that remembers what is written to it, call by call.
+// recordingConn is a connection that records each write.
 type socket struct {
-	net.Conn // nil, or what calls are passed on to
+	net.Conn // receives the forwarded calls; may be nil
 
 	mu    sync.Mutex
 	calls [][]byte
-	takes int // bytes, after which a call fails; negative: no limit
+	takes int // bytes after which writes fail; negative for no limit
 	err   error
 }
 
@@ -58,7 +58,7 @@ func (s *socket) Close() error {
 	return nil
 }
 
-// written returns the calls since the last time.
+// written returns and clears the recorded writes.
 func (s *socket) written() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,7 +67,7 @@ func (s *socket) written() [][]byte {
 	return calls
 }
 
-// records stands in for TLS: each record has a byte in front.
+// fakeTLS stands in for TLS. It prefixes each record with one byte.
 type records struct {
 	sec.SecureConn // nil
 	raw            net.Conn
@@ -137,7 +137,7 @@ func TestGatherWritesOnce(t *testing.T) {
 					t.Errorf("%d calls, want %d", len(calls), c.calls)
 				}
 				if !bytes.Equal(bytes.Join(calls, nil), asRecords(b)) {
-					t.Error("the socket got something else")
+					t.Error("the socket received wrong data")
 				}
 				if conn.raw.buf != nil {
 					t.Error("an idle connection holds a buffer")
@@ -165,7 +165,7 @@ func TestGatherPassesOn(t *testing.T) {
 	alert("hello")
 	at("hello")
 
-	// What TLS has to say on its own during a Write keeps its place and goes with it.
+	// A TLS alert that is sent during a Write keeps its position and is coalesced with the Write.
 	first := true
 	fake.between = func() {
 		if first {
@@ -186,7 +186,7 @@ func TestGatherPassesOn(t *testing.T) {
 	alert(string(long))
 	at(string(long))
 
-	conn.raw.gather() // and what is longer than the buffer
+	conn.raw.gather() // The order also holds for a write that is larger than the buffer.
 	alert("first")
 	alert(string(long))
 	alert("last")
@@ -196,14 +196,15 @@ func TestGatherPassesOn(t *testing.T) {
 	}
 	at("last")
 	if err := conn.Close(); err != nil || !fake.closed {
-		t.Fatalf("Close = %v, orderly: %v", err, fake.closed)
+		t.Fatalf("Close = %v, graceful: %v", err, fake.closed)
 	}
 	at("bye")
 }
 
 func TestGatherFails(t *testing.T) {
 	broken := errors.New("broken")
-	for _, takes := range []int{0, 1, 40_000, 64<<10 + 3, 64<<10 + 4 + 10} { // of what is written in one call, or in a second
+	// Fail during the first or the second flush.
+	for _, takes := range []int{0, 1, 40_000, 64<<10 + 3, 64<<10 + 4 + 10} {
 		t.Run(fmt.Sprint(takes), func(t *testing.T) {
 			s := &socket{takes: takes, err: broken}
 			conn, _ := gatherFake(s)
@@ -212,9 +213,9 @@ func TestGatherFails(t *testing.T) {
 				t.Fatalf("Write = %d, %v", n, err)
 			}
 			if got := bytes.Join(s.written(), nil); !bytes.Equal(got, asRecords(b)[:takes]) {
-				t.Errorf("the socket got something else, %d bytes", len(got))
+				t.Errorf("the socket received wrong data, %d bytes", len(got))
 			}
-			s.takes = -1 // what comes behind a hole is not to be sent, whatever the socket would do
+			s.takes = -1 // No data may follow the gap, even if the socket would accept it.
 			for _, size := range []int{1, maxRecord, maxRecord + 1, 100_000} {
 				if _, err := conn.Write(b[:size]); err != broken {
 					t.Errorf("a later Write of %d: %v", size, err)
@@ -224,14 +225,14 @@ func TestGatherFails(t *testing.T) {
 				t.Errorf("a later alert: %v", err)
 			}
 			if calls := s.written(); len(calls) > 0 {
-				t.Errorf("%d calls behind the failed one", len(calls))
+				t.Errorf("%d writes after the failed write", len(calls))
 			}
 		})
 	}
 }
 
-// securePair returns both ends of a TLS connection over TCP, as hosts have them, and the dialler's socket.
-func securePair(t *testing.T) (dialler, acceptor sec.SecureConn, s *socket) {
+// securePair returns both ends of a coalescing TLS connection over TCP, and the dialer's socket.
+func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *socket) {
 	t.Helper()
 	type end struct {
 		transport sec.SecureTransport
@@ -273,20 +274,20 @@ func securePair(t *testing.T) (dialler, acceptor sec.SecureConn, s *socket) {
 		t.Fatal(err)
 	}
 	s = &socket{Conn: c, takes: -1}
-	dialler, err = a.transport.SecureOutbound(ctx, s, b.id)
+	dialer, err = a.transport.SecureOutbound(ctx, s, b.id)
 	wg.Wait()
 	if err != nil || t.Failed() {
 		t.Fatal("secure:", err)
 	}
 	t.Cleanup(func() {
-		dialler.Close()
+		dialer.Close()
 		acceptor.Close()
 	})
-	return dialler, acceptor, s
+	return dialer, acceptor, s
 }
 
-// Whatever crypto/tls makes of it, a frame of the multiplexer is one call: at the beginning of a connection, when
-// records are short, and later.
+// A yamux frame takes one system call with real TLS, both with the small records at the start of a connection and
+// later.
 func TestGatherTLS(t *testing.T) {
 	a, b, s := securePair(t)
 	s.written()
@@ -307,14 +308,15 @@ func TestGatherTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := b.Read(make([]byte, 1)); n != 0 || err != io.EOF {
-		t.Errorf("Read at the end = %d, %v", n, err) // not io.ErrUnexpectedEOF: TLS has said goodbye
+		// It must not be io.ErrUnexpectedEOF, because TLS has sent close_notify.
+		t.Errorf("Read after Close = %d, %v", n, err)
 	}
 	if _, err := a.Write([]byte{1}); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Write after Close: %v", err)
 	}
 }
 
-// Both ends read and write at a time, several writers each; what a Write sends stays together.
+// With several concurrent writers on both ends, the bytes of each Write stay contiguous.
 func TestGatherConcurrent(t *testing.T) {
 	const writers, writes = 3, 60
 	a, b, _ := securePair(t)
@@ -346,7 +348,7 @@ func TestGatherConcurrent(t *testing.T) {
 					return
 				}
 				if len(bytes.Trim(body, string(head[:1]))) > 0 {
-					t.Error("writes are mixed up")
+					t.Error("writes are interleaved")
 					return
 				}
 			}
@@ -355,7 +357,7 @@ func TestGatherConcurrent(t *testing.T) {
 	wg.Wait()
 }
 
-// fill writes until the other end, which does not read, takes no more and writes fail.
+// fill writes until a write fails. The other end must not read.
 func fill(c net.Conn, size int) error {
 	b := make([]byte, size)
 	for {
@@ -389,19 +391,19 @@ func TestGatherDeadline(t *testing.T) {
 	})
 }
 
-// Close does not wait for a Write that is stuck, nor has TLS say goodbye behind it.
+// Close does not wait for a blocked Write, and does not send close_notify after it.
 func TestGatherCloseDuringWrite(t *testing.T) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			here, there := net.Pipe() // of which the other end is not read
+			here, there := net.Pipe() // The other end is never read.
 			defer there.Close()
 			s := &socket{Conn: here, takes: -1}
 			conn, fake := gatherFake(s)
 			failed := make(chan error, 1)
 			go func() { failed <- fill(conn, size) }()
-			eventually(t, "the Write is under way", func() bool { return len(s.written()) > 0 })
+			eventually(t, "the Write is in progress", func() bool { return len(s.written()) > 0 })
 			if err := conn.Close(); err != nil || fake.closed {
-				t.Errorf("Close = %v, with a goodbye: %v", err, fake.closed)
+				t.Errorf("Close = %v, sent close_notify: %v", err, fake.closed)
 			}
 			if err := <-failed; !errors.Is(err, io.ErrClosedPipe) {
 				t.Errorf("Write = %v", err)
@@ -416,7 +418,7 @@ func TestGatherCloseDuringWrite(t *testing.T) {
 		s.written()
 		failed := make(chan error, 1)
 		go func() { failed <- fill(a, 64<<10) }()
-		eventually(t, "Writes are under way", func() bool { return len(s.written()) > 0 })
+		eventually(t, "Writes are in progress", func() bool { return len(s.written()) > 0 })
 		a.Close()
 		if err := <-failed; !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Write = %v", err)

@@ -16,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// A host changes neither the environment nor libp2p's logger, and quic-go does not warn about small UDP buffers. The test
-// needs a process of its own, in which no host has been opened before.
+// A host changes neither the environment nor libp2p's logger, and quic-go does not warn about small UDP buffers. The
+// test needs a fresh process in which no host has been opened.
 func TestProcessStateIsUnchanged(t *testing.T) {
 	t.Parallel()
 	const child = "MOSAIK_TEST_PROCESS_STATE"

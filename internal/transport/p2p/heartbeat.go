@@ -10,33 +10,35 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Heartbeat of a connection. Each side pings, and answers the other's pings. Whatever arrives is a sign of life: a ping
-// can be stuck behind a large transfer.
+// Each side of a connection sends pings and responds with pongs. Any received data counts as a heartbeat, because a
+// ping can be queued behind a large transfer.
 const (
-	// A process that was stopped, or starved, finds its own deadline passed when it wakes up, before it has read what
-	// came in the meantime. So a deadline that is noticed so late is extended, once, by as much and a heartbeat.
+	// lateWakeThreshold detects that this process was suspended or starved. Such a process finds its read deadline
+	// expired before it has read the data that arrived meanwhile. If the expiry is noticed more than lateWakeThreshold
+	// late, the deadline is extended once, by lateWakeThreshold plus one heartbeat interval.
 	wokeLate = time.Second
 
-	// A ping and its answer are a kind, a number, and as many bytes again for nothing: a process that does not know the
-	// QUIC connection that they are for, since it was restarted, resets it only if the packet is longer than such a
-	// reset.
+	// pingSize is the size of a ping or pong: a type, a sequence number and padding. A restarted process responds to a
+	// packet of an unknown QUIC connection with a stateless reset only if the packet is larger than that reset.
 	pingSize = 1 + 8 + 16
 
-	controlRate = 500 // frames that a peer may send in a second; a ping and an answer each two seconds are usual
+	// maxControlRate limits the frames that a peer may send per second. One ping and one pong every two seconds are
+	// normal.
+	controlRate = 500
 )
 
-// control is a control stream in use by one side. Until the hello is done one goroutine uses it; then one reads, in run,
-// and one writes, in write.
+// control is one side of a control stream. A single goroutine uses it during the hello. Afterward, readLoop and
+// writeLoop run concurrently.
 type control struct {
 	conn *conn
 	raw  network.Stream
 	in   *link.Reader
 
-	answers chan uint64 // numbers of pings to answer; more than fit are not answered
+	answers chan uint64 // sequence numbers of pings to respond to; dropped when full
 
-	mu     sync.Mutex // guards all following fields
-	ping   uint64     // number of the latest ping
-	pinged time.Time  // when it was sent
+	mu     sync.Mutex // guards the following fields
+	ping   uint64     // sequence number of the latest ping
+	pinged time.Time  // when the latest ping was sent; zero after a pong
 }
 
 func newControl(c *conn, raw network.Stream) *control {
@@ -48,18 +50,18 @@ func newControl(c *conn, raw network.Stream) *control {
 	}
 }
 
-// send writes a frame, after a prefix that has none.
+// send writes an unframed prefix followed by one frame.
 func (ctl *control) send(prefix, body []byte) error {
 	b := binary.BigEndian.AppendUint32(prefix, uint32(len(body)))
 	_, err := ctl.raw.Write(append(b, body...))
 	return err
 }
 
-// run keeps the heartbeat until the connection ends.
+// readLoop starts writeLoop, and handles pings and pongs until the connection closes.
 func (ctl *control) run() {
 	c := ctl.conn
 	ctl.raw.SetDeadline(time.Time{})
-	c.host.wg.Go(ctl.write) // this goroutine is counted, so the counter is not zero
+	c.host.wg.Go(ctl.write) // The counter is not zero, because it includes this goroutine.
 
 	var second int64
 	var frames int
@@ -94,7 +96,7 @@ func (ctl *control) run() {
 	}
 }
 
-// next returns the next frame, or an error when the connection is broken or shows no sign of life.
+// nextFrame returns the next frame. It fails if the connection breaks or the heartbeat times out.
 func (ctl *control) next() ([]byte, error) {
 	c := ctl.conn
 	extended := false
@@ -120,7 +122,8 @@ func (ctl *control) next() ([]byte, error) {
 	}
 }
 
-// answered measures the round trip of the latest ping. The number is the peer's word, the times are not.
+// handlePong measures the round-trip time of the latest ping. The peer supplies only the sequence number; both
+// timestamps are local.
 func (ctl *control) answered(ping uint64) {
 	ctl.mu.Lock()
 	sent, latest := ctl.pinged, ctl.ping
@@ -135,14 +138,14 @@ func (ctl *control) answered(ping uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[ctl.conn.peer]; st != nil {
-		st.rtt = max(rtt, 1) // zero means not measured
+		st.rtt = max(rtt, 1) // Zero means not measured.
 	}
 }
 
-// write sends pings and answers and, when this side closes the connection, the goodbye.
+// writeLoop sends pings and pongs. If this side closes the connection, it sends the close frame.
 func (ctl *control) write() {
 	c := ctl.conn
-	due := time.NewTimer(0) // the first at once
+	due := time.NewTimer(0) // Send the first ping immediately.
 	defer due.Stop()
 	for {
 		body := make([]byte, pingSize)
@@ -167,8 +170,8 @@ func (ctl *control) write() {
 		}
 		ctl.raw.SetWriteDeadline(time.Now().Add(c.host.pingEvery))
 		if n, err := ctl.raw.Write(append([]byte{0, 0, 0, pingSize}, body...)); err != nil {
-			// A frame that found no room, behind a large transfer, is left out. Whether the peer lives is for what
-			// arrives to say, and why the connection broke is for the reader to find.
+			// Skip a frame that is blocked behind a large transfer. readLoop decides whether the peer is alive, and
+			// determines why a connection broke.
 			if n == 0 && isTimeout(err) {
 				continue
 			}

@@ -16,22 +16,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// The control stream is the first on every connection. The dialler opens it, and both sides say hello on it:
+// The control stream is the first stream of every connection. The dialer opens it, and the two sides exchange the
+// hello:
 //
-//	dialler  -> hello{network, versions, incarnation, order, nonce}
+//	dialer   -> hello{network, versions, incarnation, dial sequence number, nonce}
 //	acceptor -> hello{network, versions, incarnation, 0, nonce}
-//	dialler  -> proof{mac…}     one for each of its network secrets; one that is all zero if it has none, or if it is optional
-//	acceptor -> proof{mac}      of a secret that both sides know, or all zero if both accept that
+//	dialer   -> proof{mac…}     one per network secret, and a zero proof if the secret is absent or optional
+//	acceptor -> proof{mac}      for a secret that both sides know, or a zero proof if both sides accept that
 //
-// A host has several secrets while the network changes from one to another.
+// A host has several secrets during a secret rotation.
 //
-// A side that objects sends a goodbye with the reason instead, and closes the connection with it. Heartbeats follow,
-// and a goodbye ends them. One because of a newer life says which that is, and how long ago it gave the last sign of
-// life: the other side may have to exceed a former life of its own.
+// To reject the peer, a side sends a close frame with the reason instead of its next message, and closes the connection
+// with the same code. After the hello, the stream carries heartbeats until a close frame is sent. A close frame with
+// CodeSupplanted also carries the newer incarnation and the time since it was last seen, because the receiver may have
+// to raise its own incarnation above that of an earlier run.
 const (
 	controlProtocol = "hello/1"
 	controlFrameMax = 4 << 10
-	helloTimeout    = 5 * time.Second // for all of it, from when the connection is there
+	helloTimeout    = 5 * time.Second // for the whole hello, from when the connection is established
 	causePoll       = 5 * time.Millisecond
 
 	proofsMost = 1 + transport.FormerSecretsMost
@@ -39,7 +41,7 @@ const (
 	proofPurpose = "mosaik network secret v1"
 )
 
-// Kinds of control frames, their first byte.
+// The first byte of a control frame is its type.
 const (
 	frameHello byte = iota + 1
 	frameProof
@@ -54,7 +56,7 @@ type hello struct {
 	network     id.ID
 	speaks      transport.Versions
 	incarnation transport.Incarnation
-	order       uint64 // rises with each connection that this side dials; zero from the acceptor
+	order       uint64 // increases with each connection that the sender dials; zero from the acceptor
 	nonce       handshake.Nonce
 }
 
@@ -66,7 +68,7 @@ func (m *hello) encode() []byte {
 	return append(b, m.nonce[:]...)
 }
 
-// errFrame reports a control frame that is out of place or malformed.
+// errBadFrame reports an unexpected or malformed control frame.
 var errFrame = &link.CloseError{Code: link.CodeProtocolViolation}
 
 func decodeHello(b []byte) (m hello, err error) {
@@ -108,7 +110,7 @@ func decodeProofs(b []byte) ([]handshake.Proof, error) {
 	return proofs, nil
 }
 
-// dial opens the control stream and says hello first.
+// openControl opens the control stream and runs the dialer's side of it.
 func (c *conn) dial() {
 	if !c.begin() {
 		return
@@ -122,10 +124,10 @@ func (c *conn) dial() {
 	c.greetOn(raw, (*control).initiate)
 }
 
-// accept serves a control stream that the other side opened.
+// acceptControl runs the acceptor's side of a control stream.
 func (c *conn) accept(raw network.Stream) {
 	if c.dialed || !c.begin() {
-		c.close(link.CodeProtocolViolation) // a second one, unless the connection is over
+		c.close(link.CodeProtocolViolation) // This is a second control stream, or the connection is already closed.
 		raw.ResetWithError(network.StreamErrorCode(link.CodeOf(c.ended())))
 		return
 	}
@@ -133,8 +135,8 @@ func (c *conn) accept(raw network.Stream) {
 	c.greetOn(raw, (*control).respond)
 }
 
-// begin claims the connection for the one control stream that it has. It reports false if there is one, or the connection
-// is over.
+// claimControl reserves the connection's only control stream. It returns false if the stream is already claimed or the
+// connection is closed.
 func (c *conn) begin() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +153,7 @@ func (c *conn) hasBegun() bool {
 	return c.begun
 }
 
-// greetOn says hello in the given role, and then keeps the heartbeat until the connection ends.
+// runControl performs the hello with the given function, and then runs the heartbeat until the connection closes.
 func (c *conn) greetOn(raw network.Stream, say func(*control) (hello, time.Duration, error)) {
 	if err := raw.SetProtocol(scopeProtocol); err != nil {
 		raw.ResetWithError(network.StreamErrorCode(link.CodeOverloaded))
@@ -181,7 +183,7 @@ func (c *conn) greetOn(raw network.Stream, say func(*control) (hello, time.Durat
 	ctl.run()
 }
 
-// excuse tells the other side why it is refused, and gives it a moment to close the connection.
+// sendRejection sends the reason for a rejection, and briefly waits for the peer to close the connection.
 func (ctl *control) excuse(code link.Code) {
 	ctl.raw.SetDeadline(time.Now().Add(farewellWait))
 	if ctl.send(nil, ctl.conn.goodbye(code)) != nil {
@@ -190,13 +192,14 @@ func (ctl *control) excuse(code link.Code) {
 	io.Copy(io.Discard, ctl.raw)
 }
 
-// Sizes of a goodbye: kind and code, and then the newer incarnation and the milliseconds since its last sign of life.
+// Sizes of a close frame. It has a type and a code. With CodeSupplanted, the newer incarnation and the milliseconds
+// since it was last seen follow.
 const (
 	goodbyeSize    = 1 + 4
 	supplantedSize = goodbyeSize + 8 + 8
 )
 
-// goodbye returns the frame that says why this side closes the connection.
+// closeFrame returns the frame that reports why this side closes the connection.
 func (c *conn) goodbye(code link.Code) []byte {
 	if code != link.CodeSupplanted {
 		return goodbye(code)
@@ -213,7 +216,7 @@ func supplanted(newest transport.Incarnation, quiet time.Duration) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(quiet.Milliseconds()))
 }
 
-// read returns the next frame. A goodbye is an error, the other side's reason to close.
+// read returns the next frame. It returns a close frame as a *[link.CloseError].
 func (ctl *control) read() ([]byte, error) {
 	b, err := ctl.in.Next()
 	if err != nil || len(b) == 0 || b[0] != frameGoodbye {
@@ -236,21 +239,22 @@ func (ctl *control) read() ([]byte, error) {
 	return nil, why
 }
 
-// underWay returns how long a refusal can have been on its way, so how much older what it says may be. It is zero once
-// the hello was done: then the refusal is about a life that has just begun.
+// maxTransitTime returns an upper bound for how long a rejection was in flight, which adds to the age that the
+// rejection reports. After the hello it returns zero, because the close frame then refers to an incarnation that has
+// just started.
 func (c *conn) underWay() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.greeted {
 		return 0
 	}
-	return time.Duration(clock()-c.asked.Load()) + time.Millisecond // the refusal counts in whole milliseconds
+	return time.Duration(clock()-c.asked.Load()) + time.Millisecond // The close frame rounds to milliseconds.
 }
 
-// fail ends the connection because of an error on its control stream.
+// fail closes the connection because of an error on its control stream.
 func (c *conn) fail(err error) { c.endAndHangUp(c.reason(err)) }
 
-// reason finds the typed reason for a failure of the control stream.
+// classifyError converts an error on the control stream to a close reason.
 func (c *conn) reason(err error) *link.CloseError {
 	typed, ok := errors.AsType[*link.CloseError](closeError(err))
 	switch why := c.why(); {
@@ -261,14 +265,14 @@ func (c *conn) reason(err error) *link.CloseError {
 	case isTimeout(err):
 		return &link.CloseError{Code: link.CodeTimeout}
 	case err == io.ErrUnexpectedEOF:
-		return errFrame // a frame that is not finished
+		return errFrame // The frame is truncated.
 	default:
 		return c.cause()
 	}
 }
 
-// cause finds out why the connection broke. A stream may be cut off without a reason a moment before the connection is
-// closed with one.
+// awaitRemoteReason determines why the connection broke. It waits briefly, because a stream can be reset without a
+// reason just before the connection is closed with a reason.
 func (c *conn) cause() *link.CloseError {
 	for range farewellWait / causePoll {
 		if c.raw.IsClosed() {
@@ -277,7 +281,7 @@ func (c *conn) cause() *link.CloseError {
 		time.Sleep(causePoll)
 	}
 	if c.raw.IsClosed() {
-		// The library says why with what is tried next.
+		// libp2p reveals the reason only in the error of the next operation.
 		s, err := c.raw.NewStream(c.host.ctx)
 		if err == nil {
 			s.Reset()
@@ -288,7 +292,7 @@ func (c *conn) cause() *link.CloseError {
 	return &link.CloseError{Code: link.CodeUnexpectedClose, Remote: true}
 }
 
-// explain finds out why writing failed: what the other side gave as its reason comes with reading.
+// explainWriteError replaces a write error with the peer's close reason, which only a read can return.
 func (ctl *control) explain(err error) error {
 	if _, typed := errors.AsType[*link.CloseError](closeError(err)); typed || isTimeout(err) {
 		return err
@@ -299,7 +303,7 @@ func (ctl *control) explain(err error) error {
 	return err
 }
 
-// hello returns what this side says.
+// localHello returns this side's hello, and records its incarnation and the send time.
 func (ctl *control) hello() hello {
 	c := ctl.conn
 	m := hello{network: c.host.cfg.Network, speaks: c.host.cfg.Speaks, incarnation: c.host.Incarnation(), nonce: handshake.NewNonce()}
@@ -311,7 +315,7 @@ func (ctl *control) hello() hello {
 	return m
 }
 
-// check judges the other side's hello.
+// checkHello validates the peer's hello.
 func (ctl *control) check(m hello) error {
 	h := ctl.conn.host
 	if m.network != h.cfg.Network {
@@ -361,7 +365,8 @@ func (ctl *control) respond() (theirs hello, rtt time.Duration, err error) {
 		return theirs, 0, err
 	}
 	mine, begin := ctl.hello(), time.Now()
-	if e := ctl.send(nil, mine.encode()); e != nil || err != nil { // the other side is to know both versions, too
+	// Respond even if the versions are incompatible, so that the peer can report both.
+	if e := ctl.send(nil, mine.encode()); e != nil || err != nil {
 		return theirs, 0, cmp.Or(err, e)
 	}
 	h := ctl.conn.host
@@ -377,7 +382,7 @@ func (ctl *control) respond() (theirs hello, rtt time.Duration, err error) {
 	return theirs, rtt, ctl.send(nil, encodeProofs(common.prove(&hs, handshake.Acceptor)))
 }
 
-// readHello reads and judges the other side's hello.
+// readHello reads and validates the peer's hello.
 func (ctl *control) readHello() (hello, error) {
 	b, err := ctl.read()
 	if err != nil {
@@ -390,7 +395,7 @@ func (ctl *control) readHello() (hello, error) {
 	return m, ctl.check(m)
 }
 
-// verify reads the other side's proofs and returns the credential that both sides have.
+// verify reads the peer's proofs and returns the credential that both sides have.
 func (ctl *control) verify(hs *handshake.Context, own credentials, r handshake.Role) (common credentials, err error) {
 	b, err := ctl.read()
 	if err != nil {

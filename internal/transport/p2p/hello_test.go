@@ -24,13 +24,12 @@ func TestHelloEncoding(t *testing.T) {
 		copy(m.network[:], rapid.SliceOfN(rapid.Byte(), id.Size, id.Size).Draw(t, "network"))
 		copy(m.nonce[:], rapid.SliceOfN(rapid.Byte(), handshake.NonceSize, handshake.NonceSize).Draw(t, "nonce"))
 		if back, err := decodeHello(m.encode()); err != nil || back != m {
-			t.Fatalf("%+v comes back as %+v, %v", m, back, err)
+			t.Fatalf("%+v decodes as %+v, %v", m, back, err)
 		}
 	})
 }
 
-// Of arbitrary bytes, and of hellos that were tampered with, exactly those are accepted that could have been sent;
-// everything else is a protocol violation.
+// decodeHello accepts only valid encodings. It reports any other random or corrupted input as a protocol violation.
 //
 // defects: 63
 func TestHelloFromBytes(t *testing.T) {
@@ -47,14 +46,14 @@ func TestHelloFromBytes(t *testing.T) {
 		got, err := decodeHello(b)
 		switch {
 		case err == nil && !bytes.Equal(got.encode(), b):
-			t.Errorf("%x is taken for %+v", b, got)
+			t.Errorf("%x decodes as %+v", b, got)
 		case err != nil && !errors.Is(err, &link.CloseError{Code: link.CodeProtocolViolation}):
 			t.Errorf("got %v", err)
 		}
 	})
 }
 
-// Of arbitrary bytes exactly those are proofs that could have been sent.
+// decodeProofs accepts exactly the valid encodings.
 func TestProofsFromBytes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -68,7 +67,7 @@ func TestProofsFromBytes(t *testing.T) {
 			t.Fatalf("%d bytes of kind %d: %v", n, b[0], err)
 		}
 		if err == nil && !bytes.Equal(encodeProofs(proofs), b) {
-			t.Errorf("%x comes back as %x", b, encodeProofs(proofs))
+			t.Errorf("%x is re-encoded as %x", b, encodeProofs(proofs))
 		}
 	})
 }

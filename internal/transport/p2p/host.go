@@ -1,5 +1,10 @@
-// Package p2p is the transport over real sockets: TCP with TLS 1.3, and QUIC, through libp2p's swarm. It is the only
-// package that imports libp2p.
+// Package p2p implements [transport.Host] on real sockets: TCP with TLS 1.3, and QUIC, through libp2p's swarm. It is
+// the only package that imports libp2p.
+//
+// The package manages connections and streams. Each connection starts with a hello on its control stream, which checks
+// the network, protocol versions, incarnation and network secret. Heartbeats follow on the same stream. Relayed
+// connections are a third transport of the swarm. Package nat decides when to use relays, hole punching and port
+// mapping.
 package p2p
 
 import (
@@ -30,53 +35,53 @@ type host struct {
 	cfg        transport.Config
 	tuning     tuning
 	pingEvery  time.Duration
-	deadAfter  time.Duration // without a sign of life
+	deadAfter  time.Duration // a connection that receives nothing for this long is closed
 	self       id.PeerID
 	life       *transport.Life
 	secrets    *secrets
 	log        *slog.Logger
-	loud       *rate.Limiter // of what strangers can make this host log
+	loud       *rate.Limiter // limits the log lines that unauthenticated peers can cause
 	knocks     knocks
 	advertised []ma.Multiaddr
 	stack      *stack
-	circuits   *circuits    // nil: relays are not used
-	nat        *nat.Manager // x
+	circuits   *circuits    // nil if the host does not use relays
+	nat        *nat.Manager // nil unless the reach is Internet
 	dialBacks  *nat.DialBackServer
 	meter      *meter
 
 	addrsChanged chan struct{}
-	look         chan struct{}   // capacity one: the addresses may have changed
-	ctx          context.Context // ends with the host
+	look         chan struct{}   // has capacity one; see refreshAddrs
+	ctx          context.Context // canceled when the host closes
 	cancel       context.CancelFunc
-	wg           sync.WaitGroup // of all goroutines; added to under mu, or from a goroutine that it counts
-	done         chan struct{}  // closed when Close or Kill is over
+	wg           sync.WaitGroup // counts all goroutines; add to it under mu or from a counted goroutine
+	done         chan struct{}  // closed when Close or Kill has completed
 
-	mu       sync.Mutex // guards all following fields
-	closing  bool       // nothing new is served
-	finished bool       // no goroutine may start any more
+	mu       sync.Mutex // guards the following fields
+	closing  bool       // the host rejects new connections and streams
+	finished bool       // no more goroutines may start
 	handlers map[string]func(transport.Stream)
-	conns    map[peer.ID][]*conn // those that the library has, with or without hello
+	conns    map[peer.ID][]*conn // all connections of the swarm, including those without a hello
 	peers    map[id.PeerID]*peerState
-	bans     map[id.PeerID]time.Time // until
-	dials    uint64                  // connections that this side dialled, for their order
+	bans     map[id.PeerID]time.Time // expiry time of each ban
+	dials    uint64                  // number of outbound connections; see conn.dialSeq
 	events   events
-	told     map[loggedRefusal]time.Time // when a refusal was last logged
-	met      map[netip.Addr]bool         // own addresses at which others have reached this host
+	told     map[loggedRefusal]time.Time // when each rejection was last logged
+	met      map[netip.Addr]bool         // local addresses at which peers have reached this host
 }
 
-// loggedRefusal is what a refusal is known by in the log.
+// rejectionKey identifies a rejection for log deduplication.
 type loggedRefusal struct {
 	peer id.PeerID
 	code link.Code
 }
 
-// Limits of what is logged of refusals.
+// Limits for logging rejections.
 const (
 	toldMax   = 256
-	tellAgain = 10 * time.Minute // of one peer for one cause
+	tellAgain = 10 * time.Minute // minimum time between lines for the same rejectionKey
 )
 
-// New opens a host. It returns once it listens.
+// New opens a host and returns once it is listening. The caller must close the host.
 func New(cfg transport.Config) (transport.Host, error) { return open(cfg, defaultTuning) }
 
 func open(cfg transport.Config, t tuning) (*host, error) {
@@ -122,7 +127,8 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	}
 	h.stack.swarm.SetStreamHandler(h.incoming)
 	h.stack.swarm.Notify(&network.NotifyBundle{ConnectedF: h.connected, DisconnectedF: h.disconnected})
-	if cfg.Reach != transport.ReachHost || cfg.Passing { // commands on the host of a relay see who is behind it
+	// A command on a relay's host can then reach the peers behind that relay.
+	if cfg.Reach != transport.ReachHost || cfg.Passing {
 		if err := h.addCircuits(); err != nil {
 			h.cancel()
 			return nil, fmt.Errorf("p2p: relays: %w", errors.Join(err, h.stack.close()))
@@ -152,7 +158,7 @@ func (h *host) Handle(protocol string, handler func(transport.Stream)) {
 	h.handlers[protocol] = handler
 }
 
-// start runs fn in a goroutine that Close waits for. It reports false, and does nothing, when the host is gone.
+// spawn runs fn in a goroutine that Close waits for. If the host has closed, it returns false and does not run fn.
 func (h *host) start(fn func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -181,9 +187,9 @@ func (h *host) Close() error {
 	return h.finish()
 }
 
-// Kill leaves it to the library to close the connections, without a code. Over TCP peers see what they see when a
-// process dies. Over QUIC they learn at once, since the packet that closes the connection cannot be held back; of a
-// real death they learn by the missing heartbeat.
+// Kill implements [transport.Host]. It lets libp2p close the connections without a close frame. Over TCP, peers see the
+// same as after a crash. Over QUIC, they notice immediately, because the packet that closes the connection cannot be
+// suppressed; after a real crash they need the heartbeat timeout.
 func (h *host) Kill() {
 	if _, first := h.stop(); first {
 		h.finish()
@@ -191,7 +197,8 @@ func (h *host) Kill() {
 	<-h.done
 }
 
-// stop refuses everything new and returns the connections there are. first is false if the host was stopped before.
+// startClosing makes the host reject new connections and streams, and returns the existing connections. first is false
+// if the host was already closing.
 func (h *host) stop() (conns []*conn, first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -205,7 +212,7 @@ func (h *host) stop() (conns []*conn, first bool) {
 	return conns, true
 }
 
-// finish closes the sockets, which fails all streams, and waits for everything.
+// finishClosing closes the sockets, which fails all streams, and waits for all goroutines.
 func (h *host) finish() error {
 	defer close(h.done)
 	h.cancel()
@@ -222,14 +229,14 @@ func (h *host) finish() error {
 }
 
 func (h *host) Disconnect(p id.PeerID, code link.Code) {
-	who, _ := peerOf(p) // a key of the right length is one
+	who, _ := peerOf(p) // This cannot fail for a key of the right length.
 	h.mu.Lock()
 	to := slices.Clone(h.conns[who])
 	h.mu.Unlock()
 	h.drop(to, code)
 }
 
-// endedGrace is how long a connection to a process that has ended is kept, so that what had arrived is read.
+// exitGrace is how long a connection to an exited process stays open, so that pending data can be read.
 const endedGrace = 250 * time.Millisecond
 
 func (h *host) Ended(p id.PeerID, life transport.Incarnation) {
@@ -241,7 +248,8 @@ func (h *host) Ended(p id.PeerID, life transport.Incarnation) {
 		return
 	}
 	for _, c := range st.usable {
-		if c.incarnation != life || c.ear != nil { // those of TCP the system has closed, behind what is still to be read
+		// The kernel has already closed a TCP connection, after its pending data.
+		if c.incarnation != life || c.ear != nil {
 			continue
 		}
 		h.startLocked(func() {

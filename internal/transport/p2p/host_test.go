@@ -12,11 +12,11 @@ import (
 
 func TestMain(m *testing.M) {
 	runChild()
-	parallel.Tests(32) // they wait for time limits and use little else
+	parallel.Tests(32) // The tests mostly wait for timeouts and use little CPU.
 	os.Exit(leak.Check(m.Run()))
 }
 
-// only opens hosts that listen on one transport, so that peers have no choice.
+// listeningOn returns an opener for hosts that listen on a single transport.
 func only(listen string) transporttest.Opener {
 	return func(cfg transport.Config) (transport.Host, error) {
 		cfg.Listen = []string{listen}
@@ -29,7 +29,7 @@ const (
 	overQUIC = "/ip4/127.0.0.1/udp/0/quic-v1"
 )
 
-// onBoth runs a test over TCP and over QUIC.
+// overBothTransports runs a test over TCP and over QUIC.
 func onBoth(t *testing.T, test func(t *testing.T, listen string)) {
 	t.Parallel()
 	for name, listen := range map[string]string{"TCP": overTCP, "QUIC": overQUIC} {

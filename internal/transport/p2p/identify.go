@@ -21,10 +21,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// sitesMax bounds how many machines one name may stand for.
+// maxSites bounds the number of hosts that one name resolves to.
 const sitesMax = 16
 
-// resolver looks up names; a [net.Resolver] does.
+// resolver is the subset of [net.Resolver] that this package uses.
 type resolver interface {
 	LookupNetIP(ctx context.Context, family, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
@@ -45,11 +45,11 @@ func resolve(ctx context.Context, address string, dns resolver) ([]transport.Sit
 	return resolveHost(ctx, family, name, ways, dns)
 }
 
-// resolveService returns the machines in the SRV records of a service. Those whose names do not resolve are left out
-// unless none does: they may just be starting.
+// resolveService returns the hosts in the SRV records of a service. It skips targets that do not resolve, because they
+// may still be starting, and fails only if no target resolves.
 func resolveService(ctx context.Context, name string, dns resolver) ([]transport.Site, error) {
 	_, records, err := dns.LookupSRV(ctx, "", "", name)
-	if err != nil && len(records) == 0 { // otherwise only some of them are malformed
+	if err != nil && len(records) == 0 { // An error with records means that only some records are malformed.
 		return nil, fmt.Errorf("look up the service %s: %w", name, err)
 	}
 	records = slices.DeleteFunc(records, func(r *net.SRV) bool { return r.Port == 0 || r.Target == "." }) // RFC 2782: no such service
@@ -101,7 +101,7 @@ func resolveHost(ctx context.Context, family, name string, ways []string, dns re
 		}
 	}
 	if len(sites) == 0 {
-		return nil, fmt.Errorf("look up %s: no address that can be dialled", name)
+		return nil, fmt.Errorf("look up %s: no dialable address", name)
 	}
 	return sites, nil
 }
@@ -110,13 +110,13 @@ func containsSite(all []transport.Site, s transport.Site) bool {
 	return slices.ContainsFunc(all, func(o transport.Site) bool { return slices.Equal(o, s) })
 }
 
-// waysTo returns what follows the IP address in the multiaddrs of a port: for TCP and for QUIC.
+// transportSuffixes returns the TCP and QUIC multiaddr suffixes for a port.
 func waysTo(port int) []string {
 	return []string{fmt.Sprintf("/tcp/%d", port), fmt.Sprintf("/udp/%d/quic-v1", port)}
 }
 
-// splitContact returns the host in an address, the family of its IP addresses, and what follows the IP address in a
-// multiaddr: for host:port that of TCP and that of QUIC.
+// splitContact splits an address into its IP family, its host, and the multiaddr suffixes that follow the IP address. A
+// host:port address has a suffix for TCP and a suffix for QUIC.
 func splitContact(address string) (family, name string, ways []string, err error) {
 	if !strings.HasPrefix(address, "/") {
 		name, port, err := transport.SplitAddress(address)
@@ -133,12 +133,13 @@ func splitContact(address string) (family, name string, ways []string, err error
 	first, rest := ma.SplitFirst(m)
 	families := map[int]string{ma.P_IP4: "ip4", ma.P_IP6: "ip6", ma.P_DNS: "ip", ma.P_DNS4: "ip4", ma.P_DNS6: "ip6"}
 	if family = families[first.Protocol().Code]; family == "" || len(rest) == 0 {
-		return "", "", nil, fmt.Errorf("address %q: want one such as /ip4/10.0.0.5/tcp/4001 or /dns/node-1.example/tcp/4001", address)
+		return "", "", nil, fmt.Errorf("address %q: want an address such as /ip4/10.0.0.5/tcp/4001 or /dns/node-1.example/tcp/4001", address)
 	}
 	return family, first.Value() + zone, []string{rest.String()}, nil
 }
 
-// Identify looks for a peer that does not exist. Who answers instead shows its key, and the handshake ends.
+// Identify implements [transport.Host]. It dials the site with a random peer ID. The handshake fails, but reveals the
+// key of the peer that listens there.
 func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
 	if h.isClosing() {
 		return id.PeerID{}, transport.ErrClosed
@@ -183,7 +184,7 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	return id.PeerID{}, fmt.Errorf("p2p: %w: %w", transport.ErrUnreachable, failed)
 }
 
-// randomPeer returns the identity of a peer that does not exist.
+// randomPeer returns the ID of a peer that does not exist.
 func randomPeer() peer.ID {
 	for {
 		var key id.PeerID
@@ -194,7 +195,7 @@ func randomPeer() peer.ID {
 	}
 }
 
-// ask dials one address, when its turn has come, and returns who answers.
+// identifyAddr dials one address after its delay, and returns the peer that listens there.
 func (h *host) ask(ctx context.Context, d network.AddrDelay) (id.PeerID, error) {
 	timer := time.NewTimer(d.Delay)
 	defer timer.Stop()
@@ -214,10 +215,10 @@ func (h *host) ask(ctx context.Context, d network.AddrDelay) (id.PeerID, error) 
 	return whoAnswered(d.Addr, err)
 }
 
-// whoAnswered returns who answered a dial to a [randomPeer] that ended with the error.
+// peerFromDialError extracts the actual peer from the error of a dial to a [randomPeer].
 func whoAnswered(at ma.Multiaddr, err error) (id.PeerID, error) {
 	if err == nil {
-		return id.PeerID{}, errors.New("the peer did not show its key")
+		return id.PeerID{}, errors.New("the peer did not present its key")
 	}
 	err = addrFailure(at, err)
 	if other, ok := err.(*transport.OtherPeerError); ok {

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// addresses is a resolver without services.
+// fakeResolver is a resolver without SRV records.
 type addresses func(ctx context.Context, family, host string) ([]netip.Addr, error)
 
 func (a addresses) LookupNetIP(ctx context.Context, family, host string) ([]netip.Addr, error) {
@@ -78,16 +78,17 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// Why a peer cannot be dialled is one line, in the words of this module.
+// A dial error is a single line without libp2p's peer IDs.
 func TestDialFailureText(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	h, other := openHost(t, network, ""), openHost(t, network, "")
 	for want, addrs := range map[string][]string{
-		"connection refused": {"/ip4/127.0.0.1/tcp/1"}, // a port that no other test is given
+		"connection refused": {"/ip4/127.0.0.1/tcp/1"}, // No other test gets this port.
 		"peer " + other.ID().Short() + " answers at 127.0.0.1:": other.Addr().Addrs,
 	} {
-		_, key, err := ed25519.GenerateKey(nil) // of its own for each case: a host remembers where it tried to reach a peer
+		// Use a new key for each case, because a host remembers a peer's addresses.
+		_, key, err := ed25519.GenerateKey(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +103,7 @@ func TestDialFailureText(t *testing.T) {
 	}
 }
 
-// What answers at an address and is no node is given up in time, whatever it says, and no connection to it stays.
+// Identify fails in time on a server that is not a node, whatever that server sends, and closes the connection.
 func TestIdentifyStrangeServers(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "")
@@ -152,14 +153,15 @@ func TestIdentifyStrangeServers(t *testing.T) {
 				}
 			}()
 			_, port, _ := net.SplitHostPort(l.Addr().String())
-			sites, err := h.Resolve(t.Context(), "/ip4/127.0.0.1/tcp/"+port) // over UDP another test may have that port
+			// Use only TCP, because another test may have this UDP port.
+			sites, err := h.Resolve(t.Context(), "/ip4/127.0.0.1/tcp/"+port)
 			if err != nil {
 				t.Fatal(err)
 			}
 			begin := time.Now()
 			who, err := h.Identify(t.Context(), sites[0])
 			if took := time.Since(begin); !errors.Is(err, transport.ErrUnreachable) || took > dialTimeoutLocal+5*time.Second {
-				t.Errorf("it is %v, %v after %v", who, err, took)
+				t.Errorf("Identify = %v, %v after %v", who, err, took)
 			}
 			l.Close()
 			<-ended

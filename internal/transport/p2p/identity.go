@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// peerOf maps our identity to libp2p's, which is the same key in an envelope.
+// toLibp2pID converts a peer ID to libp2p's form, which wraps the same public key.
 func peerOf(p id.PeerID) (peer.ID, error) {
 	key, err := crypto.UnmarshalEd25519PublicKey(p[:])
 	if err != nil {
@@ -19,7 +19,7 @@ func peerOf(p id.PeerID) (peer.ID, error) {
 	return peer.IDFromPublicKey(key)
 }
 
-// idOf maps libp2p's identity to ours. It fails for keys other than Ed25519.
+// fromLibp2pID converts a libp2p peer ID to a mosaik peer ID. It fails for keys other than Ed25519.
 func idOf(p peer.ID) (id.PeerID, error) {
 	key, err := p.ExtractPublicKey()
 	if err != nil {

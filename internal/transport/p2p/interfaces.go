@@ -5,7 +5,8 @@ import (
 	"net/netip"
 )
 
-// interfaces returns the names of the machine's interfaces by their addresses. It is empty if the system does not tell.
+// interfaces maps each local IP address to the name of its interface. The map is empty if the system does not provide
+// this information.
 func interfaces() map[netip.Addr]string {
 	all, err := net.Interfaces()
 	if err != nil {

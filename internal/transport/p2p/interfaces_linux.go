@@ -10,7 +10,8 @@ import (
 )
 
 // interfacesWithoutNetlink is [interfaces] for processes that may not use netlink, as in a systemd unit with
-// RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX. It knows one IPv4 address of each interface, and all of IPv6.
+// RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX. It finds all IPv6 addresses, but only one IPv4 address per
+// interface.
 func interfacesWithoutNetlink() map[netip.Addr]string {
 	out := make(map[netip.Addr]string)
 	six, _ := os.ReadFile("/proc/net/if_inet6") // proc_net(5): address, index, prefix, scope, flags, name
@@ -29,7 +30,7 @@ func interfacesWithoutNetlink() map[netip.Addr]string {
 		return out
 	}
 	defer unix.Close(fd)
-	devices, _ := os.ReadFile("/proc/net/dev") // two lines of headings, then a name with a colon in each
+	devices, _ := os.ReadFile("/proc/net/dev") // two header lines, then one line per interface that starts with "name:"
 	for line := range strings.Lines(string(devices)) {
 		name, _, ok := strings.Cut(strings.TrimSpace(line), ":")
 		if !ok {

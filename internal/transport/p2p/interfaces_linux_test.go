@@ -13,10 +13,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// noNetlinkEnv makes the test below run in this process.
+// noNetlinkEnv marks the child process that runs TestWithoutNetlink.
 const noNetlinkEnv = "MOSAIK_P2P_TEST_NO_NETLINK"
 
-// A process that may not use netlink tells others the same addresses as one that may.
+// A process that may not use netlink publishes the same addresses as any other process.
 func TestWithoutNetlink(t *testing.T) {
 	if os.Getenv(noNetlinkEnv) == "" {
 		t.Parallel()
@@ -39,29 +39,29 @@ func TestWithoutNetlink(t *testing.T) {
 	}
 	for _, a := range addrs {
 		if name, ok := known[ipOf(t, a)]; !ok || name != interfaces()[ipOf(t, a)] {
-			t.Errorf("%s is of no interface; there are %v", a, known)
+			t.Errorf("%s belongs to no interface in %v", a, known)
 		}
 	}
 	connect(t, from, h)
 }
 
-// denyNetlink makes this process unable to open sockets of netlink, as systemd does for RestrictAddressFamilies.
+// denyNetlink stops this process from opening netlink sockets, as systemd does for RestrictAddressFamilies.
 func denyNetlink(t *testing.T) {
 	t.Helper()
 	filter := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}, // the call's number
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}, // system call number
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_SOCKET, Jf: 3},
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 16}, // its first argument
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 16}, // first argument
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.AF_NETLINK, Jf: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EAFNOSUPPORT)},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		t.Skip("no filters of system calls here: ", err)
+		t.Skip("seccomp is not available: ", err)
 	}
 	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&program)))
 	if errno != 0 {
-		t.Skip("no filters of system calls here: ", errno)
+		t.Skip("seccomp is not available: ", errno)
 	}
 }

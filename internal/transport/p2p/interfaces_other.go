@@ -4,5 +4,5 @@ package p2p
 
 import "net/netip"
 
-// interfacesWithoutNetlink returns nothing: only Linux has netlink.
+// interfacesWithoutNetlink returns nil, because only Linux needs this fallback.
 func interfacesWithoutNetlink() map[netip.Addr]string { return nil }

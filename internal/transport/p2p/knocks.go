@@ -10,29 +10,31 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// How many connections can come from an address whose peers are refused.
+// Parameters of the acceptLimiter.
 const (
 	knocksBurst  = 20
-	knocksEvery  = 100 * time.Millisecond // after the burst, one in this time
-	knocksMost   = 4096                   // addresses that are remembered
-	knocksSweep  = time.Second            // at most so often, those that have their whole burst again are forgotten
-	knocksPrefix = 64                     // bits of an IPv6 address that count: the rest is free for who has it
+	knocksEvery  = 100 * time.Millisecond // time per connection after the burst
+	knocksMost   = 4096                   // addresses that are tracked
+	knocksSweep  = time.Second            // minimum time between sweeps for full buckets
+	knocksPrefix = 64                     // an IPv6 user controls all addresses of such a prefix
 )
 
-// knocks limits the connections from addresses whose peers were refused in the hello. The TLS handshake before it takes a
-// millisecond of processor time, which honest peers need. When an address has used up its limit, connections from there are
-// rejected before the handshake, those of honest peers included, which try again. A peer that is let in does not count. An
-// address without refusals has no limit: any number of nodes behind it can start at once.
+// acceptLimiter limits the rate of inbound connections from addresses whose peers were rejected during the hello. The
+// TLS handshake before the hello costs a millisecond of CPU time, which legitimate peers need.
+//
+// When an address exceeds its rate, its connections are rejected before the handshake. That includes legitimate peers,
+// which retry. A connection whose hello succeeds does not count. An address without rejections has no limit, so any
+// number of nodes behind it can start at once.
 type knocks struct {
-	mu    sync.Mutex // guards all following fields, and those of knocker
+	mu    sync.Mutex // guards the following fields and the buckets
 	from  map[netip.Prefix]*knocker
-	swept time.Time // when addresses were last forgotten
+	swept time.Time // when full buckets were last removed
 }
 
-// knocker is an address whose peers were refused.
+// addrBucket is the token bucket of an address whose peers were rejected.
 type knocker struct {
 	limiter *rate.Limiter // holds one token per connection
-	told    time.Time     // when its rejection was last logged
+	told    time.Time     // when the limit was last logged for this address
 }
 
 func prefixOf(a netip.Addr) netip.Prefix {
@@ -40,12 +42,12 @@ func prefixOf(a netip.Addr) netip.Prefix {
 	if a = a.Unmap().WithZone(""); a.Is4() {
 		bits = a.BitLen()
 	}
-	p, _ := a.Prefix(bits) // fails for the zero address only, for which it is zero
+	p, _ := a.Prefix(bits) // This fails only for the zero address, and then returns the zero prefix.
 	return p
 }
 
-// origin returns the address for which a connection counts. That is none if it leads through a relay: the address is the
-// relay's, which is an honest peer.
+// sourceIP returns the address that a connection counts against. For a relayed connection it returns the zero address,
+// because the relay is not responsible for the peer.
 func origin(c network.ConnMultiaddrs) netip.Addr {
 	if m := c.RemoteMultiaddr(); !isCircuit(m) {
 		return ipIn(m)
@@ -53,7 +55,8 @@ func origin(c network.ConnMultiaddrs) netip.Addr {
 	return netip.Addr{}
 }
 
-// admits reports whether a connection from an address may begin its handshake, and if not, whether to log that.
+// allow reports whether a connection from the address may start its handshake and, if not, whether to log the
+// rejection.
 func (k *knocks) admits(a netip.Addr, now time.Time) (ok, news bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -71,7 +74,7 @@ func (k *knocks) admits(a netip.Addr, now time.Time) (ok, news bool) {
 	return false, true
 }
 
-// refused has the connections from an address counted from now on.
+// recordRejection starts to limit the connections from an address.
 func (k *knocks) refused(a netip.Addr, now time.Time) {
 	p := prefixOf(a)
 	k.mu.Lock()
@@ -92,7 +95,7 @@ func (k *knocks) refused(a netip.Addr, now time.Time) {
 	}
 }
 
-// letIn returns what the connection of a peer that was let in has counted.
+// refund returns the token of a connection whose hello succeeded.
 func (k *knocks) letIn(a netip.Addr, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -20,11 +20,11 @@ func TestKnocks(t *testing.T) {
 		return ok
 	}
 	one, mapped, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("::ffff:192.0.2.1"), netip.MustParseAddr("192.0.2.2")
-	six, neighbour := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2")
+	six, neighbor := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2")
 	for _, a := range []netip.Addr{one, six} {
 		for range 10 * knocksBurst {
 			if !admits(a) {
-				t.Fatalf("%v is rejected without a refusal", a)
+				t.Fatalf("%v is limited before any rejection", a)
 			}
 		}
 		k.refused(a, now)
@@ -41,15 +41,15 @@ func TestKnocks(t *testing.T) {
 	if ok, news := k.admits(one, now); ok || news {
 		t.Errorf("once more: %v, %v", ok, news)
 	}
-	for a, want := range map[netip.Addr]bool{one: false, mapped: false, other: true, six: false, neighbour: false, {}: true} {
+	for a, want := range map[netip.Addr]bool{one: false, mapped: false, other: true, six: false, neighbor: false, {}: true} {
 		if got := admits(a); got != want {
-			t.Errorf("%v is let in: %v, want %v", a, got, want)
+			t.Errorf("allow(%v) = %v, want %v", a, got, want)
 		}
 	}
 	now = now.Add(knocksEvery)
 	for range 3 {
 		if !admits(one) || admits(one) {
-			t.Error("after a while there is not one more connection")
+			t.Error("want exactly one more connection after a refill or refund")
 		}
 		k.letIn(one, now)
 	}
@@ -57,16 +57,16 @@ func TestKnocks(t *testing.T) {
 		k.refused(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), now)
 	}
 	if len(k.from) > knocksMost {
-		t.Errorf("%d addresses are remembered", len(k.from))
+		t.Errorf("%d addresses are tracked", len(k.from))
 	}
 	now = now.Add(time.Hour)
 	k.refused(other, now)
 	if len(k.from) != 1 {
-		t.Errorf("%d addresses are remembered after an hour, want 1", len(k.from))
+		t.Errorf("%d addresses are tracked after an hour, want 1", len(k.from))
 	}
 }
 
-// A relay does not answer for the strangers that come through it.
+// Relayed connections do not count against the relay's address.
 func TestOriginOfConnection(t *testing.T) {
 	t.Parallel()
 	const direct = "/ip4/192.0.2.1/tcp/4001"
@@ -75,13 +75,13 @@ func TestOriginOfConnection(t *testing.T) {
 		direct + "/p2p/12D3KooWD3eckifWpRn9wQpMG9R9hX3sD158z7EqHWmweQAJU5SA/p2p-circuit": {},
 	} {
 		if got := origin(remote{ma.StringCast(text)}); got != want {
-			t.Errorf("%s counts for %v, want %v", text, got, want)
+			t.Errorf("%s counts against %v, want %v", text, got, want)
 		}
 	}
 }
 
-// Strangers that dial without end are rejected before the handshake. Peers that are connected do not notice, and others
-// from the same address get in.
+// A flood of invalid connections is rejected before the handshake. Connected peers are not affected, and new peers from
+// the same address can still connect.
 func TestFloodOfDials(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -104,6 +104,6 @@ func TestFloodOfDials(t *testing.T) {
 			t.Errorf("the honest peer: %v", err)
 		}
 		newcomer := openHost(t, v.network, listen, withSecret("secret"))
-		eventually(t, "a newcomer gets in", func() bool { return newcomer.Connect(t.Context(), v.Addr()) == nil })
+		eventually(t, "a newcomer connects", func() bool { return newcomer.Connect(t.Context(), v.Addr()) == nil })
 	})
 }

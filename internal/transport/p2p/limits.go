@@ -8,24 +8,24 @@ import (
 	"github.com/libp2p/go-libp2p/x/rate"
 )
 
-// Limits of one node. The library's defaults scale with memory and are made for open networks: a node there may share
-// an address with seven others, and a single peer can use up all streams that are still being set up. Here a rack or a
-// cluster behind one address is ordinary, and no peer may take so much that nothing is left for others.
+// Resource limits of one node. libp2p's defaults scale with memory and suit open networks: they allow only eight
+// connections per IP address, and let a single peer use all transient streams. In a mosaik network, a whole rack or
+// cluster can share one address, and no peer may starve the others.
 const (
 	maxConns        = 2048
 	maxConnsInbound = 1024
-	maxConnsPerPeer = 8 // restarts and simultaneous dials
+	maxConnsPerPeer = 8 // allows for restarts and simultaneous dials
 	maxConnsPerIP   = 256
 	maxConnsLocal   = 768 // from loopback addresses
 
-	// QUIC's limit is the same and cannot be changed, so both transports refuse alike.
+	// maxStreamsIn equals QUIC's fixed limit, so that both transports have the same limit.
 	maxStreamsIn        = 256 // opened by one peer
 	maxStreamsOut       = 1024
 	maxStreamsTotal     = 1 << 16
-	maxStreamsTransient = 8192 // whose header or hello has not come
+	maxStreamsTransient = 8192 // streams that are waiting for their header or the hello
 
-	// By how much the multiplexer on TCP may let the windows of streams grow that move much. The first 256 KiB of each
-	// stream are not counted, see [firstWindows].
+	// These limit the bytes by which yamux may grow the windows of busy streams. The initial 256 KiB of each stream do
+	// not count; see [initialWindowScope].
 	maxMemory        = 2 << 30
 	maxMemoryPerPeer = 384 << 20
 )
@@ -60,6 +60,7 @@ func newLimits() (network.ResourceManager, error) {
 			[]rcmgr.ConnLimitPerSubnet{{PrefixLength: 64, ConnCount: maxConnsPerIP}},
 		),
 		rcmgr.WithNetworkPrefixLimit(loopback("127.0.0.0/8"), loopback("::1/128")),
-		rcmgr.WithConnRateLimiters(new(rate.Limiter)), // its zero value does not limit: nodes behind one address come up together
+		// The zero value has no limit, so nodes behind one address can start together.
+		rcmgr.WithConnRateLimiters(new(rate.Limiter)),
 	)
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// All addresses of a near peer are dialled at once and one connection is kept, so that others end while they are being
-// accepted. The limits must not count those for ever: at maxConnsPerPeer the two peers could never connect again.
+// All local addresses of a peer are dialed at once and only one connection is kept, so the others close while they are
+// being accepted. The resource manager must release them. Otherwise the peers could never reconnect after reaching
+// maxConnsPerPeer.
 func TestDroppedDialsAreNotCounted(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -42,28 +43,28 @@ func TestDroppedDialsAreNotCounted(t *testing.T) {
 	})
 }
 
-// noMemory is the scope of a peer when all memory is reserved.
+// noMemory is a peer scope that denies all memory reservations.
 type noMemory struct{ network.NullScope }
 
 func (s *noMemory) BeginSpan() (network.ResourceScopeSpan, error) { return s, nil }
 func (*noMemory) ReserveMemory(int, uint8) error                  { return network.ErrResourceLimitExceeded }
 
-// When no memory is left for windows, streams still open in both directions, more than the 256 that yamux allows to be
-// under way.
+// Streams still open in both directions when no memory is left for windows. The test opens more than the 256 pending
+// streams that yamux allows.
 func TestStreamsOpenWithoutMemory(t *testing.T) {
 	t.Parallel()
 	a, b := net.Pipe()
-	dialler, err := newMuxer().NewConn(a, false, new(noMemory))
+	dialer, err := newMuxer().NewConn(a, false, new(noMemory))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer dialler.Close()
+	defer dialer.Close()
 	acceptor, err := newMuxer().NewConn(b, true, new(noMemory))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer acceptor.Close()
-	for way, ends := range map[string][2]network.MuxedConn{"dialler": {dialler, acceptor}, "acceptor": {acceptor, dialler}} {
+	for way, ends := range map[string][2]network.MuxedConn{"dialer": {dialer, acceptor}, "acceptor": {acceptor, dialer}} {
 		for i := range 300 {
 			out, err := ends[0].OpenStream(t.Context())
 			if err != nil {

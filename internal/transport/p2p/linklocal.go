@@ -4,11 +4,11 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 )
 
-// A link-local address has a zone in front of it, the name of this machine's interface to the link: /ip6zone/eth0/ip6/fe80::1.
-// The library's swarm does not dial such an address, though its transports can. So what the swarm is told has the zone
-// twice, which hides the address from it, and the dialers of this package take one off.
+// A link-local multiaddr starts with a zone, which names the local interface: /ip6zone/eth0/ip6/fe80::1. The swarm
+// filters out such addresses, although its transports can dial them. Doubling the zone masks the address from that
+// filter. The transports in this package remove the extra zone.
 
-// disguise returns the address as the swarm is told it.
+// maskLinkLocal doubles the zone of a link-local address. It returns other addresses unchanged.
 func disguise(a ma.Multiaddr) ma.Multiaddr {
 	if zones(a) == 1 {
 		return append(ma.Multiaddr{a[0]}, a...)
@@ -16,7 +16,7 @@ func disguise(a ma.Multiaddr) ma.Multiaddr {
 	return a
 }
 
-// undisguise returns the address as it was before disguise.
+// unmaskLinkLocal reverses maskLinkLocal.
 func undisguise(a ma.Multiaddr) ma.Multiaddr {
 	if n := zones(a); n > 1 {
 		return a[n-1:]
@@ -24,7 +24,7 @@ func undisguise(a ma.Multiaddr) ma.Multiaddr {
 	return a
 }
 
-// zones returns how many zones an address begins with.
+// countZones returns the number of zones at the start of an address.
 func zones(a ma.Multiaddr) int {
 	for i := range a {
 		if a[i].Code() != ma.P_IP6ZONE {
@@ -34,8 +34,8 @@ func zones(a ma.Multiaddr) int {
 	return 0
 }
 
-// CanDial reports whether the address is one of TCP.
+// CanDial reports whether a is a TCP address, ignoring any zones.
 func (t *tcpDialer) CanDial(a ma.Multiaddr) bool { return t.TcpTransport.CanDial(a[zones(a):]) }
 
-// CanDial reports whether the address is one of QUIC.
+// CanDial reports whether a is a QUIC address, ignoring any zones.
 func (t *quicDialer) CanDial(a ma.Multiaddr) bool { return t.Transport.CanDial(a[zones(a):]) }

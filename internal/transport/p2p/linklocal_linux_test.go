@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The swarm looks up a progress update by the address that it has dialled, and logs an error if it finds none.
+// The swarm looks up a progress update by the address that it has dialed, and logs an error if it finds none.
 func TestDialUpdateKeepsZone(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "[::1]:0")

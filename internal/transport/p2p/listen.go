@@ -13,17 +13,17 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// listenAddr is an address to listen on. The host opens without the optional ones, such as those of IPv6 on a machine
-// that does not have it.
+// listenAddr is an address to listen on. The host opens even if it cannot listen on an optional address, such as an
+// IPv6 address on a system without IPv6.
 type listenAddr struct {
 	addr     ma.Multiaddr
 	optional bool
-	free     ma.Multiaddr // with a free port, to be used if a default port is taken; nil: the port was asked for
+	free     ma.Multiaddr // same address with port 0, used if the default port is taken; nil for a configured port
 }
 
-// listenAddrs returns what to listen on: what the configuration says, or what the reach allows: free ports on loopback,
-// and [transport.DefaultPort] where other machines are to find this one. What is said twice is there once: the
-// library's QUIC panics when it is told twice to listen on a free port.
+// listenAddrs returns the configured listen addresses. The default is free ports on loopback for reach Host, and
+// [transport.DefaultPort] on all interfaces otherwise. It removes duplicates, because libp2p's QUIC panics if it
+// listens twice on the same address with port 0.
 func listenAddrs(cfg transport.Config) ([]listenAddr, error) {
 	texts := cfg.Listen
 	if len(texts) == 0 {
@@ -64,8 +64,8 @@ func listenByDefault() ([]listenAddr, error) {
 	return out, nil
 }
 
-// expandListen turns host:port into TCP and QUIC multiaddrs, and leaves multiaddrs alone. Without a host it means all
-// interfaces.
+// expandListen converts host:port to TCP and QUIC multiaddrs, and returns a multiaddr unchanged. An empty host means
+// all interfaces.
 func expandListen(text string) ([]listenAddr, error) {
 	if strings.HasPrefix(text, "/") {
 		a, err := parseAddr(text)
@@ -78,7 +78,7 @@ func expandListen(text string) ([]listenAddr, error) {
 		return []listenAddr{{addr: a}}, nil
 	}
 	if _, err := strconv.ParseUint(text, 10, 16); err == nil {
-		return nil, fmt.Errorf("it is a port alone: write :%s", text)
+		return nil, fmt.Errorf("a port needs a leading colon: write :%s", text)
 	}
 	host, port, err := transport.SplitHostPort(text)
 	if err != nil {
@@ -100,7 +100,7 @@ func expandListen(text string) ([]listenAddr, error) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return nil, fmt.Errorf("%q is not an IP address: want one of this machine, or :%d for all", host, port)
+		return nil, fmt.Errorf("%q is not an IP address: want a local address, or :%d for all interfaces", host, port)
 	}
 	if transport.LinkLocal(ip) {
 		return nil, transport.ErrLinkLocal
@@ -108,7 +108,7 @@ func expandListen(text string) ([]listenAddr, error) {
 	return listenOn(ip, port, false)
 }
 
-// listenOn returns the TCP and the QUIC address of an IP address and a port.
+// listenOn returns the TCP and QUIC listen addresses for an IP address and port.
 func listenOn(ip netip.Addr, port int, optional bool) (out []listenAddr, err error) {
 	family := "ip6"
 	if ip.Is4() {

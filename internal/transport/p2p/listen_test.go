@@ -20,7 +20,7 @@ func TestListenAddrs(t *testing.T) {
 		name   string
 		reach  transport.Reach
 		listen []string
-		want   []string // ? before the optional ones
+		want   []string // optional addresses are prefixed with ?
 	}{
 		{"host", transport.ReachHost, nil, []string{"/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"}},
 		{"lan", transport.ReachLAN, nil, []string{
@@ -31,7 +31,7 @@ func TestListenAddrs(t *testing.T) {
 		{"localhost", transport.ReachLAN, []string{"localhost:4001"}, both("/ip4/127.0.0.1")},
 		{"multiaddr", transport.ReachLAN, []string{"/ip4/10.0.0.1/tcp/4001"}, []string{"/ip4/10.0.0.1/tcp/4001"}},
 		{"two", transport.ReachLAN, []string{"/ip4/10.0.0.1/tcp/1", "10.0.0.2:4001"}, append([]string{"/ip4/10.0.0.1/tcp/1"}, both("/ip4/10.0.0.2")...)},
-		{"one twice", transport.ReachLAN, []string{"127.0.0.1:4001", "localhost:4001", "/ip4/127.0.0.1/udp/4001/quic-v1"}, both("/ip4/127.0.0.1")},
+		{"duplicate address", transport.ReachLAN, []string{"127.0.0.1:4001", "localhost:4001", "/ip4/127.0.0.1/udp/4001/quic-v1"}, both("/ip4/127.0.0.1")},
 		{"free ports twice", transport.ReachLAN, []string{"127.0.0.1:0", "127.0.0.1:0"},
 			[]string{"/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"}},
 		{"optional and not", transport.ReachLAN, []string{":4001", "[::]:4001"}, append(both("/ip4/0.0.0.0"), both("/ip6/::")...)},
@@ -58,14 +58,14 @@ func TestListenAddrs(t *testing.T) {
 	}
 	for _, bad := range []string{"", "4001", "example.com:4001", "10.0.0.1:port", ":99999", "/ip4/10.0.0.1/tcp", "/nonsense"} {
 		if got, err := listenAddrs(transport.Config{Listen: []string{bad}}); err == nil {
-			t.Errorf("%q is taken for %v", bad, got)
+			t.Errorf("%q was accepted as %v", bad, got)
 		} else if !strings.Contains(err.Error(), bad) {
 			t.Errorf("%q: the error does not name it: %v", bad, err)
 		}
 	}
 }
 
-// A host opens whatever addresses are given more than once.
+// A host opens even if a listen address is repeated.
 func TestListenTwice(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "", func(c *transport.Config) {
@@ -76,7 +76,7 @@ func TestListenTwice(t *testing.T) {
 	}
 }
 
-// Nodes that others may reach listen on the default port, as far as it is free.
+// With reach LAN, a node listens on the default port if it is free, and on another port otherwise.
 func TestDefaultPort(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -87,7 +87,7 @@ func TestDefaultPort(t *testing.T) {
 	if len(first) < 2 || len(second) != len(first) {
 		t.Fatalf("listen on %v and %v", first, second)
 	}
-	for _, a := range second { // another process may have port 4001, but the second node must not
+	for _, a := range second { // Another process may hold port 4001, but the second node never does.
 		if portOf(a) == "4001" || portOf(a) == "0" {
 			t.Errorf("the second node listens on %s", a)
 		}
@@ -104,7 +104,7 @@ func ipOf(t *testing.T, addr string) netip.Addr {
 	return ip
 }
 
-// A node that keeps to its host has no address that others could reach.
+// With reach Host, a node has only loopback addresses.
 func TestReachHost(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "")
@@ -119,7 +119,7 @@ func TestReachHost(t *testing.T) {
 	}
 }
 
-// A node on the LAN listens on all interfaces, and each address that it announces can be dialled.
+// With reach LAN, a node listens on all interfaces, and each address that it publishes is dialable.
 func TestReachLAN(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -135,9 +135,9 @@ func TestReachLAN(t *testing.T) {
 	for _, a := range addrs {
 		ip := ipOf(t, a)
 		if ip.IsUnspecified() || ip.Is6() && ip.IsLinkLocalUnicast() {
-			t.Errorf("%s cannot be dialled from elsewhere", a)
+			t.Errorf("%s cannot be dialed from another host", a)
 		}
-		// The machine's own addresses are reached without leaving it.
+		// Dials to local addresses do not leave this host.
 		from := openHost(t, network, "", func(c *transport.Config) { c.Reach = transport.ReachLAN })
 		eventually(t, "a connection to "+a, func() bool {
 			return from.Connect(t.Context(), id.PeerAddr{ID: h.ID(), Addrs: []string{a}}) == nil
@@ -159,7 +159,7 @@ func TestReachLAN(t *testing.T) {
 	}
 }
 
-// Two nodes cannot both believe to listen on one port.
+// A second node cannot listen on a port that is in use.
 func TestPortInUse(t *testing.T) {
 	t.Parallel()
 	first := openHost(t, id.Random(), "")
@@ -169,12 +169,12 @@ func TestPortInUse(t *testing.T) {
 			h.Close()
 			t.Errorf("a second host listens on %s", addr)
 		} else if !strings.Contains(err.Error(), addr) || !strings.Contains(err.Error(), "in use") {
-			t.Errorf("the error does not say that %s is in use: %v", addr, err)
+			t.Errorf("the error does not report that %s is in use: %v", addr, err)
 		}
 	}
 }
 
-// A host's addresses come in one order, TCP first, however often they are asked for.
+// A host's addresses have a stable order, with TCP first.
 func TestAddrOrder(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "")
@@ -199,7 +199,7 @@ func TestDNSAddress(t *testing.T) {
 	})
 }
 
-// Addresses that make no sense do not spoil those that do.
+// Invalid addresses do not prevent a dial to the valid addresses.
 func TestBadAddresses(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -208,7 +208,8 @@ func TestBadAddresses(t *testing.T) {
 	eventually(t, "a connection", func() bool {
 		return from.Connect(t.Context(), id.PeerAddr{ID: h.ID(), Addrs: append(bad, h.Addr().Addrs...)}) == nil
 	})
-	// What earlier releases tell where they do not know their addresses leads to the machine that dials.
+	// Earlier releases publish a wildcard address if they do not know their addresses. Dialing it would reach the
+	// dialer's own host.
 	everywhere := strings.Replace(h.Addr().Addrs[0], "127.0.0.1", "0.0.0.0", 1)
 	another := openHost(t, network, "")
 	if err := another.Connect(t.Context(), id.PeerAddr{ID: h.ID(), Addrs: []string{everywhere}}); !errors.Is(err, transport.ErrNoAddress) {
@@ -216,7 +217,7 @@ func TestBadAddresses(t *testing.T) {
 	}
 }
 
-// The sockets of a host are those at which others dial it.
+// Listeners matches the addresses that the host publishes.
 func TestListeners(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "")
@@ -230,6 +231,6 @@ func TestListeners(t *testing.T) {
 	}
 	slices.Sort(sites)
 	if want := h.Addr().Addrs; len(sites) != 2 || !slices.Equal(sites, slices.Sorted(slices.Values(want))) {
-		t.Errorf("listens at %v, and others dial %v", sites, want)
+		t.Errorf("listens at %v, but publishes %v", sites, want)
 	}
 }

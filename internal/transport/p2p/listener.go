@@ -7,7 +7,7 @@ import (
 	ma "github.com/multiformats/go-multiaddr"
 )
 
-// Listen implements the library's transport.
+// Listen implements [tpt.Transport].
 func (t *tcpDialer) Listen(addr ma.Multiaddr) (tpt.Listener, error) {
 	l, err := t.TcpTransport.Listen(addr)
 	if err != nil {
@@ -16,8 +16,8 @@ func (t *tcpDialer) Listen(addr ma.Multiaddr) (tpt.Listener, error) {
 	return &tcpListener{Listener: l}, nil
 }
 
-// tcpListener reports every failure of Accept after Close as ErrListenerClosed. If a connection arrives during Close, the
-// library's listener returns another error, which the swarm would log to standard error.
+// tcpListener reports every failure of Accept after Close as ErrListenerClosed. If a connection arrives during Close,
+// libp2p's listener returns another error, which the swarm would log to standard error.
 type tcpListener struct {
 	tpt.Listener
 	closed atomic.Bool

@@ -8,10 +8,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
-// meter holds a host's metrics. They are kept even if they are not collected.
+// metrics holds a host's metrics. They are updated even if there is no registerer.
 type meter struct {
 	opened          prometheus.Counter
-	usable          map[string]prometheus.Gauge // by transport
+	usable          map[string]prometheus.Gauge // keyed by transport
 	closed, refused *prometheus.CounterVec
 	ingress, egress prometheus.Counter
 	rtt             prometheus.Histogram
@@ -21,12 +21,12 @@ type meter struct {
 
 func newMeter(reg prometheus.Registerer, network string) (*meter, error) {
 	part := metric.Of(reg, "network", network)
-	usable := part.GaugeVec("connections", "Connections whose hello is done, by transport.", "transport")
+	usable := part.GaugeVec("connections", "Connections that have completed the hello, by transport.", "transport")
 	m := &meter{
 		usable:  map[string]prometheus.Gauge{"tcp": usable.WithLabelValues("tcp"), "quic": usable.WithLabelValues("quic")},
 		opened:  part.Counter("connections_opened_total", "Connections opened or accepted, before the hello."),
 		closed:  part.CounterVec("connections_closed_total", "Connections closed, by reason.", "reason"),
-		refused: part.CounterVec("refused_total", "Peers and streams turned away before use, by reason and by who did it.", "reason", "by"),
+		refused: part.CounterVec("refused_total", "Peers and streams rejected before use, by reason and by the rejecting side.", "reason", "by"),
 		ingress: part.Counter("received_bytes_total", "Bytes read from streams."),
 		egress:  part.Counter("sent_bytes_total", "Bytes written to streams."),
 		rtt: part.Histogram("rtt_seconds", "Round-trip times of heartbeats.",

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat"
 )
 
-// The metrics show which node relays for which, and how much.
+// The relay metrics count reservations, circuits and forwarded bytes.
 func TestRelayMetrics(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -28,12 +28,12 @@ func TestRelayMetrics(t *testing.T) {
 				testutil.ToFloat64(r.meter.nat.Circuits) == circuits
 		}
 	}
-	eventually(t, "a place and a circuit", count(1, 1, 1))
+	eventually(t, "a reservation and a circuit", count(1, 1, 1))
 	if n := testutil.ToFloat64(r.meter.nat.RelayedBytes); n < 20_000 {
-		t.Errorf("%v bytes are counted, want 20,000 and more", n)
+		t.Errorf("%v bytes are counted, want at least 20,000", n)
 	}
 	from.Close()
-	eventually(t, "a place alone", count(1, 1, 0))
+	eventually(t, "a reservation without a circuit", count(1, 1, 0))
 	target.Close()
-	eventually(t, "nothing", count(0, 0, 0))
+	eventually(t, "no reservation and no circuit", count(0, 0, 0))
 }

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	interfacesEvery = time.Second            // between looks at the machine's addresses
-	readdressEvery  = 10 * time.Second       // between looks at what others are told, when nothing seems to have changed
-	silenceGrace    = 500 * time.Millisecond // that a sign of life may be later than the heartbeat
+	interfacesEvery = time.Second            // between polls of the interface addresses
+	readdressEvery  = 10 * time.Second       // between checks of the published addresses if no interface has changed
+	silenceGrace    = 500 * time.Millisecond // how late a heartbeat may arrive before it counts as missed
 )
 
-// watchAddresses notices when the machine gets other addresses, as with a new DHCP lease, or when others reach this host at
-// other ones, and has them told.
+// watchAddresses signals AddrsChanged when the published addresses change. That happens when the interfaces change, as
+// with a new DHCP lease, or when the NAT manager finds other external or circuit addresses.
 func (h *host) watchAddresses() {
 	tick := time.NewTicker(interfacesEvery)
 	defer tick.Stop()
@@ -48,7 +48,7 @@ func (h *host) watchAddresses() {
 	}
 }
 
-// readdress has the addresses looked at now.
+// refreshAddrs makes watchAddresses check the published addresses immediately. It does not block.
 func (h *host) readdress() {
 	select {
 	case h.look <- struct{}{}:
@@ -56,12 +56,12 @@ func (h *host) readdress() {
 	}
 }
 
-// moved closes connections that the loss of an address has broken, long before the heartbeat would, and has peers asked
-// again who can reach this host.
+// interfacesChanged closes the connections that a lost address has broken, without waiting for the heartbeat timeout.
+// It also restarts reachability detection.
 func (h *host) moved(before, now map[netip.Addr]bool) {
 	other := func(a, b map[netip.Addr]bool) bool {
 		for ip := range a {
-			if !b[ip] && !transport.LinkLocal(ip) { // those of containers go with each of them
+			if !b[ip] && !transport.LinkLocal(ip) { // Link-local addresses come and go with each container.
 				return true
 			}
 		}
@@ -77,7 +77,7 @@ func (h *host) moved(before, now map[netip.Addr]bool) {
 	}
 }
 
-// ownAddresses returns the machine's addresses; none if the system does not tell.
+// localIPs returns the addresses of all interfaces. The set is empty if the system does not provide them.
 func ownAddresses() map[netip.Addr]bool {
 	all, _ := net.InterfaceAddrs()
 	out := make(map[netip.Addr]bool, len(all))
@@ -89,8 +89,8 @@ func ownAddresses() map[netip.Addr]bool {
 	return out
 }
 
-// stranded returns the connections whose own end is at an address that the machine has no longer. Those of QUIC are at no
-// address of their own.
+// connsOnLostIPs returns the connections whose local address is not in the given set. It skips QUIC connections that
+// use a wildcard socket.
 func (h *host) stranded(now map[netip.Addr]bool) (out []*conn) {
 	if len(now) == 0 {
 		return nil
@@ -107,7 +107,7 @@ func (h *host) stranded(now map[netip.Addr]bool) (out []*conn) {
 	return out
 }
 
-// dropSilent closes the connections on which nothing arrives for a heartbeat from now on.
+// closeSilentConns waits for one heartbeat interval, and closes the connections that have received nothing meanwhile.
 func (h *host) dropSilent() {
 	since := clock()
 	timer := time.NewTimer(h.pingEvery + silenceGrace)
@@ -130,8 +130,8 @@ func (h *host) dropSilent() {
 	h.drop(silent, link.CodeTimeout)
 }
 
-// outdone returns the connections to a peer that have missed a heartbeat while another has not: the peer has moved, and
-// they lead to where it was.
+// staleConns returns the connections to a peer that have missed a heartbeat, provided that another connection has not.
+// That means that the peer has moved, and the stale connections use its old address.
 func (h *host) outdone(p id.PeerID) (out []*conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -11,37 +11,39 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// CheckMultiaddr reports why a multiaddr cannot be dialled. Those of other transports than TCP and QUIC pass.
+// CheckMultiaddr returns an error if a multiaddr cannot be dialed. It accepts multiaddrs of transports other than TCP
+// and QUIC.
 func CheckMultiaddr(text string) error {
 	_, err := parseDialled(text)
 	return err
 }
 
-// CheckSite reports why a multiaddr does not lead to a peer whose identity is not known.
+// CheckSite is like [CheckMultiaddr] for an address without a peer ID. It also rejects circuit addresses, which do not
+// identify a single peer.
 func CheckSite(text string) error {
 	a, err := parseDialled(text)
 	if err == nil && isCircuit(a) {
-		err = errors.New("behind a relay there are many peers: put the identity of the one that is meant and @ in front")
+		err = errors.New("a relay serves many peers: prefix the address with the peer's identity and @")
 	}
 	return err
 }
 
-// CheckListen reports why a host cannot listen on an address, as far as its text says that.
+// CheckListen returns an error if a listen address is malformed. It does not open a socket.
 func CheckListen(text string) error {
 	_, err := expandListen(text)
 	return err
 }
 
-// CheckAdvertised reports why others cannot be told an address.
+// CheckAdvertised returns an error if an address cannot be advertised to peers.
 func CheckAdvertised(text string) error {
 	_, err := expandAdvertised(text)
 	return err
 }
 
-// parseAddr reads a multiaddr, to listen on or to dial.
+// parseAddr parses a multiaddr to listen on or to dial.
 func parseAddr(text string) (ma.Multiaddr, error) {
-	if addr, _, ok := strings.Cut(text, "/p2p/"); ok { // that of a relay has gone another way, see parseDialled
-		return nil, fmt.Errorf("/p2p/ and what follows is not taken: write %s", addr)
+	if addr, _, ok := strings.Cut(text, "/p2p/"); ok { // parseDialAddr handles circuit addresses before this point.
+		return nil, fmt.Errorf("a /p2p/ suffix is not allowed: write %s", addr)
 	}
 	a, err := ma.NewMultiaddr(text)
 	if err != nil {
@@ -59,7 +61,7 @@ func parseAddr(text string) (ma.Multiaddr, error) {
 	return a, nil
 }
 
-// parseDialled reads a multiaddr to dial.
+// parseDialAddr parses a multiaddr and checks that it can be dialed.
 func parseDialled(text string) (ma.Multiaddr, error) {
 	if strings.HasSuffix(text, transport.ThroughRelay) {
 		return parseCircuit(text)
@@ -68,7 +70,7 @@ func parseDialled(text string) (ma.Multiaddr, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := zones(a) // where the host is
+	at := zones(a) // index of the host component
 	switch a[at].Code() {
 	case ma.P_IP4, ma.P_IP6, ma.P_DNS, ma.P_DNS4, ma.P_DNS6:
 	default:

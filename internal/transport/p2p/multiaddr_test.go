@@ -28,8 +28,8 @@ func TestParseDialled(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"/p2p-circuit":                                         "want that of a relay",
-		"/ip4/10.0.0.5/tcp/4001/p2p-circuit":                   "want that of a relay",
+		"/p2p-circuit":                                         "want a relay address",
+		"/ip4/10.0.0.5/tcp/4001/p2p-circuit":                   "want a relay address",
 		"/ip4/10.0.0.5/tcp/0" + relay + transport.ThroughRelay: "with the port",
 		"/ip4/10.0.0.5/tcp/1" + relay + transport.ThroughRelay + relay + transport.ThroughRelay: "another",
 		"/ip4/10.0.0.5/tcp/4001/p2p/12D3": "write /ip4/10.0.0.5/tcp/4001",

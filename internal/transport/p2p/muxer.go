@@ -10,21 +10,21 @@ import (
 	yamuxlib "github.com/libp2p/go-yamux/v5"
 )
 
-// writeTimeout is how long a TCP connection may take for one frame of the multiplexer. It is long, since a slow line that
-// is full makes no room for seconds; that a peer is gone is for the heartbeat to notice, which closes the connection.
+// writeTimeout bounds the write of one yamux frame. It is long, because a slow, congested link can block writes for
+// seconds. The heartbeat detects a dead peer and closes the connection much earlier.
 const writeTimeout = time.Minute
 
-// maxMessage is the longest frame of the multiplexer, with its header. The library's 64 KiB would cut the last bytes
-// off a payload of 64 KiB that has headers in front, and they would travel by themselves.
+// maxMuxerFrame is the size of the largest yamux frame, including its header. With the default of 64 KiB, a 64 KiB
+// payload and its headers would need a second frame for the last few bytes.
 const maxMessage = 66 << 10
 
-// muxer is the stream multiplexer on TCP: yamux, with a note of when something last arrived.
+// muxer is the stream multiplexer for TCP: yamux on top of an [activityConn].
 type muxer struct{ yamux network.Multiplexer }
 
 func newMuxer() network.Multiplexer {
 	c := *yamux.DefaultTransport.Config()
 	c.MaxMessageSize = maxMessage
-	c.EnableKeepAlive = false // the control stream has one
+	c.EnableKeepAlive = false // The control stream has its own heartbeat.
 	c.ConnectionWriteTimeout = writeTimeout
 	t := yamux.Transport(yamuxlib.Config(c))
 	return muxer{&t}
@@ -40,9 +40,10 @@ func (m muxer) NewConn(c net.Conn, isServer bool, scope network.PeerScope) (netw
 	return muxedConn{muxed, e}, nil
 }
 
-// firstWindows is the resource scope that yamux gets of a peer. The first window of a stream is always granted: limits on
-// streams bound these. A refusal makes yamux close the whole connection when the peer opened the stream, and lose one of
-// 256 places for new streams when this side did. Windows that grow are counted, and refused without harm.
+// initialWindowScope is the resource scope that yamux uses for a peer. It always grants the initial window of a stream,
+// because the stream limits already bound that memory. If the initial window is denied, yamux closes the whole
+// connection for an inbound stream, and leaks one of its 256 pending-stream slots for an outbound stream. Window growth
+// is counted, and can be denied safely.
 type firstWindows struct{ network.PeerScope }
 
 func (s firstWindows) BeginSpan() (network.ResourceScopeSpan, error) {
@@ -52,7 +53,7 @@ func (s firstWindows) BeginSpan() (network.ResourceScopeSpan, error) {
 
 type firstWindow struct{ network.ResourceScopeSpan }
 
-// ReserveMemory is called with the highest priority for the first window, and with a lower one to let it grow.
+// ReserveMemory grants reservations of the highest priority, which yamux uses only for the initial window.
 func (w firstWindow) ReserveMemory(size int, priority uint8) error {
 	if priority == network.ReservationPriorityAlways {
 		return nil
@@ -65,7 +66,7 @@ type muxedConn struct {
 	ear *ear
 }
 
-// As gives out the ear.
+// As exposes the activityConn to [host.connOf].
 func (c muxedConn) As(target any) bool {
 	if t, ok := target.(**ear); ok {
 		*t = c.ear
@@ -74,11 +75,11 @@ func (c muxedConn) As(target any) bool {
 	return c.MuxedConn.As(target)
 }
 
-// ear notes when something arrives on a TCP connection, below the streams: a stream that is read says nothing about a
-// peer while it waits for room to tell that it was read.
+// activityConn records when data last arrived on a TCP connection. It sits below the multiplexer, because a stream's
+// Read can block while it sends a window update, and then does not show that the peer is alive.
 type ear struct {
 	net.Conn
-	heard atomic.Int64 // on the clock
+	heard atomic.Int64 // a monoNow value
 }
 
 func (e *ear) Read(b []byte) (int, error) {
@@ -89,11 +90,11 @@ func (e *ear) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// epoch makes monotonic times fit into 64 bits.
+// epoch is the origin of monoNow.
 var epoch = time.Now()
 
-// clock returns the time since the epoch, from the monotonic clock.
+// monoNow returns the nanoseconds since epoch on the monotonic clock. Unlike a time.Time, the value fits in an atomic.
 func clock() int64 { return int64(time.Since(epoch)) }
 
-// onClock returns the time that the clock shows as t.
+// monoTime converts a monoNow value to a time.
 func onClock(t int64) time.Time { return epoch.Add(time.Duration(t)) }

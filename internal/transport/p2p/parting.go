@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// farewellWait is how long a side that closes a connection waits for the other to read why, and to close it first.
-	// Closing at once would lose the reason: TCP connections are closed with a reset, which overtakes what is under way.
+	// closeWait is how long the closing side waits for the peer to read the reason and close first. Closing immediately
+	// would lose the reason, because TCP connections are closed with a reset, which discards data in flight.
 	farewellWait = 200 * time.Millisecond
 
-	// goodbyeWait is the same for a host that is closing, when the other side's handlers read what came before.
+	// shutdownWait replaces closeWait when the host shuts down, because the peer's handlers first read pending data.
 	goodbyeWait = 600 * time.Millisecond
-	lingerMax   = 400 * time.Millisecond // given to those handlers
+	lingerMax   = 400 * time.Millisecond // how long these handlers may take
 )
 
-// close closes the connection; the other side learns the code.
+// close closes the connection and sends the code to the peer.
 func (c *conn) close(code link.Code) { c.endAndHangUp(&link.CloseError{Code: code}) }
 
 func (c *conn) endAndHangUp(why *link.CloseError) {
@@ -26,7 +26,7 @@ func (c *conn) endAndHangUp(why *link.CloseError) {
 	c.hangUp()
 }
 
-// drop closes connections without waiting for the other sides: they are over for this host when it returns.
+// closeConns marks the connections as closed and tears them down in the background.
 func (h *host) drop(conns []*conn, code link.Code) {
 	for _, c := range conns {
 		c.end(&link.CloseError{Code: code})
@@ -34,8 +34,8 @@ func (h *host) drop(conns []*conn, code link.Code) {
 	}
 }
 
-// hangUp closes the library's connection, which has ended for this host. It waits a moment for that, which continues
-// behind it if it takes longer.
+// teardown closes the libp2p connection of a conn that is marked closed. It waits for a bounded time, after which the
+// teardown continues in the background.
 func (c *conn) hangUp() {
 	if !c.hanging.CompareAndSwap(false, true) {
 		return
@@ -47,7 +47,7 @@ func (c *conn) hangUp() {
 		c.shut(why.Code)
 	})
 	if !wait {
-		return // the host is gone, and all connections with it
+		return // The host has closed, and so have all of its connections.
 	}
 	patience := farewellWait
 	if why.Code == link.CodeShutdown {
@@ -61,8 +61,8 @@ func (c *conn) hangUp() {
 	}
 }
 
-// shut closes the sockets, with the reason for a side that did not get a goodbye. Over TCP the library waits for what is
-// being written before it, and a process that hangs makes no room for that; then it is cut off.
+// closeSocket closes the libp2p connection with a code, for a peer that did not receive the close frame. Over TCP,
+// libp2p first waits for pending writes. A hung peer would block them indefinitely, so closeSocket makes them time out.
 func (c *conn) shut(code link.Code) {
 	over := make(chan struct{})
 	defer close(over)
@@ -83,8 +83,8 @@ func (c *conn) shut(code link.Code) {
 	c.raw.CloseWithError(network.ConnErrorCode(code))
 }
 
-// partFor lets both sides get over the end of the connection in order: the side that ends it waits until the other has
-// read the reason and closes, the other lets its handlers read what came before a goodbye.
+// drain prepares a graceful close. The closing side waits until the peer has read the reason and closed. After the
+// peer's shutdown, this side lets its handlers read the data that arrived before the close frame.
 func (c *conn) partFor(why *link.CloseError) {
 	c.mu.Lock()
 	control, greeted := c.control, c.greeted
@@ -96,7 +96,7 @@ func (c *conn) partFor(why *link.CloseError) {
 	case why.Remote:
 	case why.Code == link.CodeShutdown:
 		c.waitControlled(goodbyeWait)
-	case why.Code == link.CodeTimeout, why.Code == link.CodeProcessEnded: // the peer does not read
+	case why.Code == link.CodeTimeout, why.Code == link.CodeProcessEnded: // The peer is not reading.
 	default:
 		c.host.start(func() {
 			for _, s := range c.raw.GetStreams() {
@@ -109,7 +109,8 @@ func (c *conn) partFor(why *link.CloseError) {
 	}
 }
 
-// waitControlled waits until the control stream is no longer read, since the other side has closed the connection.
+// waitControlDone waits until the reader of the control stream exits, which means that the peer has closed the
+// connection.
 func (c *conn) waitControlled(wait time.Duration) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
@@ -120,7 +121,7 @@ func (c *conn) waitControlled(wait time.Duration) {
 	}
 }
 
-// linger gives the handlers of streams a moment to read what has arrived, and to close.
+// linger gives the stream handlers up to lingerTimeout to read pending data and close their streams.
 func (c *conn) linger() {
 	timer := time.NewTimer(lingerMax)
 	defer timer.Stop()

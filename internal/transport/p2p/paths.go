@@ -14,23 +14,23 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
-// How a connection through relays is looked after by the side that dialled it. From the last sign of life until there is
-// another path, less time must pass than [transport.DefaultDeadAfter].
+// Timing of path changes, which the dialer of a relayed connection controls. The time from the last received data to a
+// new path must stay below [transport.DefaultDeadAfter].
 const (
 	circuitCheck = 250 * time.Millisecond
-	circuitStall = 1500 * time.Millisecond // in which nothing of what was sent is confirmed: another path is tried
-	circuitLate  = 3 * time.Second         // until something is confirmed, while earlier bytes are: likewise
-	circuitRetry = time.Second             // between two attempts
-	circuitMove  = 2 * time.Second         // for one
-	circuitAgain = 300 * time.Millisecond  // that other relays are tried before the present one
+	circuitStall = 1500 * time.Millisecond // a path is stalled if nothing is acknowledged for this long
+	circuitLate  = 3 * time.Second         // a path is slow if an acknowledgment takes this long
+	circuitRetry = time.Second             // minimum time between two attempts
+	circuitMove  = 2 * time.Second         // bounds one attempt
+	circuitAgain = 300 * time.Millisecond  // head start of other relays over the current relay
 )
 
-// latePauses are the pauses between attempts to leave a path that carries, and is slow: the others may be no better, and
-// what is under way is sent again each time.
+// slowPathBackoff spaces the attempts to leave a path that is slow but not broken. The other paths may be no better,
+// and each change retransmits the data in flight.
 var latePauses = backoff.Exponential(circuitRetry, 30*time.Second)
 
-// tend looks after a connection that this host has dialled through a relay, until it ends. It goes over to a direct
-// connection when there is one, and to another path when the present one breaks, is silent or slow.
+// monitorPath manages an outbound relayed connection until it closes. It migrates the connection to a direct path when
+// one is available, and to another path when the current path is broken, stalled or slow.
 func (t *circuits) tend(c *circuitConn) {
 	tick := time.NewTicker(circuitCheck)
 	defer tick.Stop()
@@ -62,22 +62,22 @@ func (t *circuits) tend(c *circuitConn) {
 	}
 }
 
-// path is what there is to say of the path of a connection.
+// pathState describes the current path of a connection.
 type path struct {
 	carries, relayed bool
-	silent, late     time.Duration // see [relay.Conn.Carried]
+	silent, late     time.Duration // see [relay.Conn.PathStatus]
 }
 
-// moves says when to look for another path.
+// migrationPolicy decides when to try another path.
 type moves struct {
 	last time.Time
-	slow backoff.State // to leave paths that carry
+	slow backoff.State // backoff for leaving paths that are not broken
 }
 
-// next reports whether to try another path now, and whether that is to leave the present one even for another relay. better
-// says that there is a direct connection.
+// next reports in ok whether to try another path now. leave is set if another relay is acceptable too, and not only a
+// direct path. hasDirect is set if a direct connection could replace the relay.
 func (m *moves) next(now time.Time, p path, better bool) (leave, ok bool) {
-	lags := p.silent > circuitStall || p.relayed && p.late > circuitLate // a direct path that is late is a slow line
+	lags := p.silent > circuitStall || p.relayed && p.late > circuitLate // A slow direct path is just a slow link.
 	if !lags && now.Sub(m.slow.NextAttempt) > latePauses.Max {
 		m.slow = backoff.State{}
 	}
@@ -92,13 +92,13 @@ func (m *moves) next(now time.Time, p path, better bool) (leave, ok bool) {
 	return leave, true
 }
 
-// way leads to a stream that can carry a connection.
+// pathOption is one way to open a new carrier.
 type way struct {
-	wait time.Duration // so long others are tried alone
+	wait time.Duration // head start of the other options
 	open func(context.Context) (transport.Stream, error)
 }
 
-// straight opens a stream on a direct connection to the peer.
+// openDirectCarrier opens a carrier on a direct connection to the peer.
 func (t *circuits) straight(ctx context.Context, direct *conn) (transport.Stream, error) {
 	s, err := direct.open(ctx, relay.CarrierProtocol)
 	if err != nil {
@@ -112,7 +112,8 @@ func (t *circuits) straight(ctx context.Context, direct *conn) (transport.Stream
 	return s, nil
 }
 
-// relaysTo returns the ways to the peer through relays, with again also that through the present one.
+// relayOptions returns one option for each of the peer's relays. It includes the current relay only if includeCurrent
+// is set.
 func (t *circuits) relaysTo(c *circuitConn, again bool) (ways []way) {
 	relays := make(map[id.PeerID]ma.Multiaddr)
 	for _, text := range t.host.addrsOf(c.peer) {
@@ -121,7 +122,8 @@ func (t *circuits) relaysTo(c *circuitConn, again bool) (ways []way) {
 			continue
 		}
 		if through, at, err := relayIn(a); err == nil {
-			t.host.Learn(id.PeerAddr{ID: through, Addrs: []string{at}}) // all addresses of a relay are dialled at once
+			// A dial to the relay then tries all of its addresses.
+			t.host.Learn(id.PeerAddr{ID: through, Addrs: []string{at}})
 			relays[through] = a
 		}
 	}
@@ -138,8 +140,8 @@ func (t *circuits) relaysTo(c *circuitConn, again bool) (ways []way) {
 	return ways
 }
 
-// move has the connection take the first way that works. It tries all side by side: one after the other, those that do not
-// answer could take longer than the connection lasts without a sign of life.
+// migrate moves the connection to the first option that works. It tries all options concurrently, because waiting for
+// unresponsive relays in turn could exceed the heartbeat timeout.
 func (t *circuits) move(c *circuitConn, ways []way) {
 	ctx, cancel := context.WithTimeout(t.host.ctx, circuitMove)
 	defer cancel()
@@ -162,9 +164,9 @@ func (t *circuits) move(c *circuitConn, ways []way) {
 
 func (t *circuits) moved(c *circuitConn, s transport.Stream, err error) bool {
 	if err != nil {
-		t.host.log.Debug("a connection was not moved to another path", "peer", c.peer, "path", s.Peer(), "err", err)
+		t.host.log.Debug("connection migration failed", "peer", c.peer, "path", s.Peer(), "err", err)
 		return false
 	}
-	t.host.log.Debug("a connection has taken another path", "peer", c.peer, "path", s.Peer())
+	t.host.log.Debug("connection migrated to another path", "peer", c.peer, "path", s.Peer())
 	return true
 }

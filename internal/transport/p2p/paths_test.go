@@ -20,12 +20,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
-// lag is by how much a relay delays what it copies, which may grow with time.
+// lag is the delay that a relay adds to forwarded data. It can grow over time.
 type lag struct {
 	mu    sync.Mutex
-	since time.Time // zero: it does not
+	since time.Time // when the delay started; zero for no delay
 	most  time.Duration
-	grows float64 // by so much of the time that passes; zero: it is the most at once
+	grows float64 // delay added per unit of elapsed time; zero applies the limit immediately
 }
 
 func (l *lag) begin(most time.Duration, grows float64) {
@@ -47,7 +47,7 @@ func (l *lag) now() time.Duration {
 	}
 }
 
-// lagging is a circuit at a relay that delays what it copies, and keeps its order.
+// laggingStream is a relay's side of a circuit. It delays data without reordering it.
 type lagging struct {
 	transport.Stream
 	lag    *lag
@@ -64,7 +64,7 @@ type piece struct {
 
 func (s *lagging) Read(b []byte) (int, error) {
 	s.begin.Do(func() {
-		s.pieces = make(chan piece, 1<<14) // more than a window has
+		s.pieces = make(chan piece, 1<<14) // holds more than one window
 		go func() {
 			for {
 				buf := make([]byte, 4<<10)
@@ -89,7 +89,7 @@ func (s *lagging) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// openLagging opens a relay that delays.
+// openLaggingRelay opens a relay whose delay the test controls.
 func openLagging(t *testing.T, network id.ID) (r *host, by *lag) {
 	t.Helper()
 	r, by = openHost(t, network, "127.0.0.1:0", everywhere), new(lag)
@@ -97,8 +97,7 @@ func openLagging(t *testing.T, network id.ID) (r *host, by *lag) {
 	return r, by
 }
 
-// chat sends lines on a stream that echoes, without waiting for the answers, until stop returns true. It checks that
-// all come back in order.
+// echoUntil pipelines messages on an echo stream until stop returns true. It checks that all responses arrive in order.
 func chat(t *testing.T, s transport.Stream, stop func() bool) {
 	t.Helper()
 	var lines atomic.Int64
@@ -139,7 +138,7 @@ func chat(t *testing.T, s transport.Stream, stop func() bool) {
 	}
 }
 
-// A relay that passes everything on, and ever later, is left for another one, though its connections never fall silent.
+// A connection migrates away from a relay whose delay keeps growing, even though data keeps arriving.
 func TestLateRelay(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -170,16 +169,16 @@ func TestLateRelay(t *testing.T) {
 	began := time.Now()
 	say(t, s, "after")
 	if took := time.Since(began); took > time.Second+slack {
-		t.Errorf("an answer takes %v on the other path", took)
+		t.Errorf("a response took %v on the other path", took)
 	}
 	other := openHost(t, network, "127.0.0.1:0", everywhere)
 	connectTo(t, other, at)
 	if now, _ := pathTo(other, target.ID()); now == through {
-		t.Error("a new connection leads through the relay that is late")
+		t.Error("a new connection uses the slow relay")
 	}
 }
 
-// Where the only relay is late a connection stays with it.
+// A connection keeps working through a slow relay if there is no other relay.
 func TestOnlyRelayIsLate(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -196,14 +195,14 @@ func TestOnlyRelayIsLate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	say(t, s, "before") // the peer is to know of the stream before it is late
+	say(t, s, "before") // Announce the stream before the delay starts.
 	by.begin(3500*time.Millisecond, 0)
 	end := time.Now().Add(8 * time.Second)
 	chat(t, s, func() bool { return time.Now().After(end) })
 }
 
-// A broken path is replaced as soon as possible. One that is late or silent is left less and less often, since the others
-// may be no better.
+// A broken path is replaced as soon as possible. Attempts to leave a slow or stalled path back off, because the other
+// paths may be no better.
 func TestWhenToMove(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -215,9 +214,9 @@ func TestWhenToMove(t *testing.T) {
 		{"good", path{carries: true, relayed: true, silent: time.Second, late: time.Second}, false, 0, 0},
 		{"direct connection", path{carries: true, relayed: true}, true, 590, 600},
 		{"broken", path{relayed: true}, false, 590, 600},
-		{"silent", path{carries: true, relayed: true, silent: 2 * time.Second}, false, 18, 32},
-		{"late", path{carries: true, relayed: true, late: 4 * time.Second}, false, 18, 32},
-		{"slow line", path{carries: true, late: 4 * time.Second}, false, 0, 0},
+		{"stalled", path{carries: true, relayed: true, silent: 2 * time.Second}, false, 18, 32},
+		{"slow relay", path{carries: true, relayed: true, late: 4 * time.Second}, false, 18, 32},
+		{"slow direct link", path{carries: true, late: 4 * time.Second}, false, 0, 0},
 	} {
 		var m moves
 		var tries []time.Duration
@@ -235,11 +234,11 @@ func TestWhenToMove(t *testing.T) {
 		}
 	}
 	if longest := transport.DefaultHeartbeat + circuitStall + circuitCheck + circuitMove; longest >= transport.DefaultDeadAfter {
-		t.Errorf("another path may be found %v after the last sign of life, and connections end after %v", longest, transport.DefaultDeadAfter)
+		t.Errorf("another path may be found %v after the last received data, but connections time out after %v", longest, transport.DefaultDeadAfter)
 	}
 }
 
-// Relays that do not answer, however many, do not hold up the change to one that does.
+// Unresponsive relays do not delay the migration to a working relay, however many there are.
 func TestDeadRelays(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -254,7 +253,7 @@ func TestDeadRelays(t *testing.T) {
 	defer s.Close()
 	say(t, s, "before")
 	for range 6 {
-		l, err := net.Listen("tcp", "127.0.0.1:0") // connections wait there for ever
+		l, err := net.Listen("tcp", "127.0.0.1:0") // Connections to this listener hang.
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -270,11 +269,11 @@ func TestDeadRelays(t *testing.T) {
 	began := time.Now()
 	say(t, s, "after")
 	if took := time.Since(began); took > 5*time.Second+slack {
-		t.Errorf("it took %v to go over to another relay", took)
+		t.Errorf("migration to another relay took %v", took)
 	}
 }
 
-// stalled is a connection on which each stream takes nothing until it is aborted, or for very long.
+// stalledConn is a connection whose streams block all writes until they are aborted or testTimeout expires.
 type stalled struct{ network.Conn }
 
 func (stalled) NewStream(context.Context) (network.Stream, error) {
@@ -298,13 +297,13 @@ func (s *stalledStream) Write(b []byte) (int, error) {
 }
 func (s *stalledStream) ResetWithError(network.StreamErrorCode) error { s.abort(); return nil }
 
-// A direct connection that takes nothing does not hold up the search for another path.
+// A stalled direct connection does not block a migration attempt beyond its context.
 func TestStalledDirectConnection(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "127.0.0.1:0", everywhere)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := h.circuits.straight(ctx, &conn{host: h, raw: stalled{}}); err == nil {
-		t.Errorf("the attempt did not end with its context, but after %v", patience)
+		t.Errorf("the attempt ignored its context and returned after %v", patience)
 	}
 }

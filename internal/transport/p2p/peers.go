@@ -11,27 +11,28 @@ import (
 )
 
 const (
-	peersMax = 1 << 16 // peers of which something is remembered
-	bansMax  = 1 << 14 // peers that are kept out
+	peersMax = 1 << 16 // bounds host.peers
+	bansMax  = 1 << 14 // bounds host.bans
 
-	duplicateGrace = 2 * time.Second // for which both sides use two connections before one is closed
+	// duplicateGrace is how long both sides use duplicate connections before the surplus connections are closed.
+	duplicateGrace = 2 * time.Second
 )
 
-// peerState is what is known of one peer. The host's mutex guards it.
+// peerState is the host's record of one peer. host.mu guards it.
 type peerState struct {
-	addrs     []string              // where to dial, the latest learned last; replaced, never changed in place
-	worked    string                // the address of the latest dial that led to the peer; kept among them
-	usable    []*conn               // those whose hello is done
-	newest    transport.Incarnation // seen or told since the peer was last forgotten
-	seen      int64                 // when that life last gave a sign, on the clock; its connections may know better
-	over      bool                  // that life has ended, unless it has a connection
-	rtt       time.Duration         // latest measured
-	tags      map[string]bool       // of Protect
-	resolving bool                  // a goroutine looks after several connections
-	arrival   *arrival              // made by who waits for a connection
+	addrs     []string              // addresses to dial, oldest first; copied on write
+	worked    string                // address of the last successful dial; never evicted from addrs
+	usable    []*conn               // connections that have completed the hello
+	newest    transport.Incarnation // highest known incarnation; zero after Forget
+	seen      int64                 // monoNow value of its last activity; open connections may have a later value
+	over      bool                  // that incarnation has exited, unless it still has a connection
+	rtt       time.Duration         // latest round-trip time; zero if not measured
+	tags      map[string]bool       // set by Protect
+	resolving bool                  // resolveDuplicates is running
+	arrival   *arrival              // shared by the dials in progress; nil if there has been none
 }
 
-// peerLocked returns the record of a peer, making one if there is none.
+// peerLocked returns the record of a peer, and creates it if necessary.
 func (h *host) peerLocked(p id.PeerID) *peerState {
 	st := h.peers[p]
 	if st == nil {
@@ -44,7 +45,7 @@ func (h *host) peerLocked(p id.PeerID) *peerState {
 	return st
 }
 
-// forgetLocked makes room by dropping a tenth of the peers, none of them connected or protected.
+// evictPeersLocked removes up to a tenth of the peers. It keeps connected and protected peers.
 func (h *host) forgetLocked() {
 	left := peersMax / 10
 	for p, st := range h.peers {
@@ -58,9 +59,9 @@ func (h *host) forgetLocked() {
 	}
 }
 
-// best returns the connection to use: a direct one before one through relays, and of several the latest that the smaller
-// identity dialled, or, if there is none, the latest. Both sides know the order in which one of them dialled, so both
-// choose the same. nil when there is none.
+// best returns the connection to use, or nil. It prefers direct connections, then connections that the smaller peer ID
+// dialed, and then the latest connection. Both sides know the dial sequence numbers, so they choose the same
+// connection.
 func (st *peerState) best() *conn {
 	var best *conn
 	for _, c := range st.usable {
@@ -71,7 +72,7 @@ func (st *peerState) best() *conn {
 	return best
 }
 
-// before reports whether c is to be preferred to another connection to the same peer.
+// betterThan reports whether c is preferred to another connection to the same peer.
 func (c *conn) before(o *conn) bool {
 	if direct := c.circuit == nil; direct != (o.circuit == nil) {
 		return direct
@@ -82,17 +83,17 @@ func (c *conn) before(o *conn) bool {
 	return c.order > o.order
 }
 
-// preferred reports whether the smaller identity dialled.
+// dialedBySmallerID reports whether the side with the smaller peer ID dialed the connection.
 func (c *conn) preferred() bool { return c.dialed == (c.host.self.Compare(c.peer) < 0) }
 
-// arrival ends when a connection to a peer becomes usable.
+// connSignal is a context that is canceled when a connection to a peer becomes usable.
 type arrival struct {
 	context.Context
 	end context.CancelFunc
 }
 
-// untilUsable returns a context that also ends when a connection to the peer becomes usable, dialled by either side. Who
-// wants a direct one waits for an own dial alone.
+// untilUsable returns a context that is also canceled when any inbound or outbound connection to the peer becomes
+// usable. If direct is set, the context is not canceled early, because that connection might be relayed.
 func (h *host) untilUsable(ctx context.Context, p id.PeerID, direct bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if direct {
@@ -113,7 +114,7 @@ func (h *host) untilUsable(ctx context.Context, p id.PeerID, direct bool) (conte
 	return ctx, func() { stop(); cancel() }
 }
 
-// remove takes a connection out of the list, and reports whether it was there.
+// remove removes a connection from the usable list, and reports whether it was present.
 func (st *peerState) remove(c *conn) bool {
 	i := slices.Index(st.usable, c)
 	if i >= 0 {
@@ -122,7 +123,7 @@ func (st *peerState) remove(c *conn) bool {
 	return i >= 0
 }
 
-// introduceLocked tells a peer with several connections of the streams that it does not know of yet.
+// announceStreamsLocked sends the pending stream headers to a peer that has duplicate connections.
 func (h *host) introduceLocked(st *peerState) {
 	var silent []*stream
 	for _, c := range st.usable {
@@ -138,8 +139,8 @@ func (h *host) introduceLocked(st *peerState) {
 	})
 }
 
-// metAll reports whether the peer has been using all its connections for a while, as this side does. So it has chosen the
-// same, and what it opened on another before that is known here.
+// peerUsesAllConns reports whether the peer has been using all of its connections for duplicateGrace. By then it has
+// chosen the same connection as this side, and any streams that it opened on the other connections have arrived.
 func (st *peerState) metAll() bool {
 	latest := clock() - int64(duplicateGrace)
 	return !slices.ContainsFunc(st.usable, func(c *conn) bool {
@@ -148,8 +149,8 @@ func (st *peerState) metAll() bool {
 	})
 }
 
-// resolveDuplicates leaves one of several connections to a peer, once both sides have had time to see them all. The
-// others are closed when they carry no stream any more.
+// resolveDuplicates reduces the connections to a peer to one. Once both sides have had time to see all connections, it
+// closes each surplus connection as soon as that has no streams.
 func (h *host) resolveDuplicates(p id.PeerID) {
 	tick := time.NewTicker(duplicateGrace)
 	defer tick.Stop()
@@ -235,8 +236,8 @@ func (h *host) Supersede(p id.PeerID, newest transport.Incarnation, quiet time.D
 	h.drop(old, link.CodeSupplanted)
 }
 
-// supersedeLocked notes the newest incarnation of a peer, and when it gave a sign of life. It returns the connections of
-// older ones.
+// supersedeLocked records the newest incarnation of a peer and when it was last seen. It returns the connections of
+// older incarnations.
 func (h *host) supersedeLocked(p id.PeerID, newest transport.Incarnation, seen int64) (old []*conn) {
 	st := h.peerLocked(p)
 	switch {
@@ -257,7 +258,7 @@ func (h *host) supersedeLocked(p id.PeerID, newest transport.Incarnation, seen i
 	return old
 }
 
-// newestOf returns the newest incarnation of a peer and how long ago it gave a sign of life.
+// newestOf returns the newest incarnation of a peer and the time since it was last seen.
 func (h *host) newestOf(p id.PeerID) (newest transport.Incarnation, quiet time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -295,7 +296,7 @@ func (h *host) Outlive(known transport.Incarnation, quiet time.Duration) bool {
 	return !rival
 }
 
-// supplanted is told by a peer that knows a newer life of this node's identity.
+// handleSupplanted handles a peer's report that it knows a newer incarnation of this node's identity.
 func (h *host) supplanted(told id.PeerID, newest transport.Incarnation, quiet time.Duration) {
 	if h.isClosing() || h.Outlive(newest, quiet) {
 		return
@@ -303,7 +304,8 @@ func (h *host) supplanted(told id.PeerID, newest transport.Incarnation, quiet ti
 	h.mu.Lock()
 	h.emitLocked(transport.Event{Kind: transport.DuplicateIdentity, Peer: h.self, Code: link.CodeSupplanted})
 	h.mu.Unlock()
-	h.log.Debug("a peer knows a newer life of this identity", "peer", told) // discovery warns of it
+	// Package discovery logs the warning.
+	h.log.Debug("a peer knows a newer incarnation of this identity", "peer", told)
 }
 
 func (h *host) Ban(p id.PeerID, d time.Duration) {
@@ -314,8 +316,8 @@ func (h *host) Ban(p id.PeerID, d time.Duration) {
 	h.Disconnect(p, link.CodeBanned)
 }
 
-// banLocked notes a ban. When there are too many, the one that ends first makes room: identities cost nothing, so there
-// is no end of peers that earn one.
+// banLocked records a ban. If the table is full, it evicts the ban that expires first. The table needs a bound because
+// an attacker can create any number of identities.
 func (h *host) banLocked(p id.PeerID, until time.Time) {
 	if _, known := h.bans[p]; !known && len(h.bans) >= bansMax {
 		var first id.PeerID

@@ -51,7 +51,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// usable counts the connections between two hosts that one of them lists.
+// usableCount returns the number of usable connections that h has to a peer.
 func usable(h *host, to id.PeerID) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -61,8 +61,8 @@ func usable(h *host, to id.PeerID) int {
 	return 0
 }
 
-// Two hosts that dial each other at the same time end up with one connection, the same on both sides, and no stream and
-// no event tells of it.
+// Two hosts that dial each other simultaneously converge on the same single connection, without a stream error or a
+// disconnect event.
 func TestSimultaneousDials(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -96,7 +96,7 @@ func TestSimultaneousDials(t *testing.T) {
 			}
 		}
 		t.Logf("%d of %d pairs were connected twice", twice, len(pairs))
-		// If the sides chose differently, none would be left soon.
+		// If the sides chose different connections, both would be closed by now.
 		time.Sleep(2*duplicateGrace + 500*time.Millisecond)
 		for _, p := range pairs {
 			x, y := p.hosts[0], p.hosts[1]
@@ -118,7 +118,7 @@ func TestSimultaneousDials(t *testing.T) {
 	})
 }
 
-// A second connection does not cost a stream on the first one, also if nothing was written on that yet.
+// Resolving duplicate connections does not close a stream, even if nothing has been written to it.
 func TestSilentStreamOfSecondConnection(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -135,7 +135,8 @@ func TestSilentStreamOfSecondConnection(t *testing.T) {
 			for _, d := range [][2]*host{{x, y}, {y, x}} {
 				d[0].Learn(d[1].Addr())
 				wg.Go(func() {
-					if s, err := d[0].Open(t.Context(), d[1].ID(), "echo"); err == nil { // a busy machine may be too slow
+					// A dial can time out on a loaded system.
+					if s, err := d[0].Open(t.Context(), d[1].ID(), "echo"); err == nil {
 						mu.Lock()
 						defer mu.Unlock()
 						all = append(all, opened{s, d[0]})
@@ -144,9 +145,9 @@ func TestSilentStreamOfSecondConnection(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		// A stream without a second connection beside its own may be silent for five seconds only.
+		// Without a duplicate connection, the header is not sent early, and the stream may time out after five seconds.
 		all = slices.DeleteFunc(all, func(o opened) bool { return usable(o.from, o.stream.Peer()) < 2 })
-		t.Logf("%d streams have a second connection beside theirs", len(all))
+		t.Logf("%d streams have a duplicate connection", len(all))
 		time.Sleep(2*duplicateGrace + 500*time.Millisecond)
 		for _, o := range all {
 			o.stream.SetReadDeadline(time.Now().Add(patience))
@@ -165,7 +166,7 @@ func TestSilentStreamOfSecondConnection(t *testing.T) {
 	})
 }
 
-// With two connections open, both sides use the one that was dialled last by the smaller identity.
+// Among duplicate connections, both sides use the latest connection that the smaller peer ID dialed.
 func TestBestConnection(t *testing.T) {
 	t.Parallel()
 	h := &host{self: id.PeerID{5}}
@@ -176,13 +177,13 @@ func TestBestConnection(t *testing.T) {
 		conns []conn
 		want  int
 	}{
-		{"the only one", small, []conn{{dialed: true, order: 1}}, 0},
+		{"single connection", small, []conn{{dialed: true, order: 1}}, 0},
 		{"the peer is smaller", small, []conn{{dialed: true, order: 9}, {dialed: false, order: 1}}, 1},
 		{"this side is smaller", large, []conn{{dialed: true, order: 1}, {dialed: false, order: 9}}, 0},
 		{"the latest", small, []conn{{order: 1}, {order: 3}, {order: 2}}, 1},
-		{"the latest of those that the smaller side dialled", large,
+		{"the latest that the smaller side dialed", large,
 			[]conn{{dialed: true, order: 1}, {dialed: true, order: 2}, {dialed: false, order: 3}}, 1},
-		{"the latest, if the smaller side dialled none", large, []conn{{order: 1}, {order: 2}}, 1},
+		{"the latest, if the smaller side dialed none", large, []conn{{order: 1}, {order: 2}}, 1},
 	} {
 		var st peerState
 		for i := range c.conns {
@@ -194,12 +195,12 @@ func TestBestConnection(t *testing.T) {
 		}
 	}
 	if new(peerState).best() != nil {
-		t.Error("a connection out of nothing")
+		t.Error("best returned a connection for a peer without any")
 	}
 }
 
-// When there are more idle connections than are kept, those that were idle longest are closed, but neither those in use
-// nor the protected ones.
+// Above the idle limit, the connections that have been idle longest are closed. Active and protected connections stay
+// open.
 func TestIdleConnectionsAreClosed(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -221,19 +222,19 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Write(nil); err != nil { // the header goes out, and the handler waits for more
+	if _, err := s.Write(nil); err != nil { // This sends the header. The handler then blocks.
 		t.Fatal(err)
 	}
 	<-running
 	for _, p := range peers[1:] {
-		connectTo(t, p, h.Addr()) // some are closed again before all are there, if that takes long
+		connectTo(t, p, h.Addr()) // If this is slow, some connections are closed before all are open.
 	}
 	var seen []*watched
 	for _, p := range peers {
 		seen = append(seen, watch(t, p))
 	}
 	eventually(t, "all but two idle connections are closed", func() bool { return len(h.Peers()) == 4 })
-	time.Sleep(200 * time.Millisecond) // if more were closed than need be, it would be by now
+	time.Sleep(200 * time.Millisecond) // Any excess closes would have happened by now.
 	eventually(t, "four peers are left", func() bool { return len(h.Peers()) == 4 })
 	for name, p := range map[string]*host{"in use": inUse, "protected": protected} {
 		if !h.Connected(p.ID()) {
@@ -242,7 +243,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 	for i, w := range seen {
 		if e, ok := w.find(transport.Disconnected, h.ID(), 0); ok && e.Code != link.CodeUnneeded {
-			t.Errorf("peer %d was told %v", i, e.Code)
+			t.Errorf("peer %d received %v", i, e.Code)
 		}
 	}
 	h.Unprotect(protected.ID(), "test")
@@ -252,7 +253,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 }
 
-// What is remembered of peers is bounded, and those that matter are not forgotten.
+// The peer table is bounded, and keeps connected and protected peers.
 func TestPeersAreForgotten(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -274,7 +275,7 @@ func TestPeersAreForgotten(t *testing.T) {
 	}
 }
 
-// The memory of who is kept out is bounded too; the ban that would end first is given up.
+// The ban table is bounded, and evicts the ban that expires first.
 func TestBansAreBounded(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), overTCP)
@@ -286,7 +287,7 @@ func TestBansAreBounded(t *testing.T) {
 	for range bansMax - 1 {
 		h.banLocked(id.PeerID(id.Random()), now.Add(2*time.Hour))
 	}
-	h.banLocked(first, now.Add(time.Hour)) // again: needs no room
+	h.banLocked(first, now.Add(time.Hour)) // Renewing a ban needs no new entry.
 	if len(h.bans) != bansMax || !h.bannedLocked(first) {
 		t.Fatalf("%d bans, want %d, the first among them", len(h.bans), bansMax)
 	}
@@ -296,13 +297,13 @@ func TestBansAreBounded(t *testing.T) {
 	}
 }
 
-// Strangers leave no trace in the library's books either.
+// Rejected peers leave no state in the host or in libp2p's peerstore.
 func TestStrangersLeaveNoTrace(t *testing.T) {
 	t.Parallel()
 	v := newVictim(t, overTCP, "")
 	for range 10 {
 		foreign := openHost(t, id.Random(), overTCP)
-		eventually(t, "it is refused", func() bool {
+		eventually(t, "the peer is rejected", func() bool {
 			err := foreign.Connect(t.Context(), v.Addr())
 			if link.CodeOf(err) != link.CodeDifferentNetwork && !tooSlow(err) {
 				t.Fatalf("got %v", err)
@@ -311,7 +312,7 @@ func TestStrangersLeaveNoTrace(t *testing.T) {
 		})
 		foreign.Close()
 	}
-	eventually(t, "only members are left in the books", func() bool {
+	eventually(t, "only members remain in the tables", func() bool {
 		v.mu.Lock()
 		conns, peers := len(v.conns), len(v.peers)
 		v.mu.Unlock()
@@ -319,7 +320,7 @@ func TestStrangersLeaveNoTrace(t *testing.T) {
 	})
 }
 
-// A watcher that is slow does not make the queue of events grow without end.
+// A slow watcher does not make the event queue grow without bound.
 func TestEventsAreBounded(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), overTCP)
@@ -338,9 +339,9 @@ func TestEventsAreBounded(t *testing.T) {
 	h.mu.Unlock()
 	close(block)
 	if n < eventsMax || n > eventsMax+1 {
-		t.Errorf("%d events wait, want %d and the one that may not be lost", n, eventsMax)
+		t.Errorf("%d events are queued, want %d plus the Connected event", n, eventsMax)
 	}
-	eventually(t, "all that waited come through", func() bool { return int(calls.Load()) >= n })
+	eventually(t, "all queued events are delivered", func() bool { return int(calls.Load()) >= n })
 }
 
 // The metrics have the documented names, and several hosts of one network can share a registerer.
@@ -363,7 +364,7 @@ func TestMetrics(t *testing.T) {
 	}
 	families, err := registry.Gather()
 	for deadline := time.Now().Add(patience); err == nil && len(families) < len(want) && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond) // the refusal is counted a moment after it is known
+		time.Sleep(time.Millisecond) // The rejection is counted shortly after Connect returns.
 		families, err = registry.Gather()
 	}
 	if err != nil {
@@ -407,7 +408,8 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// Beyond the limit of a peer's streams the next one is refused with a reason, or waits. The connection is none the worse.
+// A stream beyond the per-peer limit is rejected with a reason over TCP, and blocks over QUIC. The connection stays
+// open.
 func TestTooManyStreams(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -417,7 +419,7 @@ func TestTooManyStreams(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		var streams []transport.Stream
-		for range maxStreamsIn - 1 { // and the control stream
+		for range maxStreamsIn - 1 { // The control stream counts too.
 			s, err := x.Open(ctx, y.ID(), "echo")
 			if err != nil {
 				t.Fatalf("stream %d: %v", len(streams), err)
@@ -433,7 +435,7 @@ func TestTooManyStreams(t *testing.T) {
 		}
 		wait := patience
 		if listen == overQUIC {
-			wait = time.Second // it waits until there is room
+			wait = time.Second // Open blocks until a stream is available.
 		}
 		short, cancelShort := context.WithTimeout(t.Context(), wait)
 		defer cancelShort()
@@ -457,7 +459,7 @@ func TestTooManyStreams(t *testing.T) {
 	})
 }
 
-// The library's own codes are not ours.
+// libp2p's error codes are converted to link codes.
 func TestLibraryCodes(t *testing.T) {
 	t.Parallel()
 	for from, want := range map[error]link.Code{

@@ -20,19 +20,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// cable is a way to a host that can be cut: then nothing gets through, in either direction, and neither side is told.
+// proxy forwards traffic to a host. While partitioned is set, it silently drops all traffic in both directions.
 type cable struct {
-	addr id.PeerAddr // of the host, over the cable
+	addr id.PeerAddr // the host's address through the proxy
 	cut  atomic.Bool
-	slow int                          // bytes per second in each direction; zero: without limit
-	late atomic.Int64                 // nanoseconds by which what is sent over TCP arrives later
-	tap  atomic.Pointer[func([]byte)] // sees all that gets through, on several goroutines; nil: nothing does
+	slow int                          // bytes per second in each direction; zero for no limit
+	late atomic.Int64                 // added TCP latency in nanoseconds
+	tap  atomic.Pointer[func([]byte)] // called concurrently with all forwarded data; may be nil
 
 	closed chan struct{}
 	wg     sync.WaitGroup
 }
 
-// lay lays a cable to a host that listens on one transport.
+// newProxy starts a proxy for the first listen address of a host.
 func lay(t *testing.T, to *host, bytesPerSecond int) *cable {
 	t.Helper()
 	c := &cable{slow: bytesPerSecond, closed: make(chan struct{})}
@@ -101,7 +101,7 @@ func (c *cable) listen(b []byte) {
 	}
 }
 
-// carry copies one direction of a TCP connection.
+// forward copies one direction of a TCP connection.
 func (c *cable) carry(from, to net.Conn) {
 	speed := rate.NewLimiter(rate.Limit(c.slow), 16<<10)
 	buf := make([]byte, 16<<10)
@@ -109,7 +109,7 @@ func (c *cable) carry(from, to net.Conn) {
 		n, err := from.Read(buf)
 		if err != nil {
 			if c.cut.Load() {
-				<-c.closed // the news does not get through either
+				<-c.closed // The partition also hides the close.
 			}
 			return
 		}
@@ -133,7 +133,7 @@ func (c *cable) carry(from, to net.Conn) {
 	}
 }
 
-// serveUDP carries the datagrams of one client.
+// serveUDP forwards the datagrams of one client.
 func (c *cable) serveUDP(s net.PacketConn, target net.Addr) {
 	var client atomic.Pointer[net.Addr]
 	out, err := net.Dial("udp", target.String())
@@ -168,7 +168,8 @@ func (c *cable) serveUDP(s net.PacketConn, target net.Addr) {
 	}
 }
 
-// A cable that is cut, or a machine without power: no socket says anything, and both sides notice by the silence.
+// After a network partition or power failure, no socket reports an error. Both sides detect the failure by heartbeat
+// timeout.
 func TestCableCut(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -183,11 +184,11 @@ func TestCableCut(t *testing.T) {
 		start := time.Now()
 		c.cut.Store(true)
 		for i, other := range []*host{y, x} {
-			e := seen[i].wait(t, "the silence is reported", transport.Disconnected, other.ID(), link.CodeTimeout)
+			e := seen[i].wait(t, "the timeout is reported", transport.Disconnected, other.ID(), link.CodeTimeout)
 			took := e.at.Sub(start)
-			t.Logf("side %d noticed after %v", i, took.Round(time.Millisecond))
+			t.Logf("side %d detected after %v", i, took.Round(time.Millisecond))
 			if took > transport.DefaultDeadAfter+slack || took < time.Second {
-				t.Errorf("noticed after %v, want %v", took, transport.DefaultDeadAfter)
+				t.Errorf("detected after %v, want %v", took, transport.DefaultDeadAfter)
 			}
 		}
 		x.Close()
@@ -195,7 +196,7 @@ func TestCableCut(t *testing.T) {
 	})
 }
 
-// Who listens on the line reads nothing of what the hosts say, nor the id of their network.
+// An eavesdropper sees neither the payload nor the network ID.
 func TestTrafficIsEncrypted(t *testing.T) {
 	onBoth(t, func(t *testing.T, listen string) {
 		network := id.Random()
@@ -210,19 +211,19 @@ func TestTrafficIsEncrypted(t *testing.T) {
 		}
 		c.tap.Store(&tap)
 		connectTo(t, y, c.addr)
-		const said = "what the hosts say to each other"
+		const said = "a confidential message for the peer"
 		if err := ask(t.Context(), y, x.ID(), said); err != nil {
 			t.Fatal(err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		if len(heard) < len(said) || bytes.Contains(heard, []byte(said)) || bytes.Contains(heard, network[:]) {
-			t.Errorf("%d bytes were heard, some of them in plain text", len(heard))
+			t.Errorf("%d bytes were captured, some of them in plain text", len(heard))
 		}
 	})
 }
 
-// Each side has its own patience, and a hasty one is served by the other's answers.
+// Each side applies its own heartbeat timeout. The peer's pongs satisfy the side with the shorter timeout.
 func TestHeartbeatSettings(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	onBoth(t, func(t *testing.T, listen string) {
@@ -238,26 +239,25 @@ func TestHeartbeatSettings(t *testing.T) {
 		seenHasty, seenCalm := watch(t, hasty), watch(t, calm)
 		time.Sleep(3 * time.Second)
 		if _, ok := seenHasty.find(transport.Disconnected, calm.ID(), 0); ok {
-			t.Error("the hasty side gave up while the other answered")
+			t.Error("the fast side disconnected although its peer responded")
 		}
 		start := time.Now()
 		c.cut.Store(true)
-		e := seenHasty.wait(t, "the hasty side gives up", transport.Disconnected, calm.ID(), link.CodeTimeout)
+		e := seenHasty.wait(t, "the fast side disconnects", transport.Disconnected, calm.ID(), link.CodeTimeout)
 		if took := e.at.Sub(start); took > 2*time.Second+slack {
-			t.Errorf("the hasty side gave up after %v", took)
+			t.Errorf("the fast side disconnected after %v", took)
 		}
-		e = seenCalm.wait(t, "the calm side gives up", transport.Disconnected, hasty.ID(), link.CodeTimeout)
+		e = seenCalm.wait(t, "the slow side disconnects", transport.Disconnected, hasty.ID(), link.CodeTimeout)
 		if took := e.at.Sub(start); took < 3*time.Second || took > 8*time.Second+slack {
-			t.Errorf("the calm side gave up after %v", took)
+			t.Errorf("the slow side disconnected after %v", took)
 		}
 	})
 	if _, err := New(transport.Config{Network: id.Random(), Key: keyOf("x"), Heartbeat: time.Second, DeadAfter: time.Second}); err == nil {
-		t.Error("a heartbeat without time for an answer was accepted")
+		t.Error("a timeout equal to the heartbeat interval was accepted")
 	}
 }
 
-// Over a slow line that is full of data pings come late or not at all. That is no reason to give up a peer whose data
-// arrives.
+// On a slow, congested link, pings are late or dropped. The connection stays open as long as data arrives.
 func TestHeartbeatOnFullLine(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -304,7 +304,7 @@ func TestHeartbeatOnFullLine(t *testing.T) {
 	wg.Wait()
 	for i, other := range []*host{y, x} {
 		if e, ok := seen[i].find(transport.Disconnected, other.ID(), 0); ok {
-			t.Errorf("side %d gave up: %v", i, e.Code)
+			t.Errorf("side %d disconnected: %v", i, e.Code)
 		}
 	}
 	rtt, _ := y.RTT(x.ID())

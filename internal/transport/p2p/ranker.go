@@ -11,11 +11,12 @@ import (
 
 const (
 	quicDelay  = 100 * time.Millisecond // head start of TCP on loopback and private addresses
-	relayDelay = 500 * time.Millisecond // head start of all direct addresses
+	relayDelay = 500 * time.Millisecond // head start of direct addresses over relays
 )
 
-// rankDials orders dials. On loopback and private networks TCP goes first: it moves two to four times as much for half
-// the CPU there. To public addresses the library's order stands, which prefers QUIC. Relays come last.
+// rankDials schedules the dials to a peer's addresses. On loopback and private networks TCP goes first, because there
+// it has two to four times the throughput of QUIC at half the CPU cost. Public addresses keep libp2p's order, which
+// prefers QUIC. Relays come last.
 func rankDials(addrs []ma.Multiaddr) []network.AddrDelay {
 	var near, far, relays []ma.Multiaddr
 	for _, a := range addrs {

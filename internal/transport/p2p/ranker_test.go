@@ -23,15 +23,15 @@ func TestRankDials(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		addrs  []string
-		before [][2]string // the first is dialled earlier than the second
+		before [][2]string // pairs whose first address must be dialed before the second
 		atOnce []string
 	}{
 		{"loopback: TCP first", []string{localQUIC, localTCP}, [][2]string{{localTCP, localQUIC}}, []string{localTCP}},
 		{"LAN: TCP first", []string{lanQUIC, lanTCP}, [][2]string{{lanTCP, lanQUIC}}, []string{lanTCP}},
 		{"no TCP: QUIC does not wait", []string{localQUIC}, nil, []string{localQUIC}},
 		{"public: QUIC first", []string{publicTCP, publicQUIC}, [][2]string{{publicQUIC, publicTCP}}, []string{publicQUIC}},
-		{"all TCP that is near at once", []string{localTCP, lanTCP, lan6TCP}, nil, []string{localTCP, lanTCP, lan6TCP}},
-		{"near before public", []string{publicQUIC, publicTCP, lanQUIC, lanTCP},
+		{"all private TCP addresses at once", []string{localTCP, lanTCP, lan6TCP}, nil, []string{localTCP, lanTCP, lan6TCP}},
+		{"private before public", []string{publicQUIC, publicTCP, lanQUIC, lanTCP},
 			[][2]string{{lanTCP, lanQUIC}, {lanQUIC, publicQUIC}, {publicQUIC, publicTCP}}, []string{lanTCP}},
 	} {
 		var addrs []ma.Multiaddr
@@ -43,7 +43,7 @@ func TestRankDials(t *testing.T) {
 			delays[d.Addr.String()] = d.Delay
 		}
 		if len(delays) != len(c.addrs) {
-			t.Errorf("%s: %d of %d addresses are dialled", c.name, len(delays), len(c.addrs))
+			t.Errorf("%s: %d of %d addresses are dialed", c.name, len(delays), len(c.addrs))
 		}
 		for _, b := range c.before {
 			if delays[b[0]] >= delays[b[1]] {
@@ -57,18 +57,18 @@ func TestRankDials(t *testing.T) {
 		}
 	}
 	if len(rankDials(nil)) != 0 {
-		t.Error("no addresses, but dials")
+		t.Error("got dials for an empty address list")
 	}
 }
 
-// Where both transports are offered on loopback the connection is over TCP, and over QUIC where only that is.
+// On loopback, TCP is used if the peer offers it, and QUIC otherwise.
 func TestTransportChoice(t *testing.T) {
 	t.Parallel()
 	for listen, want := range map[string]string{"": "tcp", overTCP: "tcp", overQUIC: "quic"} {
 		network := id.Random()
 		h := openHost(t, network, listen)
-		// On a busy machine TCP can need longer than its head start, so not every attempt counts.
-		eventually(t, "a stream over "+want+" to one that listens on "+listen, func() bool {
+		// On a loaded system, TCP can exceed its head start, so retry.
+		eventually(t, "a stream over "+want+" to a host that listens on "+listen, func() bool {
 			from := openHost(t, network, "")
 			defer from.Close()
 			connect(t, from, h)

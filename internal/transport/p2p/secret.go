@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// versionClean is the first whose nodes clean their secrets, and may have several. Others prove to know theirs as it
-	// was given.
+	// versionCleanSecrets is the first version whose nodes normalize their secrets and can have several. Older nodes
+	// prove their secret exactly as it was configured.
 	versionClean = 2
 
-	// versionOptional is the first whose open nodes accept a zero proof among other proofs.
+	// versionOptionalSecret is the first version whose open nodes accept a zero proof among other proofs.
 	versionOptional = 5
 
 	// maxNeedSecret bounds secrets.needSecret.
@@ -26,7 +26,7 @@ const (
 // credentials is what one side of a hello proves and accepts.
 type credentials struct {
 	keys []handshake.Key
-	open bool // also the zero proof, which stands for no secret
+	open bool // includes the zero proof, which stands for no secret
 }
 
 // prove returns this side's proofs.
@@ -56,14 +56,14 @@ func (c credentials) verify(hs *handshake.Context, r handshake.Role, proofs []ha
 	return credentials{}, false
 }
 
-// secrets has the keys of a host's network secrets.
+// secrets holds the keys of a host's network secrets. It is safe for concurrent use.
 type secrets struct {
-	keys      []handshake.Key // of the network secret, then of former ones; empty without a secret
-	givenKeys []handshake.Key // of the secrets as they were given, for peers before versionClean
+	keys      []handshake.Key // key of the current secret, then of former secrets; empty without a secret
+	givenKeys []handshake.Key // like keys, but not normalized; for peers before versionCleanSecrets
 	open      bool            // the host has no secret, or its secret is optional
 
 	mu         sync.Mutex
-	needSecret map[id.PeerID]bool // peers before versionOptional that have refused the zero proof
+	needSecret map[id.PeerID]bool // peers before versionOptionalSecret that rejected the zero proof; guarded by mu
 }
 
 func newSecrets(cfg *transport.Config) *secrets {
@@ -91,7 +91,7 @@ func (s *secrets) accepted(theirs transport.Versions) credentials {
 }
 
 // offered returns the credentials that the host proves to a peer that it has dialed. Older peers accept only some
-// combinations of proofs, so they get different ones in different attempts.
+// combinations of proofs, so successive attempts offer them different credentials.
 func (s *secrets) offered(peer id.PeerID, theirs transport.Versions) credentials {
 	c := s.accepted(theirs)
 	if s.alternates(theirs) {
@@ -102,19 +102,19 @@ func (s *secrets) offered(peer id.PeerID, theirs transport.Versions) credentials
 		}
 		c.open = false
 	}
-	if theirs.Max < versionClean && len(c.keys) > 1 { // it takes a single proof
+	if theirs.Max < versionClean && len(c.keys) > 1 { // Such a peer accepts only a single proof.
 		i := rand.IntN(len(c.keys))
 		c.keys = c.keys[i : i+1]
 	}
 	return c
 }
 
-// alternates reports whether a peer gets either the zero proof or the others, because it refuses both together.
+// alternates reports whether a peer gets either the zero proof or the other proofs, because it rejects a mix of them.
 func (s *secrets) alternates(theirs transport.Versions) bool {
 	return s.open && len(s.keys) > 0 && theirs.Max < versionOptional
 }
 
-// refused records that a peer has refused what was offered.
+// recordRejection records that a peer has rejected the offered credentials.
 func (s *secrets) refused(peer id.PeerID, theirs transport.Versions, offered credentials) {
 	if !s.alternates(theirs) {
 		return

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// A host whose secret was cleaned proves to know the clean one to its like, and to hosts of earlier versions the one that
-// it was given, whichever side dials.
+// A host proves its normalized secret to current peers, and its secret as configured to older peers, whichever side
+// dials.
 func TestSecretAsGiven(t *testing.T) {
 	t.Parallel()
 	const clean, given = "open sesame", "open sesame\n"
@@ -23,9 +23,9 @@ func TestSecretAsGiven(t *testing.T) {
 		secret string
 		meets  bool
 	}{
-		{"earlier, same text", earlier, given, true},
-		{"earlier, clean text", earlier, clean, false},
-		{"same version, clean text", latest, clean, true},
+		{"earlier, configured secret", earlier, given, true},
+		{"earlier, normalized secret", earlier, clean, false},
+		{"same version, normalized secret", latest, clean, true},
 	} {
 		for _, dials := range []bool{true, false} {
 			t.Run(c.name, func(t *testing.T) {
@@ -45,8 +45,8 @@ func TestSecretAsGiven(t *testing.T) {
 	}
 }
 
-// A host with several secrets reaches each host of an earlier version, which takes one proof at a time, also if it dials
-// others in between.
+// Older peers accept only one proof per attempt. A host with several secrets still reaches such a peer, even if it
+// dials other peers in between.
 func TestFormerSecretOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
@@ -65,7 +65,7 @@ func TestFormerSecretOfEarlierVersion(t *testing.T) {
 }
 
 // An open host of an earlier version accepts only a single zero proof. A host with an optional secret sends that first,
-// and its secret after a refusal.
+// and proves its secret after a rejection.
 func TestOptionalSecretWithEarlierVersions(t *testing.T) {
 	t.Parallel()
 	network := id.Random()

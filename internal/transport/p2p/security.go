@@ -20,9 +20,9 @@ import (
 	libp2ptls "github.com/libp2p/go-libp2p/p2p/security/tls"
 )
 
-// certificate returns the option that makes a node's certificates valid at all times. By default the library's are valid
-// from an hour before they are made, and a machine whose clock is further behind refuses every peer. The certificate only
-// carries the key of the identity, so its dates protect nothing.
+// certificateOption returns the option that makes a node's certificates valid at all times. By default, libp2p's
+// certificates are valid from an hour before their creation, so a host whose clock is further behind rejects every
+// peer. The certificate only carries the identity key, so its dates protect nothing.
 func certificate() (libp2ptls.IdentityOption, error) {
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
@@ -36,8 +36,8 @@ func certificate() (libp2ptls.IdentityOption, error) {
 	}), nil
 }
 
-// security is libp2p's TLS for TCP connections, with certificates that are valid at all times, for which the library's
-// own type has no option.
+// tlsTransport is libp2p's TLS for TCP connections, with certificates that are valid at all times. libp2p's own
+// transport has no option for that.
 type security struct {
 	identity *libp2ptls.Identity
 	self     peer.ID
@@ -72,16 +72,16 @@ func (s *security) SecureOutbound(ctx context.Context, insecure net.Conn, p peer
 	return s.secure(ctx, insecure, p, tls.Client)
 }
 
-// secure does the handshake, in which both sides also agree on the multiplexer. It closes the connection if that fails.
+// secure performs the TLS handshake, which also negotiates the multiplexer. It closes the connection on failure.
 func (s *security) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
 	config, keys := s.identity.ConfigForPeer(p)
 	config.NextProtos = append([]string{string(yamux.ID)}, config.NextProtos...)
 	c := side(insecure, config)
 	err := c.HandshakeContext(ctx)
 	if err == nil {
-		key := <-keys // sent, or the channel closed, during the handshake
+		key := <-keys // This does not block: the handshake has sent the key or closed the channel.
 		if key == nil {
-			err = errors.New("the handshake gave no key")
+			err = errors.New("the handshake produced no key")
 		} else if who, e := peer.IDFromPublicKey(key); e != nil {
 			err = e
 		} else {
@@ -92,7 +92,7 @@ func (s *security) secure(ctx context.Context, insecure net.Conn, p peer.ID, sid
 	return nil, err
 }
 
-// securedConn is a TLS connection between two identities.
+// tlsConn is a TLS connection between two authenticated peers.
 type securedConn struct {
 	*tls.Conn
 	self, peer peer.ID

@@ -30,7 +30,7 @@ func identityOf(t *testing.T, name string) (crypto.PrivKey, peer.ID) {
 	return key, who
 }
 
-// Two machines whose clocks are decades apart get through the handshake. The clock of the bubble shows the year 2000.
+// Two hosts whose clocks are decades apart complete the handshake. The synctest clock starts in the year 2000.
 func TestHandshakeWithAWrongClock(t *testing.T) {
 	t.Parallel()
 	serverKey, server := identityOf(t, "server")
@@ -68,7 +68,7 @@ func TestHandshakeWithAWrongClock(t *testing.T) {
 	})
 }
 
-// The certificates of QUIC are valid at all times, too.
+// QUIC certificates are also valid at all times.
 func TestCertificateOfQUIC(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), overQUIC)

@@ -32,19 +32,18 @@ import (
 
 const (
 	dialTimeout      = 10 * time.Second
-	dialTimeoutLocal = 3 * time.Second // loopback and private addresses
-	acceptTimeout    = 5 * time.Second // for TLS and the choice of a multiplexer on an incoming TCP connection
+	dialTimeoutLocal = 3 * time.Second // for loopback and private addresses
+	acceptTimeout    = 5 * time.Second // for TLS and multiplexer negotiation on an inbound TCP connection
 )
 
-// stack is the part of libp2p that the host stands on: a swarm with two transports, and nothing above it. Identify,
-// protocol negotiation, relays and address discovery are left out: the hello, the stream header and package relay do what
-// is needed.
+// stack is the part of libp2p that the host uses: a swarm with TCP and QUIC transports. It omits libp2p's identify,
+// protocol negotiation, relays and address discovery. The hello, the stream header and package nat replace them.
 type stack struct {
 	swarm    *swarm.Swarm
 	limits   network.ResourceManager
-	upgrader tpt.Upgrader // of TCP connections
+	upgrader tpt.Upgrader // secures and multiplexes TCP and relayed connections
 	identity *libp2ptls.Identity
-	closers  []func() error // in order of closing
+	closers  []func() error // called in order by close
 }
 
 // newStack opens the transports and listens.
@@ -111,8 +110,8 @@ func newStack(cfg transport.Config, gater connmgr.ConnectionGater) (*stack, erro
 	return s, nil
 }
 
-// listen opens the addresses. Once a default port is taken, the others are free ones, too: two nodes that open at
-// the same time should not share the default port, one over TCP and one over QUIC.
+// listen opens the listen addresses. Once a default port turns out to be taken, the remaining addresses also use free
+// ports. Otherwise two nodes that start together could share the default port, one for TCP and the other for QUIC.
 func (s *stack) listen(on []listenAddr) error {
 	taken := false
 	for _, l := range on {
@@ -131,8 +130,8 @@ func (s *stack) listen(on []listenAddr) error {
 	return nil
 }
 
-// addTCP adds TCP with TLS 1.3. Ports are not shared: two nodes that were told to listen on one port must not both
-// believe that they do, and two that dial each other at the same time must not meet as two clients.
+// addTCP adds TCP with TLS 1.3. It disables port reuse for two reasons. A second node on the same port must fail to
+// listen. And simultaneous dials must not merge into one connection on which both sides are TLS clients.
 func (s *stack) addTCP(key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakes) error {
 	muxers := []tptu.StreamMuxer{{ID: yamux.ID, Muxer: newMuxer()}}
 	security, err := newSecurity(key)
@@ -152,8 +151,8 @@ func (s *stack) addTCP(key crypto.PrivKey, limits network.ResourceManager, gater
 	return s.swarm.AddTransport(&tcpDialer{t, hs})
 }
 
-// addQUIC adds QUIC. Its keys depend on the identity alone, so that a node that was killed and comes back on its old port
-// tells those who still talk to its former life that it is over, in a stateless reset (RFC 9000, section 10.3).
+// addQUIC adds QUIC. Its reset and token keys depend only on the identity. A node that restarts on its old port after a
+// crash can therefore close its peers' old connections with a stateless reset (RFC 9000, section 10.3).
 func (s *stack) addQUIC(
 	cfg transport.Config, key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakes,
 ) error {
@@ -166,10 +165,10 @@ func (s *stack) addQUIC(
 		}
 		copy(dst, derived)
 	}
-	// The library asks the gater only after the handshake.
+	// libp2p consults the gater only after the QUIC handshake, so add a check before it.
 	early := func(ctx context.Context, from *quic.ClientInfo) (context.Context, error) {
 		if a, err := manet.FromNetAddr(from.RemoteAddr); err == nil && !gater.InterceptAccept(remote{a}) {
-			return nil, errors.New("too many peers at this address were refused")
+			return nil, errors.New("too many peers at this address were rejected")
 		}
 		return ctx, nil
 	}
@@ -190,7 +189,7 @@ func (s *stack) addQUIC(
 	return s.swarm.AddTransport(&quicDialer{t, hs})
 }
 
-// remote is a connection of which only the other side's address is known.
+// remoteOnly implements [network.ConnMultiaddrs] for a connection whose local address is unknown.
 type remote struct{ addr ma.Multiaddr }
 
 func (remote) LocalMultiaddr() ma.Multiaddr    { return nil }

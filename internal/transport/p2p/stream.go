@@ -16,16 +16,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// A stream starts with a header that names its protocol: one byte for the length of the name, and the name. It travels
-// with the first bytes that the opener writes, or before them if there is a second connection to the peer: that must know
-// of a stream before it closes the connection.
+// A stream starts with a header that names its protocol: a length byte followed by the name. The header is normally
+// sent with the first write. If there are duplicate connections to the peer, it is sent immediately, so that the peer
+// does not close the connection as unused.
 const (
 	headerMax     = 255
 	headerTimeout = 5 * time.Second
-	maxEarly      = 32 // incoming streams of a connection that may wait for its hello
+	maxEarly      = 32 // inbound streams per connection that may wait for the hello
 
-	// scopeProtocol is the one protocol that the library's accounting knows; naming it takes a stream off the count of
-	// those that are being set up.
+	// scopeProtocol is the only protocol name that the resource manager sees. Setting it moves a stream out of the
+	// transient scope.
 	scopeProtocol = "mosaik"
 )
 
@@ -36,11 +36,11 @@ type stream struct {
 	protocol string
 
 	opening sync.Mutex  // held while the header is sent
-	header  atomic.Bool // still to be sent, on a stream that this side opened
-	over    atomic.Bool // Close or Abort was called
+	header  atomic.Bool // this side opened the stream and has not sent the header
+	over    atomic.Bool // Close or Abort has been called
 }
 
-// open opens a stream on this very connection.
+// open opens a stream on this specific connection.
 func (c *conn) open(ctx context.Context, protocol string) (*stream, error) {
 	c.enter()
 	raw, err := c.raw.NewStream(ctx)
@@ -55,12 +55,12 @@ func (c *conn) open(ctx context.Context, protocol string) (*stream, error) {
 		return nil, err
 	}
 	if c.addSilent(s) {
-		s.begin(nil) // what is wrong with the stream shows with the first bytes
+		s.begin(nil) // An error here also fails the first write.
 	}
 	return s, nil
 }
 
-// addSilent notes a stream that the peer does not know of yet. It reports whether it should.
+// addUnannounced records a stream whose header has not been sent. It reports whether to send the header immediately.
 func (c *conn) addSilent(s *stream) (doubled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,7 +77,8 @@ func (c *conn) removeSilent(s *stream) {
 	delete(c.silent, s)
 }
 
-// setDoubled notes whether the peer has another connection. If so, it returns the streams that the peer must hear of.
+// setHasDuplicate records whether there is another connection to the peer. If so, it returns the streams whose headers
+// must be sent.
 func (c *conn) setDoubled(doubled bool) []*stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,8 +96,8 @@ func (s *stream) Transport() string { return s.conn.transport }
 func (s *stream) Incarnation() transport.Incarnation { return s.conn.incarnation }
 func (s *stream) Speaks() transport.Versions         { return s.conn.speaks }
 
-// Read returns errors only without data. The library may return both, for example when it cannot tell the other side any
-// more that there is room again, and what arrived before is not to be lost for that.
+// Read returns either data or an error. libp2p may return both, for example if it fails to send a window update, and
+// the caller must not lose the data in that case.
 func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.raw.Read(b)
 	if n > 0 {
@@ -115,7 +116,7 @@ func (s *stream) Write(b []byte) (int, error) {
 	return n, s.translate(err)
 }
 
-// begin sends the header with b behind it, if the header is still to be sent, and reports whether it was.
+// sendHeader writes the header followed by b, if the header is pending. It reports whether it wrote anything.
 func (s *stream) begin(b []byte) (n int, begun bool, err error) {
 	if !s.header.Load() {
 		return 0, false, nil
@@ -147,7 +148,7 @@ func (s *stream) Close() error {
 		return nil
 	}
 	if s.header.Load() {
-		return s.raw.Reset() // the other side does not know of it yet
+		return s.raw.Reset() // The peer has not seen the stream yet.
 	}
 	return s.translate(s.raw.Close())
 }
@@ -157,7 +158,7 @@ func (s *stream) Abort(code link.Code) error {
 	return s.raw.ResetWithError(network.StreamErrorCode(code))
 }
 
-// leave takes the stream off the connection's count. It reports false if it was called before.
+// release removes the stream from the connection's count. It returns false if it has been called before.
 func (s *stream) leave() bool {
 	first := s.over.CompareAndSwap(false, true)
 	if first {
@@ -167,8 +168,8 @@ func (s *stream) leave() bool {
 	return first
 }
 
-// incoming takes a stream that the other side opened. The library runs it in a goroutine of its own, and bounds how many
-// there are of one peer.
+// handleStream handles an inbound stream. The swarm calls it in a new goroutine, and limits the number of streams per
+// peer.
 func (h *host) incoming(raw network.Stream) {
 	h.mu.Lock()
 	if h.closing {
@@ -188,7 +189,7 @@ func (h *host) incoming(raw network.Stream) {
 		return
 	}
 	if s == nil {
-		return // it was the control stream
+		return // It was the control stream.
 	}
 	h.mu.Lock()
 	handler := h.handlers[s.protocol]
@@ -202,8 +203,8 @@ func (h *host) incoming(raw network.Stream) {
 	handler(s)
 }
 
-// receive reads the header of an incoming stream and waits for the hello. It serves the control stream itself, and then
-// returns neither a stream nor a reason to refuse it.
+// acceptStream reads the header of an inbound stream and waits for the hello. It returns the stream, or a reason to
+// reject it. It serves a control stream itself, and then returns nil, nil.
 func (c *conn) receive(raw network.Stream) (*stream, *link.CloseError) {
 	select {
 	case <-c.ready:

@@ -8,11 +8,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// tuning is what tests change of the upkeep.
+// tuning holds the maintenance settings that tests change.
 type tuning struct {
-	tendEvery time.Duration // between rounds of upkeep
-	idleMax   int           // connections without streams that are kept, besides the protected ones
-	idleGrace time.Duration // a connection is idle when it has had no stream for so long
+	tendEvery time.Duration // time between maintenance rounds
+	idleMax   int           // idle connections that are kept, not counting protected peers
+	idleGrace time.Duration // time without a stream after which a connection is idle
 }
 
 var defaultTuning = tuning{
@@ -21,8 +21,7 @@ var defaultTuning = tuning{
 	idleGrace: 30 * time.Second,
 }
 
-// tend does what has to be done from time to time: it closes connections that no service uses when there are many, and
-// forgets bans that are over.
+// maintenanceLoop periodically removes expired bans and closes surplus idle connections.
 func (h *host) tend() {
 	tick := time.NewTicker(h.tuning.tendEvery)
 	defer tick.Stop()
@@ -47,7 +46,7 @@ func (h *host) liftBans() {
 	}
 }
 
-// unneeded returns the connections to close because more than enough are idle: those that have been so longest.
+// surplusIdleConns returns the idle connections beyond maxIdle. It picks the connections that have been idle longest.
 func (h *host) unneeded() []*conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()

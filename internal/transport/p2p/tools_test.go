@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	patience = time.Minute      // bounds what should happen soon, on a busy machine and under the race detector
-	slack    = 45 * time.Second // what such a machine may add to a deadline
+	patience = time.Minute      // bounds any wait, allowing for load and the race detector
+	slack    = 45 * time.Second // how much a loaded system may exceed a deadline
 )
 
 func keyOf(seed string) ed25519.PrivateKey {
@@ -26,7 +26,7 @@ func keyOf(seed string) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(digest[:])
 }
 
-// openHost opens a host that echoes, and is closed when the test ends.
+// openHost opens a host with an echo handler, and closes it at the end of the test.
 func openHost(t *testing.T, network id.ID, listen string, change ...func(*transport.Config)) *host {
 	t.Helper()
 	return openTuned(t, defaultTuning, network, listen, change...)
@@ -59,7 +59,7 @@ func echoHandler(s transport.Stream) {
 	io.Copy(s, s)
 }
 
-// connect connects, and waits until both sides list the other.
+// connect connects two hosts, and waits until both sides report the connection.
 func connect(t *testing.T, from, to transport.Host) {
 	t.Helper()
 	eventually(t, "both sides are connected", func() bool {
@@ -71,7 +71,7 @@ func connect(t *testing.T, from, to transport.Host) {
 	})
 }
 
-// connectTo connects to a host of which only the address is there.
+// connectTo connects a host to an address.
 func connectTo(t *testing.T, from *host, to id.PeerAddr) {
 	t.Helper()
 	eventually(t, "a connection", func() bool {
@@ -83,12 +83,12 @@ func connectTo(t *testing.T, from *host, to id.PeerAddr) {
 	})
 }
 
-// tooSlow reports whether an attempt to connect failed in a way that a busy machine can be to blame for.
+// isTransient reports whether a failed connection attempt could be caused by load.
 func tooSlow(err error) bool {
 	return errors.Is(err, transport.ErrUnreachable) || err != nil && link.CodeOf(err) == link.CodeTimeout
 }
 
-// ask sends text on a new stream and checks the answer.
+// echo sends a string on a new echo stream and checks the response.
 func ask(ctx context.Context, from transport.Host, to id.PeerID, text string) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -124,12 +124,12 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
 	t.Helper()
 	for start := time.Now(); !cond(); time.Sleep(2 * time.Millisecond) {
 		if time.Since(start) > limit {
-			t.Fatalf("not within %v: %s", limit, what)
+			t.Fatalf("timed out after %v waiting for: %s", limit, what)
 		}
 	}
 }
 
-// watched are the events of a host, each with the time when it came.
+// eventLog records the events of a host with their arrival times.
 type watched struct {
 	mu     sync.Mutex
 	events []timedEvent
@@ -150,14 +150,14 @@ func watch(t *testing.T, h transport.Host) *watched {
 	return w
 }
 
-// all returns what came so far.
+// all returns the events that have been recorded so far.
 func (w *watched) all() []timedEvent {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.events)
 }
 
-// find returns the first event of the kind about the peer; code zero matches any.
+// find returns the first event of a kind for a peer. A zero code matches any code.
 func (w *watched) find(kind transport.EventKind, p id.PeerID, code link.Code) (timedEvent, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -169,7 +169,7 @@ func (w *watched) find(kind transport.EventKind, p id.PeerID, code link.Code) (t
 	return timedEvent{}, false
 }
 
-// wait waits for such an event.
+// wait waits until find returns an event.
 func (w *watched) wait(t *testing.T, what string, kind transport.EventKind, p id.PeerID, code link.Code) timedEvent {
 	t.Helper()
 	var e timedEvent

@@ -6,15 +6,15 @@ import (
 	"runtime"
 )
 
-// turns limits how many TLS handshakes of incoming connections compute at a time, to half of the processors for all hosts
-// of a process. Each computes for a millisecond. Without a limit those of many strangers fill the queues of the scheduler,
-// and each step of the work for connected peers waits for all of them.
+// handshakeSlots is a semaphore that limits inbound TLS handshakes to half of the processors, across all hosts of the
+// process. Each handshake takes a millisecond of CPU time. Without a limit, a flood of handshakes fills the scheduler's
+// queues and delays every step of the work for connected peers.
 var turns = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
-// turn is the connection below a handshake that takes turns. While it waits for the other side, others compute.
+// slotConn is the connection below a handshake that holds a slot. It releases the slot while it waits in Read.
 type turn struct {
 	net.Conn
-	over bool // the handshake is; written before anything else reads
+	over bool // the handshake has finished; set before any other goroutine reads
 }
 
 func takeTurn(ctx context.Context, c net.Conn) (*turn, error) {

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// udpSocket keeps quic-go from warning about the socket's buffers, which it does with package log on every host that has
-// the default limits of Linux. The library's own switch for the warning is an environment variable, which belongs to the
-// program.
+// udpSocket keeps quic-go from warning about the socket's buffers, which it does with package log on every host that
+// has the default limits of Linux. quic-go's own switch for the warning is an environment variable, which a library
+// must not set.
 //
 // quic-go sets the receive buffer and then the send buffer, and verifies their sizes only if it can access the file
 // descriptor. udpSocket withholds the descriptor until both are set.
@@ -29,7 +29,7 @@ func listenUDP(network string, addr *net.UDPAddr) (net.PacketConn, error) {
 // SyscallConn fails until SetWriteBuffer has been called.
 func (s *udpSocket) SyscallConn() (syscall.RawConn, error) {
 	if !s.configured.Load() {
-		return nil, errors.New("the buffers of the socket have not been set")
+		return nil, errors.New("socket buffers have not been set")
 	}
 	return s.UDPConn.SyscallConn()
 }

@@ -4,6 +4,7 @@ package p2p
 
 import "net"
 
-// Only Linux lets a privileged process exceed the system's limits for buffers.
+// forceReadBuffer and forceWriteBuffer return false, because only Linux lets a privileged process exceed the buffer
+// limits.
 func forceReadBuffer(*net.UDPConn, int) bool  { return false }
 func forceWriteBuffer(*net.UDPConn, int) bool { return false }

@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// unreached is why no address of a peer could be dialled: each reason once, in one line.
+// dialErrors holds the distinct errors from dialing a peer's addresses. Its message is a single line.
 type unreached []error
 
 func (u unreached) Error() string {
@@ -38,8 +38,8 @@ func (u unreached) add(err error) unreached {
 	return append(u, err)
 }
 
-// dialFailure translates the library's error, which has many lines and its own names of peers. If another peer answers,
-// that is all there is to say.
+// dialFailure converts the swarm's dial error, which has many lines and uses libp2p's peer IDs. If another peer
+// responded at an address, it returns only that error.
 func dialFailure(err error) error {
 	all, ok := errors.AsType[*swarm.DialError](err)
 	if !ok {
@@ -63,7 +63,7 @@ func dialFailure(err error) error {
 	}
 }
 
-// addrFailure says why one address could not be dialled.
+// addrFailure converts the error from dialing one address.
 func addrFailure(addr ma.Multiaddr, err error) error {
 	if m, ok := errors.AsType[sec.ErrPeerIDMismatch](err); ok {
 		if who, err := idOf(m.Actual); err == nil {
@@ -74,7 +74,7 @@ func addrFailure(addr ma.Multiaddr, err error) error {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		why = errno.Error()
 	} else if errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {
-		why = "no answer"
+		why = "no response"
 	}
 	return &addrError{hostPort(addr) + ": " + why, err}
 }
@@ -95,13 +95,14 @@ func hostPort(addr ma.Multiaddr) string {
 	return addr.String()
 }
 
-// libraryID is how libp2p writes the identity of an Ed25519 key.
+// libp2pIDPattern matches libp2p's string form of an Ed25519 peer ID.
 var libraryID = regexp.MustCompile(`12D3KooW[1-9A-HJ-NP-Za-km-z]{44}`)
 
-// maxReason bounds the text of an error of the library in bytes: it may quote what the other side said.
+// maxErrorLen bounds a libp2p error message in bytes, because it may quote data from the peer.
 const maxReason = 200
 
-// foreign returns the error with this module's short ids of peers in place of the library's in its text, fit to be shown.
+// sanitizeError makes a libp2p error safe to display. It reduces the message to one bounded line, and replaces libp2p's
+// peer IDs with mosaik's short IDs.
 func foreign(err error) error {
 	text := err.Error()
 	ours := libraryID.ReplaceAllStringFunc(names.Line(text, 10*maxReason), func(s string) string {

@@ -54,7 +54,7 @@ func describe(ctx context.Context, location string) []*upnp {
 	return append(connected, others...)
 }
 
-// servicesIn returns the WAN services in a description that was fetched from a URL.
+// parseServices returns the WAN services in a device description that was fetched from the given URL.
 func servicesIn(description []byte, at *url.URL) (out []*upnp) {
 	var root struct {
 		Base   string `xml:"URLBase"`
@@ -78,14 +78,14 @@ func servicesIn(description []byte, at *url.URL) (out []*upnp) {
 	return out
 }
 
-// resolve resolves a URL of a description. The URL may have another port than base, but not another host, so that a
+// resolve resolves a URL in a description. The URL may differ from base in its port, but not in its host, so that a
 // device cannot direct requests to a third party.
 func resolve(base *url.URL, ref string) (*url.URL, bool) {
 	u, err := base.Parse(strings.TrimSpace(ref))
 	return u, err == nil && u.Scheme == base.Scheme && u.Hostname() == base.Hostname()
 }
 
-// localAddress returns the address from which this host reaches a device. It sends nothing.
+// localAddress returns the source address that this host uses to reach a device. It sends no packets.
 func localAddress(ctx context.Context, at *url.URL) (string, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "udp4", hostPort(at))
 	if err != nil {

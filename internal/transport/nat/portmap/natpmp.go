@@ -106,7 +106,8 @@ func (n *natPMP) change(ctx context.Context, p Port, want lease) (lease, error) 
 	return lease{binary.BigEndian.Uint16(response[10:]), time.Duration(binary.BigEndian.Uint32(response[12:])) * time.Second}, nil
 }
 
-// ask sends a request until the router answers it, with so many bytes.
+// roundTrip sends a request, with retransmissions, and returns the first size bytes of the response. It returns
+// ErrNoRouter if there is no response.
 func (n *natPMP) ask(ctx context.Context, request []byte, size int) ([]byte, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "udp", n.router.String())
 	if err != nil {
@@ -131,7 +132,7 @@ func (n *natPMP) ask(ctx context.Context, request []byte, size int) ([]byte, err
 				continue
 			}
 			if code := binary.BigEndian.Uint16(answer[2:]); code != 0 {
-				return nil, fmt.Errorf("the router refuses with code %d of NAT-PMP", code)
+				return nil, fmt.Errorf("the router rejected the request with NAT-PMP code %d", code)
 			}
 			if got >= size {
 				return answer[:size], nil
@@ -141,11 +142,11 @@ func (n *natPMP) ask(ctx context.Context, request []byte, size int) ([]byte, err
 	return nil, ErrNoRouter
 }
 
-// routesFile has the kernel's routes, one a line (proc_net(5)): interface, destination, gateway and further numbers,
-// addresses as hexadecimal numbers in the byte order of the machine.
+// routesFile lists the kernel's routes, one per line; see proc_net(5). The columns start with the interface, the
+// destination and the gateway. Addresses are hexadecimal numbers in host byte order.
 const routesFile = "/proc/net/route"
 
-// defaultGateway returns the router that packets to elsewhere go to. It fails on systems other than Linux.
+// defaultGateway returns the gateway of the default IPv4 route. It fails on systems other than Linux.
 func defaultGateway() (netip.Addr, error) {
 	routes, err := os.ReadFile(routesFile)
 	if err != nil {
@@ -169,5 +170,5 @@ func gatewayIn(routes string) (netip.Addr, error) {
 			return a, nil
 		}
 	}
-	return netip.Addr{}, errors.New("there is no default route")
+	return netip.Addr{}, errors.New("no default route")
 }

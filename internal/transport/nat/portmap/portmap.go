@@ -1,8 +1,8 @@
-// Package portmap asks the router of a home or an office to forward ports to this host, by NAT-PMP (RFC 6886) and by
-// UPnP's Internet Gateway Device. It sends to the host's default gateway, and to the multicast group of UPnP on its
+// Package portmap sets up port forwarding on a home or office router, with NAT-PMP (RFC 6886) or the UPnP Internet
+// Gateway Device protocol. It sends requests to the host's default gateway and to the SSDP multicast group of the local
 // network.
 //
-// It does not check that a mapped port is reachable from the internet. Peers that dial the port do.
+// It does not check that a mapped port is reachable from the internet. Package nat does that with dial-backs.
 package portmap
 
 import (
@@ -20,7 +20,7 @@ import (
 
 // Port is a TCP or UDP port.
 type Port struct {
-	UDP    bool // false: TCP
+	UDP    bool // false for TCP
 	Number uint16
 }
 
@@ -49,15 +49,15 @@ func (m Mapping) Equal(o Mapping) bool { return m.Addr == o.Addr && slices.Equal
 const (
 	requestedLifetime = time.Hour
 	minRenewal        = time.Second
-	maxRenewal        = 5 * time.Minute  // for routers that lose a mapping without any sign
-	checkInterval     = 15 * time.Second // to notice a restart of the router or a new external address
+	maxRenewal        = 5 * time.Minute  // longest renewal interval, for routers that silently lose a mapping
+	checkInterval     = 15 * time.Second // detects a router restart or a new external address
 	releaseTimeout    = time.Second
 )
 
 var (
-	// searchBackoff applies until a router has mapped a port. Most networks have none that does.
+	// searchBackoff applies until a router has mapped a port. Most networks have no router that does.
 	searchBackoff = backoff.Exponential(5*time.Second, 5*time.Minute)
-	// restartBackoff applies afterwards, when the router is probably restarting.
+	// restartBackoff applies after a successful mapping, when a failure probably means that the router is restarting.
 	restartBackoff = backoff.Exponential(time.Second, 20*time.Second)
 )
 
@@ -72,7 +72,7 @@ type lease struct {
 
 // gateway is a client of one router, in one protocol. It is not safe for concurrent use.
 type gateway interface {
-	// add creates or renews a mapping. The router may choose another external port than the preferred one.
+	// add creates or renews a mapping. The router may choose an external port other than preferred.
 	add(ctx context.Context, p Port, preferred uint16) (lease, error)
 	remove(ctx context.Context, p Port, external uint16) error
 	// check returns the router's external address, and whether the router may have lost mappings since the previous call.
@@ -83,9 +83,10 @@ type gateway interface {
 // finder searches for routers, and yields the most promising ones first.
 type finder func(ctx context.Context) iter.Seq[gateway]
 
-// Keep maps the ports until ctx ends, and then removes the mappings. It calls report from the calling goroutine after the
-// first attempt, whenever the mapping changes, and whenever it has restored a mapping that the router had lost. If no
-// port is mapped, err gives the reason.
+// Maintain maps the ports and renews the mappings until ctx is canceled. It then removes the mappings and returns.
+//
+// It calls report from the calling goroutine after the first attempt, whenever the mapping changes, and whenever it has
+// restored a mapping that the router had lost. If no port is mapped, err gives the reason.
 func Keep(ctx context.Context, ports []Port, report func(m Mapping, err error)) {
 	keep(ctx, ports, report, findNATPMP(defaultNATPMP), findUPnP(ssdpGroup))
 }
@@ -120,15 +121,15 @@ func keep(ctx context.Context, ports []Port, report func(Mapping, error), finder
 	}
 }
 
-// keeper is the state of [Keep].
+// mapper is the state of [Maintain]. It is not safe for concurrent use.
 type keeper struct {
 	ports   []Port
 	finders []finder
 
-	router    gateway // holds the mappings
+	router    gateway // the router that holds the mappings; nil before the first mapping
 	addr      netip.Addr
-	mapped    map[Port]uint16 // external ports
-	preferred map[Port]uint16 // the last external ports; peers may still know them after the mapping was lost
+	mapped    map[Port]uint16 // external port for each mapped port
+	preferred map[Port]uint16 // last external port for each port; peers may still know it after the mapping is lost
 	renewAt   time.Time
 }
 
@@ -136,8 +137,8 @@ func newKeeper(ports []Port, finders ...finder) *keeper {
 	return &keeper{ports: ports, finders: finders, preferred: make(map[Port]uint16)}
 }
 
-// refresh checks the mappings, and renews or creates them as needed. It reports whether it has created them anew, and it
-// fails if no port is mapped afterwards.
+// refresh checks the mappings, and renews or creates them as needed. It reports whether it had to create them. It fails
+// if no port is mapped afterward.
 func (k *keeper) refresh(ctx context.Context) (restored bool, err error) {
 	if len(k.mapped) > 0 {
 		addr, lost, err := k.router.check(ctx)
@@ -151,20 +152,20 @@ func (k *keeper) refresh(ctx context.Context) (restored bool, err error) {
 	err = ErrNoRouter
 	for g := range k.candidates(ctx) {
 		if err = k.renew(ctx, g); err == nil {
-			k.addr, _, _ = g.check(ctx) // the next check repeats a failed request
+			k.addr, _, _ = g.check(ctx) // If this fails, the next check retries.
 			return true, nil
 		}
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	if ctx.Err() == nil { // otherwise release removes them
+	if ctx.Err() == nil { // After cancellation, release still needs the entries.
 		clear(k.mapped)
 	}
 	return false, err
 }
 
-// candidates yields the routers that respond to a search, and then the current one, in case it has missed the search.
+// candidates yields the routers that respond to a search, and then the current router, in case it missed the search.
 func (k *keeper) candidates(ctx context.Context) iter.Seq[gateway] {
 	return func(yield func(gateway) bool) {
 		for _, find := range k.finders {
@@ -194,7 +195,7 @@ func (k *keeper) renew(ctx context.Context, g gateway) (err error) {
 			mapped[p], k.preferred[p] = l.external, l.external
 			interval = min(interval, l.lifetime/2) // RFC 6886, section 3.3
 		} else if external, ok := k.mapped[p]; ok && g == k.router && ctx.Err() != nil {
-			mapped[p] = external // for release
+			mapped[p] = external // Keep the entry, so that release removes it.
 		}
 	}
 	if len(mapped) == 0 {
@@ -213,7 +214,7 @@ func (k *keeper) mapping() (m Mapping) {
 	return m
 }
 
-// release removes the mappings after ctx has ended. Those that it fails to remove expire.
+// release removes the mappings after ctx has been canceled. If a removal fails, the mapping is left to expire.
 func (k *keeper) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()

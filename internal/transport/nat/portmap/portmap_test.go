@@ -28,10 +28,10 @@ func findOnly(g gateway) finder {
 type fakeGateway struct {
 	mu       sync.Mutex
 	lifetime time.Duration
-	expires  map[Port]time.Time // by internal port
+	expires  map[Port]time.Time // keyed by internal port
 	down     bool               // requests fail
 	hangs    bool               // add blocks
-	lost     bool               // since the last check
+	lost     bool               // mappings were lost since the last check
 	adds     int
 	reports  []Mapping
 }
@@ -74,7 +74,7 @@ func (g *fakeGateway) check(context.Context) (external netip.Addr, lost bool, er
 	return netip.MustParseAddr("203.0.113.7"), lost, err
 }
 
-// after waits, and returns how many mappings are valid then and how many ports each report had.
+// after advances virtual time by d. It returns the number of valid mappings, and the number of ports in each report.
 func (g *fakeGateway) after(d time.Duration) (valid int, reported []int) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -91,7 +91,7 @@ func (g *fakeGateway) after(d time.Duration) (valid int, reported []int) {
 	return valid, reported
 }
 
-// keeping runs a test while keep runs in virtual time, and then checks that the mappings are removed.
+// withMaintain runs a test while maintain runs in virtual time, and then checks that the mappings are removed.
 func keeping(t *testing.T, g *fakeGateway, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
 		g.expires = make(map[Port]time.Time)
@@ -155,7 +155,7 @@ func TestRouterStartsLater(t *testing.T) {
 	})
 }
 
-// The mappings are also removed if the context ends during a renewal.
+// The mappings are also removed if the context is canceled during a renewal.
 func TestEndWhileRenewing(t *testing.T) {
 	t.Parallel()
 	g := &fakeGateway{lifetime: time.Hour}

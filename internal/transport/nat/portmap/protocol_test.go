@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// protocols start a mock router and return the finder for it.
+// protocols holds, for each protocol, a function that starts a mock router and returns its finder.
 var protocols = map[string]func(*testing.T, *router) finder{
 	"NAT-PMP": func(t *testing.T, r *router) finder { return r.serveNATPMP(t) },
 	"UPnP":    func(t *testing.T, r *router) finder { return r.serveUPnP(t) },
@@ -90,7 +90,7 @@ func TestNothingGranted(t *testing.T) {
 	}
 }
 
-// After a restart of the router, another host can be first to ask for the port.
+// After a router restart, another host may request the port first.
 func TestPortTakenAfterRestart(t *testing.T) {
 	t.Parallel()
 	for name, serve := range protocols {
@@ -141,7 +141,7 @@ func TestLimitedRouters(t *testing.T) {
 	}
 }
 
-// A router has two WAN services, and each of them accepts mappings even while its line is down.
+// A router has two WAN services, and each accepts mappings even while its link is down.
 func TestSecondService(t *testing.T) {
 	t.Parallel()
 	dsl, cable := newRouter(), newRouter()
@@ -156,11 +156,11 @@ func TestSecondService(t *testing.T) {
 	cable.with(func() { cable.addr = netip.IPv4Unspecified() })
 	mustRefresh(t, k)
 	if dsl.count() != 2 || k.mapping().Addr != online {
-		t.Errorf("after the change of lines, the connected service has %d mappings at %v", dsl.count(), k.mapping().Addr)
+		t.Errorf("after the link change, the connected service has %d mappings at %v", dsl.count(), k.mapping().Addr)
 	}
 }
 
-// Devices that are not routers, repeat their response or refuse all requests do not hide the router that works.
+// Devices that are not routers, repeat their response or reject all requests do not hide the working router.
 func TestOtherDevices(t *testing.T) {
 	t.Parallel()
 	r := newRouter()
@@ -176,7 +176,7 @@ func TestOtherDevices(t *testing.T) {
 
 // A response is still read if an earlier device has used up the search time.
 func TestSlowDevice(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for the end of a search")
+	tier.Need(t, tier.CI, "it waits for a search to time out")
 	t.Parallel()
 	r := newRouter()
 	slow := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, q *http.Request) { <-q.Context().Done() }))
@@ -222,7 +222,7 @@ func TestEpochJumped(t *testing.T) {
 	}
 }
 
-// No device on the network can have this machine send requests elsewhere.
+// A device cannot direct this host's requests to a third party.
 func TestElsewhere(t *testing.T) {
 	t.Parallel()
 	from := net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.168.1.1:1900"))
@@ -236,7 +236,7 @@ func TestElsewhere(t *testing.T) {
 	}
 }
 
-// A device that takes connections and does not answer holds nothing up once the search is over.
+// Cancellation interrupts a request to a device that accepts connections but never responds.
 func TestSilentDevice(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -247,14 +247,14 @@ func TestSilentDevice(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		if c, err := l.Accept(); err == nil {
-			bufio.NewReader(c).ReadString('\n') // the request is there
+			bufio.NewReader(c).ReadString('\n') // Wait for the request.
 			cancel()
 			io.Copy(io.Discard, c)
 			c.Close()
 		}
 	}()
 	if found := describe(ctx, "http://"+l.Addr().String()+"/root.xml"); len(found) > 0 || ctx.Err() == nil {
-		t.Errorf("describe returned %v before it was cancelled", found)
+		t.Errorf("describe returned %v before it was canceled", found)
 	}
 }
 
@@ -274,7 +274,7 @@ func TestGateway(t *testing.T) {
 	}
 }
 
-// What devices send cannot do more than fail.
+// A malformed SSDP response must not cause a panic.
 func FuzzSearchAnswer(f *testing.F) {
 	f.Add([]byte("HTTP/1.1 200 OK\r\nLOCATION: http://192.168.1.1:5000/a.xml\r\n\r\n"))
 	from := net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.168.1.1:1900"))

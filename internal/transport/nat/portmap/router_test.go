@@ -20,12 +20,12 @@ import (
 // router is a mock router on loopback.
 type router struct {
 	mu         sync.Mutex
-	addr       netip.Addr // external; unspecified while the line is down
+	addr       netip.Addr // external address; unspecified while the WAN link is down
 	booted     time.Time
-	table      map[Port]entry // by external port
-	maxSeconds uint32         // of a lifetime
+	table      map[Port]entry // keyed by external port
+	maxSeconds uint32         // longest lifetime that the router grants
 	conflict   int            // UPnP error code for a port that is taken
-	permanent  bool           // UPnP refuses lifetimes other than 0
+	permanent  bool           // UPnP rejects lifetimes other than 0
 	unlisted   bool           // UPnP never finds an entry
 }
 
@@ -118,7 +118,7 @@ const (
 	wanPPP = "urn:schemas-upnp-org:service:WANPPPConnection:1"
 )
 
-// describeServices returns a description in Latin-1 with services, given as types and control URLs in turn.
+// describeServices returns a device description in Latin-1. services alternates between service types and control URLs.
 func describeServices(base string, services ...string) string {
 	text := `<?xml version="1.0" encoding="ISO-8859-1"?><root xmlns="urn:schemas-upnp-org:device-1-0"><URLBase>` + base + "</URLBase>" +
 		"<device><friendlyName>B\xfcro</friendlyName><deviceList><device><deviceList><device><serviceList>"
@@ -159,7 +159,7 @@ var argument = regexp.MustCompile(`<New(\w+)>([^<]*)<`)
 // ServeHTTP serves the control URL.
 func (r *router) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	body, _ := io.ReadAll(q.Body)
-	w.WriteHeader(http.StatusContinue) // some routers send it unasked
+	w.WriteHeader(http.StatusContinue) // Some routers send this unsolicited.
 	args := make(map[string]string)
 	for _, m := range argument.FindAllStringSubmatch(string(body), -1) {
 		args[m[1]] = m[2]

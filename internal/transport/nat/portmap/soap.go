@@ -17,10 +17,10 @@ import (
 
 const (
 	requestTime = 3 * time.Second
-	answerMax   = 256 << 10 // bytes of a description or a response, with its header
+	answerMax   = 256 << 10 // bounds a description or response in bytes, including its header
 )
 
-// result has the output arguments of all actions that this package calls.
+// result holds the output arguments of all actions that this package calls.
 type result struct {
 	Status   string `xml:"NewConnectionStatus"`
 	External string `xml:"NewExternalIPAddress"`
@@ -29,8 +29,8 @@ type result struct {
 	Lifetime string `xml:"NewLeaseDuration"`
 }
 
-// call calls an action with its arguments, names and values in turn. Output arguments that are missing or malformed are
-// empty.
+// call invokes a SOAP action. arguments alternates between names and values. Output arguments that are missing or
+// malformed are empty in the result.
 func (u *upnp) call(ctx context.Context, action string, arguments ...string) (result, error) {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, `<?xml version="1.0"?><s:Envelope xmlns:s="http://schemas.xmlsoap.org/soap/envelope/" `+
@@ -64,8 +64,8 @@ func unmarshal(body []byte, v any) error {
 
 func hostPort(u *url.URL) string { return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80")) }
 
-// do sends a request and returns the body of the answer. The client of net/http would do the same, and put half a
-// megabyte of code, such as HTTP/2, into each program that has a node.
+// doHTTP sends an HTTP request and returns the response body. It avoids http.Client, which would add half a megabyte of
+// code, such as HTTP/2, to every program that has a node.
 func do(ctx context.Context, method string, at *url.URL, action string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTime)
 	defer cancel()
@@ -77,7 +77,7 @@ func do(ctx context.Context, method string, at *url.URL, action string, body []b
 	defer context.AfterFunc(ctx, func() { c.SetDeadline(time.Now()) })()
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: mosaik\r\nConnection: close\r\n", method, at.RequestURI(), at.Host)
-	if action != "" { // some routers mind the capitals
+	if action != "" { // Some routers require this exact capitalization.
 		fmt.Fprintf(&b, "Content-Type: text/xml; charset=\"utf-8\"\r\nSOAPAction: \"%s\"\r\nContent-Length: %d\r\n", action, len(body))
 	}
 	b.WriteString("\r\n")
@@ -87,7 +87,7 @@ func do(ctx context.Context, method string, at *url.URL, action string, body []b
 	}
 	r := bufio.NewReader(io.LimitReader(c, answerMax))
 	answer, err := http.ReadResponse(r, nil)
-	for err == nil && answer.StatusCode == http.StatusContinue { // some send it unasked
+	for err == nil && answer.StatusCode == http.StatusContinue { // Some routers send 100 Continue unsolicited.
 		answer, err = http.ReadResponse(r, nil)
 	}
 	if err != nil {
@@ -104,14 +104,14 @@ func do(ctx context.Context, method string, at *url.URL, action string, body []b
 	return got, nil
 }
 
-// refusal is an error that the router has described.
+// upnpError is a SOAP fault from the router.
 type refusal struct {
 	Code int    `xml:"Body>Fault>detail>UPnPError>errorCode"`
 	Text string `xml:"Body>Fault>detail>UPnPError>errorDescription"`
 }
 
 func (r *refusal) Error() string {
-	return fmt.Sprintf("the router refuses with code %d of UPnP", r.Code)
+	return fmt.Sprintf("the router rejected the request with UPnP code %d", r.Code)
 }
 
 func failure(status string, body []byte) error {
@@ -119,5 +119,5 @@ func failure(status string, body []byte) error {
 	if unmarshal(body, &why) == nil && why.Code != 0 {
 		return &why
 	}
-	return fmt.Errorf("the router answers %.40q", status)
+	return fmt.Errorf("the router responded with status %.40q", status)
 }

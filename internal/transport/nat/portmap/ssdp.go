@@ -37,7 +37,7 @@ func findUPnP(group netip.AddrPort) finder {
 	}
 }
 
-// search yields the URLs of the descriptions of the devices that respond.
+// search yields the description URL of each device that responds.
 func search(ctx context.Context, group netip.AddrPort) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		c, err := new(net.ListenConfig).ListenPacket(ctx, "udp4", ":0")
@@ -47,8 +47,8 @@ func search(ctx context.Context, group netip.AddrPort) iter.Seq[string] {
 		defer c.Close()
 		defer context.AfterFunc(ctx, func() { c.Close() })()
 		request := "M-SEARCH * HTTP/1.1\r\nHOST: " + group.String() + "\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\n" +
-			"ST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n\r\n" // devices of version 2 respond too
-		for range 2 { // in case one is lost
+			"ST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n\r\n" // Version 2 devices respond too.
+		for range 2 { // Send twice, in case a packet is lost.
 			if _, err := c.WriteTo([]byte(request), net.UDPAddrFromAddrPort(group)); err != nil {
 				return
 			}
@@ -72,8 +72,8 @@ func search(ctx context.Context, group netip.AddrPort) iter.Seq[string] {
 	}
 }
 
-// location returns where the description of a device is that has answered the search, empty if that is not on the device
-// itself: no device on the network is to send this machine elsewhere.
+// parseLocation returns the description URL in an SSDP response. It returns "" unless the URL points to the sender
+// itself, so that a device cannot direct requests to a third party.
 func location(answer []byte, from net.Addr) string {
 	r, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), nil)
 	if err != nil {

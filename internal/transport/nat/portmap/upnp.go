@@ -15,13 +15,13 @@ import (
 
 // upnp is a client of one WANIPConnection or WANPPPConnection service of a router.
 type upnp struct {
-	service  string // type
+	service  string // service type URN
 	control  *url.URL
 	self     string  // the address of this host on the router's network
 	siblings []*upnp // the other WAN services of the router
 
-	// listed has the external ports of the mappings that the router listed right after it created them. Only for these
-	// does a missing entry mean that the mapping was lost.
+	// listed holds the external ports of the mappings that the router listed right after creating them. A missing entry
+	// means a lost mapping only for these ports.
 	listed map[Port]uint16
 }
 
@@ -30,7 +30,7 @@ const (
 	actionFailed      = 501 // some routers report a conflict with this code
 	conflictInMapping = 718
 	onlyPermanent     = 725
-	conflictWithOther = 729 // with a mapping that was not made by UPnP
+	conflictWithOther = 729 // conflict with a mapping that was not made by UPnP
 )
 
 // maxAddAttempts limits the requests for one mapping.
@@ -38,13 +38,13 @@ const maxAddAttempts = 8
 
 var errOtherService = errors.New("the router has connected through another WAN service")
 
-// refused reports whether the router has responded with one of the error codes.
+// hasErrorCode reports whether err is a UPnP error with one of the codes.
 func refused(err error, codes ...int) bool {
 	why, ok := errors.AsType[*refusal](err)
 	return ok && slices.Contains(codes, why.Code)
 }
 
-// connected reports whether the service says that its line is up.
+// connected reports whether the service's WAN link is up.
 func (u *upnp) connected(ctx context.Context) bool {
 	r, _ := u.call(ctx, "GetStatusInfo")
 	return r.Status == "Connected" || r.Status == "Up"
@@ -81,7 +81,7 @@ func alternativePort(host string, internal uint16, attempt int) uint16 {
 	return first + uint16(binary.BigEndian.Uint32(sum[:])%count)
 }
 
-// granted reads a new mapping back, because a router can shorten the lifetime without saying so.
+// granted reads a new mapping back, because a router can silently shorten the lifetime.
 func (u *upnp) granted(ctx context.Context, p Port, external uint16) lease {
 	l := lease{external, requestedLifetime}
 	r, ours := u.lookup(ctx, p, external)
@@ -98,7 +98,7 @@ func (u *upnp) granted(ctx context.Context, p Port, external uint16) lease {
 	return l
 }
 
-// lookup returns the router's entry for an external port, and whether the entry leads to p on this host.
+// lookup returns the router's entry for an external port, and whether the entry forwards to p on this host.
 func (u *upnp) lookup(ctx context.Context, p Port, external uint16) (r result, ours bool) {
 	r, err := u.call(ctx, "GetSpecificPortMappingEntry", mappingKey(p, external)...)
 	return r, err == nil && r.Client == u.self && r.Port == fmt.Sprint(p.Number)

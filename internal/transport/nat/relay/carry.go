@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// frame is what a carrier carries, behind its length as [link.Reader] reads it.
+// frame is the unit of data on a carrier. It has a length prefix, as [link.Reader] expects.
 type frame struct {
-	end  bool   // nothing follows the data: the sender has closed
-	at   uint64 // offset of the data
-	read uint64 // up to where the sender has read what it received
+	end  bool   // the sender has closed, and no data follows
+	at   uint64 // stream offset of data
+	read uint64 // offset up to which the sender's application has read
 	data []byte
 }
 
@@ -37,11 +37,13 @@ func appendFrame(dst []byte, f *frame) []byte {
 // Carrier is a stream that can carry a connection.
 type Carrier interface {
 	link.Stream
-	Peer() id.PeerID // at the other end: a relay, or the peer itself
+	Peer() id.PeerID // the remote end of the stream: a relay, or the peer itself
 }
 
-// Begin makes a connection on a stream that leads to the peer, see [Call]. spawn starts a goroutine, which ends soon after
-// the connection is closed, or returns false. When Begin fails it has aborted the stream.
+// Dial creates a connection on a stream to the peer; see [RequestCircuit]. On failure, it aborts the stream.
+//
+// spawn must run its argument in a new goroutine, or return false if the host is closed. These goroutines exit soon
+// after the connection is closed.
 func Begin(ctx context.Context, s Carrier, spawn func(func()) bool) (*Conn, error) {
 	c := newConn(spawn, true)
 	if err := c.carryOn(ctx, s); err != nil {
@@ -50,9 +52,9 @@ func Begin(ctx context.Context, s Carrier, spawn func(func()) bool) (*Conn, erro
 	return c, nil
 }
 
-// Move has another stream carry the connection, which must lead to the same peer. The end that dialled calls it, also for
-// several streams at a time, and cancels the other calls when one returns. When it fails the stream is aborted, and the
-// carrier is as before.
+// Migrate makes s the carrier of the connection. s must lead to the same peer. Only the dialer may call Migrate. It may
+// try several streams concurrently, and should cancel the other calls when one succeeds. On failure, Migrate aborts s
+// and keeps the current carrier.
 func (c *Conn) Move(ctx context.Context, s Carrier) error { return c.carryOn(ctx, s) }
 
 func (c *Conn) carryOn(ctx context.Context, s Carrier) error {
@@ -96,7 +98,7 @@ func (c *Conn) carryOn(ctx context.Context, s Carrier) error {
 	return err
 }
 
-// limit bounds what is read from a stream and written to it from now on. Zero: it is not bounded.
+// setTimeout sets the read and write deadlines of a stream to d from now. Zero clears them.
 func limit(s link.Stream, d time.Duration) {
 	var t time.Time
 	if d > 0 {
@@ -106,11 +108,11 @@ func limit(s link.Stream, d time.Duration) {
 	s.SetWriteDeadline(t)
 }
 
-// errLate reports a stream whose connection another one carries since.
-var errLate = errors.New("a later stream carries the connection")
+// errStaleCarrier reports a candidate carrier that a later candidate has overtaken.
+var errLate = errors.New("a newer stream already carries the connection")
 
-// install makes a stream the carrier, unless it is the turn of a later one. The other end has received everything before the
-// offset.
+// install makes s the carrier, unless a stream with a higher sequence number is already installed. received is the
+// offset up to which the peer has received data. Transmission resumes there.
 func (c *Conn) install(s Carrier, turn, received uint64) error {
 	c.mu.Lock()
 	defer c.unlock()
@@ -134,7 +136,7 @@ func (c *Conn) install(s Carrier, turn, received uint64) error {
 	return nil
 }
 
-// broke is called when a carrier failed.
+// carrierFailed handles an error on a carrier. The connection stays open if it can still migrate.
 func (c *Conn) broke(s link.Stream, err error) {
 	c.mu.Lock()
 	defer c.unlock()
@@ -151,7 +153,7 @@ func (c *Conn) broke(s link.Stream, err error) {
 	c.tellLost()
 }
 
-// send writes frames to a carrier until it is one no more.
+// sendLoop writes frames to s until s is no longer the carrier.
 func (c *Conn) send(s link.Stream) {
 	var buf []byte
 	for {
@@ -186,7 +188,7 @@ func (c *Conn) send(s link.Stream) {
 	}
 }
 
-// finishedOn notes that a carrier has everything, and the end.
+// markFinSent records that all data and the final frame have been written to s.
 func (c *Conn) finishedOn(s link.Stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -200,7 +202,7 @@ func (c *Conn) pendingLocked() bool {
 	return c.sent < c.confirmed+uint64(c.out.Len()) || c.ackDue || c.closed && !c.finished
 }
 
-// receive reads frames from a carrier until it is one no more.
+// receiveLoop reads frames from s until s is no longer the carrier.
 func (c *Conn) receive(s link.Stream) {
 	in := link.NewReader(s, frameHeader+frameMax)
 	for {
@@ -211,18 +213,18 @@ func (c *Conn) receive(s link.Stream) {
 		}
 		var f frame
 		if wirefmt.Decode(b, &f) != nil || !c.take(s, &f) {
-			c.broke(s, errMessage) // by the relay, perhaps
+			c.broke(s, errMessage) // The relay may have corrupted the frame, so another carrier may work.
 			return
 		}
 	}
 }
 
-// take takes a frame. It returns false if the frame cannot be from a correct peer.
+// handleFrame processes a received frame. It returns false if the frame violates the protocol.
 func (c *Conn) take(s link.Stream, f *frame) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.carrier != s {
-		return true // what it says comes again
+		return true // The peer retransmits the frame on the new carrier.
 	}
 	if f.read > c.confirmed+uint64(c.out.Len()) || f.at > c.received {
 		return false
@@ -239,7 +241,7 @@ func (c *Conn) take(s link.Stream, f *frame) bool {
 		if c.in.Len()+len(fresh) > window {
 			return false
 		}
-		if !c.closed { // after Close nothing is read any more
+		if !c.closed { // Discard data after Close.
 			c.in.Write(fresh)
 		}
 		c.received += uint64(len(fresh))
@@ -249,10 +251,10 @@ func (c *Conn) take(s link.Stream, f *frame) bool {
 	return true
 }
 
-// sessionsMax bounds the connections that others have dialled to a host through relays.
+// maxSessions bounds the inbound relayed connections of a host.
 const sessionsMax = 1024
 
-// Sessions are the connections that others have dialled to a host. It is safe for concurrent use.
+// Sessions holds the inbound relayed connections of a host. It is safe for concurrent use.
 type Sessions struct {
 	spawn func(func()) bool
 
@@ -260,13 +262,14 @@ type Sessions struct {
 	all map[[16]byte]*Conn
 }
 
-// NewSessions returns an empty set. spawn is as in [Begin].
+// NewSessions returns an empty set. See [Dial] for spawn.
 func NewSessions(spawn func(func()) bool) *Sessions {
 	return &Sessions{spawn: spawn, all: make(map[[16]byte]*Conn)}
 }
 
-// Carry takes a stream of the protocol [CarrierProtocol]. It returns a new connection and who is said to have dialled it,
-// or no connection if the stream carries one that there was. When it fails it has aborted the stream.
+// Accept handles a stream of [CarrierProtocol]. It returns a new connection, or nil if the stream becomes the carrier
+// of an existing connection. from is the dialer according to the stream's header, and is not authenticated. On failure,
+// Accept aborts the stream.
 func (a *Sessions) Carry(s Carrier) (c *Conn, from id.PeerID, err error) {
 	limit(s, messageTime)
 	var who caller
@@ -317,13 +320,14 @@ func (a *Sessions) forget(session [16]byte) {
 	delete(a.all, session)
 }
 
-// accept answers the other end, and makes the stream the carrier once that has chosen it: it may have asked for several.
+// accept responds to an attachRequest. The dialer may be trying several streams, so s becomes the carrier only when the
+// dialer sends a frame on it.
 func (c *Conn) accept(s Carrier, open *opening) error {
 	c.mu.Lock()
 	err := c.err
 	if err == nil && (open.turn < c.taken || open.turn > 0 && c.key == nil ||
 		!sameProof(open.proof, prove(c.key, dialler, open.turn, open.received))) {
-		err = errors.New("the stream is not from the other end")
+		err = errors.New("stream is not authenticated by the peer")
 	}
 	answer := acceptance{received: c.received, proof: prove(c.key, acceptor, open.turn, c.received)}
 	c.mu.Unlock()
@@ -335,7 +339,7 @@ func (c *Conn) accept(s Carrier, open *opening) error {
 	}
 	if open.turn > 0 {
 		chosen := &begun{Carrier: s, first: make([]byte, 1)}
-		if _, err := io.ReadFull(s, chosen.first); err != nil { // of the frame that a carrier begins with
+		if _, err := io.ReadFull(s, chosen.first); err != nil { // Wait for the first byte of the first frame.
 			return err
 		}
 		s = chosen
@@ -344,7 +348,7 @@ func (c *Conn) accept(s Carrier, open *opening) error {
 	return c.install(s, open.turn, open.received)
 }
 
-// begun is a stream of which the first bytes were read already.
+// peekedCarrier is a carrier that first returns bytes that have already been read from it.
 type begun struct {
 	Carrier
 	first []byte

@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Hold asks for a place at a relay, on a stream of [ServerProtocol] to it. It returns the addresses at which others reach
-// the relay. The place lasts until the stream ends, by either side. When Hold fails it has aborted the stream.
+// Reserve requests a reservation on a stream of [ServerProtocol], and returns the addresses at which peers can dial the
+// relay. The reservation lasts until either side closes the stream. On failure, Reserve aborts the stream.
 func Hold(ctx context.Context, s link.Stream) (addrs []string, err error) {
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
 	limit(s, messageTime)
@@ -27,13 +27,13 @@ func Hold(ctx context.Context, s link.Stream) (addrs []string, err error) {
 	return answer.addrs, nil
 }
 
-// Call asks the relay at the end of a stream of [ServerProtocol] for a circuit to a peer. The stream can then carry a
-// connection to it. A relay that refuses aborts the stream.
+// RequestCircuit asks the relay for a circuit to a peer, on a stream of [ServerProtocol]. The stream can then carry a
+// [Conn] to that peer. The relay rejects the request by aborting the stream.
 func Call(s link.Stream, peer id.PeerID) error {
 	return link.Send(s, &request{target: peer})
 }
 
-// Direct makes a stream of [CarrierProtocol] to a peer ready to carry a connection that there is.
+// PrepareDirect prepares a direct stream of [CarrierProtocol] for [Conn.Migrate].
 func Direct(s link.Stream, self id.PeerID) error {
 	return link.Send(s, &caller{self})
 }

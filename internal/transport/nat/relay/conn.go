@@ -16,55 +16,55 @@ import (
 
 // Limits of a [Conn].
 const (
-	// window is how many bytes an end sends beyond those that the other has read. A relay holds no more for a peer that
-	// is slow.
+	// window is the number of unacknowledged bytes that one side may send. It also bounds the data that a relay buffers
+	// for a slow peer.
 	window   = 256 << 10
-	frameMax = 32 << 10              // bytes of data in a frame
-	ackDelay = 20 * time.Millisecond // that the other end waits at most to learn what was read
-	lastWait = time.Second           // after Close for what was written
-	keptSize = 16 << 10              // of the buffers of an idle connection
+	frameMax = 32 << 10              // data bytes per frame
+	ackDelay = 20 * time.Millisecond // maximum delay of an acknowledgment
+	lastWait = time.Second           // how long pending data may take to be delivered after Close
+	keptSize = 16 << 10              // buffer capacity in bytes that an idle connection keeps
 )
 
-var errLost = errors.New("the path to the peer is lost")
+var errLost = errors.New("lost the path to the peer")
 
-// Conn is a byte stream between two peers on a carrier, which can be exchanged. It implements net.Conn but for the
-// addresses. Its goroutines end soon after Close.
+// Conn is a reliable byte stream between two peers that can migrate between carriers. It implements net.Conn, except
+// for LocalAddr and RemoteAddr, and is safe for concurrent use. Its goroutines exit soon after Close.
 type Conn struct {
 	session [16]byte
-	spawn   func(func()) bool // starts a goroutine, or reports false
-	forget  func([16]byte)    // called when the connection is over; nil: nothing is
-	lost    chan struct{}     // capacity one: the carrier broke
+	spawn   func(func()) bool // see Dial
+	forget  func([16]byte)    // called with the session ID when the connection terminates; may be nil
+	lost    chan struct{}     // has capacity one; signaled when the carrier fails
 
-	mu      sync.Mutex // guards all following fields
-	changed *sync.Cond // any of them did
+	mu      sync.Mutex // guards the following fields
+	changed *sync.Cond // broadcast when any of them changes
 
-	key     []byte // see Prove
+	key     []byte // see SetKey
 	carrier link.Stream
-	via     id.PeerID // at the other end of the carrier, also after it broke
-	turns   uint64    // how many streams this end has asked to carry the connection, if it has dialled
-	taken   uint64    // one more than the turn of the latest carrier; earlier ones come too late
+	via     id.PeerID // remote end of the latest carrier, even after it has failed
+	turns   uint64    // sequence number of the next candidate carrier; used only by the dialer
+	taken   uint64    // lowest sequence number that may still replace the carrier
 
-	out       bytes.Buffer // written and not confirmed
+	out       bytes.Buffer // written but not acknowledged
 	confirmed uint64       // offset of the first byte in out
-	sent      uint64       // offset of the next byte for the carrier
-	since     time.Time    // when the oldest byte in out was written, or another one last confirmed
-	marked    uint64       // offset whose confirmation shows how long the path takes; not above confirmed: none
-	markedAt  time.Time    // when the byte before it was sent
+	sent      uint64       // offset of the next byte to send on the carrier
+	since     time.Time    // when out last became non-empty or was partly acknowledged
+	marked    uint64       // offset whose acknowledgment measures the path's latency; unset if <= acked
+	markedAt  time.Time    // when the data up to probeOffset was sent
 
-	in       bytes.Buffer // received and not read
-	received uint64       // offset behind the last byte in it
-	told     uint64       // up to where the other end knows that this one has read
-	ackDue   bool         // it is to be told
-	ackTimer *time.Timer  // that sets it; nil: none runs
+	in       bytes.Buffer // received but not read
+	received uint64       // offset after the last byte in in
+	told     uint64       // offset in the last acknowledgment that was sent
+	ackDue   bool         // an acknowledgment must be sent
+	ackTimer *time.Timer  // sets ackDue after ackDelay; nil if not running
 
-	eof      bool  // the other end has closed
-	closed   bool  // Close was called
-	finished bool  // the carrier has all of it, and the end
-	err      error // of all calls
+	eof      bool  // the peer has closed
+	closed   bool  // Close has been called
+	finished bool  // all data and the final frame have been written to the carrier
+	err      error // terminal error; nil while the connection is open
 
 	readBy, writeBy deadline
 
-	later []func() // what unlock starts
+	later []func() // functions that unlock runs in new goroutines
 }
 
 func newConn(spawn func(func()) bool, dialled bool) *Conn {
@@ -76,31 +76,35 @@ func newConn(spawn func(func()) bool, dialled bool) *Conn {
 	return c
 }
 
-// unlock releases the mutex, and starts goroutines for what must not happen under it: the host takes a mutex of its own to
-// start one, under which it asks for the path of connections, and ending a stream can take as long as writing to it.
+// unlock releases the mutex and then spawns the deferred functions. They must not be spawned or run under the mutex.
+// The host locks its own mutex in spawn, and calls [Conn.Via] while it holds that mutex. Also, aborting a stream can
+// block for as long as a write.
 func (c *Conn) unlock() {
 	later := c.later
 	c.later = nil
 	c.mu.Unlock()
 	for _, fn := range later {
 		if !c.spawn(fn) {
-			c.fail(errLost, link.CodeShutdown) // the host is closed, and with it all streams
+			c.fail(errLost, link.CodeShutdown) // The host is closed, and so are all streams.
 		}
 	}
 }
 
-// Prove gives the connection a key that only its two ends know. Without one it cannot change its carrier.
+// SetKey sets the key that authenticates new carriers. Only the two peers may know it. A connection without a key
+// cannot migrate.
 func (c *Conn) Prove(key []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.key = key
 }
 
-// Lost returns a channel of capacity one that holds a token after the carrier broke.
+// Lost returns a channel that receives a value when the carrier fails or the connection terminates. It buffers one
+// value.
 func (c *Conn) Lost() <-chan struct{} { return c.lost }
 
-// Carried reports whether there is a carrier, for how long the other end has confirmed nothing of what was sent, and how
-// long ago something was sent that it has not confirmed, though perhaps earlier bytes.
+// PathStatus reports whether the connection has a carrier, and how well the carrier works. stall is how long pending
+// data has waited without any acknowledgment. lag is how long a sampled byte has been unacknowledged, even if earlier
+// bytes are being acknowledged. Both are zero if no data is pending.
 func (c *Conn) Carried() (ok bool, silent, late time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,14 +117,14 @@ func (c *Conn) Carried() (ok bool, silent, late time.Duration) {
 	return c.carrier != nil, silent, late
 }
 
-// Via returns who is at the other end of the latest carrier: a relay, or the peer itself.
+// Via returns the remote end of the latest carrier: a relay, or the peer itself.
 func (c *Conn) Via() id.PeerID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.via
 }
 
-// Done reports whether the connection is closed, by either end, or broken.
+// Done reports whether the connection has failed or either side has closed it.
 func (c *Conn) Done() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,7 +154,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// acknowledgeLocked has the other end told of what was read: soon, or at once when it may be waiting for that.
+// acknowledgeLocked schedules an acknowledgment. It is sent immediately if the peer's window may be running out, and
+// after ackDelay otherwise.
 func (c *Conn) acknowledgeLocked() {
 	switch unsaid := c.readLocked() - c.told; {
 	case unsaid >= window/4:
@@ -167,10 +172,10 @@ func (c *Conn) acknowledgeLocked() {
 	}
 }
 
-// readLocked returns the offset up to which this end has read.
+// readOffsetLocked returns the offset up to which the application has read.
 func (c *Conn) readLocked() uint64 { return c.received - uint64(c.in.Len()) }
 
-// Write implements net.Conn. It returns when the connection has taken all of b.
+// Write implements net.Conn. It returns when all of b is buffered.
 func (c *Conn) Write(b []byte) (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -204,7 +209,7 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 	}
 }
 
-// Close ends the connection. What was written is still delivered if that takes no longer than a moment.
+// Close closes the connection without blocking. Pending data is still delivered if that takes at most one second.
 func (c *Conn) Close() error {
 	c.mu.Lock()
 	defer c.unlock()
@@ -223,7 +228,7 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// finish waits until the carrier has everything, and ends it.
+// linger waits up to lingerTimeout for pending data to be acknowledged, and then terminates the connection.
 func (c *Conn) finish() {
 	late := false
 	timer := time.AfterFunc(lastWait, func() {
@@ -241,14 +246,14 @@ func (c *Conn) finish() {
 	c.failLocked(io.ErrClosedPipe, link.CodeSuccess)
 }
 
-// fail ends the connection because of an error.
+// fail terminates the connection with an error.
 func (c *Conn) fail(err error, code link.Code) {
 	c.mu.Lock()
 	defer c.unlock()
 	c.failLocked(err, code)
 }
 
-// failLocked is fail for callers that have the mutex, and call unlock.
+// failLocked is like fail. The caller must hold the mutex and release it with unlock.
 func (c *Conn) failLocked(err error, code link.Code) {
 	if c.err != nil {
 		return
@@ -258,7 +263,7 @@ func (c *Conn) failLocked(err error, code link.Code) {
 		c.ackTimer.Stop()
 	}
 	if s := c.carrier; s != nil && c.finished {
-		c.later = append(c.later, func() { s.Close() }) // the end may still be under way
+		c.later = append(c.later, func() { s.Close() }) // The final frame may still be in flight.
 	} else if s != nil {
 		c.later = append(c.later, func() { s.Abort(code) })
 	}
@@ -277,7 +282,7 @@ func (c *Conn) tellLost() {
 	}
 }
 
-// SetDeadline implements net.Conn, as do the following.
+// SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
@@ -307,7 +312,7 @@ func (c *Conn) set(d *deadline, t time.Time) error {
 	return nil
 }
 
-// deadline is when calls fail. Calls that wait are woken then.
+// deadline is a read or write deadline. Its timer wakes the blocked calls.
 type deadline struct {
 	at    time.Time
 	timer *time.Timer
@@ -321,7 +326,7 @@ func (d *deadline) stop() {
 	}
 }
 
-// release gives the memory of a buffer back that was large and is empty.
+// releaseBuffer frees the memory of a large buffer that is empty.
 func release(b *bytes.Buffer) {
 	if b.Len() == 0 && b.Cap() > keptSize {
 		*b = bytes.Buffer{}

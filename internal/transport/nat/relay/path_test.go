@@ -16,24 +16,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// path is one end of a stream in memory, which loses what is written to it from some byte on, and breaks some bytes later.
+// lossyStream is one end of an in-memory stream. After a number of bytes it starts to drop writes, and later it breaks.
 type path struct {
 	net.Conn
 
 	mu   sync.Mutex // guards the following fields
-	good int        // bytes that still arrive
-	lost int        // bytes that are lost after that; then the path breaks
+	good int        // bytes that will still be delivered
+	lost int        // bytes that are dropped after that, before the stream breaks
 }
 
-// newPath returns both ends of a stream.
+// newLossyPair returns both ends of a stream with random faults.
 func newPath(rng *rand.Rand) (near, far *path) {
 	end := func(c net.Conn) *path {
 		p := &path{Conn: c, good: rng.IntN(150_000), lost: rng.IntN(50_000)}
 		if rng.IntN(4) == 0 {
-			p.good = rng.IntN(200) // not even the messages at the beginning arrive
+			p.good = rng.IntN(200) // Even the initial messages may be lost.
 		}
 		if rng.IntN(3) == 0 {
-			p.lost = 1 << 30 // it does not break by itself
+			p.lost = 1 << 30 // The stream never breaks.
 		}
 		return p
 	}
@@ -62,8 +62,8 @@ func (p *path) Peer() id.PeerID       { return id.PeerID{1} }
 func (p *path) CloseWrite() error     { return p.Close() }
 func (p *path) Abort(link.Code) error { return p.Close() }
 
-// A connection delivers each byte once and in order while its paths lose bytes, fall silent and break at any point, the
-// messages that move it included.
+// A connection delivers each byte once and in order, even if its carriers drop bytes, stall or break at any point,
+// including during a migration.
 func TestBytesSurviveLoss(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12) {
@@ -117,7 +117,7 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 		work.Go(func() {
 			got := make([]byte, len(data))
 			if n, err := io.ReadFull(ends[1], got); err != nil || !bytes.Equal(got, data) {
-				t.Errorf("read %d bytes: %v; the same: %v", n, err, bytes.Equal(got, data))
+				t.Errorf("read %d bytes: %v; equal: %v", n, err, bytes.Equal(got, data))
 			}
 		})
 	}
@@ -144,7 +144,7 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 	}
 	t.Logf("%d moves, %d attempts", moves, attempts)
 	if moves < 10 {
-		t.Errorf("only %d moves", moves)
+		t.Errorf("only %d migrations", moves)
 	}
 	near.Close()
 	far.Close()
@@ -152,12 +152,12 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 	sessions.mu.Lock()
 	defer sessions.mu.Unlock()
 	if len(sessions.all) > 0 {
-		t.Error("the session is remembered")
+		t.Error("the session was not removed")
 	}
 }
 
-// Of several streams that could carry a connection that one does which the other end chooses, by sending on it. A stream
-// that it has given up for a later one does not replace that, however late it sends there.
+// The dialer selects one of several candidate carriers by sending on it. A candidate with a lower sequence number
+// cannot replace the selected carrier, even if its data arrives later.
 func TestLateCarrier(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -179,18 +179,18 @@ func TestLateCarrier(t *testing.T) {
 		}
 		synctest.Wait()
 		if ok, _, _ := c.Carried(); ok {
-			t.Error("a stream carries the connection that was not chosen")
+			t.Error("a stream became the carrier before the dialer selected it")
 		}
 		for _, i := range []int{1, 0} {
 			go ends[i].Write(appendFrame(nil, new(frame)))
 			go io.Copy(io.Discard, ends[i])
 			if err := <-errs[i]; (err == nil) != (i == 1) {
-				t.Errorf("turn %d: %v", i+1, err)
+				t.Errorf("candidate %d: %v", i+1, err)
 			}
 		}
 		c.mu.Lock()
 		if c.carrier == nil {
-			t.Error("the later stream is gone")
+			t.Error("the newer carrier was dropped")
 		}
 		c.mu.Unlock()
 		c.Close()

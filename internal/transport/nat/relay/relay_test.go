@@ -22,13 +22,13 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// node is a host on which a relay runs, and which others can reach through relays.
+// node is a simulated host that runs a relay and accepts relayed connections.
 type node struct {
 	transport.Host
 	t      *testing.T
 	server *relay.Server
 	wg     sync.WaitGroup
-	calls  chan *relay.Conn // that others have dialled
+	calls  chan *relay.Conn // inbound connections
 }
 
 func open(t *testing.T, f *simnet.Fabric, network id.ID, seed byte, limits relay.Limits) *node {
@@ -68,7 +68,7 @@ func (n *node) join(to *node) {
 	}
 }
 
-// hold takes a place at a relay, which lasts as long as the stream.
+// reserve makes a reservation at a relay. It lasts as long as the returned stream.
 func (n *node) hold(at *node) transport.Stream {
 	n.t.Helper()
 	n.join(at)
@@ -82,7 +82,7 @@ func (n *node) hold(at *node) transport.Stream {
 	return s
 }
 
-// circuit returns a stream that leads to a peer through a relay or, if that is the peer itself, directly.
+// circuit returns a stream to a peer through a relay. If through and to are the same node, the stream is direct.
 func (n *node) circuit(through, to *node) (transport.Stream, error) {
 	if through == to {
 		s, err := n.Open(n.t.Context(), to.ID(), relay.CarrierProtocol)
@@ -112,7 +112,7 @@ func (n *node) dial(through, to *node) (near, far *relay.Conn) {
 	return near, <-to.calls
 }
 
-// Whatever happens to its carriers, a connection delivers each byte once and in order.
+// A connection delivers each byte once and in order across migrations and carrier resets.
 func TestBytesSurviveMoves(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestBytesSurviveMoves(t *testing.T) {
 			wg.Go(func() {
 				got := make([]byte, len(sent))
 				if _, err := io.ReadFull(ends[1], got); err != nil || !bytes.Equal(got, sent) {
-					t.Errorf("read: %v; the same: %v", err, bytes.Equal(got, sent))
+					t.Errorf("read: %v; equal: %v", err, bytes.Equal(got, sent))
 				}
 			})
 		}
@@ -173,26 +173,27 @@ func TestBytesSurviveMoves(t *testing.T) {
 			if err == nil && near.Move(t.Context(), s) == nil {
 				moves++
 			}
-			for _, r := range relays { // a reset has ended the place, too
+			for _, r := range relays { // A reset also closes the reservation.
 				if places, _ := r.server.Load(); places == 0 {
 					to.hold(r)
 				}
 			}
 		}
-		if moves < 5 { // the number depends on how fast the chosen paths are
-			t.Errorf("only %d moves", moves)
+		if moves < 5 { // The number depends on the speed of the chosen paths.
+			t.Errorf("only %d migrations", moves)
 		}
 		if err := near.Close(); err != nil {
 			t.Error(err)
 		}
 		if _, err := far.Read(make([]byte, 1)); err != io.EOF {
-			t.Errorf("after the other end has closed: %v", err)
+			t.Errorf("read after the peer closed: got %v, want EOF", err)
 		}
 		far.Close()
 	})
 }
 
-// A relay leads no more circuits, and no faster, than its limits say, and only to peers that hold a place.
+// A relay enforces its limits on reservations, circuits and throughput, and opens circuits only to peers with a
+// reservation.
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -212,7 +213,7 @@ func TestLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := relay.Hold(t.Context(), s); link.CodeOf(err) != link.CodeOverloaded {
-			t.Errorf("a second place: %v", err)
+			t.Errorf("second reservation: %v", err)
 		}
 		refused := func(what string, to *node, want link.Code) {
 			t.Helper()
@@ -224,7 +225,7 @@ func TestLimits(t *testing.T) {
 				t.Errorf("%s: %v, want %v", what, err, want)
 			}
 		}
-		refused("to a peer without a place", late, link.CodeUnknownPeer)
+		refused("circuit to a peer without a reservation", late, link.CodeUnknownPeer)
 		near, far := from.dial(middle, to)
 		second, _ := from.dial(middle, to)
 		refused("a third circuit", to, link.CodeOverloaded)
@@ -246,7 +247,7 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// A place ends when the relay cannot be reached any more where it said.
+// A reservation is revoked when the relay loses an address that the reservation was granted with.
 func TestMovedRelay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -260,18 +261,18 @@ func TestMovedRelay(t *testing.T) {
 			return n
 		}
 		if middle.server.Review(append(middle.Addr().Addrs, "another")); places() != 1 {
-			t.Error("the place ended while the addresses are good")
+			t.Error("the reservation was revoked although its addresses are current")
 		}
 		if middle.server.Review([]string{"another"}); places() != 0 {
-			t.Error("the place has an address that is not good any more")
+			t.Error("the reservation with a stale address was not revoked")
 		}
 		if _, err := s.Read(make([]byte, 1)); err == nil {
-			t.Error("the peer is not told")
+			t.Error("the holder's stream is still open")
 		}
 	})
 }
 
-// Only the two ends of a connection can have another stream carry it.
+// A migration fails without the connection's key, and the current carrier stays in use.
 func TestForeignCarrier(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -286,7 +287,7 @@ func TestForeignCarrier(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := near.Move(t.Context(), s); err == nil {
-			t.Error("the other end took a stream without proof")
+			t.Error("the peer accepted a carrier with an invalid proof")
 		}
 		go near.Write([]byte("x"))
 		if _, err := far.Read(make([]byte, 1)); err != nil {

@@ -15,17 +15,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Limits say what a relay does for others at most.
+// Limits bounds the resources that a relay provides to other peers.
 type Limits struct {
-	Places   int     // peers that hold one
-	Circuits int     // at a time
-	Each     int     // circuits of one peer, to it and from it
-	Rate     float64 // bytes in a second in each direction of a circuit
-	Total    float64 // bytes in a second in all of them
-	Waiting  int     // bytes that wait in all of them; beyond that little is read from peers whose circuits are slow
+	// Reservations is the maximum number of peers that hold a reservation.
+	Places int
+	// Circuits is the maximum number of open circuits.
+	Circuits int
+	// CircuitsPerPeer is the maximum number of open circuits to and from one peer.
+	Each int
+	// CircuitRate is the maximum throughput in each direction of a circuit, in bytes per second.
+	Rate float64
+	// TotalRate is the maximum throughput of all circuits together, in bytes per second.
+	Total float64
+	// BufferedBytes is a soft limit for the bytes that all circuits buffer. Above it, the relay stops reading for any
+	// direction of a circuit that already buffers 32 KiB.
+	Waiting int
 }
 
-// DefaultLimits are what a relay does unless it is told otherwise.
+// DefaultLimits are the limits of a node's relay.
 var DefaultLimits = Limits{Places: 256, Circuits: 512, Each: 64, Rate: 2 << 20, Total: 32 << 20, Waiting: 64 << 20}
 
 // Server is a relay. It is safe for concurrent use.
@@ -33,27 +40,28 @@ type Server struct {
 	limits Limits
 	host   Host
 	total  *rate.Limiter
-	held   atomic.Int64 // bytes that wait in all circuits
+	held   atomic.Int64 // bytes buffered in all circuits
 
-	mu       sync.Mutex // guards all following fields
+	mu       sync.Mutex // guards the following fields
 	places   map[id.PeerID]int
-	given    map[link.Stream][]string // addresses that the peer on the stream of a place was told
+	given    map[link.Stream][]string // the addresses that each reservation was granted with
 	circuits int
-	each     map[id.PeerID]int // circuits in which the peer takes part
+	each     map[id.PeerID]int // open circuits to and from each peer
 }
 
-// Host is what a relay needs of the node that it runs on.
+// Host is the node that a relay runs on.
 type Host interface {
-	// Carrier opens a stream of [CarrierProtocol] on a direct connection to the peer that there is.
+	// OpenCarrier opens a stream of [CarrierProtocol] on an existing direct connection to the peer. It does not dial.
 	Carrier(ctx context.Context, peer id.PeerID) (link.Stream, error)
-	// Outside returns the addresses at which others reach this node, and false if it does not relay now.
+	// RelayAddrs returns the addresses at which peers can dial this node. It returns false if the node does not relay
+	// at present.
 	Outside() (addrs []string, relays bool)
-	// Count is told how many more peers hold a place, how many more circuits there are, and how many bytes were copied. It
-	// does not block.
+	// AddMetrics receives the changes in the number of reservations and circuits, and the number of bytes forwarded. It
+	// must not block.
 	Count(places, circuits, copied int)
 }
 
-// NewServer returns a relay that does no more than the limits allow.
+// NewServer returns a relay with the given limits.
 func NewServer(h Host, l Limits) *Server {
 	return &Server{
 		limits: l, host: h, total: rate.NewLimiter(rate.Limit(l.Total), int(max(l.Total, pieceMax))),
@@ -61,14 +69,15 @@ func NewServer(h Host, l Limits) *Server {
 	}
 }
 
-// Load returns how many peers hold a place, and how many circuits there are.
+// Load returns the number of peers that hold a reservation, and the number of open circuits.
 func (r *Server) Load() (places, circuits int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.places), r.circuits
 }
 
-// Serve does what a peer asks for on a stream of [ServerProtocol], until that is over. It ends the stream.
+// Serve handles a stream of [ServerProtocol]. It blocks until the reservation or circuit is closed, and then closes the
+// stream.
 func (r *Server) Serve(ctx context.Context, s link.Stream, from id.PeerID) {
 	limit(s, messageTime)
 	var ask request
@@ -83,7 +92,7 @@ func (r *Server) Serve(ctx context.Context, s link.Stream, from id.PeerID) {
 	s.Abort(codeOf(err))
 }
 
-// hold keeps a place for a peer while the stream lasts.
+// serveReservation grants a reservation and keeps it until the stream closes.
 func (r *Server) hold(s link.Stream, from id.PeerID) error {
 	addrs, relays := r.host.Outside()
 	if !relays {
@@ -114,15 +123,15 @@ func (r *Server) hold(s link.Stream, from id.PeerID) error {
 	if err := link.Send(s, &place{addrs}); err != nil {
 		return err
 	}
-	limit(s, 0) // from now on Review alone sets a deadline
+	limit(s, 0) // From here on, only RevokeStale sets a deadline.
 	if n, err := s.Read(make([]byte, 1)); n == 0 {
 		return err
 	}
-	return errMessage // there is nothing more to say
+	return errMessage // The peer must not send anything after its request.
 }
 
-// Review ends the places of peers that were told addresses at which others do not reach this node any more. They can take
-// another place, with the addresses that are good now.
+// RevokeStale revokes each reservation that was granted with an address that is not in current. Its holder can then
+// request a new reservation with the current addresses.
 func (r *Server) Review(good []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,7 +142,7 @@ func (r *Server) Review(good []string) {
 	}
 }
 
-// connect makes a circuit and copies until it ends.
+// serveCircuit opens a circuit and forwards data until the circuit closes.
 func (r *Server) connect(ctx context.Context, s link.Stream, from, to id.PeerID) error {
 	if err := r.enter(from, to); err != nil {
 		return err
@@ -156,7 +165,7 @@ func (r *Server) connect(ctx context.Context, s link.Stream, from, to id.PeerID)
 	return nil
 }
 
-// enter counts a circuit, or says why there can be none.
+// addCircuit registers a circuit. It fails if the target has no reservation or a limit is reached.
 func (r *Server) enter(from, to id.PeerID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -185,7 +194,7 @@ func (r *Server) leave(from, to id.PeerID) {
 	}
 }
 
-// splice copies between two streams until either breaks or both have ended.
+// splice copies data between two streams until either fails or both reach EOF.
 func (r *Server) splice(ctx context.Context, a, b link.Stream) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -216,18 +225,19 @@ func (r *Server) splice(ctx context.Context, a, b link.Stream) {
 	}
 }
 
-// Limits of a lane.
+// Limits of a pipe.
 const (
 	pieceMin  = 2 << 10
-	pieceMax  = 32 << 10   // bytes that are read and written at a time
-	queueMax  = 2 * window // bytes that wait; correct peers send a window and its frames at most
+	pieceMax  = 32 << 10   // bytes per read or write
+	queueMax  = 2 * window // buffered bytes; a correct peer sends at most one window plus frame headers
 	laneQuiet = time.Minute
 )
 
-var errQueue = errors.New("a peer sends more than it may before the other has read it")
+var errQueue = errors.New("peer exceeded its send window")
 
-// lane is one direction of a circuit. What a stream brings is read at once, however slow the other is, unless the relay
-// holds too much already: over QUIC, bytes that are not read take room from all streams of the connection.
+// pipe is one direction of a circuit. It reads eagerly even if the receiver is slow, unless the relay is above
+// Limits.BufferedBytes. The reason is that over QUIC, unread bytes use up the flow control window of the whole
+// connection.
 type lane struct {
 	server   *Server
 	from, to link.Stream
@@ -235,9 +245,9 @@ type lane struct {
 	mu      sync.Mutex
 	changed *sync.Cond
 	queue   []byte
-	waiting int  // bytes in the queue, and of those that are being written
-	ended   bool // nothing more comes
-	stopped bool // nothing more is sent
+	waiting int  // bytes in queue, plus the bytes that are being written
+	ended   bool // readLoop has exited
+	stopped bool // writeLoop has exited
 }
 
 func newLane(r *Server, from, to link.Stream) *lane {
@@ -246,7 +256,7 @@ func newLane(r *Server, from, to link.Stream) *lane {
 	return l
 }
 
-// fill reads until the stream ends, which is no error.
+// readLoop reads from the source into the queue. It returns nil at EOF.
 func (l *lane) fill() error {
 	defer func() {
 		l.mu.Lock()
@@ -275,7 +285,7 @@ func (l *lane) fill() error {
 	}
 }
 
-// hold waits while this lane has bytes that wait, and the relay has too many.
+// waitForRoom blocks while the relay is above Limits.BufferedBytes and this pipe buffers at least one chunk.
 func (l *lane) hold() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -284,7 +294,7 @@ func (l *lane) hold() {
 	}
 }
 
-// count changes how many bytes wait. The lane is locked.
+// addBufferedLocked adjusts the buffered bytes of the pipe and the relay.
 func (l *lane) count(n int) {
 	l.waiting += n
 	l.server.held.Add(int64(n))
@@ -311,7 +321,7 @@ func (l *lane) stop() {
 	l.changed.Broadcast()
 }
 
-// drain writes what was read, no faster than the limiters allow.
+// writeLoop writes the queue to the destination, at the rate that the limiters allow.
 func (l *lane) drain(ctx context.Context, limiters ...*rate.Limiter) error {
 	for {
 		l.mu.Lock()

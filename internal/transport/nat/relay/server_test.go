@@ -10,14 +10,14 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// What waits for a peer that reads nothing is bounded, with what is being written to it.
+// The data buffered for a peer that does not read is bounded, including the data of the write in progress.
 func TestLaneIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		to := newStuck(nil)
 		l := newLane(NewServer(nil, DefaultLimits), nil, to)
 		if !l.put(make([]byte, queueMax)) {
-			t.Fatal("a lane does not take what a correct peer may send")
+			t.Fatal("the pipe rejected data that a correct peer may send")
 		}
 		done := make(chan struct{})
 		go func() {
@@ -26,14 +26,14 @@ func TestLaneIsBounded(t *testing.T) {
 		}()
 		synctest.Wait()
 		if l.put(make([]byte, 1)) {
-			t.Errorf("more than %d bytes wait", queueMax)
+			t.Errorf("more than %d bytes are buffered", queueMax)
 		}
 		to.Abort(0)
 		<-done
 	})
 }
 
-// busy is a stream that brings a whole window, and takes nothing.
+// floodingStream delivers a full window of data, and blocks all writes.
 type busy struct {
 	*stuck
 	brought, took atomic.Int64
@@ -51,7 +51,7 @@ func (e *busy) Write(b []byte) (int, error) {
 	return e.stuck.Write(b)
 }
 
-// All circuits of a relay together hold a bounded amount, however many receivers are slow.
+// The total memory of a relay's circuits is bounded, however many receivers are slow.
 func TestMemoryOfRelay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -68,17 +68,17 @@ func TestMemoryOfRelay(t *testing.T) {
 		}
 		synctest.Wait()
 		if held, most := r.held.Load(), int64(limits.Waiting+2*circuits*2*pieceMax); held > most || held < int64(limits.Waiting) {
-			t.Errorf("%d bytes wait, want %d to %d", held, limits.Waiting, most)
+			t.Errorf("%d bytes are buffered, want %d to %d", held, limits.Waiting, most)
 		}
 		for _, e := range ends {
 			if e.took.Load() == 0 {
-				t.Error("a circuit got nothing")
+				t.Error("a circuit was starved")
 			}
 			e.Abort(0)
 		}
 		work.Wait()
 		if held := r.held.Load(); held != 0 {
-			t.Errorf("%d bytes are counted afterwards", held)
+			t.Errorf("%d bytes are still counted after all circuits closed", held)
 		}
 	})
 }

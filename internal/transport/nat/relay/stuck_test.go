@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// stuck is a stream whose other end reads no more. As over QUIC, Close does not end a Write that waits.
+// blockedStream is a stream whose peer has stopped reading. As over QUIC, Close does not interrupt a blocked Write.
 type stuck struct {
 	link.Stream
 	aborted  chan struct{}
@@ -35,7 +35,7 @@ func (s *stuck) Abort(link.Code) error {
 	return nil
 }
 
-// Close ends a stream that takes nothing, and the goroutine that writes to it.
+// Close aborts a blocked carrier, which lets the goroutine that writes to it exit.
 func TestCloseOnStuckPath(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -56,8 +56,8 @@ func TestCloseOnStuckPath(t *testing.T) {
 	})
 }
 
-// A host asks for the path of a connection while it holds the mutex that it needs to start goroutines. So the connection
-// answers while it starts one, and while it ends a stream, which can take long.
+// A host calls Via while it holds the mutex that spawn needs. Via must therefore not block while the connection spawns
+// a goroutine, or while it aborts a stream, which can be slow.
 func TestPathIsToldAtAnyTime(t *testing.T) {
 	t.Parallel()
 	var c *Conn
@@ -67,7 +67,7 @@ func TestPathIsToldAtAnyTime(t *testing.T) {
 		select {
 		case <-told:
 		case <-time.After(5 * time.Second):
-			t.Errorf("the path is not told while %s", when)
+			t.Errorf("Via blocks while %s", when)
 		}
 	}
 	c = newConn(func(fn func()) bool {

@@ -1,13 +1,12 @@
-// Package relay connects two peers that cannot reach each other through a third, and keeps such a connection alive when
-// its path changes.
+// Package relay connects two peers through a third peer, and keeps such a connection open when its path changes.
 //
-// The third peer, the relay, runs a [Server]. A peer that others cannot reach holds a place there, see [Hold]. Who wants
-// to reach it asks the relay for a circuit, which is a stream to the relay and one from there, between which the relay
-// copies. On that stands a [Conn], which both ends take for a connection: they do the same TLS and the same hello on it
-// as on any other, so that the relay reads nothing of what it copies.
+// The third peer, the relay, runs a [Server]. A peer that cannot be dialed holds a reservation there; see [Reserve]. A
+// dialer asks the relay for a circuit to that peer; see [RequestCircuit]. A circuit is a pair of streams between which
+// the relay copies bytes. The two peers run a [Conn] over the circuit. They secure it with the same TLS handshake and
+// hello as any other connection, so the relay cannot read the data.
 //
-// A [Conn] can change the stream that carries it: to a circuit through another relay when one breaks, and to a direct
-// connection when there is one. What was under way is sent again.
+// The stream that a [Conn] currently uses is its carrier. A Conn can migrate to another carrier: to a circuit through
+// another relay, or to a stream of a direct connection. It then retransmits the data that was in flight.
 package relay
 
 import (
@@ -22,29 +21,29 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Protocols of streams.
+// Stream protocols.
 const (
-	// ServerProtocol is that of streams to a relay. They begin with a request.
+	// ServerProtocol is the protocol of streams to a relay. Such a stream starts with a request.
 	ServerProtocol = "relay/1"
-	// CarrierProtocol is that of streams that carry a [Conn]: from a relay, or from the other end itself. They begin
-	// with who is at the other end.
+	// CarrierProtocol is the protocol of inbound carriers, which come from a relay or directly from the dialer. Such a
+	// stream starts with the dialer's peer ID.
 	CarrierProtocol = "circuit/1"
 )
 
 const (
-	messageMax    = 4 << 10 // bytes of a message at the beginning of a stream
+	messageMax    = 4 << 10 // bounds each message at the start of a stream, in bytes
 	messageTime   = 5 * time.Second
 	maxPlaceAddrs = 4
 	maxAddrBytes  = 160
 )
 
-// errMessage reports a message that is out of place or malformed.
+// errBadMessage reports an unexpected or malformed message.
 var errMessage = &link.CloseError{Code: link.CodeProtocolViolation}
 
-// request is what a stream to a relay begins with.
+// request is the first message on a stream to a relay.
 type request struct {
-	hold   bool      // a place for the peer that asks
-	target id.PeerID // otherwise: the peer to which a circuit is wanted
+	hold   bool      // requests a reservation for the sender
+	target id.PeerID // otherwise, the peer to which the sender wants a circuit
 }
 
 func (m *request) Fields(c *wirefmt.Cursor) {
@@ -52,26 +51,26 @@ func (m *request) Fields(c *wirefmt.Cursor) {
 	c.Array(m.target[:])
 }
 
-// place answers a request to hold one.
+// reserveResponse grants a reservation.
 type place struct {
-	addrs []string // of the relay, at which others reach it; multiaddrs
+	addrs []string // the multiaddrs at which peers can dial the relay
 }
 
 func (m *place) Fields(c *wirefmt.Cursor) {
 	wirefmt.List(c, &m.addrs, maxPlaceAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, maxAddrBytes) })
 }
 
-// caller is what a carrier begins with where it arrives.
+// carrierHeader is the first message of [CarrierProtocol]. It names the dialer.
 type caller struct{ peer id.PeerID }
 
 func (m *caller) Fields(c *wirefmt.Cursor) { c.Array(m.peer[:]) }
 
-// opening is what the end that dialled says first on each stream that may carry a [Conn]. It may ask on several at a time.
-// The one on which it sends its first frame is the carrier.
+// attachRequest is the dialer's first message on each candidate carrier. The dialer may try several streams
+// concurrently. The stream on which it sends its first frame becomes the carrier.
 type opening struct {
 	session  [16]byte
-	turn     uint64 // rises with each carrier of the session; zero: a new session
-	received uint64 // offset up to which this end has what the other sent
+	turn     uint64 // increases with each candidate carrier of the session; zero starts a session
+	received uint64 // offset up to which the dialer has received data
 	proof    [sha256.Size]byte
 }
 
@@ -82,7 +81,7 @@ func (m *opening) Fields(c *wirefmt.Cursor) {
 	c.Array(m.proof[:])
 }
 
-// acceptance is the answer.
+// attachResponse is the acceptor's response to an attachRequest.
 type acceptance struct {
 	received uint64
 	proof    [sha256.Size]byte
@@ -93,8 +92,8 @@ func (m *acceptance) Fields(c *wirefmt.Cursor) {
 	c.Array(m.proof[:])
 }
 
-// prove returns the proof that a message of a session comes from one of its two ends. It has the turn, so that a relay
-// cannot use it again.
+// prove returns a MAC that shows that a message comes from the given side of the session. The MAC covers the sequence
+// number, so that a relay cannot replay it. Without a key, the proof is zero.
 func prove(key []byte, who byte, turn, received uint64) (proof [sha256.Size]byte) {
 	if key == nil {
 		return proof
@@ -106,13 +105,13 @@ func prove(key []byte, who byte, turn, received uint64) (proof [sha256.Size]byte
 	return proof
 }
 
-// The ends of a session, as proofs have them.
+// The two sides of a session, as encoded in proofs.
 const (
 	dialler byte = iota + 1
 	acceptor
 )
 
-// codeOf returns the code to end a stream with after a failure.
+// codeOf returns the code with which to abort a stream after a failure.
 func codeOf(err error) link.Code {
 	if why, ok := errors.AsType[*link.CloseError](err); ok && !why.Remote {
 		return why.Code

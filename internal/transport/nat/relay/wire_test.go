@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// What can be read is written in the same way.
+// Every message that decodes is encoded to the same bytes.
 func FuzzMessages(f *testing.F) {
 	all := func() []wirefmt.Message {
 		return []wirefmt.Message{new(request), new(place), new(caller), new(opening), new(acceptance), new(frame)}
@@ -20,7 +20,7 @@ func FuzzMessages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range all() {
 			if wirefmt.Decode(b, m) == nil && !bytes.Equal(wirefmt.Append(nil, m), b) {
-				t.Errorf("%T %+v is not written as it was read", m, m)
+				t.Errorf("%T %+v does not round-trip", m, m)
 			}
 		}
 	})
