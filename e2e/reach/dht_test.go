@@ -15,18 +15,18 @@ const (
 )
 
 // publicDHT is like the DHT on the internet: most of its nodes do not respond, and the round trip takes 100 ms.
-var publicDHT = dhtConfig{nodes: 80, silent: 48, line: line{delay: 50 * time.Millisecond}}
+var publicDHT = dhtConfig{nodes: 80, silent: 48, link: wanLink{delay: 50 * time.Millisecond}}
 
 // A server and two hosts behind home routers connect, although they share only the network name.
-func TestDHTMeet(t *testing.T) {
+func TestDHTConnectsByName(t *testing.T) {
 	l := newLab(t)
 	l.dht(dhtConfig{})
-	cloud, first, second := l.server("server", line{}), l.home("first", routerConfig{}), l.home("second", routerConfig{})
+	cloud, first, second := l.server("server", wanLink{}), l.home("first", routerConfig{}), l.home("second", routerConfig{})
 	server, a := cloud.member(), first.member()
-	l.meet(promptly, server, a)
+	l.awaitConnected(shortTimeout, server, a)
 	b := second.member()
-	l.meet(promptly, server, a, b)
-	l.await(promptly, "the homes connect directly", func() bool { return a.path(b) == "quic" })
+	l.awaitConnected(shortTimeout, server, a, b)
+	l.await(shortTimeout, "the homes connect directly", func() bool { return a.path(b) == "quic" })
 	first.mosaik("dht lab", 0, cloud.endpoint(), "server ("+server.id.Short()+")")
 	second.mosaik("doctor lab", 0, "3 nodes answered")
 }
@@ -35,11 +35,11 @@ func TestDHTMeet(t *testing.T) {
 func TestDHTRelayAddress(t *testing.T) {
 	l := newLab(t)
 	l.dht(dhtConfig{})
-	cloud := l.server("server", line{})
+	cloud := l.server("server", wanLink{})
 	cloud.nft("table ip wall { chain output { type filter hook output priority 0; ip daddr 45.0.0.0/8 drop; }; }")
 	server, a := cloud.member(), l.home("first", routerConfig{}).member(withPeers(cloud.addr))
 	a.awaitLog("left word.*nodes=[1-9]")
-	l.meet(promptly, server, a, l.home("second", routerConfig{}).member())
+	l.awaitConnected(shortTimeout, server, a, l.home("second", routerConfig{}).member())
 }
 
 // Twelve pairs of a server and a home host connect, although most DHT nodes do not respond.
@@ -48,7 +48,7 @@ func TestDHTSilentNodes(t *testing.T) {
 	l.dht(publicDHT)
 	var servers, homes []*member
 	for i := range 12 {
-		servers = append(servers, l.server(fmt.Sprint("server", i), line{}).member(inNetwork(fmt.Sprint("lab", i))))
+		servers = append(servers, l.server(fmt.Sprint("server", i), wanLink{}).member(inNetwork(fmt.Sprint("lab", i))))
 	}
 	for i, server := range servers {
 		server.awaitLog(announcementSent)
@@ -56,7 +56,7 @@ func TestDHTSilentNodes(t *testing.T) {
 	}
 	deadline := time.Now().Add(time.Minute)
 	for i := range servers {
-		l.meet(time.Until(deadline), servers[i], homes[i])
+		l.awaitConnected(time.Until(deadline), servers[i], homes[i])
 	}
 }
 
@@ -69,7 +69,7 @@ func TestDHTLock(t *testing.T) {
 	var servers []*member
 	var holders []*daemon
 	for i := range pairs {
-		network, cloud := fmt.Sprint("lab", i), l.server(fmt.Sprint("server", i), line{})
+		network, cloud := fmt.Sprint("lab", i), l.server(fmt.Sprint("server", i), wanLink{})
 		clouds, servers = append(clouds, cloud), append(servers, cloud.member(inNetwork(network)))
 		// cat runs until its input is closed at the end of the test.
 		holders = append(holders, cloud.start("lock", cloud.command("mosaik", "lock", network, "nightly", "--", "sh", "-c", "echo locked >&2; exec cat")))
@@ -89,12 +89,12 @@ func TestDHTLock(t *testing.T) {
 func TestDHTFirstAnnouncementLost(t *testing.T) {
 	l := newLab(t)
 	d := l.dht(dhtConfig{watchBans: true})
-	cloud, home := l.server("server", line{}), l.home("home", routerConfig{})
+	cloud, home := l.server("server", wanLink{}), l.home("home", routerConfig{})
 	d.silence(d.nodes)
 	server := cloud.member()
 	server.awaitNote("no DHT node responds")
 	d.heal()
-	l.meet(recovery, server, home.member())
+	l.awaitConnected(recoveryTimeout, server, home.member())
 	d.checkNotBanned()
 }
 
@@ -105,7 +105,7 @@ func TestDHTServerRestarts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
 			d := l.dht(dhtConfig{watchBans: true})
-			cloud, home := l.server("server", line{}), l.home("laptop", cfg)
+			cloud, home := l.server("server", wanLink{}), l.home("laptop", cfg)
 			server := cloud.member()
 			server.awaitLog(announcementAccepted)
 			server.stop()
@@ -115,7 +115,7 @@ func TestDHTServerRestarts(t *testing.T) {
 			other := l.home("other", cfg) // The commands must not add to the laptop's packets.
 			other.mosaik("doctor lab", 1, refused)
 			<-outage
-			l.meet(recovery, cloud.member(), laptop)
+			l.awaitConnected(recoveryTimeout, cloud.member(), laptop)
 			d.checkNotBanned()
 		})
 	}
@@ -129,11 +129,11 @@ func TestDHTNewAddress(t *testing.T) {
 	box := r.addHost("server")
 	r.forwardPort(box)
 	server, laptop := box.member(), l.home("laptop", routerConfig{}).member()
-	l.meet(promptly, server, laptop)
-	l.await(promptly, "the server is dialable", server.dialable)
+	l.awaitConnected(shortTimeout, server, laptop)
+	l.await(shortTimeout, "the server is dialable", server.dialable)
 	changed := time.Now()
 	r.renumber()
-	l.await(recovery+6*time.Second, "the nodes have a new connection", func() bool { // They notice the change after 6 s.
+	l.await(recoveryTimeout+6*time.Second, "the nodes have a new connection", func() bool { // They notice the change after 6 s.
 		return laptop.connection(server).Since.After(changed)
 	})
 	laptop.call(server)
@@ -148,7 +148,7 @@ func TestDHTNameHangs(t *testing.T) {
 			l := newLab(t)
 			l.dht(dhtConfig{}).dropQueries(router)
 			home := l.home("home", routerConfig{})
-			l.meet(promptly, l.server("server", line{}).member(), home.member())
+			l.awaitConnected(shortTimeout, l.server("server", wanLink{}).member(), home.member())
 			home.mosaik("doctor lab", 0, "2 nodes answered")
 		})
 	}
@@ -165,5 +165,5 @@ func TestDHTBan(t *testing.T) {
 	}
 	time.Sleep(40 * time.Second) // Nodes search most often at the start.
 	d.checkNotBanned()
-	l.meet(recovery, l.server("server", line{}).member(inNetwork("lab0")), members[0])
+	l.awaitConnected(recoveryTimeout, l.server("server", wanLink{}).member(inNetwork("lab0")), members[0])
 }

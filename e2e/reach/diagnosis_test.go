@@ -27,7 +27,7 @@ func TestDiagnoseLANFirewall(t *testing.T) {
 	here.mosaik("status lab --reach host", 0, blocked, "firewall")
 
 	there.nft("flush ruleset")
-	l.meet(3*recovery, local, remote) // The backoff has grown up to a minute.
+	l.awaitConnected(3*recoveryTimeout, local, remote) // The backoff has grown up to a minute.
 	if out := here.mosaik("doctor lab --reach lan", 0, "2 nodes answered"); strings.Contains(out, blocked) {
 		t.Error("the problem is still reported")
 	}
@@ -60,10 +60,10 @@ func TestDiagnoseNameServer(t *testing.T) {
 // A node has only IPv6 and no relay, and the host that runs the commands has only IPv4.
 func TestDiagnoseNoCommonIPVersion(t *testing.T) {
 	l := newLab(t)
-	cloud, six := l.server("server", line{ipv6: true}), l.server("six", line{ipv6: true})
+	cloud, six := l.server("server", wanLink{ipv6: true}), l.server("six", wanLink{ipv6: true})
 	six.ip("addr del " + six.addr + "/24 dev eth0")
-	l.meet(promptly, cloud.member(onLAN), six.member(onLAN, withPeers("["+cloud.addr6+"]:4001")))
-	four, noRoute := l.server("four", line{}), "there is no route to ["+six.addr6+"]:4001"
+	l.awaitConnected(shortTimeout, cloud.member(onLAN), six.member(onLAN, withPeers("["+cloud.addr6+"]:4001")))
+	four, noRoute := l.server("four", wanLink{}), "there is no route to ["+six.addr6+"]:4001"
 	four.mosaik("doctor lab --reach lan --peer "+cloud.addr, 1, noRoute, "IP version")
 	four.mosaik("status lab --reach lan --peer "+cloud.addr, 0, noRoute)
 }

@@ -21,10 +21,10 @@ import (
 const (
 	// shortTimeout bounds steps that take a few seconds on an idle host. It leaves room for the tests that run in
 	// parallel.
-	promptly = 30 * time.Second
+	shortTimeout = 30 * time.Second
 	// recoveryTimeout is the time within which nodes must reconnect after a fault has cleared.
-	recovery = 30 * time.Second
-	poll     = 200 * time.Millisecond
+	recoveryTimeout = 30 * time.Second
+	pollInterval    = 200 * time.Millisecond
 )
 
 // lab is a small internet. Its hosts have addresses from public ranges, because nodes treat private and reserved ranges
@@ -74,15 +74,15 @@ func (l *lab) await(timeout time.Duration, what string, holds func() bool) {
 			}
 			l.t.Fatalf("timed out after %v waiting for: %s", timeout, what)
 		}
-		time.Sleep(poll)
+		time.Sleep(pollInterval)
 	}
 	l.t.Logf("after %.1f s: %s", time.Since(start).Seconds(), what)
 }
 
 // consistently fails the test unless a condition holds for the whole duration.
-func (l *lab) hold(duration time.Duration, what string, holds func() bool) {
+func (l *lab) consistently(duration time.Duration, what string, holds func() bool) {
 	l.t.Helper()
-	for start := time.Now(); time.Since(start) < duration; time.Sleep(poll) {
+	for start := time.Now(); time.Since(start) < duration; time.Sleep(pollInterval) {
 		if !holds() {
 			l.t.Fatalf("no longer true after %.1f s: %s", time.Since(start).Seconds(), what)
 		}
@@ -112,14 +112,14 @@ func (l *lab) host(name string) *host {
 }
 
 // wanLink describes a link to the core. The zero value is IPv4 without latency or loss.
-type line struct {
+type wanLink struct {
 	delay time.Duration // in each direction
 	loss  float64       // fraction of packets, in each direction; needs a delay
 	ipv6  bool          // in addition to IPv4
 }
 
 // server returns a host with a public address.
-func (l *lab) server(name string, via line) *host {
+func (l *lab) server(name string, via wanLink) *host {
 	l.t.Helper()
 	h := l.host(name)
 	h.connect("eth0", via)
@@ -127,7 +127,7 @@ func (l *lab) server(name string, via line) *host {
 }
 
 // connect links the host to the core and gives it a public address.
-func (h *host) connect(device string, via line) {
+func (h *host) connect(device string, via wanLink) {
 	h.t.Helper()
 	h.uplinks++
 	n := h.uplinks

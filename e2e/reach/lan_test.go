@@ -61,11 +61,11 @@ func TestLANAvahi(t *testing.T) {
 	}
 	browser := one.avahi()
 	a, b := one.member(onLAN), two.member(onLAN)
-	l.meet(promptly, a, b)
+	l.awaitConnected(shortTimeout, a, b)
 	two.avahi()
 
 	service := b.service()
-	l.await(promptly, "Avahi resolves the other node", func() bool {
+	l.await(shortTimeout, "Avahi resolves the other node", func() bool {
 		return strings.Contains(browser.client("avahi-browse", "-rtp", service), ";"+two.addr+";4001;")
 	})
 	if out := browser.client("avahi-resolve", "-4", "-n", "two.local"); !strings.Contains(out, two.addr) {
@@ -79,7 +79,7 @@ func TestLANAvahi(t *testing.T) {
 	}
 	b.stop()
 	l.await(10*time.Second, "Avahi forgets the stopped node", func() bool { return !listed() })
-	l.meet(promptly, a, two.member(onLAN))
+	l.awaitConnected(shortTimeout, a, two.member(onLAN))
 }
 
 // Nodes connect although one or both hosts have the default rules of ufw.
@@ -90,21 +90,21 @@ func TestLANFirewall(t *testing.T) {
 	one.enableFirewall()
 	two.enableFirewall()
 	a, c := one.member(onLAN, inNetwork("other")), open.member(onLAN, inNetwork("other"))
-	l.meet(promptly, a, c)
+	l.awaitConnected(shortTimeout, a, c)
 	a.stop()
-	l.meet(promptly, two.member(onLAN), one.member(onLAN))
+	l.awaitConnected(shortTimeout, two.member(onLAN), one.member(onLAN))
 }
 
 // Nodes connect on a LAN without IPv4.
 func TestLANWithoutIPv4(t *testing.T) {
 	t.Parallel()
-	for name, via := range map[string]line{"IPv6": {ipv6: true}, "link-local": {}} {
+	for name, via := range map[string]wanLink{"IPv6": {ipv6: true}, "link-local": {}} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			r, one, two := l.router("router", routerConfig{line: via}), l.host("one"), l.host("two")
+			r, one, two := l.router("router", routerConfig{link: via}), l.host("one"), l.host("two")
 			r.attach(one, "eth0")
 			r.attach(two, "eth0")
-			l.meet(promptly, one.member(onLAN), two.member(onLAN))
+			l.awaitConnected(shortTimeout, one.member(onLAN), two.member(onLAN))
 		})
 	}
 }
@@ -116,8 +116,8 @@ func TestLANTwoInterfaces(t *testing.T) {
 	both, west, east := left.addHost("both"), left.addHost("west"), right.addHost("east")
 	right.plug(both, "eth1")
 	m, a, b := both.member(onLAN), west.member(onLAN), east.member(onLAN)
-	l.meet(promptly, m, a)
-	l.meet(promptly, m, b)
+	l.awaitConnected(shortTimeout, m, a)
+	l.awaitConnected(shortTimeout, m, b)
 	west.mosaik("doctor lab --reach lan", 1, east.endpoint()+" does not respond", "no common network")
 	west.mosaik("status lab --reach lan", 0, east.endpoint()+" does not respond")
 }

@@ -29,7 +29,7 @@ var dhtRouters = []struct {
 type dhtConfig struct {
 	nodes     int
 	silent    int // nodes that stay in the routing tables and respond only to other nodes of the DHT
-	line      line
+	link      wanLink
 	watchBans bool // needed for checkNotBanned
 }
 
@@ -42,7 +42,7 @@ type dht struct {
 
 func (l *lab) dht(cfg dhtConfig) *dht {
 	l.t.Helper()
-	d := &dht{host: l.server("dht", cfg.line)}
+	d := &dht{host: l.server("dht", cfg.link)}
 	for i := 1; i <= max(cfg.nodes, 32); i++ {
 		d.nodes = append(d.nodes, fmt.Sprintf("45.%d.%d.1", i, i)) // libtorrent limits the nodes of one subnet.
 	}

@@ -108,7 +108,7 @@ func (m *member) relayed() bool {
 // awaitNote waits until the node's status has a note that contains the string.
 func (m *member) awaitNote(text string) {
 	m.lab.t.Helper()
-	m.lab.await(promptly, m.name+" notes "+text, func() bool { return strings.Contains(strings.Join(m.status().Notes, "\n"), text) })
+	m.lab.await(shortTimeout, m.name+" notes "+text, func() bool { return strings.Contains(strings.Join(m.status().Notes, "\n"), text) })
 }
 
 // connected reports whether all members are connected to each other.
@@ -124,7 +124,7 @@ func connected(members ...*member) bool {
 }
 
 // awaitConnected waits until all members are connected to each other.
-func (l *lab) meet(timeout time.Duration, members ...*member) {
+func (l *lab) awaitConnected(timeout time.Duration, members ...*member) {
 	l.t.Helper()
 	var names []string
 	for _, m := range members {
@@ -139,7 +139,7 @@ func (l *lab) formGroup(members ...*member) {
 	for _, m := range members {
 		m.do(request{Op: opJoin})
 	}
-	l.await(promptly, "the group has three voters", func() bool {
+	l.await(shortTimeout, "the group has three voters", func() bool {
 		return !slices.ContainsFunc(members, func(m *member) bool { g := m.group(); return !g.Online || g.Voters != 3 })
 	})
 }
@@ -149,7 +149,7 @@ func (l *lab) stream(from, to *member) {
 	l.t.Helper()
 	from.do(request{Op: opProduce})
 	to.do(request{Op: opConsume})
-	l.await(promptly, to.name+" receives items", func() bool { return to.tallies().Items.Succeeded > 0 })
+	l.await(shortTimeout, to.name+" receives items", func() bool { return to.tallies().Items.Succeeded > 0 })
 }
 
 // checkSteady fails the test if an activity had no success, a failure, or a gap of more than 7 s. A dead connection is closed

@@ -13,7 +13,7 @@ import (
 // A group and a stream run behind routers that forget idle UDP flows after 10 s. The relay in use is killed.
 func TestNAT(t *testing.T) {
 	l := newLab(t)
-	first, second := l.server("relay1", line{}), l.server("relay2", line{})
+	first, second := l.server("relay1", wanLink{}), l.server("relay2", wanLink{})
 	peers := withPeers(first.addr, second.addr)
 	relays := []*member{first.member(peers), second.member(peers)}
 	var members []*member
@@ -23,9 +23,9 @@ func TestNAT(t *testing.T) {
 		l.must(r.ns.Sysctl("netfilter/nf_conntrack_udp_timeout_stream", "10"))
 		members = append(members, r.addHost(fmt.Sprint("home", i)).member(peers))
 	}
-	l.meet(promptly, members...)
+	l.awaitConnected(shortTimeout, members...)
 	l.formGroup(members...)
-	l.hold(15*time.Second, "idle connections stay open", func() bool { return connected(members...) })
+	l.consistently(15*time.Second, "idle connections stay open", func() bool { return connected(members...) })
 
 	producer, consumer := members[0], members[2]
 	consumer.do(request{Op: opLoad, Callers: 1})
@@ -43,20 +43,20 @@ func TestNAT(t *testing.T) {
 }
 
 // Short-lived commands connect to the only public node. It must stay dialable and keep relaying.
-func TestShortVisits(t *testing.T) {
+func TestShortLivedPeers(t *testing.T) {
 	l := newLab(t)
-	cloud := l.server("server", line{})
+	cloud := l.server("server", wanLink{})
 	peers := withPeers(cloud.addr)
 	server, a, b := cloud.member(), l.home("first", symmetric).member(peers), l.home("second", symmetric).member(peers)
-	l.meet(promptly, server, a, b)
+	l.awaitConnected(shortTimeout, server, a, b)
 	l.stream(a, b)
-	l.await(promptly, "the server is dialable", server.dialable)
-	laptop := l.home("laptop", routerConfig{line: line{delay: 40 * time.Millisecond}})
+	l.await(shortTimeout, "the server is dialable", server.dialable)
+	laptop := l.home("laptop", routerConfig{link: wanLink{delay: 40 * time.Millisecond}})
 	for range 12 {
 		laptop.mosaik(`call lab server "x" --peer `+cloud.addr, 0)
-		l.hold(poll, "the server is dialable", server.dialable)
+		l.consistently(pollInterval, "the server is dialable", server.dialable)
 	}
-	l.hold(10*time.Second, "the server is dialable", server.dialable)
+	l.consistently(10*time.Second, "the server is dialable", server.dialable)
 	l.checkSteady("items", b.tallies().Items)
 	l.home("late", symmetric).member(peers).call(a)
 }
@@ -65,13 +65,13 @@ func TestShortVisits(t *testing.T) {
 func TestNoUDP(t *testing.T) {
 	l := newLab(t)
 	l.dht(dhtConfig{})
-	cloud, r := l.server("server", line{}), l.router("router", routerConfig{})
+	cloud, r := l.server("server", wanLink{}), l.router("router", routerConfig{})
 	r.nft(`table inet office { chain forward { type filter hook forward priority -1
 		udp dport 53 accept; udp sport 53 accept; meta l4proto udp drop; }; }`)
 	server, desk := cloud.member(), r.addHost("desk")
 	desk.mosaik("doctor lab", 1, "no node of the DHT", "let UDP out")
 	desk.mosaik("doctor lab --peer "+cloud.addr, 0, cloud.endpoint()+" over TCP, and not over UDP")
-	l.meet(promptly, server, desk.member(withPeers(cloud.addr)))
+	l.awaitConnected(shortTimeout, server, desk.member(withPeers(cloud.addr)))
 }
 
 // Two hosts are behind one router that has no hairpin NAT, on a LAN that filters their traffic.
@@ -84,11 +84,11 @@ func TestNoHairpin(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
 			l.dht(dhtConfig{})
-			l.server("server", line{}).member()
+			l.server("server", wanLink{}).member()
 			r := l.router("router", routerConfig{})
 			r.nft("table bridge wifi { chain forward { type filter hook forward priority 0; " + c.rule + "; }; }")
 			a, b := r.addHost("one").member(), r.addHost("two").member()
-			l.await(promptly, "the path is "+c.path, func() bool { return a.path(b) == c.path })
+			l.await(shortTimeout, "the path is "+c.path, func() bool { return a.path(b) == c.path })
 			a.call(b)
 		})
 	}
@@ -99,8 +99,8 @@ func TestSuspend(t *testing.T) {
 	l := newLab(t)
 	l.dht(dhtConfig{})
 	roaming, cafe := l.home("laptop", routerConfig{}), l.router("cafe", routerConfig{symmetric: true, subnet: "10.9.0"})
-	server, desk, laptop := l.server("server", line{}).member(), l.home("desk", routerConfig{}).member(), roaming.member()
-	l.meet(promptly, server, desk, laptop)
+	server, desk, laptop := l.server("server", wanLink{}).member(), l.home("desk", routerConfig{}).member(), roaming.member()
+	l.awaitConnected(shortTimeout, server, desk, laptop)
 	l.formGroup(server, desk, laptop)
 	l.stream(desk, laptop)
 	desk.do(request{Op: opLoad, Callers: 1})
@@ -113,10 +113,10 @@ func TestSuspend(t *testing.T) {
 	cafe.plug(roaming, "eth0")
 	laptop.tallies()
 
-	l.meet(recovery, server, desk, laptop)
-	l.await(recovery, "the laptop's command is applied", func() bool { return laptop.try(request{Op: opExecute}).Err == "" })
-	l.await(recovery, "the laptop receives items", func() bool { return laptop.tallies().Items.Succeeded > 0 })
-	l.await(recovery, "the laptop can be called", func() bool { return desk.try(request{Op: opCall, Name: laptop.name}).Err == "" })
+	l.awaitConnected(recoveryTimeout, server, desk, laptop)
+	l.await(recoveryTimeout, "the laptop's command is applied", func() bool { return laptop.try(request{Op: opExecute}).Err == "" })
+	l.await(recoveryTimeout, "the laptop receives items", func() bool { return laptop.tallies().Items.Succeeded > 0 })
+	l.await(recoveryTimeout, "the laptop can be called", func() bool { return desk.try(request{Op: opCall, Name: laptop.name}).Err == "" })
 }
 
 // A home host has IPv6, and IPv4 behind a NAT. It connects to the server over IPv6. A caller has only IPv4.
@@ -125,13 +125,13 @@ func TestDualStack(t *testing.T) {
 	for name, open := range map[string]bool{"open IPv6": true, "filtered IPv6": false} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			cloud, r := l.server("server", line{ipv6: true}), l.router("router", routerConfig{line: line{ipv6: true}})
+			cloud, r := l.server("server", wanLink{ipv6: true}), l.router("router", routerConfig{link: wanLink{ipv6: true}})
 			if open {
 				r.nft("add rule inet filter forward meta nfproto ipv6 accept")
 			}
 			server, box := cloud.member(), r.addHost("box").member(withPeers("["+cloud.addr6+"]:4001"))
-			l.meet(promptly, server, box)
-			l.await(promptly, "the box knows how it is reached", func() bool { return box.dialable() || box.relayed() })
+			l.awaitConnected(shortTimeout, server, box)
+			l.await(shortTimeout, "the box knows how it is reached", func() bool { return box.dialable() || box.relayed() })
 			caller := l.home("caller", routerConfig{})
 			caller.mosaik(`call lab box "x" --peer `+cloud.addr, 0)
 			caller.member(withPeers(cloud.addr)).call(box)
@@ -147,19 +147,19 @@ func TestWAN(t *testing.T) {
 	var sites []*host
 	var members []*member
 	for i, delay := range []time.Duration{10, 30, 50} {
-		sites = append(sites, l.server(fmt.Sprint("site", i), line{delay: delay * time.Millisecond, loss: 0.005}))
+		sites = append(sites, l.server(fmt.Sprint("site", i), wanLink{delay: delay * time.Millisecond, loss: 0.005}))
 		members = append(members, sites[i].member(withPeers(sites[0].addr)))
 	}
 	l.formGroup(members...)
 	term := members[0].group().Term
 	stable := func() bool { return members[0].group().Term == term }
-	l.hold(30*time.Second, "the idle group keeps its leader", stable)
+	l.consistently(30*time.Second, "the idle group keeps its leader", stable)
 	for _, callers := range []int{1, 63} {
 		for _, m := range members {
 			m.tallies()
 			m.do(request{Op: opLoad, Callers: callers})
 		}
-		l.hold(20*time.Second, "the loaded group keeps its leader", stable)
+		l.consistently(20*time.Second, "the loaded group keeps its leader", stable)
 		for _, m := range members {
 			l.checkSteady("commands of "+m.name, m.tallies().Commands)
 		}

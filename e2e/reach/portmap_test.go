@@ -17,12 +17,12 @@ var symmetric = routerConfig{symmetric: true}
 func TestPortMapping(t *testing.T) {
 	for name, c := range map[string]struct {
 		settings string
-		line     line
+		line     wanLink
 	}{
 		"NAT-PMP":                 {settings: natPMP},
 		"IGD 1":                   {settings: igd1},
 		"IGD 2":                   {settings: igd2},
-		"NAT-PMP, distant server": {natPMP, line{delay: 40 * time.Millisecond}},
+		"NAT-PMP, distant server": {natPMP, wanLink{delay: 40 * time.Millisecond}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const hosts = 6
@@ -33,10 +33,10 @@ func TestPortMapping(t *testing.T) {
 			var members []*member
 			for i := range hosts {
 				m := r.addHost(fmt.Sprint("desk", i)).member(withPeers(cloud.addr))
-				l.await(promptly, m.name+" is dialable", m.dialable)
+				l.await(shortTimeout, m.name+" is dialable", m.dialable)
 				members = append(members, m)
 			}
-			l.await(promptly, "each host has two mappings", func() bool { return r.mappings() == 2*hosts })
+			l.await(shortTimeout, "each host has two mappings", func() bool { return r.mappings() == 2*hosts })
 			for _, m := range members {
 				m.stop()
 			}
@@ -58,7 +58,7 @@ func TestPortMappingWithoutServer(t *testing.T) {
 			first.miniupnpd(allProtocols)
 			second.miniupnpd(allProtocols)
 			home := first.addHost("first")
-			l.meet(time.Minute, home.member(), second.addHost("second").member())
+			l.awaitConnected(time.Minute, home.member(), second.addHost("second").member())
 			home.mosaik("doctor lab", 0, "node second")
 		})
 	}
@@ -70,10 +70,10 @@ func TestPortMappingRouterRestarts(t *testing.T) {
 	for name, settings := range map[string]string{"NAT-PMP": natPMP, "UPnP": igd2} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			cloud, r := l.server("server", line{}), l.router("router", symmetric)
+			cloud, r := l.server("server", wanLink{}), l.router("router", symmetric)
 			miniupnpd := r.miniupnpd(settings)
 			server, box := cloud.member(), r.addHost("box").member(withPeers(cloud.addr))
-			l.await(promptly, "the box is dialable", box.dialable)
+			l.await(shortTimeout, "the box is dialable", box.dialable)
 
 			miniupnpd.Kill()
 			r.ip("link set wan down")
@@ -83,7 +83,7 @@ func TestPortMappingRouterRestarts(t *testing.T) {
 			r.ip("link set wan up", "route replace default via "+r.gateway())
 			r.miniupnpd(settings)
 
-			l.meet(40*time.Second, server, box)
+			l.awaitConnected(40*time.Second, server, box)
 			l.home("laptop", symmetric).member(withPeers(cloud.addr)).call(box)
 			l.await(time.Minute, "the box has its mappings again", func() bool { return r.mappings() == 2 })
 		})
@@ -93,13 +93,13 @@ func TestPortMappingRouterRestarts(t *testing.T) {
 // A router that maps ports is behind the NAT of a provider, so its mappings are useless.
 func TestPortMappingDoubleNAT(t *testing.T) {
 	l := newLab(t)
-	cloud, provider := l.server("server", line{}), l.router("provider", routerConfig{symmetric: true, subnet: "100.64.0"})
+	cloud, provider := l.server("server", wanLink{}), l.router("provider", routerConfig{symmetric: true, subnet: "100.64.0"})
 	r := l.router("router", routerConfig{behind: provider})
 	r.miniupnpd(allProtocols + "ext_ip=" + provider.addr)
 	cloud.member()
 	box := r.addHost("box").member(withPeers(cloud.addr))
-	l.await(promptly, "the inner router has the mappings", func() bool { return r.mappings() == 2 })
-	l.await(promptly, "the box has a relay", box.relayed)
-	l.hold(5*time.Second, "the box does not consider itself dialable", func() bool { return !box.dialable() })
+	l.await(shortTimeout, "the inner router has the mappings", func() bool { return r.mappings() == 2 })
+	l.await(shortTimeout, "the box has a relay", box.relayed)
+	l.consistently(5*time.Second, "the box does not consider itself dialable", func() bool { return !box.dialable() })
 	l.home("laptop", routerConfig{}).member(withPeers(cloud.addr)).call(box)
 }

@@ -91,7 +91,7 @@ func (r *recorder) endGap() {
 }
 
 // flush returns and resets the tally.
-func (r *recorder) take() tally {
+func (r *recorder) flush() tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.endGap()
@@ -168,7 +168,7 @@ func (p *program) handle(ctx context.Context, req request, resp *response) (err 
 	case opConsume:
 		err = p.consume(ctx)
 	case opTallies:
-		resp.Commands, resp.Items = p.commands.take(), p.items.take()
+		resp.Commands, resp.Items = p.commands.flush(), p.items.flush()
 	default:
 		err = fmt.Errorf("unknown operation %q", req.Op)
 	}

@@ -16,7 +16,7 @@ type routerConfig struct {
 	symmetric bool    // each destination gets a random source port
 	subnet    string  // the first three bytes of the LAN's addresses; default 192.168.1
 	behind    *router // nil: the router has a public address
-	line      line
+	link      wanLink
 }
 
 // router is a host with a NAT and a firewall between its interfaces wan and lan.
@@ -33,10 +33,10 @@ func (l *lab) router(name string, cfg routerConfig) *router {
 	if cfg.behind != nil {
 		cfg.behind.plug(r.host, "wan")
 	} else {
-		r.connect("wan", cfg.line)
+		r.connect("wan", cfg.link)
 	}
 	r.ip("link add lan up type bridge mcast_snooping 0", "addr add "+cfg.subnet+".1/24 dev lan")
-	if cfg.line.ipv6 {
+	if cfg.link.ipv6 {
 		r.ip("addr add " + r.lan6(1) + "/64 dev lan")
 	}
 	r.forwardPackets()
@@ -90,7 +90,7 @@ func (r *router) attach(h *host, device string) int {
 	port := fmt.Sprint("port", n)
 	r.must(r.ns.Connect(port, h.ns, device))
 	r.ip("link set " + port + " master lan")
-	if r.cfg.line.ipv6 {
+	if r.cfg.link.ipv6 {
 		h.addr6 = r.lan6(n)
 		h.ip("addr add "+h.addr6+"/64 dev "+device, "route replace ::/0 via "+r.lan6(1))
 	}

@@ -77,7 +77,7 @@ func (m *Manager) reconcileMapping() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mapping.cancel == nil && needsMapping(m.host.ListenIPs(), m.cfg.Advertised, m.observed.addrs()) {
-		m.startMappingLocked(portmap.Keep)
+		m.startMappingLocked(portmap.Maintain)
 	}
 }
 

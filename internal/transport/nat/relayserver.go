@@ -43,14 +43,14 @@ func (m *Manager) revokeStaleReservations() {
 	m.mu.Unlock()
 	if known {
 		addrs, _ := m.relayAddrs()
-		m.server.Review(addrs)
+		m.server.RevokeStale(addrs)
 	}
 }
 
 // relayHost adapts a [Manager] to [relay.Host].
 type relayHost struct{ m *Manager }
 
-func (h relayHost) Carrier(ctx context.Context, p id.PeerID) (link.Stream, error) {
+func (h relayHost) OpenCarrier(ctx context.Context, p id.PeerID) (link.Stream, error) {
 	c := h.m.host.DirectConn(p)
 	if c == nil {
 		return nil, transport.ErrUnreachable
@@ -58,9 +58,9 @@ func (h relayHost) Carrier(ctx context.Context, p id.PeerID) (link.Stream, error
 	return c.Open(ctx, relay.CarrierProtocol)
 }
 
-func (h relayHost) Outside() (addrs []string, ok bool) { return h.m.relayAddrs() }
+func (h relayHost) RelayAddrs() (addrs []string, ok bool) { return h.m.relayAddrs() }
 
-func (h relayHost) Count(reservations, circuits, bytes int) {
+func (h relayHost) AddMetrics(reservations, circuits, bytes int) {
 	metrics := &h.m.cfg.Metrics
 	metrics.RelayedPeers.Add(float64(reservations))
 	metrics.Circuits.Add(float64(circuits))

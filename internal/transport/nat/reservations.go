@@ -131,7 +131,7 @@ func (m *Manager) reserve(c Conn) {
 	s, err := c.Open(ctx, relay.ServerProtocol)
 	var relayAddrs []string
 	if err == nil {
-		relayAddrs, err = relay.Hold(ctx, s)
+		relayAddrs, err = relay.Reserve(ctx, s)
 	}
 	r := &reservation{stream: s, since: time.Now()}
 	for _, a := range relayAddrs {

@@ -25,15 +25,15 @@ func advertisedAddrs(texts []string) (out []ma.Multiaddr, err error) {
 		}
 		out = append(out, addrs...)
 	}
-	if len(out) > addrsMax {
-		return nil, fmt.Errorf("%d advertised addresses; the limit is %d", len(out), addrsMax)
+	if len(out) > maxAddrs {
+		return nil, fmt.Errorf("%d advertised addresses; the limit is %d", len(out), maxAddrs)
 	}
 	return out, nil
 }
 
 func expandAdvertised(text string) ([]ma.Multiaddr, error) {
 	if strings.HasPrefix(text, "/") {
-		a, err := parseDialled(text)
+		a, err := parseDialAddr(text)
 		if err == nil && manet.IsIP6LinkLocal(a) {
 			err = transport.ErrLinkLocal
 		}
@@ -67,11 +67,11 @@ func tcpAndQUIC(family, host string, port int) (out []ma.Multiaddr, err error) {
 
 // candidate is an address at which peers may be able to reach this host.
 type candidate struct {
-	addr  ma.Multiaddr
-	ip    netip.Addr // invalid for a DNS address
-	iface string     // name of the interface that has the address; empty if unknown
-	given bool       // the address comes from the configuration
-	met   bool       // a peer has reached this host at the address
+	addr       ma.Multiaddr
+	ip         netip.Addr // invalid for a DNS address
+	iface      string     // name of the interface that has the address; empty if unknown
+	advertised bool       // the address comes from the configuration
+	confirmed  bool       // a peer has reached this host at the address
 }
 
 // rankAddrs returns up to maxAddrs addresses, ordered by how likely they are to work from another host: advertised
@@ -79,10 +79,10 @@ type candidate struct {
 // confirmed addresses come first, and the first address of every interface precedes any second address.
 //
 // Loopback addresses are omitted unless the reach is Host or there is no other address.
-func rank(all []candidate, reach transport.Reach) []string {
-	away := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return c.ip.IsLoopback() && !c.given })
-	if reach != transport.ReachHost && len(away) > 0 {
-		all = away
+func rankAddrs(all []candidate, reach transport.Reach) []string {
+	nonLoopback := slices.DeleteFunc(slices.Clone(all), func(c candidate) bool { return c.ip.IsLoopback() && !c.advertised })
+	if reach != transport.ReachHost && len(nonLoopback) > 0 {
+		all = nonLoopback
 	}
 	type key struct {
 		iface string
@@ -100,23 +100,23 @@ func rank(all []candidate, reach transport.Reach) []string {
 	}
 	group := func(c candidate) int {
 		switch {
-		case c.given:
+		case c.advertised:
 			return 0
 		case c.ip.Is4() && c.ip.IsLinkLocalUnicast(): // self-assigned for lack of a DHCP server
 			return 3
-		case virtual(c.iface):
+		case isVirtualInterface(c.iface):
 			return 2
 		}
 		return 1
 	}
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b candidate) int {
-		if a.given && b.given {
+		if a.advertised && b.advertised {
 			return 0 // Keep the order of the configuration.
 		}
 		return cmp.Or(
 			cmp.Compare(group(a), group(b)),
-			cmp.Compare(trueFirst(a.met), trueFirst(b.met)),
+			cmp.Compare(trueFirst(a.confirmed), trueFirst(b.confirmed)),
 			cmp.Compare(slices.Index(ips[key{a.iface, a.ip.Is6()}], a.ip), slices.Index(ips[key{b.iface, b.ip.Is6()}], b.ip)),
 			cmp.Compare(a.iface, b.iface),
 			a.ip.Compare(b.ip),
@@ -125,7 +125,7 @@ func rank(all []candidate, reach transport.Reach) []string {
 	})
 	var out []string
 	for _, c := range all {
-		if text := c.addr.String(); !slices.Contains(out, text) && len(out) < addrsMax {
+		if text := c.addr.String(); !slices.Contains(out, text) && len(out) < maxAddrs {
 			out = append(out, text)
 		}
 	}
@@ -134,13 +134,13 @@ func rank(all []candidate, reach transport.Reach) []string {
 
 // virtualInterfacePrefixes are the name prefixes of container and virtual machine interfaces. Ordinary bridges such as
 // br0 are not listed, because they carry the host's LAN address.
-var virtualNames = []string{
+var virtualInterfacePrefixes = []string{
 	"docker", "br-", "veth", "virbr", "vnet", "podman", "cni", "flannel", "cali", "cilium", "weave", "kube", "lxcbr", "lxdbr", "incusbr",
 	"vboxnet", "vmnet", "vEthernet",
 }
 
-func virtual(iface string) bool {
-	return slices.ContainsFunc(virtualNames, func(prefix string) bool { return strings.HasPrefix(iface, prefix) })
+func isVirtualInterface(iface string) bool {
+	return slices.ContainsFunc(virtualInterfacePrefixes, func(prefix string) bool { return strings.HasPrefix(iface, prefix) })
 }
 
 // Addr implements [transport.Host]. It returns the advertised, external and listen addresses, best first, followed by
@@ -148,31 +148,31 @@ func virtual(iface string) bool {
 func (h *host) Addr() id.PeerAddr {
 	var all []candidate
 	for _, m := range h.advertised {
-		all = append(all, candidate{addr: m, ip: ipIn(m), given: true})
+		all = append(all, candidate{addr: m, ip: addrIP(m), advertised: true})
 	}
 	external, relayed := h.nat.Addrs()
 	for _, e := range external {
 		if m, err := ma.NewMultiaddr(e.Multiaddr); err == nil {
-			all = append(all, candidate{addr: m, ip: ipIn(m), met: e.Confirmed})
+			all = append(all, candidate{addr: m, ip: addrIP(m), confirmed: e.Confirmed})
 		}
 	}
 	owners := interfaces()
 	h.mu.Lock()
-	for _, m := range spellOut(h.listening(), owners) {
+	for _, m := range expandWildcards(h.boundAddrs(), owners) {
 		if !manet.IsIP6LinkLocal(m) {
-			ip := ipIn(m)
-			all = append(all, candidate{addr: m, ip: ip, iface: owners[ip], met: h.met[ip]})
+			ip := addrIP(m)
+			all = append(all, candidate{addr: m, ip: ip, iface: owners[ip], confirmed: h.confirmedIPs[ip]})
 		}
 	}
 	h.mu.Unlock()
-	direct := rank(all, h.cfg.Reach)
-	return id.PeerAddr{ID: h.self, Addrs: append(direct[:min(len(direct), addrsMax-len(relayed))], relayed...)}
+	direct := rankAddrs(all, h.cfg.Reach)
+	return id.PeerAddr{ID: h.self, Addrs: append(direct[:min(len(direct), maxAddrs-len(relayed))], relayed...)}
 }
 
 // Listeners implements [transport.Host].
 func (h *host) Listeners() (out []transport.Listener) {
 	for _, m := range h.stack.swarm.ListenAddresses() {
-		l := transport.Listener{Transport: "tcp", IP: ipIn(m)}
+		l := transport.Listener{Transport: "tcp", IP: addrIP(m)}
 		port, err := m.ValueForProtocol(ma.P_TCP)
 		if err != nil {
 			l.Transport = "quic"
@@ -187,7 +187,7 @@ func (h *host) Listeners() (out []transport.Listener) {
 }
 
 // expandWildcards replaces each wildcard address with the interface addresses of the same family.
-func spellOut(listens []ma.Multiaddr, owners map[netip.Addr]string) (out []ma.Multiaddr) {
+func expandWildcards(listens []ma.Multiaddr, owners map[netip.Addr]string) (out []ma.Multiaddr) {
 	for _, m := range listens {
 		if !manet.IsIPUnspecified(m) {
 			out = append(out, m)
@@ -209,7 +209,7 @@ func spellOut(listens []ma.Multiaddr, owners map[netip.Addr]string) (out []ma.Mu
 	return out
 }
 
-func ipIn(m ma.Multiaddr) netip.Addr {
+func addrIP(m ma.Multiaddr) netip.Addr {
 	ip, err := manet.ToIP(m)
 	if err != nil {
 		return netip.Addr{}
@@ -219,22 +219,22 @@ func ipIn(m ma.Multiaddr) netip.Addr {
 }
 
 // maxConfirmedIPs bounds host.confirmedIPs. Real hosts have fewer addresses.
-const metMax = 256
+const maxConfirmedIPs = 256
 
 // recordWorkingAddrLocked records the address over which a connection became usable: the peer's address for an outbound
 // connection, and the local address for an inbound connection.
-func (h *host) workedLocked(c *conn, st *peerState) {
+func (h *host) recordWorkingAddrLocked(c *conn, st *peerState) {
 	if c.dialed {
-		st.worked = c.raw.RemoteMultiaddr().String()
+		st.workingAddr = c.raw.RemoteMultiaddr().String()
 		return
 	}
-	if ip := ipIn(c.raw.LocalMultiaddr()); ip.IsValid() && !ip.IsUnspecified() && len(h.met) < metMax {
-		h.met[ip] = true
+	if ip := addrIP(c.raw.LocalMultiaddr()); ip.IsValid() && !ip.IsUnspecified() && len(h.confirmedIPs) < maxConfirmedIPs {
+		h.confirmedIPs[ip] = true
 	}
 }
 
 // listening returns the addresses of the sockets that the host listens on.
-func (h *host) listening() []ma.Multiaddr {
+func (h *host) boundAddrs() []ma.Multiaddr {
 	return slices.DeleteFunc(h.stack.swarm.ListenAddresses(), isCircuit)
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // candidatesOn returns the TCP and QUIC candidates for an IP address of an interface.
-func on(iface, ip string, change ...func(*candidate)) []candidate {
+func candidatesOn(iface, ip string, change ...func(*candidate)) []candidate {
 	family := "ip4"
 	if strings.Contains(ip, ":") {
 		family = "ip6"
@@ -22,7 +22,7 @@ func on(iface, ip string, change ...func(*candidate)) []candidate {
 	var out []candidate
 	for _, rest := range []string{"udp/4001/quic-v1", "tcp/4001"} {
 		m := ma.StringCast(fmt.Sprintf("/%s/%s/%s", family, ip, rest))
-		c := candidate{addr: m, ip: ipIn(m), iface: iface}
+		c := candidate{addr: m, ip: addrIP(m), iface: iface}
 		for _, fn := range change {
 			fn(&c)
 		}
@@ -31,20 +31,20 @@ func on(iface, ip string, change ...func(*candidate)) []candidate {
 	return out
 }
 
-func met(c *candidate)   { c.met = true }
-func given(c *candidate) { c.given = true }
+func confirmed(c *candidate)  { c.confirmed = true }
+func advertised(c *candidate) { c.advertised = true }
 
-func TestRank(t *testing.T) {
+func TestRankAddrs(t *testing.T) {
 	t.Parallel()
-	loopback := on("lo", "127.0.0.1")
-	lan := on("eth0", "192.168.1.7")
+	loopback := candidatesOn("lo", "127.0.0.1")
+	lan := candidatesOn("eth0", "192.168.1.7")
 	var bridges []candidate
 	for n := range 12 {
-		bridges = append(bridges, on(fmt.Sprintf("br-%012x", n), fmt.Sprintf("172.%d.0.1", 17+n))...)
+		bridges = append(bridges, candidatesOn(fmt.Sprintf("br-%012x", n), fmt.Sprintf("172.%d.0.1", 17+n))...)
 	}
 	var many []candidate
 	for n := range 20 {
-		many = append(many, on("eth0", fmt.Sprintf("2001:db8::%x", n+1))...)
+		many = append(many, candidatesOn("eth0", fmt.Sprintf("2001:db8::%x", n+1))...)
 	}
 	for name, c := range map[string]struct {
 		all  []candidate
@@ -53,16 +53,16 @@ func TestRank(t *testing.T) {
 	}{
 		"only loopback":                         {loopback, []string{"127.0.0.1"}, 2},
 		"no loopback beside others":             {slices.Concat(loopback, lan), []string{"192.168.1.7"}, 2},
-		"twelve container networks":             {slices.Concat(loopback, bridges, lan), []string{"192.168.1.7", "172.17.0.1"}, addrsMax},
-		"one container network is in use":       {slices.Concat(bridges[:4], on("docker0", "172.30.0.1", met), lan), []string{"192.168.1.7", "172.30.0.1"}, 8},
-		"many addresses on one interface":       {slices.Concat(many, lan, on("wlan0", "10.0.0.3")), []string{"192.168.1.7", "2001:db8::1", "10.0.0.3"}, addrsMax},
-		"second interface is confirmed":         {slices.Concat(on("eth0", "10.0.0.1"), on("eth1", "10.1.0.1", met)), []string{"10.1.0.1", "10.0.0.1"}, 4},
-		"advertised addresses keep their order": {slices.Concat(on("", "203.0.113.9", given), on("", "198.51.100.1", given), lan), []string{"203.0.113.9", "198.51.100.1", "192.168.1.7"}, 6},
-		"advertised and local":                  {slices.Concat(on("", "192.168.1.7", given), lan), []string{"192.168.1.7"}, 2},
-		"no DHCP server beside a real address":  {slices.Concat(on("eth1", "169.254.3.4"), bridges[:2], lan), []string{"192.168.1.7", "172.17.0.1", "169.254.3.4"}, 6},
-		"a bridge that has the LAN address":     {slices.Concat(bridges[:2], on("br0", "192.168.1.7")), []string{"192.168.1.7", "172.17.0.1"}, 4},
+		"twelve container networks":             {slices.Concat(loopback, bridges, lan), []string{"192.168.1.7", "172.17.0.1"}, maxAddrs},
+		"one container network is in use":       {slices.Concat(bridges[:4], candidatesOn("docker0", "172.30.0.1", confirmed), lan), []string{"192.168.1.7", "172.30.0.1"}, 8},
+		"many addresses on one interface":       {slices.Concat(many, lan, candidatesOn("wlan0", "10.0.0.3")), []string{"192.168.1.7", "2001:db8::1", "10.0.0.3"}, maxAddrs},
+		"second interface is confirmed":         {slices.Concat(candidatesOn("eth0", "10.0.0.1"), candidatesOn("eth1", "10.1.0.1", confirmed)), []string{"10.1.0.1", "10.0.0.1"}, 4},
+		"advertised addresses keep their order": {slices.Concat(candidatesOn("", "203.0.113.9", advertised), candidatesOn("", "198.51.100.1", advertised), lan), []string{"203.0.113.9", "198.51.100.1", "192.168.1.7"}, 6},
+		"advertised and local":                  {slices.Concat(candidatesOn("", "192.168.1.7", advertised), lan), []string{"192.168.1.7"}, 2},
+		"no DHCP server beside a real address":  {slices.Concat(candidatesOn("eth1", "169.254.3.4"), bridges[:2], lan), []string{"192.168.1.7", "172.17.0.1", "169.254.3.4"}, 6},
+		"a bridge that has the LAN address":     {slices.Concat(bridges[:2], candidatesOn("br0", "192.168.1.7")), []string{"192.168.1.7", "172.17.0.1"}, 4},
 	} {
-		got := rank(c.all, transport.ReachLAN)
+		got := rankAddrs(c.all, transport.ReachLAN)
 		var ips []string
 		for _, a := range got {
 			if ip := strings.Split(a, "/")[2]; !slices.Contains(ips, ip) {
@@ -73,10 +73,10 @@ func TestRank(t *testing.T) {
 			t.Errorf("%s: got %v, want %d addresses that start with %v", name, got, c.most, c.want)
 		}
 	}
-	if got := rank(lan, transport.ReachLAN); len(got) != 2 || !strings.Contains(got[0], "/tcp/") {
+	if got := rankAddrs(lan, transport.ReachLAN); len(got) != 2 || !strings.Contains(got[0], "/tcp/") {
 		t.Errorf("got %v, want TCP first", got)
 	}
-	if got := rank(slices.Concat(loopback, on("", "203.0.113.9", given)), transport.ReachHost); len(got) != 4 {
+	if got := rankAddrs(slices.Concat(loopback, candidatesOn("", "203.0.113.9", advertised)), transport.ReachHost); len(got) != 4 {
 		t.Errorf("reach Host: got %v, want the loopback addresses too", got)
 	}
 }

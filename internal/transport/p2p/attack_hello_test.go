@@ -23,7 +23,7 @@ func TestHelloAttacks(t *testing.T) {
 	t.Parallel()
 	wrong := func(change func(*hello)) func(id.ID) []byte {
 		return func(net id.ID) []byte {
-			m := helloOf(net)
+			m := validHello(net)
 			change(&m)
 			return framed(m.encode())
 		}
@@ -40,19 +40,19 @@ func TestHelloAttacks(t *testing.T) {
 		{"silent control stream", "", func(id.ID) []byte { return nil }, false, link.CodeTimeout},
 		{"half a hello", "", func(net id.ID) []byte { return wrong(func(*hello) {})(net)[:20] }, false, link.CodeTimeout},
 		{"half a hello, then EOF", "", func(net id.ID) []byte { return wrong(func(*hello) {})(net)[:20] }, true, link.CodeProtocolViolation},
-		{"oversize frame", "", func(id.ID) []byte { return framed(make([]byte, controlFrameMax+1)) }, false, link.CodeFrameTooLarge},
+		{"oversize frame", "", func(id.ID) []byte { return framed(make([]byte, maxControlFrame+1)) }, false, link.CodeFrameTooLarge},
 		{"4 GiB frame", "", func(id.ID) []byte { return []byte{255, 255, 255, 255} }, false, link.CodeFrameTooLarge},
 		{"empty frame", "", func(id.ID) []byte { return framed(nil) }, false, link.CodeProtocolViolation},
 		{"frame of zeros", "", func(id.ID) []byte { return framed(make([]byte, helloSize)) }, false, link.CodeProtocolViolation},
 		{"random frame", "", func(id.ID) []byte { return framed(random(helloSize)) }, false, 0},
 		{"ping first", "", func(id.ID) []byte { return framed(append([]byte{framePing}, random(pingSize-1)...)) }, false, link.CodeProtocolViolation},
 		{"hello that is too large", "", func(net id.ID) []byte {
-			m := helloOf(net)
+			m := validHello(net)
 			return framed(append(m.encode(), 0))
 		}, false, link.CodeProtocolViolation},
 		{"foreign network", "", wrong(func(m *hello) { m.network = id.Random() }), false, link.CodeDifferentNetwork},
-		{"future version", "", wrong(func(m *hello) { m.speaks = transport.Versions{Min: 200, Max: 201} }), false, link.CodeIncompatibleVersion},
-		{"inverted version range", "", wrong(func(m *hello) { m.speaks = transport.Versions{Min: 1} }), false, link.CodeIncompatibleVersion},
+		{"future version", "", wrong(func(m *hello) { m.versions = transport.Versions{Min: 200, Max: 201} }), false, link.CodeIncompatibleVersion},
+		{"inverted version range", "", wrong(func(m *hello) { m.versions = transport.Versions{Min: 1} }), false, link.CodeIncompatibleVersion},
 		{"incarnation zero", "", wrong(func(m *hello) { m.incarnation = 0 }), false, link.CodeProtocolViolation},
 		{"negative incarnation", "", wrong(func(m *hello) { m.incarnation = -1 }), false, link.CodeProtocolViolation},
 		{"two hellos", "", func(net id.ID) []byte {
@@ -71,7 +71,7 @@ func TestHelloAttacks(t *testing.T) {
 		}, false, link.CodeBadProof},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBoth(t, func(t *testing.T, listen string) {
+			overBothTransports(t, func(t *testing.T, listen string) {
 				v := newVictim(t, listen, c.secret)
 				a := newAttacker(t, listen)
 				raw := a.dial(v.host)
@@ -85,7 +85,7 @@ func TestHelloAttacks(t *testing.T) {
 				if c.end {
 					s.CloseWrite()
 				}
-				got := told(s)
+				got := readCloseCode(s)
 				if took := time.Since(start); took > helloTimeout+slack {
 					t.Errorf("closed after %v, want %v at most", took, helloTimeout)
 				}
@@ -100,9 +100,9 @@ func TestHelloAttacks(t *testing.T) {
 				if got != want && (c.say != nil || got != link.CodeUnexpectedClose) {
 					t.Errorf("the attacker received %v, want %v", got, want)
 				}
-				v.wantRefused(a, want)
+				v.wantRejected(a, want)
 				eventually(t, "the rejection is counted", func() bool {
-					return v.counted("mosaik_network_refused_total", want.String()) >= 1
+					return v.counterValue("mosaik_network_refused_total", want.String()) >= 1
 				})
 				v.checkHonest("after the attack")
 			})
@@ -122,14 +122,14 @@ func random(n int) []byte {
 // The hello timeout also applies to a hello that arrives one byte at a time, too fast for an idle timeout.
 //
 // defects: 50
-func TestHelloInDrops(t *testing.T) {
+func TestSlowHelloTimesOut(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		a := newAttacker(t, listen)
 		s := a.open(a.dial(v.host))
 		start := time.Now()
-		m := helloOf(v.network)
+		m := validHello(v.network)
 		go func() {
 			for _, b := range append(header(controlProtocol), framed(m.encode())...) {
 				if _, err := s.Write([]byte{b}); err != nil {
@@ -138,13 +138,13 @@ func TestHelloInDrops(t *testing.T) {
 				time.Sleep(200 * time.Millisecond)
 			}
 		}()
-		if got := told(s); got != link.CodeTimeout {
+		if got := readCloseCode(s); got != link.CodeTimeout {
 			t.Errorf("the attacker received %v, want %v", got, link.CodeTimeout)
 		}
 		if took := time.Since(start); took > helloTimeout+slack {
 			t.Errorf("closed after %v", took)
 		}
-		v.wantRefused(a, link.CodeTimeout)
+		v.wantRejected(a, link.CodeTimeout)
 	})
 }
 
@@ -159,21 +159,21 @@ func TestControlAttacks(t *testing.T) {
 		end  bool
 		code link.Code
 	}{
-		{"oversize frame", framed(make([]byte, controlFrameMax+1)), false, link.CodeFrameTooLarge},
+		{"oversize frame", framed(make([]byte, maxControlFrame+1)), false, link.CodeFrameTooLarge},
 		{"4 GiB frame", []byte{255, 255, 255, 255, 0}, false, link.CodeFrameTooLarge},
 		{"truncated frame", ping[:7], true, link.CodeProtocolViolation},
 		{"empty frame", framed(nil), false, link.CodeProtocolViolation},
 		{"short ping", framed([]byte{framePing, 1, 2}), false, link.CodeProtocolViolation},
 		{"unknown frame", framed([]byte{200, 1, 2, 3}), false, link.CodeProtocolViolation},
 		{"random frame", framed(append([]byte{99}, random(200)...)), false, link.CodeProtocolViolation},
-		{"hello again", framed(func() []byte { m := helloOf(id.Random()); return m.encode() }()), false, link.CodeProtocolViolation},
+		{"hello again", framed(func() []byte { m := validHello(id.Random()); return m.encode() }()), false, link.CodeProtocolViolation},
 		{"silence", nil, false, link.CodeTimeout},
 		{"half a frame, then silence", ping[:7], false, link.CodeTimeout},
-		{"close frame", framed(goodbye(link.CodeShutdown)), false, link.CodeShutdown},
-		{"close frame without a code", framed([]byte{frameGoodbye}), false, link.CodeProtocolViolation},
+		{"close frame", framed(encodeClose(link.CodeShutdown)), false, link.CodeShutdown},
+		{"close frame without a code", framed([]byte{frameClose}), false, link.CodeProtocolViolation},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBoth(t, func(t *testing.T, listen string) {
+			overBothTransports(t, func(t *testing.T, listen string) {
 				v := newVictim(t, listen, "")
 				a := newAttacker(t, listen)
 				s := a.join(a.dial(v.host), v.network)
@@ -183,7 +183,7 @@ func TestControlAttacks(t *testing.T) {
 				if c.end {
 					s.CloseWrite()
 				}
-				if got := told(s); got != c.code {
+				if got := readCloseCode(s); got != c.code {
 					t.Errorf("the attacker received %v, want %v", got, c.code)
 				}
 				if took := time.Since(start); took > transport.DefaultDeadAfter+slack {
@@ -198,19 +198,19 @@ func TestControlAttacks(t *testing.T) {
 }
 
 // All unknown close codes share one metric series.
-func TestMadeUpReasons(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+func TestUnknownCloseCodesShareSeries(t *testing.T) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		for i := range 3 {
 			a := newAttacker(t, listen)
 			s := a.join(a.dial(v.host), v.network)
 			eventually(t, "the attacker is connected", func() bool { return v.Connected(a.id) })
-			s.Write(framed(goodbye(link.Code(70_000 + i))))
-			told(s)
+			s.Write(framed(encodeClose(link.Code(70_000 + i))))
+			readCloseCode(s)
 			eventually(t, "the attacker is disconnected", func() bool { return !v.Connected(a.id) })
 		}
 		eventually(t, "three connections count as closed for another reason", func() bool {
-			return v.counted("mosaik_network_connections_closed_total", link.Code(70_000).Label()) == 3
+			return v.counterValue("mosaik_network_connections_closed_total", link.Code(70_000).Label()) == 3
 		})
 		v.checkHonest("after the attack")
 	})
@@ -218,7 +218,7 @@ func TestMadeUpReasons(t *testing.T) {
 
 // A peer that floods pings is disconnected.
 func TestPingFlood(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		a := newAttacker(t, listen)
 		s := a.join(a.dial(v.host), v.network)
@@ -231,7 +231,7 @@ func TestPingFlood(t *testing.T) {
 			}
 		}()
 		// The close frame may be lost behind the flood.
-		if got := told(s); got != link.CodeOverloaded && got != link.CodeUnexpectedClose {
+		if got := readCloseCode(s); got != link.CodeOverloaded && got != link.CodeUnexpectedClose {
 			t.Errorf("the attacker received %v, want %v", got, link.CodeOverloaded)
 		}
 		v.wantClosed(link.CodeOverloaded)
@@ -241,14 +241,14 @@ func TestPingFlood(t *testing.T) {
 
 // A second control stream is a protocol violation. It could replace the heartbeat or contradict the first hello.
 func TestSecondControlStream(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		a := newAttacker(t, listen)
 		raw := a.dial(v.host)
 		s := a.join(raw, v.network)
-		m := helloOf(v.network)
+		m := validHello(v.network)
 		a.open(raw, append(header(controlProtocol), framed(m.encode())...)...)
-		if got := told(s); got != link.CodeProtocolViolation {
+		if got := readCloseCode(s); got != link.CodeProtocolViolation {
 			t.Errorf("the attacker received %v, want %v", got, link.CodeProtocolViolation)
 		}
 		v.checkHonest("after the attack")
@@ -282,7 +282,7 @@ func TestForgedPong(t *testing.T) {
 
 // An attacker without the secret can neither reflect a peer's messages nor replay them to another peer.
 func TestSecretReflectedAndReplayed(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "secret")
 		a := newAttacker(t, listen)
 		recorded := make(chan [2][]byte, 1)
@@ -290,12 +290,12 @@ func TestSecretReflectedAndReplayed(t *testing.T) {
 			if name, err := readHeader(s); err != nil || name != controlProtocol {
 				return
 			}
-			r := link.NewReader(s, controlFrameMax)
-			theirs, err := r.Next()
+			r := link.NewReader(s, maxControlFrame)
+			remote, err := r.Next()
 			if err != nil {
 				return
 			}
-			first := append([]byte(nil), theirs...)
+			first := append([]byte(nil), remote...)
 			s.Write(framed(first)) // Reflect the victim's hello, including its nonce.
 			proof, err := r.Next()
 			if err != nil {
@@ -312,12 +312,12 @@ func TestSecretReflectedAndReplayed(t *testing.T) {
 		if err := v.Connect(t.Context(), addr); link.CodeOf(err) != link.CodeBadProof {
 			t.Fatalf("the victim's dial failed with %v, want a bad proof", err)
 		}
-		said := <-recorded
+		frames := <-recorded
 
 		// Replay the victim's initiator proof to another member.
 		b := newAttacker(t, listen)
-		s := b.open(b.dial(v.honest), append(header(controlProtocol), append(framed(said[0]), framed(said[1])...)...)...)
-		if got := told(s); got != link.CodeBadProof {
+		s := b.open(b.dial(v.honest), append(header(controlProtocol), append(framed(frames[0]), framed(frames[1])...)...)...)
+		if got := readCloseCode(s); got != link.CodeBadProof {
 			t.Errorf("the replay received %v, want %v", got, link.CodeBadProof)
 		}
 		v.checkHonest("after the attack")

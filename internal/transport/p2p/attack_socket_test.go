@@ -66,7 +66,7 @@ func TestHandshakesNeverFinished(t *testing.T) {
 		conns = append(conns, s)
 	}
 	during, goroutines := c.memory()
-	if err := ask(t.Context(), honest, c.addr.ID, "during"); err != nil {
+	if err := echo(t.Context(), honest, c.addr.ID, "during"); err != nil {
 		t.Errorf("the honest peer: %v", err)
 	}
 	newcomer := openHost(t, network, overTCP)
@@ -74,7 +74,7 @@ func TestHandshakesNeverFinished(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, s := range conns {
 		wg.Go(func() {
-			s.SetReadDeadline(time.Now().Add(patience))
+			s.SetReadDeadline(time.Now().Add(testTimeout))
 			if _, err := io.Copy(io.Discard, s); err != nil && isTimeout(err) {
 				t.Errorf("connection %d of kind %d was not closed", i, i%4)
 			}
@@ -84,7 +84,7 @@ func TestHandshakesNeverFinished(t *testing.T) {
 	if took := time.Since(start); took > acceptTimeout+slack {
 		t.Errorf("the last was closed after %v, want %v", took, acceptTimeout)
 	}
-	after, left := c.calm()
+	after, left := c.settle()
 	t.Logf("500 connections: memory %d KiB, then %+d KiB and %d goroutines, then %+d KiB and %d", before>>10,
 		(during-before)>>10, goroutines, (after-before)>>10, left)
 	if grown := during - before; grown > 32<<20 {
@@ -112,12 +112,12 @@ func TestMoreConnectionsThanAllowed(t *testing.T) {
 		defer s.Close()
 		conns = append(conns, s)
 	}
-	if err := ask(t.Context(), honest, c.addr.ID, "during"); err != nil {
+	if err := echo(t.Context(), honest, c.addr.ID, "during"); err != nil {
 		t.Errorf("the honest peer: %v", err)
 	}
 	_, goroutines := c.memory()
 	for _, s := range conns {
-		s.SetReadDeadline(time.Now().Add(patience))
+		s.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := io.Copy(io.Discard, s); err != nil && isTimeout(err) {
 			t.Error("a connection was not closed")
 		}
@@ -128,13 +128,13 @@ func TestMoreConnectionsThanAllowed(t *testing.T) {
 	}
 	newcomer := openHost(t, network, overTCP)
 	connectTo(t, newcomer, c.addr)
-	if err := ask(t.Context(), honest, c.addr.ID, "after"); err != nil {
+	if err := echo(t.Context(), honest, c.addr.ID, "after"); err != nil {
 		t.Errorf("the honest peer: %v", err)
 	}
 }
 
 // Invalid datagrams and incomplete QUIC handshakes do not affect other peers.
-func TestDatagrams(t *testing.T) {
+func TestInvalidDatagramsAreIgnored(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	c := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: overQUIC})
@@ -159,7 +159,7 @@ func TestDatagrams(t *testing.T) {
 			continue // The send buffer is full. Losing a packet does not matter.
 		}
 	}
-	if err := ask(t.Context(), honest, c.addr.ID, "after"); err != nil {
+	if err := echo(t.Context(), honest, c.addr.ID, "after"); err != nil {
 		t.Errorf("the honest peer: %v", err)
 	}
 	newcomer := openHost(t, network, overQUIC)

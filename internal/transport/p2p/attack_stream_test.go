@@ -17,10 +17,10 @@ import (
 )
 
 // admit connects the attacker to the victim and completes the hello.
-func (v *victim) in(a *attacker) network.Conn {
+func (v *victim) admit(a *attacker) network.Conn {
 	v.t.Helper()
 	raw := a.dial(v.host)
-	a.stayIn(raw, v.network)
+	a.joinWithHeartbeat(raw, v.network)
 	eventually(v.t, "the attacker is connected", func() bool { return v.Connected(a.id) })
 	return raw
 }
@@ -48,26 +48,26 @@ func TestStreamAttacks(t *testing.T) {
 		{"longest name followed by a large payload", append([]byte{255}, random(100_000)...), false, link.CodeUnknownProtocol},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			onBoth(t, func(t *testing.T, listen string) {
+			overBothTransports(t, func(t *testing.T, listen string) {
 				if c.say == nil && !c.end && listen == overQUIC {
 					t.Skip("QUIC does not announce a stream before its first byte")
 				}
 				v := newVictim(t, listen, "")
 				a := newAttacker(t, listen)
-				raw := v.in(a)
+				raw := v.admit(a)
 				start := time.Now()
 				s := a.open(raw, c.say...)
 				if c.end {
 					s.CloseWrite()
 				}
-				if got := told(s); got != c.code {
+				if got := readCloseCode(s); got != c.code {
 					t.Errorf("the attacker received %v, want %v", got, c.code)
 				}
 				if took := time.Since(start); took > headerTimeout+slack {
 					t.Errorf("rejected after %v", took)
 				}
 				eventually(t, "the rejection is counted", func() bool {
-					return v.counted("mosaik_network_refused_total", c.code.String()) >= 1
+					return v.counterValue("mosaik_network_refused_total", c.code.String()) >= 1
 				})
 				if !v.Connected(a.id) {
 					t.Error("the connection was closed for one bad stream")
@@ -81,7 +81,7 @@ func TestStreamAttacks(t *testing.T) {
 // Only maxEarlyStreams streams may wait for the hello. The others are rejected immediately.
 func TestStreamsBeforeHello(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		a := newAttacker(t, listen)
 		raw := a.dial(v.host)
@@ -89,19 +89,19 @@ func TestStreamsBeforeHello(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 100 {
 			s := a.open(raw, header("echo")...)
-			wg.Go(func() { reasons[told(s)].Add(1) })
+			wg.Go(func() { reasons[readCloseCode(s)].Add(1) })
 		}
 		wg.Wait()
 		t.Logf("overloaded %d, timeout %d", reasons[link.CodeOverloaded].Load(), reasons[link.CodeTimeout].Load())
-		if n := reasons[link.CodeOverloaded].Load(); n != 100-maxEarly {
-			t.Errorf("%d of 100 streams were rejected immediately, want all but %d", n, maxEarly)
+		if n := reasons[link.CodeOverloaded].Load(); n != 100-maxEarlyStreams {
+			t.Errorf("%d of 100 streams were rejected immediately, want all but %d", n, maxEarlyStreams)
 		}
 		// The waiting streams close with the connection. Without a hello, the reset can discard the close code.
 		timeout, lost := reasons[link.CodeTimeout].Load(), reasons[link.CodeUnexpectedClose].Load()
-		if timeout+lost != maxEarly {
-			t.Errorf("%d and %d of 100 streams closed with the connection, want %d", timeout, lost, maxEarly)
+		if timeout+lost != maxEarlyStreams {
+			t.Errorf("%d and %d of 100 streams closed with the connection, want %d", timeout, lost, maxEarlyStreams)
 		}
-		v.wantRefused(a, link.CodeTimeout)
+		v.wantRejected(a, link.CodeTimeout)
 		v.checkHonest("after the attack")
 	})
 }
@@ -116,7 +116,7 @@ func halfOpen(a *attacker, raw network.Conn, n int, wait time.Duration) []networ
 		if err != nil {
 			break
 		}
-		s.SetWriteDeadline(time.Now().Add(patience))
+		s.SetWriteDeadline(time.Now().Add(testTimeout))
 		s.Write([]byte{255, 'h', 'a', 'l', 'f'})
 		out = append(out, s)
 	}
@@ -127,19 +127,19 @@ func halfOpen(a *attacker, raw network.Conn, n int, wait time.Duration) []networ
 // timeout.
 func TestThousandHalfOpenStreams(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		net := id.Random()
 		c := startChild(t, childConfig{Network: net, Seed: t.Name(), Listen: listen})
 		honest := openHost(t, net, listen)
 		connectTo(t, honest, c.addr)
 		a := newAttacker(t, listen)
 		raw := a.dialAddr(c.addr)
-		a.stayIn(raw, net)
-		if err := ask(t.Context(), honest, c.addr.ID, "before"); err != nil {
+		a.joinWithHeartbeat(raw, net)
+		if err := echo(t.Context(), honest, c.addr.ID, "before"); err != nil {
 			t.Fatal(err)
 		}
 		before, _ := c.memory()
-		wait := patience
+		wait := testTimeout
 		if listen == overQUIC {
 			wait = 200 * time.Millisecond // Opening a stream beyond the peer's limit blocks.
 		}
@@ -151,7 +151,7 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 		var slow []time.Duration
 		for range 50 {
 			start := time.Now()
-			if err := ask(t.Context(), honest, c.addr.ID, "during"); err != nil {
+			if err := echo(t.Context(), honest, c.addr.ID, "during"); err != nil {
 				t.Fatalf("the honest peer: %v", err)
 			}
 			slow = append(slow, time.Since(start))
@@ -164,14 +164,14 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, s := range streams {
 			wg.Go(func() {
-				code := told(s)
+				code := readCloseCode(s)
 				mu.Lock()
 				defer mu.Unlock()
 				reasons[code]++
 			})
 		}
 		wg.Wait()
-		after, left := c.calm()
+		after, left := c.settle()
 		slices.Sort(slow)
 		t.Logf("%d streams opened; close codes %v; memory %d KiB, then %+d KiB and %d goroutines, then %+d KiB and %d; honest echo %v, at most %v",
 			len(streams), reasons, before>>10, (during-before)>>10, goroutines, (after-before)>>10, left,
@@ -194,12 +194,12 @@ func TestThousandHalfOpenStreams(t *testing.T) {
 
 // Opening and aborting thousands of streams leaks none of them.
 func TestStreamChurn(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		v := newVictim(t, listen, "")
 		a := newAttacker(t, listen)
-		raw := v.in(a)
+		raw := v.admit(a)
 		for range 3000 {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			s, err := raw.NewStream(ctx)
 			cancel()
 			if err != nil {
@@ -225,7 +225,7 @@ func TestStreamChurn(t *testing.T) {
 // block the connection. The heartbeat timeout then closes it.
 func TestStalledReaders(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		net := id.Random()
 		h, other := openHost(t, net, listen), openHost(t, net, listen)
 		stop := make(chan struct{})
@@ -254,7 +254,7 @@ func TestStalledReaders(t *testing.T) {
 			seen.wait(t, "the stuck connection is closed", transport.Disconnected, other.ID(), link.CodeTimeout)
 			connect(t, other, h)
 		}
-		if err := ask(t.Context(), other, h.ID(), "hello"); err != nil {
+		if err := echo(t.Context(), other, h.ID(), "hello"); err != nil {
 			t.Error(err)
 		}
 	})

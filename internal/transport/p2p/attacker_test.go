@@ -23,23 +23,23 @@ import (
 // victim is a host under attack, together with an honest peer that stays connected to it.
 type victim struct {
 	*host
-	t       *testing.T
-	network id.ID
-	listen  string
-	honest  *host
-	refused chan transport.Event
-	metrics *prometheus.Registry
+	t        *testing.T
+	network  id.ID
+	listen   string
+	honest   *host
+	rejected chan transport.Event
+	metrics  *prometheus.Registry
 }
 
 func newVictim(t *testing.T, listen, secret string) *victim {
 	t.Helper()
-	v := &victim{t: t, network: id.Random(), listen: listen, refused: make(chan transport.Event, 1024), metrics: prometheus.NewRegistry()}
+	v := &victim{t: t, network: id.Random(), listen: listen, rejected: make(chan transport.Event, 1024), metrics: prometheus.NewRegistry()}
 	v.host = openHost(t, v.network, listen, withSecret(secret), func(c *transport.Config) { c.Metrics = v.metrics })
 	v.honest = openHost(t, v.network, listen, withSecret(secret))
 	t.Cleanup(v.Watch(func(e transport.Event) {
 		if e.Kind == transport.Refused {
 			select {
-			case v.refused <- e:
+			case v.rejected <- e:
 			default:
 			}
 		}
@@ -53,10 +53,10 @@ func (v *victim) checkHonest(when string) {
 	v.t.Helper()
 	newcomer := openHost(v.t, v.network, v.listen, withSecret(v.cfg.Secret))
 	defer newcomer.Close()
-	for who, h := range map[string]*host{"the honest peer": v.honest, "a newcomer": newcomer} {
+	for peerID, h := range map[string]*host{"the honest peer": v.honest, "a newcomer": newcomer} {
 		connect(v.t, h, v)
-		if err := ask(v.t.Context(), h, v.ID(), "hello"); err != nil {
-			v.t.Errorf("%s %s: %v", who, when, err)
+		if err := echo(v.t.Context(), h, v.ID(), "hello"); err != nil {
+			v.t.Errorf("%s %s: %v", peerID, when, err)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (a *attacker) dial(to *host) network.Conn { return a.dialAddr(to.Addr()) }
 
 func (a *attacker) dialAddr(to id.PeerAddr) network.Conn {
 	a.t.Helper()
-	p := a.aimAt(to)
+	p := a.addAddrs(to)
 	var c network.Conn
 	eventually(a.t, "the attacker dials", func() bool { // A dial can time out on a loaded system.
 		a.stack.swarm.Backoff().Clear(p)
@@ -110,9 +110,9 @@ func (a *attacker) dialAddr(to id.PeerAddr) network.Conn {
 }
 
 // addAddrs adds a host's addresses to the attacker's peerstore.
-func (a *attacker) aimAt(to id.PeerAddr) peer.ID {
+func (a *attacker) addAddrs(to id.PeerAddr) peer.ID {
 	a.t.Helper()
-	p, err := peerOf(to.ID)
+	p, err := toLibp2pID(to.ID)
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -125,13 +125,13 @@ func (a *attacker) aimAt(to id.PeerAddr) peer.ID {
 // open opens a stream and writes raw bytes on it.
 func (a *attacker) open(c network.Conn, raw ...byte) network.Stream {
 	a.t.Helper()
-	ctx, cancel := context.WithTimeout(a.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(a.t.Context(), testTimeout)
 	defer cancel()
 	s, err := c.NewStream(ctx)
 	if err != nil {
 		a.t.Fatalf("the attacker cannot open a stream: %v", err)
 	}
-	s.SetDeadline(time.Now().Add(2 * patience))
+	s.SetDeadline(time.Now().Add(2 * testTimeout))
 	if len(raw) > 0 {
 		s.Write(raw)
 	}
@@ -146,19 +146,19 @@ func framed(body []byte) []byte {
 }
 
 // validHello returns a hello that the network accepts.
-func helloOf(network id.ID) hello {
+func validHello(network id.ID) hello {
 	return hello{
-		network: network, speaks: transport.Spoken,
-		incarnation: transport.Incarnation(time.Now().UnixMilli()), order: 1, nonce: handshake.NewNonce(),
+		network: network, versions: transport.Spoken,
+		incarnation: transport.Incarnation(time.Now().UnixMilli()), dialSeq: 1, nonce: handshake.NewNonce(),
 	}
 }
 
 // join performs a valid hello on a network without a secret, and returns the control stream.
 func (a *attacker) join(c network.Conn, net id.ID) network.Stream {
 	a.t.Helper()
-	m := helloOf(net)
+	m := validHello(net)
 	s := a.open(c, append(header(controlProtocol), framed(m.encode())...)...)
-	r := link.NewReader(s, controlFrameMax)
+	r := link.NewReader(s, maxControlFrame)
 	proof := append([]byte{frameProof}, make([]byte, handshake.ProofSize)...)
 	if _, err := r.Next(); err != nil {
 		a.t.Fatalf("the attacker gets no hello: %v", err)
@@ -173,7 +173,7 @@ func (a *attacker) join(c network.Conn, net id.ID) network.Stream {
 }
 
 // joinWithHeartbeat performs the hello and sends pings until the end of the test.
-func (a *attacker) stayIn(c network.Conn, net id.ID) {
+func (a *attacker) joinWithHeartbeat(c network.Conn, net id.ID) {
 	a.t.Helper()
 	ctl := a.join(c, net)
 	ctl.SetDeadline(time.Time{})
@@ -201,12 +201,12 @@ func (a *attacker) stayIn(c network.Conn, net id.ID) {
 
 // readCloseCode reads from s until it closes, and returns the code from the close frame, the stream or the connection.
 // It returns 0 after a timeout.
-func told(s network.Stream) link.Code {
-	s.SetReadDeadline(time.Now().Add(patience))
-	for r := link.NewReader(s, controlFrameMax); ; {
+func readCloseCode(s network.Stream) link.Code {
+	s.SetReadDeadline(time.Now().Add(testTimeout))
+	for r := link.NewReader(s, maxControlFrame); ; {
 		b, err := r.Next()
 		switch {
-		case err == nil && len(b) == 5 && b[0] == frameGoodbye:
+		case err == nil && len(b) == 5 && b[0] == frameClose:
 			return link.Code(binary.BigEndian.Uint32(b[1:]))
 		case err == nil:
 		case err == io.EOF:
@@ -219,13 +219,13 @@ func told(s network.Stream) link.Code {
 	}
 }
 
-func (v *victim) wantRefused(a *attacker, code link.Code) {
+func (v *victim) wantRejected(a *attacker, code link.Code) {
 	v.t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(testTimeout)
 	defer timer.Stop()
 	for {
 		select {
-		case e := <-v.refused:
+		case e := <-v.rejected:
 			if e.Peer != a.id {
 				continue
 			}
@@ -245,12 +245,12 @@ func (v *victim) wantRefused(a *attacker, code link.Code) {
 func (v *victim) wantClosed(code link.Code) {
 	v.t.Helper()
 	eventually(v.t, "a connection is closed with "+code.String(), func() bool {
-		return v.counted("mosaik_network_connections_closed_total", code.String()) >= 1
+		return v.counterValue("mosaik_network_connections_closed_total", code.String()) >= 1
 	})
 }
 
 // counterValue returns the sum of a counter's series that have the given reason label.
-func (v *victim) counted(name, reason string) float64 {
+func (v *victim) counterValue(name, reason string) float64 {
 	v.t.Helper()
 	families, err := v.metrics.Gather()
 	if err != nil {

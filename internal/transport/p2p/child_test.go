@@ -56,12 +56,12 @@ func runChild() {
 	})
 	fmt.Println(h.Addr())
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		order, argument, _ := strings.Cut(lines.Text(), " ")
-		switch order {
+		command, argument, _ := strings.Cut(lines.Text(), " ")
+		switch command {
 		case "connect":
 			addr, err := id.ParsePeerAddr(argument)
 			if err == nil {
-				ctx, cancel := context.WithTimeout(context.Background(), patience)
+				ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 				err = h.Connect(ctx, addr)
 				cancel()
 			}
@@ -109,7 +109,7 @@ func startChild(t *testing.T, cfg childConfig) *child {
 }
 
 // command sends a command to the child and returns its response.
-func (c *child) order(format string, args ...any) string {
+func (c *child) command(format string, args ...any) string {
 	c.t.Helper()
 	return c.Ask(fmt.Sprintf(format, args...))
 }
@@ -122,8 +122,8 @@ func (c *child) connect(to transport.Host) {
 func (c *child) connectTo(to id.PeerAddr) {
 	c.t.Helper()
 	var got string
-	for start := time.Now(); time.Since(start) < patience; { // The first attempts can time out on a loaded system.
-		if got = c.order("connect %s", to); got == "<nil>" {
+	for start := time.Now(); time.Since(start) < testTimeout; { // The first attempts can time out on a loaded system.
+		if got = c.command("connect %s", to); got == "<nil>" {
 			return
 		}
 	}
@@ -133,14 +133,14 @@ func (c *child) connectTo(to id.PeerAddr) {
 // memory returns the child's memory use and goroutine count after a garbage collection.
 func (c *child) memory() (bytes, goroutines int) {
 	c.t.Helper()
-	if _, err := fmt.Sscan(c.order("memory"), &bytes, &goroutines); err != nil {
+	if _, err := fmt.Sscan(c.command("memory"), &bytes, &goroutines); err != nil {
 		c.t.Fatalf("memory of the child: %v", err)
 	}
 	return bytes, goroutines
 }
 
 // settle waits until the child has few goroutines, and then returns the result of memory.
-func (c *child) calm() (bytes, goroutines int) {
+func (c *child) settle() (bytes, goroutines int) {
 	c.t.Helper()
 	eventually(c.t, "few goroutines are left", func() bool {
 		bytes, goroutines = c.memory()

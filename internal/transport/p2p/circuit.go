@@ -21,11 +21,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
-var circuitListen = ma.StringCast(transport.ThroughRelay)
+var circuitListenAddr = ma.StringCast(transport.ThroughRelay)
 
 // circuitTransport is a libp2p transport for relayed connections; see package relay. They use the same TLS and stream
 // multiplexer as TCP connections.
-type circuits struct {
+type circuitTransport struct {
 	host     *host
 	upgrader tpt.Upgrader
 	limits   network.ResourceManager
@@ -34,14 +34,14 @@ type circuits struct {
 }
 
 // errNestedRelay reports a relay that is itself behind a relay.
-var errSecondRelay = errors.New("the relay is reachable only through another relay")
+var errNestedRelay = errors.New("the relay is reachable only through another relay")
 
 // addCircuitTransport lets the host dial through relays. With reach Internet, the host also accepts relayed connections
 // and gets a NAT manager.
-func (h *host) addCircuits() error {
-	t := &circuits{
+func (h *host) addCircuitTransport() error {
+	t := &circuitTransport{
 		host: h, upgrader: h.stack.upgrader, limits: h.stack.limits,
-		sessions: relay.NewSessions(h.start), accepted: make(chan tpt.CapableConn),
+		sessions: relay.NewSessions(h.spawn), accepted: make(chan tpt.CapableConn),
 	}
 	h.circuits = t
 	if err := h.stack.swarm.AddTransport(t); err != nil {
@@ -55,8 +55,8 @@ func (h *host) addCircuits() error {
 	}
 	h.nat = h.newNATManager()
 	h.handlers[relay.ServerProtocol] = h.nat.ServeRelay
-	h.handlers[relay.CarrierProtocol] = t.carry
-	return h.stack.swarm.AddListenAddr(circuitListen)
+	h.handlers[relay.CarrierProtocol] = t.handleCarrier
+	return h.stack.swarm.AddListenAddr(circuitListenAddr)
 }
 
 // circuitConn is the raw connection below TLS on a relayed connection.
@@ -64,7 +64,7 @@ type circuitConn struct {
 	*relay.Conn
 	peer          id.PeerID // the remote peer; zero for an inbound connection
 	local, remote ma.Multiaddr
-	over          string // "tcp" or "quic": the transport of the first carrier
+	transport     string // "tcp" or "quic": the transport of the first carrier
 }
 
 func (c *circuitConn) LocalAddr() net.Addr           { return circuitAddr{c.local} }
@@ -77,11 +77,11 @@ type circuitAddr struct{ ma.Multiaddr }
 func (circuitAddr) Network() string { return "relay" }
 
 // circuitOf returns the circuit below a connection, or nil if the connection is direct.
-func circuitOf(e *ear) *circuitConn {
+func circuitOf(e *activityConn) *circuitConn {
 	if e == nil {
 		return nil
 	}
-	if secure, ok := e.Conn.(*gatheredConn); ok {
+	if secure, ok := e.Conn.(*coalescedConn); ok {
 		c, _ := secure.raw.Conn.(*circuitConn)
 		return c
 	}
@@ -89,31 +89,31 @@ func circuitOf(e *ear) *circuitConn {
 }
 
 // Dial implements [tpt.Transport].
-func (t *circuits) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
-	who, err := idOf(p)
+func (t *circuitTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
+	peerID, err := fromLibp2pID(p)
 	if err != nil {
 		return nil, err
 	}
-	s, err := t.call(ctx, to, who)
+	s, err := t.openCircuit(ctx, to, peerID)
 	if err != nil {
 		return nil, err
 	}
-	raw, err := relay.Begin(ctx, s, t.host.start)
+	raw, err := relay.Dial(ctx, s, t.host.spawn)
 	if err != nil {
 		return nil, fmt.Errorf("through relay %s: %w", t.host.cfg.Names.Describe(s.Peer()), err)
 	}
-	c := &circuitConn{Conn: raw, peer: who, local: circuitListen, remote: to, over: s.Transport()}
+	c := &circuitConn{Conn: raw, peer: peerID, local: circuitListenAddr, remote: to, transport: s.Transport()}
 	up, err := t.upgrade(ctx, c, network.DirOutbound, p)
 	if err != nil {
 		return nil, err
 	}
-	t.host.start(func() { t.tend(c) })
+	t.host.spawn(func() { t.monitorPath(c) })
 	return up, nil
 }
 
 // upgrade adds TLS and the stream multiplexer to c. It closes c on failure.
-func (t *circuits) upgrade(ctx context.Context, c *circuitConn, dir network.Direction, p peer.ID) (tpt.CapableConn, error) {
-	scope, err := t.limits.OpenConnection(dir, false, circuitListen)
+func (t *circuitTransport) upgrade(ctx context.Context, c *circuitConn, dir network.Direction, p peer.ID) (tpt.CapableConn, error) {
+	scope, err := t.limits.OpenConnection(dir, false, circuitListenAddr)
 	if err != nil {
 		c.Close()
 		return nil, err
@@ -129,12 +129,12 @@ func (t *circuits) upgrade(ctx context.Context, c *circuitConn, dir network.Dire
 }
 
 // openCircuit opens a stream to the peer through the relay that the address names.
-func (t *circuits) call(ctx context.Context, to ma.Multiaddr, who id.PeerID) (transport.Stream, error) {
-	through, addr, err := relayIn(to)
+func (t *circuitTransport) openCircuit(ctx context.Context, to ma.Multiaddr, peerID id.PeerID) (transport.Stream, error) {
+	relayID, addr, err := splitCircuitAddr(to)
 	if err != nil {
 		return nil, err
 	}
-	c, err := t.host.connectDirectly(ctx, id.PeerAddr{ID: through, Addrs: []string{addr}})
+	c, err := t.host.connectDirect(ctx, id.PeerAddr{ID: relayID, Addrs: []string{addr}})
 	if err != nil {
 		return nil, err
 	}
@@ -143,26 +143,26 @@ func (t *circuits) call(ctx context.Context, to ma.Multiaddr, who id.PeerID) (tr
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
-	if err := relay.Call(s, who); err != nil {
+	if err := relay.RequestCircuit(s, peerID); err != nil {
 		s.Abort(link.CodeOf(err))
 		return nil, err
 	}
 	return s, nil
 }
 
-func (t *circuits) CanDial(a ma.Multiaddr) bool                    { return isCircuit(a) }
-func (t *circuits) Protocols() []int                               { return []int{ma.P_CIRCUIT} }
-func (t *circuits) Proxy() bool                                    { return true }
-func (t *circuits) SkipResolve(context.Context, ma.Multiaddr) bool { return true }
-func (t *circuits) Listen(ma.Multiaddr) (tpt.Listener, error) {
-	return &circuitListener{circuits: t, closed: make(chan struct{})}, nil
+func (t *circuitTransport) CanDial(a ma.Multiaddr) bool                    { return isCircuit(a) }
+func (t *circuitTransport) Protocols() []int                               { return []int{ma.P_CIRCUIT} }
+func (t *circuitTransport) Proxy() bool                                    { return true }
+func (t *circuitTransport) SkipResolve(context.Context, ma.Multiaddr) bool { return true }
+func (t *circuitTransport) Listen(ma.Multiaddr) (tpt.Listener, error) {
+	return &circuitListener{circuitTransport: t, closed: make(chan struct{})}, nil
 }
 
 // circuitListener passes inbound relayed connections to the swarm.
 type circuitListener struct {
-	*circuits
-	closed chan struct{}
-	once   atomic.Bool
+	*circuitTransport
+	closed  chan struct{}
+	closing atomic.Bool
 }
 
 func (l *circuitListener) Accept() (tpt.CapableConn, error) {
@@ -175,26 +175,26 @@ func (l *circuitListener) Accept() (tpt.CapableConn, error) {
 }
 
 func (l *circuitListener) Close() error {
-	if l.once.CompareAndSwap(false, true) {
+	if l.closing.CompareAndSwap(false, true) {
 		close(l.closed)
 	}
 	return nil
 }
 
-func (l *circuitListener) Addr() net.Addr          { return circuitAddr{circuitListen} }
-func (l *circuitListener) Multiaddr() ma.Multiaddr { return circuitListen }
+func (l *circuitListener) Addr() net.Addr          { return circuitAddr{circuitListenAddr} }
+func (l *circuitListener) Multiaddr() ma.Multiaddr { return circuitListenAddr }
 
 // handleCarrier handles a stream of [relay.CarrierProtocol]. The stream carries either a new inbound connection or an
 // existing connection that changes its path.
-func (t *circuits) carry(s transport.Stream) {
-	raw, _, err := t.sessions.Carry(s)
+func (t *circuitTransport) handleCarrier(s transport.Stream) {
+	raw, _, err := t.sessions.Accept(s)
 	if err != nil {
 		t.host.log.Debug("inbound circuit rejected", "from", s.Peer(), "err", err)
 	}
 	if raw == nil {
 		return
 	}
-	c := &circuitConn{Conn: raw, local: circuitListen, remote: circuitListen, over: s.Transport()}
+	c := &circuitConn{Conn: raw, local: circuitListenAddr, remote: circuitListenAddr, transport: s.Transport()}
 	ctx, cancel := context.WithTimeout(t.host.ctx, acceptTimeout)
 	defer cancel()
 	up, err := t.upgrade(ctx, c, network.DirInbound, "")
@@ -214,8 +214,8 @@ func isCircuit(a ma.Multiaddr) bool {
 }
 
 // formatCircuitAddr returns the circuit address for a relay and one of the relay's addresses.
-func circuitAddress(through id.PeerID, at string) (string, error) {
-	p, err := peerOf(through)
+func formatCircuitAddr(relayID id.PeerID, at string) (string, error) {
+	p, err := toLibp2pID(relayID)
 	if err != nil {
 		return "", err
 	}
@@ -223,16 +223,16 @@ func circuitAddress(through id.PeerID, at string) (string, error) {
 }
 
 // splitCircuitAddr returns the relay in a circuit address, and the relay's own address.
-func relayIn(a ma.Multiaddr) (through id.PeerID, addr string, err error) {
+func splitCircuitAddr(a ma.Multiaddr) (relayID id.PeerID, addr string, err error) {
 	if n := len(a); n > 2 && isCircuit(a) && a[n-2].Code() == ma.P_P2P {
 		p, err := peer.Decode(a[n-2].Value())
 		if err != nil {
-			return through, "", err
+			return relayID, "", err
 		}
-		through, err = idOf(p)
-		return through, a[:n-2].String(), err
+		relayID, err = fromLibp2pID(p)
+		return relayID, a[:n-2].String(), err
 	}
-	return through, "", fmt.Errorf("address %s: want a relay address followed by /p2p/, the relay's identity and %s", a, transport.ThroughRelay)
+	return relayID, "", fmt.Errorf("address %s: want a relay address followed by /p2p/, the relay's identity and %s", a, transport.ThroughRelay)
 }
 
 // parseCircuit parses and validates a circuit address.
@@ -241,14 +241,14 @@ func parseCircuit(text string) (ma.Multiaddr, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, at, err := relayIn(a)
+	_, at, err := splitCircuitAddr(a)
 	if err != nil {
 		return nil, err
 	}
 	if strings.Contains(at, "/p2p") {
-		return nil, errSecondRelay
+		return nil, errNestedRelay
 	}
-	_, err = parseDialled(at)
+	_, err = parseDialAddr(at)
 	return a, err
 }
 
@@ -264,15 +264,15 @@ func (c *conn) relay() id.PeerID {
 }
 
 // bindKey derives the key that authenticates path changes from the TLS session, so that no relay knows it.
-func (c *circuitConn) bind(secure sec.SecureConn) error {
-	s, ok := secure.(*securedConn)
+func (c *circuitConn) bindKey(secure sec.SecureConn) error {
+	s, ok := secure.(*tlsConn)
 	if !ok {
 		return fmt.Errorf("relayed connection is secured with %T, want TLS", secure)
 	}
 	state := s.Conn.ConnectionState()
 	key, err := state.ExportKeyingMaterial("mosaik circuit v1", nil, 32)
 	if err == nil {
-		c.Prove(key)
+		c.SetKey(key)
 	}
 	return err
 }

@@ -22,42 +22,42 @@ type conn struct {
 	peer      id.PeerID
 	transport string
 	dialed    bool // this side dialed the connection
-	born      time.Time
-	ear       *ear         // tracks reads on a TCP or relayed connection; nil for QUIC
-	circuit   *circuitConn // the underlying circuit; nil for a direct connection
+	createdAt time.Time
+	activity  *activityConn // tracks reads on a TCP or relayed connection; nil for QUIC
+	circuit   *circuitConn  // the underlying circuit; nil for a direct connection
 
-	ready      chan struct{} // closed when the hello succeeds or fails
-	gone       chan struct{} // closed when the connection is marked closed
-	controlled chan struct{} // closed when the reader of the control stream exits
-	drained    chan struct{} // has capacity one; signaled when the last stream closes
+	ready       chan struct{} // closed when the hello succeeds or fails
+	done        chan struct{} // closed when the connection is marked closed
+	controlDone chan struct{} // closed when the reader of the control stream exits
+	drained     chan struct{} // has capacity one; signaled when the last stream closes
 
-	streams atomic.Int32 // open streams, excluding the control stream
-	early   atomic.Int32 // inbound streams that are waiting for the hello
-	heard   atomic.Int64 // when the last control frame arrived
-	used    atomic.Int64 // when a stream was last opened or closed
-	said    atomic.Int64 // the incarnation in this side's hello
-	asked   atomic.Int64 // when this side's hello was sent
-	met     atomic.Int64 // when the peer's first ping arrived, which shows that the peer uses the connection
+	streams         atomic.Int32 // open streams, excluding the control stream
+	earlyStreams    atomic.Int32 // inbound streams that are waiting for the hello
+	lastFrameAt     atomic.Int64 // when the last control frame arrived
+	lastUsedAt      atomic.Int64 // when a stream was last opened or closed
+	sentIncarnation atomic.Int64 // the incarnation in this side's hello
+	helloSentAt     atomic.Int64 // when this side's hello was sent
+	firstPingAt     atomic.Int64 // when the peer's first ping arrived, which shows that the peer uses the connection
 
 	// These fields are written before ready is closed, and are constant afterward.
 	incarnation transport.Incarnation // the peer's incarnation
-	speaks      transport.Versions    // the protocol versions that the peer supports
-	order       uint64                // increases with each connection that the same side dials
+	versions    transport.Versions    // the protocol versions that the peer supports
+	dialSeq     uint64                // increases with each connection that the same side dials
 
-	wasUp bool // the connection has been usable; guarded by host.mu
+	wasUsable bool // the connection has been usable; guarded by host.mu
 
-	hanging atomic.Bool // teardown has been called
+	tearingDown atomic.Bool // teardown has been called
 
 	puncher nat.HolePuncher // used only if the connection is relayed
 
-	mu      sync.Mutex           // guards the following fields; lock host.mu first
-	closed  *link.CloseError     // why the connection closed; nil while it is open
-	isReady bool                 // ready is closed
-	begun   bool                 // the control stream has been claimed
-	greeted bool                 // the hello succeeded
-	control network.Stream       // the control stream; nil until it is open
-	doubled bool                 // there is another connection to the peer
-	silent  map[*stream]struct{} // outbound streams whose header has not been sent
+	mu             sync.Mutex           // guards the following fields; lock host.mu first
+	closeErr       *link.CloseError     // why the connection closed; nil while it is open
+	isReady        bool                 // ready is closed
+	controlClaimed bool                 // the control stream has been claimed
+	helloDone      bool                 // the hello succeeded
+	control        network.Stream       // the control stream; nil until it is open
+	hasDuplicate   bool                 // there is another connection to the peer
+	unannounced    map[*stream]struct{} // outbound streams whose header has not been sent
 }
 
 // connOf returns the conn for a libp2p connection. On the first call, it creates the conn and starts the hello.
@@ -70,23 +70,23 @@ func (h *host) connOf(raw network.Conn) *conn {
 			return c
 		}
 	}
-	who, err := idOf(p)
+	peerID, err := fromLibp2pID(p)
 	c := &conn{
-		host:       h,
-		raw:        raw,
-		peer:       who,
-		transport:  "quic",
-		dialed:     raw.Stat().Direction == network.DirOutbound,
-		born:       time.Now(),
-		ready:      make(chan struct{}),
-		gone:       make(chan struct{}),
-		controlled: make(chan struct{}),
-		drained:    make(chan struct{}, 1),
+		host:        h,
+		raw:         raw,
+		peer:        peerID,
+		transport:   "quic",
+		dialed:      raw.Stat().Direction == network.DirOutbound,
+		createdAt:   time.Now(),
+		ready:       make(chan struct{}),
+		done:        make(chan struct{}),
+		controlDone: make(chan struct{}),
+		drained:     make(chan struct{}, 1),
 	}
-	if raw.As(&c.ear) {
+	if raw.As(&c.activity) {
 		c.transport = "tcp"
-		if c.circuit = circuitOf(c.ear); c.circuit != nil {
-			c.transport = c.circuit.over
+		if c.circuit = circuitOf(c.activity); c.circuit != nil {
+			c.transport = c.circuit.transport
 		}
 	}
 	var accepted *punchedInbound
@@ -95,52 +95,52 @@ func (h *host) connOf(raw network.Conn) *conn {
 	}
 	if c.dialed {
 		h.dials++
-		c.order = h.dials
+		c.dialSeq = h.dials
 	}
-	c.used.Store(clock())
+	c.lastUsedAt.Store(monoNow())
 	if raw.IsClosed() {
-		c.closed = &link.CloseError{Code: link.CodeUnexpectedClose, Remote: true}
+		c.closeErr = &link.CloseError{Code: link.CodeUnexpectedClose, Remote: true}
 		c.isReady = true
 		close(c.ready)
-		close(c.gone)
+		close(c.done)
 		return c
 	}
 	h.conns[p] = append(h.conns[p], c)
 	switch {
 	case h.closing:
-		h.startLocked(func() { c.close(link.CodeShutdown) })
+		h.spawnLocked(func() { c.close(link.CodeShutdown) })
 	case err != nil:
-		h.startLocked(func() { c.close(link.CodeProtocolViolation) })
+		h.spawnLocked(func() { c.close(link.CodeProtocolViolation) })
 	default:
-		h.startLocked(c.greet)
+		h.spawnLocked(c.runHello)
 	}
 	return c
 }
 
 // connected and disconnected are the swarm's notification callbacks.
 func (h *host) connected(_ network.Network, raw network.Conn) {
-	h.meter.opened.Inc()
+	h.metrics.opened.Inc()
 	h.connOf(raw)
 }
 
 func (h *host) disconnected(_ network.Network, raw network.Conn) {
-	c := h.lose(raw)
+	c := h.removeConn(raw)
 	if c == nil {
 		return
 	}
 	if p := raw.RemotePeer(); len(h.stack.swarm.ConnsToPeer(p)) == 0 {
 		h.stack.swarm.Peerstore().RemovePeer(p) // Otherwise the peerstore would keep the peer's key forever.
 	}
-	h.start(func() {
-		if c.hasBegun() {
-			<-c.controlled // The reader of the control stream determines the reason.
+	h.spawn(func() {
+		if c.isControlClaimed() {
+			<-c.controlDone // The reader of the control stream determines the reason.
 		}
-		c.end(c.cause())
+		c.markClosed(c.awaitRemoteReason())
 	})
 }
 
 // removeConn removes and returns the conn for a libp2p connection. It returns nil if there is none.
-func (h *host) lose(raw network.Conn) *conn {
+func (h *host) removeConn(raw network.Conn) *conn {
 	p := raw.RemotePeer()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -157,9 +157,9 @@ func (h *host) lose(raw network.Conn) *conn {
 }
 
 // runHello starts the hello on an outbound connection. On an inbound connection, it enforces the hello timeout.
-func (c *conn) greet() {
+func (c *conn) runHello() {
 	if c.dialed {
-		c.dial()
+		c.openControl()
 		return
 	}
 	timer := time.NewTimer(helloTimeout)
@@ -170,17 +170,17 @@ func (c *conn) greet() {
 			return
 		case <-timer.C:
 		}
-		if !c.hasBegun() {
+		if !c.isControlClaimed() {
 			break
 		}
-		timer.Reset(2 * farewellWait) // The control stream has the same deadline. Let it send the reason.
+		timer.Reset(2 * closeWait) // The control stream has the same deadline. Let it send the reason.
 	}
 	c.close(link.CodeTimeout)
 }
 
 // markUsable makes the connection usable after a successful hello. It returns a close reason instead if the host or the
 // connection has closed meanwhile, or if the peer's incarnation is outdated.
-func (c *conn) up(theirs hello, rtt time.Duration) *link.CloseError {
+func (c *conn) markUsable(remote hello, rtt time.Duration) *link.CloseError {
 	h := c.host
 	h.mu.Lock()
 	if h.closing {
@@ -188,121 +188,121 @@ func (c *conn) up(theirs hello, rtt time.Duration) *link.CloseError {
 		return &link.CloseError{Code: link.CodeShutdown}
 	}
 	st := h.peerLocked(c.peer)
-	if theirs.incarnation < st.newest {
+	if remote.incarnation < st.newest {
 		h.mu.Unlock()
 		return &link.CloseError{Code: link.CodeSupplanted}
 	}
-	if why := c.becomeReady(theirs); why != nil {
+	if reason := c.markReady(remote); reason != nil {
 		h.mu.Unlock()
-		return why
+		return reason
 	}
-	old := h.supersedeLocked(c.peer, theirs.incarnation, clock())
+	old := h.supersedeLocked(c.peer, remote.incarnation, monoNow())
 	for _, o := range old {
 		st.remove(o)
 	}
 	if len(old) > 0 && len(st.usable) == 0 {
 		h.emitLocked(transport.Event{Kind: transport.Disconnected, Peer: c.peer, Incarnation: old[0].incarnation, Code: link.CodeSupplanted})
 	}
-	c.wasUp = true
+	c.wasUsable = true
 	if !c.dialed {
-		h.knocks.letIn(origin(c.raw), time.Now())
+		h.acceptLimiter.refund(sourceIP(c.raw), time.Now())
 	}
-	h.workedLocked(c, st)
+	h.recordWorkingAddrLocked(c, st)
 	if c.circuit == nil {
 		h.nat.Wake()
 	} else if c.dialed && h.cfg.Reach != transport.ReachHost {
-		h.startLocked(func() { c.puncher.Run(h.ctx, natConn{c}, h.log) })
+		h.spawnLocked(func() { c.puncher.Run(h.ctx, natConn{c}, h.log) })
 	}
 	st.usable = append(st.usable, c)
-	h.introduceLocked(st)
+	h.announceStreamsLocked(st)
 	st.rtt = rtt
-	if st.arrival != nil {
-		st.arrival.end()
-		st.arrival = nil
+	if st.connected != nil {
+		st.connected.fire()
+		st.connected = nil
 	}
-	h.meter.usable[c.transport].Inc()
+	h.metrics.usable[c.transport].Inc()
 	if len(st.usable) == 1 {
-		h.emitLocked(transport.Event{Kind: transport.Connected, Peer: c.peer, Incarnation: theirs.incarnation})
+		h.emitLocked(transport.Event{Kind: transport.Connected, Peer: c.peer, Incarnation: remote.incarnation})
 	} else if !st.resolving {
-		st.resolving = h.startLocked(func() { h.resolveDuplicates(c.peer) })
+		st.resolving = h.spawnLocked(func() { h.resolveDuplicates(c.peer) })
 	}
 	h.mu.Unlock()
-	h.drop(old, link.CodeSupplanted)
-	h.drop(h.outdone(c.peer), link.CodeTimeout)
+	h.closeConns(old, link.CodeSupplanted)
+	h.closeConns(h.staleConns(c.peer), link.CodeTimeout)
 	h.log.Debug("peer connected", "peer", c.peer, "transport", c.transport, "dialed", c.dialed)
 	return nil
 }
 
 // markReady completes the hello, or returns the close reason if the connection is already closed. The caller must hold
 // host.mu, so that a goroutine that waits for ready finds the connection in the peer's list.
-func (c *conn) becomeReady(theirs hello) *link.CloseError {
+func (c *conn) markReady(remote hello) *link.CloseError {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed != nil {
-		return c.closed
+	if c.closeErr != nil {
+		return c.closeErr
 	}
-	c.incarnation, c.speaks = theirs.incarnation, theirs.speaks
+	c.incarnation, c.versions = remote.incarnation, remote.versions
 	if !c.dialed {
-		c.order = theirs.order
+		c.dialSeq = remote.dialSeq
 	}
-	now := clock()
-	c.used.Store(now)
-	c.heard.Store(now)
-	c.isReady, c.greeted = true, true
+	now := monoNow()
+	c.lastUsedAt.Store(now)
+	c.lastFrameAt.Store(now)
+	c.isReady, c.helloDone = true, true
 	close(c.ready)
 	return nil
 }
 
 // markClosed marks the connection as closed and removes it from its peer. Only the first reason is kept. The socket
 // stays open until [conn.teardown].
-func (c *conn) end(why *link.CloseError) {
+func (c *conn) markClosed(reason *link.CloseError) {
 	c.mu.Lock()
-	if c.closed != nil {
+	if c.closeErr != nil {
 		c.mu.Unlock()
 		return
 	}
-	c.closed = why
+	c.closeErr = reason
 	if !c.isReady {
 		c.isReady = true
 		close(c.ready)
 	}
 	c.mu.Unlock()
-	close(c.gone)
-	c.host.lost(c, why)
+	close(c.done)
+	c.host.connClosed(c, reason)
 }
 
 // connClosed removes a closed connection from its peer, and updates the metrics, events and log.
-func (h *host) lost(c *conn, why *link.CloseError) {
-	h.meter.close(why.Code)
+func (h *host) connClosed(c *conn, reason *link.CloseError) {
+	h.metrics.countClose(reason.Code)
 	// Log without the mutex, because a log handler may use the network.
-	if text, level := h.detach(c, why); text != "" {
-		h.log.Log(h.ctx, level, text, "peer", c.peer, "address", ipIn(c.raw.RemoteMultiaddr()), "reason", why.Reason(), "remote", why.Remote)
+	if text, level := h.detachConn(c, reason); text != "" {
+		h.log.Log(h.ctx, level, text, "peer", c.peer, "address", addrIP(c.raw.RemoteMultiaddr()), "reason", reason.Reason(), "remote", reason.Remote)
 	}
 }
 
 // detachConn is the part of connClosed that holds the mutex. It returns the message to log, which may be empty.
-func (h *host) detach(c *conn, why *link.CloseError) (text string, level slog.Level) {
+func (h *host) detachConn(c *conn, reason *link.CloseError) (text string, level slog.Level) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	st := h.peers[c.peer]
 	switch {
-	case c.wasUp:
-		h.meter.usable[c.transport].Dec()
+	case c.wasUsable:
+		h.metrics.usable[c.transport].Dec()
 		if st != nil && c.incarnation == st.newest {
-			st.seen = max(st.seen, c.lastHeard())
+			st.lastSeen = max(st.lastSeen, c.lastActivity())
 		}
 		if st != nil && st.remove(c) && len(st.usable) == 0 {
-			h.emitLocked(transport.Event{Kind: transport.Disconnected, Peer: c.peer, Incarnation: c.incarnation, Code: why.Code})
+			h.emitLocked(transport.Event{Kind: transport.Disconnected, Peer: c.peer, Incarnation: c.incarnation, Code: reason.Code})
 			return "peer disconnected", slog.LevelDebug
 		}
-	case refusal(why.Code):
-		h.meter.refuse(why)
-		h.emitLocked(transport.Event{Kind: transport.Refused, Peer: c.peer, Code: why.Code, Detail: why.Detail})
+	case isRejection(reason.Code):
+		h.metrics.countRejection(reason)
+		h.emitLocked(transport.Event{Kind: transport.Refused, Peer: c.peer, Code: reason.Code, Detail: reason.Detail})
 		// A hello timeout can be caused by load, so it does not count against the address.
-		if !c.dialed && !why.Remote && why.Code != link.CodeTimeout {
-			h.knocks.refused(origin(c.raw), time.Now())
+		if !c.dialed && !reason.Remote && reason.Code != link.CodeTimeout {
+			h.acceptLimiter.recordRejection(sourceIP(c.raw), time.Now())
 		}
-		if h.newsLocked(c.peer, why.Code) {
+		if h.shouldLogRejectionLocked(c.peer, reason.Code) {
 			return "peer rejected during the hello", slog.LevelInfo
 		}
 		return "peer rejected during the hello", slog.LevelDebug // Anyone can cause any number of rejections.
@@ -312,21 +312,21 @@ func (h *host) detach(c *conn, why *link.CloseError) (text string, level slog.Le
 
 // shouldLogRejectionLocked reports whether to log a rejection at level info. It allows one line per peer and code in
 // each rejectionLogInterval, and limits the total rate.
-func (h *host) newsLocked(p id.PeerID, code link.Code) bool {
-	key, now := loggedRefusal{p, code}, time.Now()
-	if last, ok := h.told[key]; ok && now.Sub(last) < tellAgain || !h.loud.Allow() {
+func (h *host) shouldLogRejectionLocked(p id.PeerID, code link.Code) bool {
+	key, now := rejectionKey{p, code}, time.Now()
+	if last, ok := h.loggedRejections[key]; ok && now.Sub(last) < rejectionLogInterval || !h.logLimiter.Allow() {
 		return false
 	}
-	if len(h.told) >= toldMax {
-		clear(h.told)
+	if len(h.loggedRejections) >= maxLoggedRejections {
+		clear(h.loggedRejections)
 	}
-	h.told[key] = now
+	h.loggedRejections[key] = now
 	return true
 }
 
 // isRejection reports whether a connection that closed with code before the hello completed was rejected, as opposed to
 // broken or abandoned.
-func refusal(code link.Code) bool {
+func isRejection(code link.Code) bool {
 	switch code {
 	case link.CodeSuccess, link.CodeShutdown, link.CodeUnexpectedClose, link.CodeUnneeded, link.CodeCancelled:
 		return false
@@ -336,36 +336,36 @@ func refusal(code link.Code) bool {
 }
 
 // closeReason returns why the connection closed, or nil while it is open.
-func (c *conn) why() *link.CloseError {
+func (c *conn) closeReason() *link.CloseError {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.closed
+	return c.closeErr
 }
 
 // closedError returns the close reason as an error that is never nil.
-func (c *conn) ended() error {
-	if why := c.why(); why != nil {
-		return why
+func (c *conn) closedError() error {
+	if reason := c.closeReason(); reason != nil {
+		return reason
 	}
 	return &link.CloseError{Code: link.CodeUnexpectedClose}
 }
 
 // lastActivity returns when data last arrived, as a [monoNow] value.
-func (c *conn) lastHeard() int64 {
-	if c.ear != nil {
-		return c.ear.heard.Load()
+func (c *conn) lastActivity() int64 {
+	if c.activity != nil {
+		return c.activity.lastReadAt.Load()
 	}
-	return c.heard.Load()
+	return c.lastFrameAt.Load()
 }
 
 // addStream and removeStream count the open streams.
-func (c *conn) enter() {
+func (c *conn) addStream() {
 	c.streams.Add(1)
-	c.used.Store(clock())
+	c.lastUsedAt.Store(monoNow())
 }
 
-func (c *conn) leave() {
-	c.used.Store(clock())
+func (c *conn) removeStream() {
+	c.lastUsedAt.Store(monoNow())
 	if c.streams.Add(-1) == 0 {
 		select {
 		case c.drained <- struct{}{}:

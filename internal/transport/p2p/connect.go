@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	openTimeout = 10 * time.Second // bounds Open if the context has no deadline
-	addrsMax    = 16               // addresses that are kept per peer
-	addrTTL     = time.Minute      // how long the peerstore keeps the addresses of a dial
-	stalePause  = 5 * time.Millisecond
-	staleLimit  = time.Second // bounds the wait for the swarm to drop a closed connection
+	openTimeout      = 10 * time.Second // bounds Open if the context has no deadline
+	maxAddrs         = 16               // addresses that are kept per peer
+	addrTTL          = time.Minute      // how long the peerstore keeps the addresses of a dial
+	staleRetryDelay  = 5 * time.Millisecond
+	staleConnTimeout = time.Second // bounds the wait for the swarm to drop a closed connection
 )
 
 func (h *host) Learn(addr id.PeerAddr) {
@@ -30,24 +30,24 @@ func (h *host) Learn(addr id.PeerAddr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	st := h.peerLocked(addr.ID)
-	st.addrs = merge(st.addrs, addr.Addrs, st.worked)
+	st.addrs = mergeAddrs(st.addrs, addr.Addrs, st.workingAddr)
 }
 
 // mergeAddrs appends more to known. If the result exceeds maxAddrs, it keeps the latest addresses and the working
 // address. It does not modify its arguments.
-func merge(known, more []string, worked string) []string {
+func mergeAddrs(known, more []string, working string) []string {
 	known = slices.DeleteFunc(slices.Clone(known), func(a string) bool { return slices.Contains(more, a) })
 	for _, a := range more {
 		if !slices.Contains(known, a) {
 			known = append(known, a)
 		}
 	}
-	extra := len(known) - addrsMax
+	extra := len(known) - maxAddrs
 	if extra <= 0 {
 		return known
 	}
-	if at := slices.Index(known, worked); at >= 0 && at < extra {
-		known[extra] = worked
+	if at := slices.Index(known, working); at >= 0 && at < extra {
+		known[extra] = working
 	}
 	return known[extra:]
 }
@@ -69,23 +69,23 @@ func (h *host) connect(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 	case ctx.Err() != nil:
 		err = context.Cause(ctx)
 	}
-	return nil, fmt.Errorf("p2p: connect to %s: %w", h.cfg.Names.Describe(addr.ID), foreign(err))
+	return nil, fmt.Errorf("p2p: connect to %s: %w", h.cfg.Names.Describe(addr.ID), sanitizeError(err))
 }
 
 // connectDirect is like connect, but it accepts only a direct connection.
-func (h *host) connectDirectly(ctx context.Context, addr id.PeerAddr) (*conn, error) {
-	if c := h.directly(addr.ID); c != nil {
+func (h *host) connectDirect(ctx context.Context, addr id.PeerAddr) (*conn, error) {
+	if c := h.directConn(addr.ID); c != nil {
 		return c, nil
 	}
 	c, err := h.connect(network.WithForceDirectDial(ctx, "relay"), addr)
 	if err == nil && c.circuit != nil {
-		return nil, errSecondRelay
+		return nil, errNestedRelay
 	}
 	return c, err
 }
 
 // directConn returns a usable direct connection to the peer, or nil.
-func (h *host) directly(p id.PeerID) *conn {
+func (h *host) directConn(p id.PeerID) *conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[p]; st != nil {
@@ -98,44 +98,44 @@ func (h *host) directly(p id.PeerID) *conn {
 
 func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 	h.Learn(addr)
-	p, err := peerOf(addr.ID)
+	p, err := toLibp2pID(addr.ID)
 	if err != nil {
 		return nil, err
 	}
 	direct, _ := network.GetForceDirectDial(ctx)
 	ready := func() (*conn, error) {
-		c, err := h.ready(addr.ID)
+		c, err := h.usableConn(addr.ID)
 		if direct && c != nil && c.circuit != nil {
 			c = nil
 		}
 		return c, err
 	}
-	for began := time.Now(); ; {
+	for start := time.Now(); ; {
 		c, err := ready()
 		if c != nil || err != nil {
 			return c, err
 		}
-		if err := h.aim(addr.ID); err != nil && len(h.stack.swarm.ConnsToPeer(p)) == 0 {
+		if err := h.setDialAddrs(addr.ID); err != nil && len(h.stack.swarm.ConnsToPeer(p)) == 0 {
 			return nil, err
 		}
 		h.stack.swarm.Backoff().Clear(p) // The callers apply their own backoff.
 		// Stop dialing if the peer connects first, possibly from an address that this host does not know.
 		dialCtx, cancel := h.untilUsable(ctx, addr.ID, direct)
 		raw, err := h.stack.swarm.DialPeer(dialCtx, p)
-		came := dialCtx.Err() != nil && ctx.Err() == nil
+		interrupted := dialCtx.Err() != nil && ctx.Err() == nil
 		cancel()
 		if err != nil {
-			best, over := ready()
+			best, closeErr := ready()
 			switch {
-			case best != nil || over != nil:
-				return best, over
-			case came: // A connection became usable and has already closed.
+			case best != nil || closeErr != nil:
+				return best, closeErr
+			case interrupted: // A connection became usable and has already closed.
 				continue
 			}
 			return nil, fmt.Errorf("%w: %w", transport.ErrUnreachable, dialFailure(err))
 		}
 		c = h.connOf(raw)
-		over := c.why()
+		closeErr := c.closeReason()
 		select {
 		case <-c.ready:
 		case <-ctx.Done():
@@ -145,16 +145,16 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 		if best, err := ready(); best != nil || err != nil {
 			return best, err
 		}
-		if over == nil && c.outlived() {
-			began, over = time.Now(), c.why()
+		if closeErr == nil && c.rejectedForOldIncarnation() {
+			start, closeErr = time.Now(), c.closeReason()
 		}
-		if over == nil || time.Since(began) > staleLimit {
-			return nil, c.ended()
+		if closeErr == nil || time.Since(start) > staleConnTimeout {
+			return nil, c.closedError()
 		}
 		// The swarm returned a connection that is marked closed but not yet removed, or the peer rejected an
 		// incarnation that has since been raised. Dial again.
 		select {
-		case <-time.After(stalePause):
+		case <-time.After(staleRetryDelay):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -162,13 +162,13 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*conn, error) {
 }
 
 // rejectedForOldIncarnation reports whether the peer rejected an incarnation that this host has raised since the hello.
-func (c *conn) outlived() bool {
-	why := c.why()
-	return why != nil && why.Remote && why.Code == link.CodeSupplanted && c.said.Load() < int64(c.host.Incarnation())
+func (c *conn) rejectedForOldIncarnation() bool {
+	reason := c.closeReason()
+	return reason != nil && reason.Remote && reason.Code == link.CodeSupplanted && c.sentIncarnation.Load() < int64(c.host.Incarnation())
 }
 
 // usableConn returns the best connection to the peer, or nil. It fails if the host is closing or the peer is banned.
-func (h *host) ready(p id.PeerID) (*conn, error) {
+func (h *host) usableConn(p id.PeerID) (*conn, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
@@ -200,13 +200,13 @@ func (h *host) addrsOf(p id.PeerID) []string {
 }
 
 // setDialAddrs replaces the peer's addresses in the swarm's peerstore. It fails if no address is dialable.
-func (h *host) aim(who id.PeerID) error {
-	texts := h.addrsOf(who)
+func (h *host) setDialAddrs(peerID id.PeerID) error {
+	texts := h.addrsOf(peerID)
 	var addrs []ma.Multiaddr
 	unusable := transport.ErrNoAddress
 	for _, text := range texts {
-		if a, err := parseDialled(text); err == nil {
-			addrs = append(addrs, disguise(a))
+		if a, err := parseDialAddr(text); err == nil {
+			addrs = append(addrs, maskLinkLocal(a))
 		} else {
 			unusable = fmt.Errorf("%w: %q: %w", transport.ErrNoAddress, text, err)
 		}
@@ -214,18 +214,18 @@ func (h *host) aim(who id.PeerID) error {
 	if len(addrs) == 0 {
 		return unusable
 	}
-	p, err := peerOf(who)
+	p, err := toLibp2pID(peerID)
 	if err != nil {
 		return err
 	}
-	book := h.stack.swarm.Peerstore()
-	book.ClearAddrs(p)
-	book.AddAddrs(p, addrs, addrTTL)
+	peerstore := h.stack.swarm.Peerstore()
+	peerstore.ClearAddrs(p)
+	peerstore.AddAddrs(p, addrs, addrTTL)
 	return nil
 }
 
 func (h *host) Open(ctx context.Context, p id.PeerID, protocol string) (transport.Stream, error) {
-	if protocol == "" || len(protocol) > headerMax || protocol == controlProtocol {
+	if protocol == "" || len(protocol) > maxProtocolLen || protocol == controlProtocol {
 		return nil, fmt.Errorf("p2p: open: invalid protocol name %q", protocol)
 	}
 	if _, has := ctx.Deadline(); !has {
@@ -253,6 +253,6 @@ func (h *host) Open(ctx context.Context, p id.PeerID, protocol string) (transpor
 		default:
 			err = closeError(err)
 		}
-		return nil, fmt.Errorf("p2p: open %s to %s: %w", protocol, h.cfg.Names.Describe(p), foreign(err))
+		return nil, fmt.Errorf("p2p: open %s to %s: %w", protocol, h.cfg.Names.Describe(p), sanitizeError(err))
 	}
 }

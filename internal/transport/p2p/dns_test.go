@@ -36,7 +36,7 @@ func newNameServer(t *testing.T) *nameServer {
 			if err != nil {
 				return
 			}
-			if answer := s.answer(buf[:n]); answer != nil {
+			if answer := s.respond(buf[:n]); answer != nil {
 				conn.WriteTo(answer, from)
 			}
 		}
@@ -64,7 +64,7 @@ func (s *nameServer) service(name string, records ...net.SRV) {
 	s.services[name+"."] = records
 }
 
-func (s *nameServer) answer(query []byte) []byte {
+func (s *nameServer) respond(query []byte) []byte {
 	var m dnsmessage.Message
 	if m.Unpack(query) != nil || len(m.Questions) != 1 {
 		return nil
@@ -106,7 +106,7 @@ func TestResolveService(t *testing.T) {
 	t.Parallel()
 	dns := newNameServer(t)
 	const service = "_mosaik._tcp.example.com"
-	look := func() string {
+	lookup := func() string {
 		sites, err := resolve(t.Context(), service, dns.resolver())
 		if err != nil {
 			return "error: " + err.Error()
@@ -133,7 +133,7 @@ func TestResolveService(t *testing.T) {
 		{func() { dns.service(service, net.SRV{Target: "", Port: 0}) }, "error: look up the service " + service + ": it has no hosts"},
 	} {
 		step.change()
-		if got := look(); got != step.want && !(strings.HasPrefix(step.want, "error") && strings.HasPrefix(got, step.want)) {
+		if got := lookup(); got != step.want && !(strings.HasPrefix(step.want, "error") && strings.HasPrefix(got, step.want)) {
 			t.Errorf("got %s\nwant %s", got, step.want)
 		}
 	}

@@ -23,12 +23,12 @@ func (s *stream) translate(err error) error {
 	typed := closeError(err)
 	if e, ok := errors.AsType[*network.StreamError](err); ok && e.ErrorCode != 0 {
 		if e.Remote && link.CodeOf(typed) == link.CodeUnknownProtocol {
-			return s.conn.host.cfg.Speaks.Unknown(s.protocol, s.conn.speaks)
+			return s.conn.host.cfg.Speaks.Unknown(s.protocol, s.conn.versions)
 		}
 		return typed
 	}
-	if why := s.conn.why(); why != nil {
-		return why
+	if reason := s.conn.closeReason(); reason != nil {
+		return reason
 	}
 	return typed
 }

@@ -10,11 +10,11 @@ import (
 // maxQueuedEvents is the queue length at which Refused and DuplicateIdentity events are dropped, because anyone can
 // cause any number of them. Other events are never dropped. Their number is limited by how fast connections open and
 // close.
-const eventsMax = 4096
+const maxQueuedEvents = 4096
 
 // eventQueue delivers a host's events in order, from a goroutine that runs only while the queue is not empty. Watchers
 // must not block, so the queue normally holds at most one burst of connections. host.mu guards it.
-type events struct {
+type eventQueue struct {
 	stopped  bool
 	running  bool
 	queue    []queuedEvent
@@ -27,9 +27,9 @@ type queuedEvent struct {
 }
 
 type watcher struct {
-	mu        sync.Mutex // held while fn runs
-	fn        func(transport.Event)
-	cancelled bool
+	mu       sync.Mutex // held while fn runs
+	fn       func(transport.Event)
+	canceled bool
 }
 
 func (h *host) Watch(fn func(transport.Event)) (cancel func()) {
@@ -43,7 +43,7 @@ func (h *host) Watch(fn func(transport.Event)) (cancel func()) {
 		h.mu.Unlock()
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.cancelled = true
+		w.canceled = true
 	}
 }
 
@@ -52,12 +52,12 @@ func (h *host) emitLocked(e transport.Event) {
 	if ev.stopped || len(ev.watchers) == 0 {
 		return
 	}
-	if len(ev.queue) >= eventsMax && (e.Kind == transport.Refused || e.Kind == transport.DuplicateIdentity) {
+	if len(ev.queue) >= maxQueuedEvents && (e.Kind == transport.Refused || e.Kind == transport.DuplicateIdentity) {
 		return
 	}
 	ev.queue = append(ev.queue, queuedEvent{e, ev.watchers})
 	if !ev.running {
-		ev.running = h.startLocked(h.dispatch)
+		ev.running = h.spawnLocked(h.dispatch)
 	}
 }
 
@@ -75,7 +75,7 @@ func (h *host) dispatch() {
 		h.mu.Unlock()
 		for _, w := range q.to {
 			w.mu.Lock()
-			if !w.cancelled {
+			if !w.canceled {
 				w.fn(q.event)
 			}
 			w.mu.Unlock()
@@ -83,7 +83,7 @@ func (h *host) dispatch() {
 	}
 }
 
-func (e *events) stop() {
+func (e *eventQueue) stop() {
 	e.stopped = true
 	e.queue = nil
 }

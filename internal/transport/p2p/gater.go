@@ -17,7 +17,7 @@ import (
 type gater host
 
 func (g *gater) allows(p peer.ID) bool {
-	_, err := idOf(p)
+	_, err := fromLibp2pID(p)
 	return err == nil && !(*host)(g).isClosing()
 }
 
@@ -31,12 +31,12 @@ func (g *gater) InterceptAccept(c network.ConnMultiaddrs) bool {
 	if _, err := c.RemoteMultiaddr().ValueForProtocol(ma.P_QUIC_V1); err == nil {
 		return true
 	}
-	from := origin(c)
-	ok, news := g.knocks.admits(from, time.Now())
+	from := sourceIP(c)
+	ok, shouldLog := g.acceptLimiter.allow(from, time.Now())
 	if !ok {
-		g.meter.refuse(&link.CloseError{Code: link.CodeOverloaded})
+		g.metrics.countRejection(&link.CloseError{Code: link.CodeOverloaded})
 	}
-	if news && g.loud.Allow() {
+	if shouldLog && g.logLimiter.Allow() {
 		g.log.Warn("rate limiting connections from an address because too many of its peers were rejected", "address", from)
 	}
 	return ok
@@ -47,14 +47,14 @@ func (g *gater) InterceptSecured(dir network.Direction, p peer.ID, c network.Con
 	if !g.allows(p) {
 		return false
 	}
-	if dir == network.DirInbound && g.crowds(p) {
-		g.knocks.refused(origin(c), time.Now())
+	if dir == network.DirInbound && g.atConnLimit(p) {
+		g.acceptLimiter.recordRejection(sourceIP(c), time.Now())
 	}
 	return true
 }
 
 // atConnLimit reports whether a peer has reached its connection limit, so that libp2p will close the next connection.
-func (g *gater) crowds(p peer.ID) bool {
+func (g *gater) atConnLimit(p peer.ID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.conns[p]) >= maxConnsPerPeer-1 // One more connection may be in progress.

@@ -16,7 +16,7 @@ const (
 	// lateWakeThreshold detects that this process was suspended or starved. Such a process finds its read deadline
 	// expired before it has read the data that arrived meanwhile. If the expiry is noticed more than lateWakeThreshold
 	// late, the deadline is extended once, by lateWakeThreshold plus one heartbeat interval.
-	wokeLate = time.Second
+	lateWakeThreshold = time.Second
 
 	// pingSize is the size of a ping or pong: a type, a sequence number and padding. A restarted process responds to a
 	// packet of an unknown QUIC connection with a stateless reset only if the packet is larger than that reset.
@@ -24,7 +24,7 @@ const (
 
 	// maxControlRate limits the frames that a peer may send per second. One ping and one pong every two seconds are
 	// normal.
-	controlRate = 500
+	maxControlRate = 500
 )
 
 // control is one side of a control stream. A single goroutine uses it during the hello. Afterward, readLoop and
@@ -34,19 +34,19 @@ type control struct {
 	raw  network.Stream
 	in   *link.Reader
 
-	answers chan uint64 // sequence numbers of pings to respond to; dropped when full
+	pongs chan uint64 // sequence numbers of pings to respond to; dropped when full
 
-	mu     sync.Mutex // guards the following fields
-	ping   uint64     // sequence number of the latest ping
-	pinged time.Time  // when the latest ping was sent; zero after a pong
+	mu         sync.Mutex // guards the following fields
+	pingSeq    uint64     // sequence number of the latest ping
+	pingSentAt time.Time  // when the latest ping was sent; zero after a pong
 }
 
 func newControl(c *conn, raw network.Stream) *control {
 	return &control{
-		conn:    c,
-		raw:     raw,
-		in:      link.NewReader(raw, controlFrameMax),
-		answers: make(chan uint64, 4),
+		conn:  c,
+		raw:   raw,
+		in:    link.NewReader(raw, maxControlFrame),
+		pongs: make(chan uint64, 4),
 	}
 }
 
@@ -58,37 +58,37 @@ func (ctl *control) send(prefix, body []byte) error {
 }
 
 // readLoop starts writeLoop, and handles pings and pongs until the connection closes.
-func (ctl *control) run() {
+func (ctl *control) readLoop() {
 	c := ctl.conn
 	ctl.raw.SetDeadline(time.Time{})
-	c.host.wg.Go(ctl.write) // The counter is not zero, because it includes this goroutine.
+	c.host.wg.Go(ctl.writeLoop) // The counter is not zero, because it includes this goroutine.
 
 	var second int64
 	var frames int
 	for {
-		b, err := ctl.next()
+		b, err := ctl.nextFrame()
 		if err != nil {
 			c.fail(err)
 			return
 		}
-		now := clock()
-		c.heard.Store(now)
+		now := monoNow()
+		c.lastFrameAt.Store(now)
 		if s := now / int64(time.Second); s != second {
 			second, frames = s, 0
 		}
-		if frames++; frames > controlRate {
+		if frames++; frames > maxControlRate {
 			c.close(link.CodeOverloaded)
 			return
 		}
 		switch {
 		case len(b) == pingSize && b[0] == framePing:
-			c.met.CompareAndSwap(0, now)
+			c.firstPingAt.CompareAndSwap(0, now)
 			select {
-			case ctl.answers <- binary.BigEndian.Uint64(b[1:9]):
+			case ctl.pongs <- binary.BigEndian.Uint64(b[1:9]):
 			default:
 			}
 		case len(b) == pingSize && b[0] == framePong:
-			ctl.answered(binary.BigEndian.Uint64(b[1:9]))
+			ctl.handlePong(binary.BigEndian.Uint64(b[1:9]))
 		default:
 			c.close(link.CodeProtocolViolation)
 			return
@@ -97,24 +97,24 @@ func (ctl *control) run() {
 }
 
 // nextFrame returns the next frame. It fails if the connection breaks or the heartbeat times out.
-func (ctl *control) next() ([]byte, error) {
+func (ctl *control) nextFrame() ([]byte, error) {
 	c := ctl.conn
 	extended := false
 	for {
-		dead := c.lastHeard() + int64(c.host.deadAfter)
+		dead := c.lastActivity() + int64(c.host.heartbeatTimeout)
 		if extended {
-			dead = clock() + int64(c.host.pingEvery+wokeLate)
+			dead = monoNow() + int64(c.host.pingInterval+lateWakeThreshold)
 		}
-		ctl.raw.SetReadDeadline(onClock(dead))
+		ctl.raw.SetReadDeadline(monoTime(dead))
 		b, err := ctl.read()
 		if err == nil || !isTimeout(err) {
 			return b, err
 		}
-		if c.lastHeard()+int64(c.host.deadAfter) > clock() {
+		if c.lastActivity()+int64(c.host.heartbeatTimeout) > monoNow() {
 			extended = false
 			continue
 		}
-		if late := clock() - dead; !extended && late > int64(wokeLate) {
+		if late := monoNow() - dead; !extended && late > int64(lateWakeThreshold) {
 			extended = true
 			continue
 		}
@@ -124,17 +124,17 @@ func (ctl *control) next() ([]byte, error) {
 
 // handlePong measures the round-trip time of the latest ping. The peer supplies only the sequence number; both
 // timestamps are local.
-func (ctl *control) answered(ping uint64) {
+func (ctl *control) handlePong(ping uint64) {
 	ctl.mu.Lock()
-	sent, latest := ctl.pinged, ctl.ping
-	ctl.pinged = time.Time{}
+	sent, latest := ctl.pingSentAt, ctl.pingSeq
+	ctl.pingSentAt = time.Time{}
 	ctl.mu.Unlock()
 	if ping != latest || sent.IsZero() {
 		return
 	}
 	rtt := time.Since(sent)
 	h := ctl.conn.host
-	h.meter.rtt.Observe(rtt.Seconds())
+	h.metrics.rtt.Observe(rtt.Seconds())
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[ctl.conn.peer]; st != nil {
@@ -143,32 +143,32 @@ func (ctl *control) answered(ping uint64) {
 }
 
 // writeLoop sends pings and pongs. If this side closes the connection, it sends the close frame.
-func (ctl *control) write() {
+func (ctl *control) writeLoop() {
 	c := ctl.conn
 	due := time.NewTimer(0) // Send the first ping immediately.
 	defer due.Stop()
 	for {
 		body := make([]byte, pingSize)
 		select {
-		case n := <-ctl.answers:
+		case n := <-ctl.pongs:
 			body[0] = framePong
 			binary.BigEndian.PutUint64(body[1:], n)
 		case <-due.C:
-			due.Reset(c.host.pingEvery)
+			due.Reset(c.host.pingInterval)
 			ctl.mu.Lock()
-			ctl.ping++
-			ctl.pinged = time.Now()
-			binary.BigEndian.PutUint64(body[1:], ctl.ping)
+			ctl.pingSeq++
+			ctl.pingSentAt = time.Now()
+			binary.BigEndian.PutUint64(body[1:], ctl.pingSeq)
 			ctl.mu.Unlock()
 			body[0] = framePing
-		case <-c.gone:
-			if why := c.why(); !why.Remote {
-				ctl.raw.SetWriteDeadline(time.Now().Add(farewellWait))
-				ctl.send(nil, c.goodbye(why.Code))
+		case <-c.done:
+			if reason := c.closeReason(); !reason.Remote {
+				ctl.raw.SetWriteDeadline(time.Now().Add(closeWait))
+				ctl.send(nil, c.closeFrame(reason.Code))
 			}
 			return
 		}
-		ctl.raw.SetWriteDeadline(time.Now().Add(c.host.pingEvery))
+		ctl.raw.SetWriteDeadline(time.Now().Add(c.host.pingInterval))
 		if n, err := ctl.raw.Write(append([]byte{0, 0, 0, pingSize}, body...)); err != nil {
 			// Skip a frame that is blocked behind a large transfer. readLoop decides whether the peer is alive, and
 			// determines why a connection broke.

@@ -31,12 +31,12 @@ import (
 // CodeSupplanted also carries the newer incarnation and the time since it was last seen, because the receiver may have
 // to raise its own incarnation above that of an earlier run.
 const (
-	controlProtocol = "hello/1"
-	controlFrameMax = 4 << 10
-	helloTimeout    = 5 * time.Second // for the whole hello, from when the connection is established
-	causePoll       = 5 * time.Millisecond
+	controlProtocol   = "hello/1"
+	maxControlFrame   = 4 << 10
+	helloTimeout      = 5 * time.Second // for the whole hello, from when the connection is established
+	closePollInterval = 5 * time.Millisecond
 
-	proofsMost = 1 + transport.FormerSecretsMost
+	maxProofs = 1 + transport.FormerSecretsMost
 
 	proofPurpose = "mosaik network secret v1"
 )
@@ -47,41 +47,41 @@ const (
 	frameProof
 	framePing
 	framePong
-	frameGoodbye
+	frameClose
 )
 
 const helloSize = 1 + id.Size + 1 + 1 + 8 + 8 + handshake.NonceSize
 
 type hello struct {
 	network     id.ID
-	speaks      transport.Versions
+	versions    transport.Versions
 	incarnation transport.Incarnation
-	order       uint64 // increases with each connection that the sender dials; zero from the acceptor
+	dialSeq     uint64 // increases with each connection that the sender dials; zero from the acceptor
 	nonce       handshake.Nonce
 }
 
 func (m *hello) encode() []byte {
 	b := append([]byte{frameHello}, m.network[:]...)
-	b = append(b, m.speaks.Min, m.speaks.Max)
+	b = append(b, m.versions.Min, m.versions.Max)
 	b = binary.BigEndian.AppendUint64(b, uint64(m.incarnation))
-	b = binary.BigEndian.AppendUint64(b, m.order)
+	b = binary.BigEndian.AppendUint64(b, m.dialSeq)
 	return append(b, m.nonce[:]...)
 }
 
 // errBadFrame reports an unexpected or malformed control frame.
-var errFrame = &link.CloseError{Code: link.CodeProtocolViolation}
+var errBadFrame = &link.CloseError{Code: link.CodeProtocolViolation}
 
 func decodeHello(b []byte) (m hello, err error) {
 	if len(b) != helloSize || b[0] != frameHello {
-		return m, errFrame
+		return m, errBadFrame
 	}
 	b = b[1+copy(m.network[:], b[1:]):]
-	m.speaks = transport.Versions{Min: b[0], Max: b[1]}
+	m.versions = transport.Versions{Min: b[0], Max: b[1]}
 	m.incarnation = transport.Incarnation(binary.BigEndian.Uint64(b[2:]))
-	m.order = binary.BigEndian.Uint64(b[10:])
+	m.dialSeq = binary.BigEndian.Uint64(b[10:])
 	copy(m.nonce[:], b[18:])
 	if m.incarnation <= 0 {
-		return m, errFrame
+		return m, errBadFrame
 	}
 	return m, nil
 }
@@ -96,12 +96,12 @@ func encodeProofs(proofs []handshake.Proof) []byte {
 
 func decodeProofs(b []byte) ([]handshake.Proof, error) {
 	if len(b) == 0 || b[0] != frameProof {
-		return nil, errFrame
+		return nil, errBadFrame
 	}
 	b = b[1:]
 	n := len(b) / handshake.ProofSize
-	if n < 1 || n > proofsMost || n*handshake.ProofSize != len(b) {
-		return nil, errFrame
+	if n < 1 || n > maxProofs || n*handshake.ProofSize != len(b) {
+		return nil, errBadFrame
 	}
 	proofs := make([]handshake.Proof, n)
 	for i := range proofs {
@@ -111,50 +111,50 @@ func decodeProofs(b []byte) ([]handshake.Proof, error) {
 }
 
 // openControl opens the control stream and runs the dialer's side of it.
-func (c *conn) dial() {
-	if !c.begin() {
+func (c *conn) openControl() {
+	if !c.claimControl() {
 		return
 	}
-	defer close(c.controlled)
+	defer close(c.controlDone)
 	raw, err := c.raw.NewStream(network.WithNoDial(c.host.ctx, "hello"))
 	if err != nil {
 		c.fail(err)
 		return
 	}
-	c.greetOn(raw, (*control).initiate)
+	c.runControl(raw, (*control).initiate)
 }
 
 // acceptControl runs the acceptor's side of a control stream.
-func (c *conn) accept(raw network.Stream) {
-	if c.dialed || !c.begin() {
+func (c *conn) acceptControl(raw network.Stream) {
+	if c.dialed || !c.claimControl() {
 		c.close(link.CodeProtocolViolation) // This is a second control stream, or the connection is already closed.
-		raw.ResetWithError(network.StreamErrorCode(link.CodeOf(c.ended())))
+		raw.ResetWithError(network.StreamErrorCode(link.CodeOf(c.closedError())))
 		return
 	}
-	defer close(c.controlled)
-	c.greetOn(raw, (*control).respond)
+	defer close(c.controlDone)
+	c.runControl(raw, (*control).respond)
 }
 
 // claimControl reserves the connection's only control stream. It returns false if the stream is already claimed or the
 // connection is closed.
-func (c *conn) begin() bool {
+func (c *conn) claimControl() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.begun || c.closed != nil {
+	if c.controlClaimed || c.closeErr != nil {
 		return false
 	}
-	c.begun = true
+	c.controlClaimed = true
 	return true
 }
 
-func (c *conn) hasBegun() bool {
+func (c *conn) isControlClaimed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.begun
+	return c.controlClaimed
 }
 
 // runControl performs the hello with the given function, and then runs the heartbeat until the connection closes.
-func (c *conn) greetOn(raw network.Stream, say func(*control) (hello, time.Duration, error)) {
+func (c *conn) runControl(raw network.Stream, exchange func(*control) (hello, time.Duration, error)) {
 	if err := raw.SetProtocol(scopeProtocol); err != nil {
 		raw.ResetWithError(network.StreamErrorCode(link.CodeOverloaded))
 		c.close(link.CodeOverloaded)
@@ -163,30 +163,30 @@ func (c *conn) greetOn(raw network.Stream, say func(*control) (hello, time.Durat
 	c.mu.Lock()
 	c.control = raw
 	c.mu.Unlock()
-	raw.SetDeadline(c.born.Add(helloTimeout))
+	raw.SetDeadline(c.createdAt.Add(helloTimeout))
 	ctl := newControl(c, raw)
-	theirs, rtt, err := say(ctl)
+	remote, rtt, err := exchange(ctl)
 	if err == nil {
-		if why := c.up(theirs, rtt); why != nil {
-			err = why
+		if reason := c.markUsable(remote, rtt); reason != nil {
+			err = reason
 		}
 	}
 	if err != nil {
-		why := c.reason(ctl.explain(err))
-		c.end(why)
-		if !why.Remote {
-			ctl.excuse(why.Code)
+		reason := c.classifyError(ctl.explainWriteError(err))
+		c.markClosed(reason)
+		if !reason.Remote {
+			ctl.sendRejection(reason.Code)
 		}
-		c.hangUp()
+		c.teardown()
 		return
 	}
-	ctl.run()
+	ctl.readLoop()
 }
 
 // sendRejection sends the reason for a rejection, and briefly waits for the peer to close the connection.
-func (ctl *control) excuse(code link.Code) {
-	ctl.raw.SetDeadline(time.Now().Add(farewellWait))
-	if ctl.send(nil, ctl.conn.goodbye(code)) != nil {
+func (ctl *control) sendRejection(code link.Code) {
+	ctl.raw.SetDeadline(time.Now().Add(closeWait))
+	if ctl.send(nil, ctl.conn.closeFrame(code)) != nil {
 		return
 	}
 	io.Copy(io.Discard, ctl.raw)
@@ -195,90 +195,90 @@ func (ctl *control) excuse(code link.Code) {
 // Sizes of a close frame. It has a type and a code. With CodeSupplanted, the newer incarnation and the milliseconds
 // since it was last seen follow.
 const (
-	goodbyeSize    = 1 + 4
-	supplantedSize = goodbyeSize + 8 + 8
+	closeFrameSize      = 1 + 4
+	supplantedFrameSize = closeFrameSize + 8 + 8
 )
 
 // closeFrame returns the frame that reports why this side closes the connection.
-func (c *conn) goodbye(code link.Code) []byte {
+func (c *conn) closeFrame(code link.Code) []byte {
 	if code != link.CodeSupplanted {
-		return goodbye(code)
+		return encodeClose(code)
 	}
-	return supplanted(c.host.newestOf(c.peer))
+	return encodeSupplanted(c.host.newestOf(c.peer))
 }
 
-func goodbye(code link.Code) []byte {
-	return binary.BigEndian.AppendUint32([]byte{frameGoodbye}, uint32(code))
+func encodeClose(code link.Code) []byte {
+	return binary.BigEndian.AppendUint32([]byte{frameClose}, uint32(code))
 }
 
-func supplanted(newest transport.Incarnation, quiet time.Duration) []byte {
-	b := binary.BigEndian.AppendUint64(goodbye(link.CodeSupplanted), uint64(newest))
-	return binary.BigEndian.AppendUint64(b, uint64(quiet.Milliseconds()))
+func encodeSupplanted(newest transport.Incarnation, sinceSeen time.Duration) []byte {
+	b := binary.BigEndian.AppendUint64(encodeClose(link.CodeSupplanted), uint64(newest))
+	return binary.BigEndian.AppendUint64(b, uint64(sinceSeen.Milliseconds()))
 }
 
 // read returns the next frame. It returns a close frame as a *[link.CloseError].
 func (ctl *control) read() ([]byte, error) {
 	b, err := ctl.in.Next()
-	if err != nil || len(b) == 0 || b[0] != frameGoodbye {
+	if err != nil || len(b) == 0 || b[0] != frameClose {
 		return b, err
 	}
-	why := &link.CloseError{Remote: true}
-	if len(b) >= goodbyeSize {
-		why.Code = link.Code(binary.BigEndian.Uint32(b[1:]))
+	reason := &link.CloseError{Remote: true}
+	if len(b) >= closeFrameSize {
+		reason.Code = link.Code(binary.BigEndian.Uint32(b[1:]))
 	}
 	switch {
-	case len(b) == supplantedSize && why.Code == link.CodeSupplanted:
-		newest, quiet := binary.BigEndian.Uint64(b[goodbyeSize:]), binary.BigEndian.Uint64(b[goodbyeSize+8:])
-		if newest > math.MaxInt64 || quiet > uint64(transport.Over.Milliseconds()) {
-			return nil, errFrame
+	case len(b) == supplantedFrameSize && reason.Code == link.CodeSupplanted:
+		newest, sinceSeen := binary.BigEndian.Uint64(b[closeFrameSize:]), binary.BigEndian.Uint64(b[closeFrameSize+8:])
+		if newest > math.MaxInt64 || sinceSeen > uint64(transport.Over.Milliseconds()) {
+			return nil, errBadFrame
 		}
-		ctl.conn.host.supplanted(ctl.conn.peer, transport.Incarnation(newest), time.Duration(quiet)*time.Millisecond+ctl.conn.underWay())
-	case len(b) != goodbyeSize || why.Code == link.CodeSupplanted:
-		return nil, errFrame
+		ctl.conn.host.handleSupplanted(ctl.conn.peer, transport.Incarnation(newest), time.Duration(sinceSeen)*time.Millisecond+ctl.conn.maxTransitTime())
+	case len(b) != closeFrameSize || reason.Code == link.CodeSupplanted:
+		return nil, errBadFrame
 	}
-	return nil, why
+	return nil, reason
 }
 
 // maxTransitTime returns an upper bound for how long a rejection was in flight, which adds to the age that the
 // rejection reports. After the hello it returns zero, because the close frame then refers to an incarnation that has
 // just started.
-func (c *conn) underWay() time.Duration {
+func (c *conn) maxTransitTime() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.greeted {
+	if c.helloDone {
 		return 0
 	}
-	return time.Duration(clock()-c.asked.Load()) + time.Millisecond // The close frame rounds to milliseconds.
+	return time.Duration(monoNow()-c.helloSentAt.Load()) + time.Millisecond // The close frame rounds to milliseconds.
 }
 
 // fail closes the connection because of an error on its control stream.
-func (c *conn) fail(err error) { c.endAndHangUp(c.reason(err)) }
+func (c *conn) fail(err error) { c.closeWithReason(c.classifyError(err)) }
 
 // classifyError converts an error on the control stream to a close reason.
-func (c *conn) reason(err error) *link.CloseError {
+func (c *conn) classifyError(err error) *link.CloseError {
 	typed, ok := errors.AsType[*link.CloseError](closeError(err))
-	switch why := c.why(); {
+	switch reason := c.closeReason(); {
 	case ok && typed.Code != link.CodeUnexpectedClose:
 		return typed
-	case why != nil:
-		return why
+	case reason != nil:
+		return reason
 	case isTimeout(err):
 		return &link.CloseError{Code: link.CodeTimeout}
 	case err == io.ErrUnexpectedEOF:
-		return errFrame // The frame is truncated.
+		return errBadFrame // The frame is truncated.
 	default:
-		return c.cause()
+		return c.awaitRemoteReason()
 	}
 }
 
 // awaitRemoteReason determines why the connection broke. It waits briefly, because a stream can be reset without a
 // reason just before the connection is closed with a reason.
-func (c *conn) cause() *link.CloseError {
-	for range farewellWait / causePoll {
+func (c *conn) awaitRemoteReason() *link.CloseError {
+	for range closeWait / closePollInterval {
 		if c.raw.IsClosed() {
 			break
 		}
-		time.Sleep(causePoll)
+		time.Sleep(closePollInterval)
 	}
 	if c.raw.IsClosed() {
 		// libp2p reveals the reason only in the error of the next operation.
@@ -293,7 +293,7 @@ func (c *conn) cause() *link.CloseError {
 }
 
 // explainWriteError replaces a write error with the peer's close reason, which only a read can return.
-func (ctl *control) explain(err error) error {
+func (ctl *control) explainWriteError(err error) error {
 	if _, typed := errors.AsType[*link.CloseError](closeError(err)); typed || isTimeout(err) {
 		return err
 	}
@@ -304,24 +304,24 @@ func (ctl *control) explain(err error) error {
 }
 
 // localHello returns this side's hello, and records its incarnation and the send time.
-func (ctl *control) hello() hello {
+func (ctl *control) localHello() hello {
 	c := ctl.conn
-	m := hello{network: c.host.cfg.Network, speaks: c.host.cfg.Speaks, incarnation: c.host.Incarnation(), nonce: handshake.NewNonce()}
-	c.said.Store(int64(m.incarnation))
-	c.asked.Store(clock())
+	m := hello{network: c.host.cfg.Network, versions: c.host.cfg.Speaks, incarnation: c.host.Incarnation(), nonce: handshake.NewNonce()}
+	c.sentIncarnation.Store(int64(m.incarnation))
+	c.helloSentAt.Store(monoNow())
 	if c.dialed {
-		m.order = c.order
+		m.dialSeq = c.dialSeq
 	}
 	return m
 }
 
 // checkHello validates the peer's hello.
-func (ctl *control) check(m hello) error {
+func (ctl *control) checkHello(m hello) error {
 	h := ctl.conn.host
 	if m.network != h.cfg.Network {
 		return &link.CloseError{Code: link.CodeDifferentNetwork}
 	}
-	if _, err := h.cfg.Speaks.Meet(m.speaks); err != nil {
+	if _, err := h.cfg.Speaks.Meet(m.versions); err != nil {
 		return err
 	}
 	h.mu.Lock()
@@ -335,51 +335,51 @@ func (ctl *control) check(m hello) error {
 	return nil
 }
 
-func (ctl *control) initiate() (theirs hello, rtt time.Duration, err error) {
-	mine, begin := ctl.hello(), time.Now()
-	if err := ctl.send(append([]byte{byte(len(controlProtocol))}, controlProtocol...), mine.encode()); err != nil {
-		return theirs, 0, err
+func (ctl *control) initiate() (remote hello, rtt time.Duration, err error) {
+	local, begin := ctl.localHello(), time.Now()
+	if err := ctl.send(append([]byte{byte(len(controlProtocol))}, controlProtocol...), local.encode()); err != nil {
+		return remote, 0, err
 	}
-	if theirs, err = ctl.readHello(); err != nil {
-		return theirs, 0, err
+	if remote, err = ctl.readHello(); err != nil {
+		return remote, 0, err
 	}
 	rtt = time.Since(begin)
 	h := ctl.conn.host
 	hs := handshake.Context{
 		Purpose: proofPurpose, Network: h.cfg.Network,
-		Initiator: h.self, Acceptor: ctl.conn.peer, NonceI: mine.nonce, NonceA: theirs.nonce,
+		Initiator: h.self, Acceptor: ctl.conn.peer, NonceI: local.nonce, NonceA: remote.nonce,
 	}
-	offered := h.secrets.offered(ctl.conn.peer, theirs.speaks)
+	offered := h.secrets.offered(ctl.conn.peer, remote.versions)
 	if err := ctl.send(nil, encodeProofs(offered.prove(&hs, handshake.Initiator))); err != nil {
-		return theirs, 0, err
+		return remote, 0, err
 	}
 	if _, err = ctl.verify(&hs, offered, handshake.Acceptor); err != nil && link.CodeOf(closeError(err)) == link.CodeBadProof {
-		h.secrets.refused(ctl.conn.peer, theirs.speaks, offered)
+		h.secrets.recordRejection(ctl.conn.peer, remote.versions, offered)
 	}
-	return theirs, rtt, err
+	return remote, rtt, err
 }
 
-func (ctl *control) respond() (theirs hello, rtt time.Duration, err error) {
-	theirs, err = ctl.readHello()
+func (ctl *control) respond() (remote hello, rtt time.Duration, err error) {
+	remote, err = ctl.readHello()
 	if err != nil && link.CodeOf(err) != link.CodeIncompatibleVersion {
-		return theirs, 0, err
+		return remote, 0, err
 	}
-	mine, begin := ctl.hello(), time.Now()
+	local, begin := ctl.localHello(), time.Now()
 	// Respond even if the versions are incompatible, so that the peer can report both.
-	if e := ctl.send(nil, mine.encode()); e != nil || err != nil {
-		return theirs, 0, cmp.Or(err, e)
+	if e := ctl.send(nil, local.encode()); e != nil || err != nil {
+		return remote, 0, cmp.Or(err, e)
 	}
 	h := ctl.conn.host
 	hs := handshake.Context{
 		Purpose: proofPurpose, Network: h.cfg.Network,
-		Initiator: ctl.conn.peer, Acceptor: h.self, NonceI: theirs.nonce, NonceA: mine.nonce,
+		Initiator: ctl.conn.peer, Acceptor: h.self, NonceI: remote.nonce, NonceA: local.nonce,
 	}
-	common, err := ctl.verify(&hs, h.secrets.accepted(theirs.speaks), handshake.Initiator)
+	common, err := ctl.verify(&hs, h.secrets.accepted(remote.versions), handshake.Initiator)
 	if err != nil {
-		return theirs, 0, err
+		return remote, 0, err
 	}
 	rtt = time.Since(begin)
-	return theirs, rtt, ctl.send(nil, encodeProofs(common.prove(&hs, handshake.Acceptor)))
+	return remote, rtt, ctl.send(nil, encodeProofs(common.prove(&hs, handshake.Acceptor)))
 }
 
 // readHello reads and validates the peer's hello.
@@ -392,7 +392,7 @@ func (ctl *control) readHello() (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	return m, ctl.check(m)
+	return m, ctl.checkHello(m)
 }
 
 // verify reads the peer's proofs and returns the credential that both sides have.

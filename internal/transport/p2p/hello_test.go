@@ -17,9 +17,9 @@ func TestHelloEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := hello{
-			speaks:      transport.Versions{Min: rapid.Byte().Draw(t, "min"), Max: rapid.Byte().Draw(t, "max")},
+			versions:    transport.Versions{Min: rapid.Byte().Draw(t, "min"), Max: rapid.Byte().Draw(t, "max")},
 			incarnation: transport.Incarnation(rapid.Int64Min(1).Draw(t, "incarnation")),
-			order:       rapid.Uint64().Draw(t, "order"),
+			dialSeq:     rapid.Uint64().Draw(t, "order"),
 		}
 		copy(m.network[:], rapid.SliceOfN(rapid.Byte(), id.Size, id.Size).Draw(t, "network"))
 		copy(m.nonce[:], rapid.SliceOfN(rapid.Byte(), handshake.NonceSize, handshake.NonceSize).Draw(t, "nonce"))
@@ -35,7 +35,7 @@ func TestHelloEncoding(t *testing.T) {
 func TestHelloFromBytes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		m := helloOf(id.Of("net"))
+		m := validHello(id.Of("net"))
 		b := m.encode()
 		if rapid.Bool().Draw(t, "arbitrary") {
 			b = rapid.SliceOfN(rapid.Byte(), 0, 2*helloSize).Draw(t, "bytes")
@@ -57,13 +57,13 @@ func TestHelloFromBytes(t *testing.T) {
 func TestProofsFromBytes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		n := rapid.IntRange(0, (proofsMost+1)*handshake.ProofSize+1).Draw(t, "size")
+		n := rapid.IntRange(0, (maxProofs+1)*handshake.ProofSize+1).Draw(t, "size")
 		if rapid.Bool().Draw(t, "whole proofs") {
 			n -= n % handshake.ProofSize
 		}
 		b := append([]byte{rapid.SampledFrom([]byte{frameProof, frameHello}).Draw(t, "kind")}, rapid.SliceOfN(rapid.Byte(), n, n).Draw(t, "bytes")...)
 		proofs, err := decodeProofs(b)
-		if could := b[0] == frameProof && n > 0 && n%handshake.ProofSize == 0 && n/handshake.ProofSize <= proofsMost; could != (err == nil) {
+		if could := b[0] == frameProof && n > 0 && n%handshake.ProofSize == 0 && n/handshake.ProofSize <= maxProofs; could != (err == nil) {
 			t.Fatalf("%d bytes of kind %d: %v", n, b[0], err)
 		}
 		if err == nil && !bytes.Equal(encodeProofs(proofs), b) {

@@ -32,53 +32,53 @@ import (
 
 // host implements [transport.Host].
 type host struct {
-	cfg        transport.Config
-	tuning     tuning
-	pingEvery  time.Duration
-	deadAfter  time.Duration // a connection that receives nothing for this long is closed
-	self       id.PeerID
-	life       *transport.Life
-	secrets    *secrets
-	log        *slog.Logger
-	loud       *rate.Limiter // limits the log lines that unauthenticated peers can cause
-	knocks     knocks
-	advertised []ma.Multiaddr
-	stack      *stack
-	circuits   *circuits    // nil if the host does not use relays
-	nat        *nat.Manager // nil unless the reach is Internet
-	dialBacks  *nat.DialBackServer
-	meter      *meter
+	cfg              transport.Config
+	tuning           tuning
+	pingInterval     time.Duration // heartbeat interval
+	heartbeatTimeout time.Duration // a connection that receives nothing for this long is closed
+	self             id.PeerID
+	life             *transport.Life
+	secrets          *secrets
+	log              *slog.Logger
+	logLimiter       *rate.Limiter // limits the log lines that unauthenticated peers can cause
+	acceptLimiter    acceptLimiter
+	advertised       []ma.Multiaddr
+	stack            *stack
+	circuits         *circuitTransport // nil if the host does not use relays
+	nat              *nat.Manager      // nil unless the reach is Internet
+	dialBacks        *nat.DialBackServer
+	metrics          *metrics
 
 	addrsChanged chan struct{}
-	look         chan struct{}   // has capacity one; see refreshAddrs
+	refresh      chan struct{}   // has capacity one; see refreshAddrs
 	ctx          context.Context // canceled when the host closes
 	cancel       context.CancelFunc
 	wg           sync.WaitGroup // counts all goroutines; add to it under mu or from a counted goroutine
 	done         chan struct{}  // closed when Close or Kill has completed
 
-	mu       sync.Mutex // guards the following fields
-	closing  bool       // the host rejects new connections and streams
-	finished bool       // no more goroutines may start
-	handlers map[string]func(transport.Stream)
-	conns    map[peer.ID][]*conn // all connections of the swarm, including those without a hello
-	peers    map[id.PeerID]*peerState
-	bans     map[id.PeerID]time.Time // expiry time of each ban
-	dials    uint64                  // number of outbound connections; see conn.dialSeq
-	events   events
-	told     map[loggedRefusal]time.Time // when each rejection was last logged
-	met      map[netip.Addr]bool         // local addresses at which peers have reached this host
+	mu               sync.Mutex // guards the following fields
+	closing          bool       // the host rejects new connections and streams
+	finished         bool       // no more goroutines may start
+	handlers         map[string]func(transport.Stream)
+	conns            map[peer.ID][]*conn // all connections of the swarm, including those without a hello
+	peers            map[id.PeerID]*peerState
+	bans             map[id.PeerID]time.Time // expiry time of each ban
+	dials            uint64                  // number of outbound connections; see conn.dialSeq
+	events           eventQueue
+	loggedRejections map[rejectionKey]time.Time // when each rejection was last logged
+	confirmedIPs     map[netip.Addr]bool        // local addresses at which peers have reached this host
 }
 
 // rejectionKey identifies a rejection for log deduplication.
-type loggedRefusal struct {
+type rejectionKey struct {
 	peer id.PeerID
 	code link.Code
 }
 
 // Limits for logging rejections.
 const (
-	toldMax   = 256
-	tellAgain = 10 * time.Minute // minimum time between lines for the same rejectionKey
+	maxLoggedRejections  = 256
+	rejectionLogInterval = 10 * time.Minute // minimum time between lines for the same rejectionKey
 )
 
 // New opens a host and returns once it is listening. The caller must close the host.
@@ -94,29 +94,29 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
 	h := &host{
-		cfg:          cfg,
-		tuning:       t,
-		pingEvery:    every,
-		deadAfter:    dead,
-		self:         id.PeerIDOf(cfg.Key),
-		log:          cfg.Logger.With("subsystem", "transport"),
-		loud:         rate.NewLimiter(1, 20),
-		knocks:       knocks{from: make(map[netip.Prefix]*knocker)},
-		addrsChanged: make(chan struct{}, 1),
-		look:         make(chan struct{}, 1),
-		done:         make(chan struct{}),
-		handlers:     make(map[string]func(transport.Stream)),
-		conns:        make(map[peer.ID][]*conn),
-		peers:        make(map[id.PeerID]*peerState),
-		bans:         make(map[id.PeerID]time.Time),
-		told:         make(map[loggedRefusal]time.Time),
-		met:          make(map[netip.Addr]bool),
+		cfg:              cfg,
+		tuning:           t,
+		pingInterval:     every,
+		heartbeatTimeout: dead,
+		self:             id.PeerIDOf(cfg.Key),
+		log:              cfg.Logger.With("subsystem", "transport"),
+		logLimiter:       rate.NewLimiter(1, 20),
+		acceptLimiter:    acceptLimiter{buckets: make(map[netip.Prefix]*addrBucket)},
+		addrsChanged:     make(chan struct{}, 1),
+		refresh:          make(chan struct{}, 1),
+		done:             make(chan struct{}),
+		handlers:         make(map[string]func(transport.Stream)),
+		conns:            make(map[peer.ID][]*conn),
+		peers:            make(map[id.PeerID]*peerState),
+		bans:             make(map[id.PeerID]time.Time),
+		loggedRejections: make(map[rejectionKey]time.Time),
+		confirmedIPs:     make(map[netip.Addr]bool),
 	}
 	if h.advertised, err = advertisedAddrs(cfg.Advertise); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
 	h.life = transport.NewLife(&cfg, h.log)
-	if h.meter, err = newMeter(cfg.Metrics, metric.Label(cfg.Called, cfg.Network)); err != nil {
+	if h.metrics, err = newMetrics(cfg.Metrics, metric.Label(cfg.Called, cfg.Network)); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
 	h.secrets = newSecrets(&cfg)
@@ -125,16 +125,16 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 		h.cancel()
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
-	h.stack.swarm.SetStreamHandler(h.incoming)
+	h.stack.swarm.SetStreamHandler(h.handleStream)
 	h.stack.swarm.Notify(&network.NotifyBundle{ConnectedF: h.connected, DisconnectedF: h.disconnected})
 	// A command on a relay's host can then reach the peers behind that relay.
 	if cfg.Reach != transport.ReachHost || cfg.Passing {
-		if err := h.addCircuits(); err != nil {
+		if err := h.addCircuitTransport(); err != nil {
 			h.cancel()
 			return nil, fmt.Errorf("p2p: relays: %w", errors.Join(err, h.stack.close()))
 		}
 	}
-	h.wg.Go(h.tend)
+	h.wg.Go(h.maintenanceLoop)
 	if cfg.Reach != transport.ReachHost {
 		h.wg.Go(h.watchAddresses)
 	}
@@ -159,13 +159,13 @@ func (h *host) Handle(protocol string, handler func(transport.Stream)) {
 }
 
 // spawn runs fn in a goroutine that Close waits for. If the host has closed, it returns false and does not run fn.
-func (h *host) start(fn func()) bool {
+func (h *host) spawn(fn func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.startLocked(fn)
+	return h.spawnLocked(fn)
 }
 
-func (h *host) startLocked(fn func()) bool {
+func (h *host) spawnLocked(fn func()) bool {
 	if h.finished {
 		return false
 	}
@@ -174,7 +174,7 @@ func (h *host) startLocked(fn func()) bool {
 }
 
 func (h *host) Close() error {
-	conns, first := h.stop()
+	conns, first := h.startClosing()
 	if !first {
 		<-h.done
 		return nil
@@ -184,22 +184,22 @@ func (h *host) Close() error {
 		wait.Go(func() { c.close(link.CodeShutdown) })
 	}
 	wait.Wait()
-	return h.finish()
+	return h.finishClosing()
 }
 
 // Kill implements [transport.Host]. It lets libp2p close the connections without a close frame. Over TCP, peers see the
 // same as after a crash. Over QUIC, they notice immediately, because the packet that closes the connection cannot be
 // suppressed; after a real crash they need the heartbeat timeout.
 func (h *host) Kill() {
-	if _, first := h.stop(); first {
-		h.finish()
+	if _, first := h.startClosing(); first {
+		h.finishClosing()
 	}
 	<-h.done
 }
 
 // startClosing makes the host reject new connections and streams, and returns the existing connections. first is false
 // if the host was already closing.
-func (h *host) stop() (conns []*conn, first bool) {
+func (h *host) startClosing() (conns []*conn, first bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closing {
@@ -213,7 +213,7 @@ func (h *host) stop() (conns []*conn, first bool) {
 }
 
 // finishClosing closes the sockets, which fails all streams, and waits for all goroutines.
-func (h *host) finish() error {
+func (h *host) finishClosing() error {
 	defer close(h.done)
 	h.cancel()
 	err := h.stack.close()
@@ -229,34 +229,34 @@ func (h *host) finish() error {
 }
 
 func (h *host) Disconnect(p id.PeerID, code link.Code) {
-	who, _ := peerOf(p) // This cannot fail for a key of the right length.
+	peerID, _ := toLibp2pID(p) // This cannot fail for a key of the right length.
 	h.mu.Lock()
-	to := slices.Clone(h.conns[who])
+	to := slices.Clone(h.conns[peerID])
 	h.mu.Unlock()
-	h.drop(to, code)
+	h.closeConns(to, code)
 }
 
 // exitGrace is how long a connection to an exited process stays open, so that pending data can be read.
-const endedGrace = 250 * time.Millisecond
+const exitGrace = 250 * time.Millisecond
 
-func (h *host) Ended(p id.PeerID, life transport.Incarnation) {
+func (h *host) Ended(p id.PeerID, incarnation transport.Incarnation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.emitLocked(transport.Event{Kind: transport.PeerEnded, Peer: p, Incarnation: life})
+	h.emitLocked(transport.Event{Kind: transport.PeerEnded, Peer: p, Incarnation: incarnation})
 	st := h.peers[p]
 	if st == nil {
 		return
 	}
 	for _, c := range st.usable {
 		// The kernel has already closed a TCP connection, after its pending data.
-		if c.incarnation != life || c.ear != nil {
+		if c.incarnation != incarnation || c.activity != nil {
 			continue
 		}
-		h.startLocked(func() {
+		h.spawnLocked(func() {
 			select {
-			case <-time.After(endedGrace):
+			case <-time.After(exitGrace):
 				c.close(link.CodeProcessEnded)
-			case <-c.gone:
+			case <-c.done:
 			case <-h.ctx.Done():
 			}
 		})

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 }
 
 // listeningOn returns an opener for hosts that listen on a single transport.
-func only(listen string) transporttest.Opener {
+func listeningOn(listen string) transporttest.Opener {
 	return func(cfg transport.Config) (transport.Host, error) {
 		cfg.Listen = []string{listen}
 		return New(cfg)
@@ -30,7 +30,7 @@ const (
 )
 
 // overBothTransports runs a test over TCP and over QUIC.
-func onBoth(t *testing.T, test func(t *testing.T, listen string)) {
+func overBothTransports(t *testing.T, test func(t *testing.T, listen string)) {
 	t.Parallel()
 	for name, listen := range map[string]string{"TCP": overTCP, "QUIC": overQUIC} {
 		t.Run(name, func(t *testing.T) {
@@ -47,8 +47,8 @@ func TestConformance(t *testing.T) {
 		open transporttest.Opener
 	}{
 		{"both", New},
-		{"TCP", only(overTCP)},
-		{"QUIC", only(overQUIC)},
+		{"TCP", listeningOn(overTCP)},
+		{"QUIC", listeningOn(overQUIC)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

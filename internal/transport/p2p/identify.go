@@ -22,7 +22,7 @@ import (
 )
 
 // maxSites bounds the number of hosts that one name resolves to.
-const sitesMax = 16
+const maxSites = 16
 
 // resolver is the subset of [net.Resolver] that this package uses.
 type resolver interface {
@@ -38,11 +38,11 @@ func resolve(ctx context.Context, address string, dns resolver) ([]transport.Sit
 	if transport.IsService(address) {
 		return resolveService(ctx, address, dns)
 	}
-	family, name, ways, err := splitContact(address)
+	family, name, suffixes, err := splitContact(address)
 	if err != nil {
 		return nil, err
 	}
-	return resolveHost(ctx, family, name, ways, dns)
+	return resolveHost(ctx, family, name, suffixes, dns)
 }
 
 // resolveService returns the hosts in the SRV records of a service. It skips targets that do not resolve, because they
@@ -53,19 +53,19 @@ func resolveService(ctx context.Context, name string, dns resolver) ([]transport
 		return nil, fmt.Errorf("look up the service %s: %w", name, err)
 	}
 	records = slices.DeleteFunc(records, func(r *net.SRV) bool { return r.Port == 0 || r.Target == "." }) // RFC 2782: no such service
-	records = records[:min(len(records), sitesMax)]
+	records = records[:min(len(records), maxSites)]
 	found := make([][]transport.Site, len(records))
 	errs := make([]error, len(records))
 	var wait sync.WaitGroup
 	for i, r := range records {
 		wait.Go(func() {
-			found[i], errs[i] = resolveHost(ctx, "ip", strings.TrimSuffix(r.Target, "."), waysTo(int(r.Port)), dns)
+			found[i], errs[i] = resolveHost(ctx, "ip", strings.TrimSuffix(r.Target, "."), transportSuffixes(int(r.Port)), dns)
 		})
 	}
 	wait.Wait()
 	var sites []transport.Site
 	for _, s := range slices.Concat(found...) {
-		if !containsSite(sites, s) && len(sites) < sitesMax {
+		if !containsSite(sites, s) && len(sites) < maxSites {
 			sites = append(sites, s)
 		}
 	}
@@ -78,7 +78,7 @@ func resolveService(ctx context.Context, name string, dns resolver) ([]transport
 	return nil, fmt.Errorf("look up the service %s: it has no hosts", name)
 }
 
-func resolveHost(ctx context.Context, family, name string, ways []string, dns resolver) ([]transport.Site, error) {
+func resolveHost(ctx context.Context, family, name string, suffixes []string, dns resolver) ([]transport.Site, error) {
 	var ips []netip.Addr
 	if ip, err := netip.ParseAddr(name); err == nil {
 		ips = []netip.Addr{ip}
@@ -93,10 +93,10 @@ func resolveHost(ctx context.Context, family, name string, ways []string, dns re
 			continue
 		}
 		var s transport.Site
-		for _, way := range ways {
-			s = append(s, transport.Multiaddr(ip)+way)
+		for _, suffix := range suffixes {
+			s = append(s, transport.Multiaddr(ip)+suffix)
 		}
-		if !containsSite(sites, s) && len(sites) < sitesMax {
+		if !containsSite(sites, s) && len(sites) < maxSites {
 			sites = append(sites, s)
 		}
 	}
@@ -111,23 +111,23 @@ func containsSite(all []transport.Site, s transport.Site) bool {
 }
 
 // transportSuffixes returns the TCP and QUIC multiaddr suffixes for a port.
-func waysTo(port int) []string {
+func transportSuffixes(port int) []string {
 	return []string{fmt.Sprintf("/tcp/%d", port), fmt.Sprintf("/udp/%d/quic-v1", port)}
 }
 
 // splitContact splits an address into its IP family, its host, and the multiaddr suffixes that follow the IP address. A
 // host:port address has a suffix for TCP and a suffix for QUIC.
-func splitContact(address string) (family, name string, ways []string, err error) {
+func splitContact(address string) (family, name string, suffixes []string, err error) {
 	if !strings.HasPrefix(address, "/") {
 		name, port, err := transport.SplitAddress(address)
-		return "ip", name, waysTo(port), err
+		return "ip", name, transportSuffixes(port), err
 	}
-	m, err := parseDialled(address)
+	m, err := parseDialAddr(address)
 	if err != nil {
 		return "", "", nil, fmt.Errorf("address %q: %w", address, err)
 	}
 	zone := ""
-	if zones(m) == 1 {
+	if countZones(m) == 1 {
 		zone, m = "%"+m[0].Value(), m[1:]
 	}
 	first, rest := ma.SplitFirst(m)
@@ -147,7 +147,7 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	var addrs []ma.Multiaddr
 	wait := dialTimeoutLocal
 	for _, text := range site {
-		a, err := parseDialled(text)
+		a, err := parseDialAddr(text)
 		if err != nil {
 			return id.PeerID{}, fmt.Errorf("p2p: identify %s: %w", text, err)
 		}
@@ -159,23 +159,23 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
-	type answer struct {
+	type result struct {
 		who id.PeerID
 		err error
 	}
-	answers := make(chan answer, len(addrs))
+	results := make(chan result, len(addrs))
 	dials := 0
 	for _, d := range rankDials(addrs) {
-		if h.start(func() {
-			who, err := h.ask(ctx, d)
-			answers <- answer{who, err}
+		if h.spawn(func() {
+			peerID, err := h.identifyAddr(ctx, d)
+			results <- result{peerID, err}
 		}) {
 			dials++
 		}
 	}
-	var failed unreached
+	var failed dialErrors
 	for range dials {
-		a := <-answers
+		a := <-results
 		if a.err == nil {
 			return a.who, nil
 		}
@@ -189,14 +189,14 @@ func randomPeer() peer.ID {
 	for {
 		var key id.PeerID
 		rand.Read(key[:])
-		if p, err := peerOf(key); err == nil {
+		if p, err := toLibp2pID(key); err == nil {
 			return p
 		}
 	}
 }
 
 // identifyAddr dials one address after its delay, and returns the peer that listens there.
-func (h *host) ask(ctx context.Context, d network.AddrDelay) (id.PeerID, error) {
+func (h *host) identifyAddr(ctx context.Context, d network.AddrDelay) (id.PeerID, error) {
 	timer := time.NewTimer(d.Delay)
 	defer timer.Stop()
 	select {
@@ -212,11 +212,11 @@ func (h *host) ask(ctx context.Context, d network.AddrDelay) (id.PeerID, error) 
 	if err == nil {
 		c.Close()
 	}
-	return whoAnswered(d.Addr, err)
+	return peerFromDialError(d.Addr, err)
 }
 
 // peerFromDialError extracts the actual peer from the error of a dial to a [randomPeer].
-func whoAnswered(at ma.Multiaddr, err error) (id.PeerID, error) {
+func peerFromDialError(at ma.Multiaddr, err error) (id.PeerID, error) {
 	if err == nil {
 		return id.PeerID{}, errors.New("the peer did not present its key")
 	}

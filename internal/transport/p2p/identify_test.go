@@ -16,19 +16,19 @@ import (
 )
 
 // fakeResolver is a resolver without SRV records.
-type addresses func(ctx context.Context, family, host string) ([]netip.Addr, error)
+type fakeResolver func(ctx context.Context, family, host string) ([]netip.Addr, error)
 
-func (a addresses) LookupNetIP(ctx context.Context, family, host string) ([]netip.Addr, error) {
+func (a fakeResolver) LookupNetIP(ctx context.Context, family, host string) ([]netip.Addr, error) {
 	return a(ctx, family, host)
 }
 
-func (addresses) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+func (fakeResolver) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
 	return "", nil, errors.New("no such host")
 }
 
 func TestResolve(t *testing.T) {
 	t.Parallel()
-	look := addresses(func(_ context.Context, family, host string) (out []netip.Addr, err error) {
+	dns := fakeResolver(func(_ context.Context, family, host string) (out []netip.Addr, err error) {
 		names := map[string][]string{
 			"both.example": {"10.0.0.1", "::ffff:10.0.0.1", "fd00::1", "fe80::1"},
 			"far.example":  {"fe80::1"},
@@ -59,7 +59,7 @@ func TestResolve(t *testing.T) {
 		"/dns/both.example/tcp/7":          "/ip4/10.0.0.1/tcp/7, /ip6/fd00::1/tcp/7",
 		"/dns6/both.example/udp/7/quic-v1": "/ip6/fd00::1/udp/7/quic-v1",
 	} {
-		sites, err := resolve(t.Context(), address, look)
+		sites, err := resolve(t.Context(), address, dns)
 		var texts []string
 		for _, s := range sites {
 			texts = append(texts, strings.Join(s, " "))
@@ -68,18 +68,18 @@ func TestResolve(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %s", address, got, err, want)
 		}
 	}
-	if sites, err := resolve(t.Context(), "many.example", look); err != nil || len(sites) != sitesMax {
+	if sites, err := resolve(t.Context(), "many.example", dns); err != nil || len(sites) != maxSites {
 		t.Errorf("a name with 40 addresses: %d, %v", len(sites), err)
 	}
 	for _, bad := range []string{"none.example", "far.example", "/ip4/10.0.0.1", "/dnsaddr/both.example/tcp/7", "_mosaik._tcp.example:7", "/ip4/10.0.0.1/udp", "a:b"} {
-		if sites, err := resolve(t.Context(), bad, look); err == nil {
+		if sites, err := resolve(t.Context(), bad, dns); err == nil {
 			t.Errorf("%s is %v", bad, sites)
 		}
 	}
 }
 
 // A dial error is a single line without libp2p's peer IDs.
-func TestDialFailureText(t *testing.T) {
+func TestDialFailureMessage(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	h, other := openHost(t, network, ""), openHost(t, network, "")
@@ -104,7 +104,7 @@ func TestDialFailureText(t *testing.T) {
 }
 
 // Identify fails in time on a server that is not a node, whatever that server sends, and closes the connection.
-func TestIdentifyStrangeServers(t *testing.T) {
+func TestIdentifyNonNodeServers(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), "")
 	for name, serve := range map[string]func(net.Conn){
@@ -159,9 +159,9 @@ func TestIdentifyStrangeServers(t *testing.T) {
 				t.Fatal(err)
 			}
 			begin := time.Now()
-			who, err := h.Identify(t.Context(), sites[0])
+			peerID, err := h.Identify(t.Context(), sites[0])
 			if took := time.Since(begin); !errors.Is(err, transport.ErrUnreachable) || took > dialTimeoutLocal+5*time.Second {
-				t.Errorf("Identify = %v, %v after %v", who, err, took)
+				t.Errorf("Identify = %v, %v after %v", peerID, err, took)
 			}
 			l.Close()
 			<-ended

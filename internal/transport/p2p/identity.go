@@ -11,7 +11,7 @@ import (
 )
 
 // toLibp2pID converts a peer ID to libp2p's form, which wraps the same public key.
-func peerOf(p id.PeerID) (peer.ID, error) {
+func toLibp2pID(p id.PeerID) (peer.ID, error) {
 	key, err := crypto.UnmarshalEd25519PublicKey(p[:])
 	if err != nil {
 		return "", err
@@ -20,7 +20,7 @@ func peerOf(p id.PeerID) (peer.ID, error) {
 }
 
 // fromLibp2pID converts a libp2p peer ID to a mosaik peer ID. It fails for keys other than Ed25519.
-func idOf(p peer.ID) (id.PeerID, error) {
+func fromLibp2pID(p peer.ID) (id.PeerID, error) {
 	key, err := p.ExtractPublicKey()
 	if err != nil {
 		return id.PeerID{}, err

@@ -38,7 +38,7 @@ func TestWithoutNetlink(t *testing.T) {
 		t.Fatalf("addresses are %v", addrs)
 	}
 	for _, a := range addrs {
-		if name, ok := known[ipOf(t, a)]; !ok || name != interfaces()[ipOf(t, a)] {
+		if name, ok := known[mustParseIP(t, a)]; !ok || name != interfaces()[mustParseIP(t, a)] {
 			t.Errorf("%s belongs to no interface in %v", a, known)
 		}
 	}

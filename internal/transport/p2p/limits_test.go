@@ -19,11 +19,11 @@ func TestDroppedDialsAreNotCounted(t *testing.T) {
 	t.Parallel()
 	net := id.Random()
 	near, far := openHost(t, net, overTCP), openHost(t, net, overTCP)
-	nearID, err := peerOf(near.ID())
+	nearID, err := toLibp2pID(near.ID())
 	if err != nil {
 		t.Fatal(err)
 	}
-	farID, err := peerOf(far.ID())
+	farID, err := toLibp2pID(far.ID())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,23 +9,23 @@ import (
 // filter. The transports in this package remove the extra zone.
 
 // maskLinkLocal doubles the zone of a link-local address. It returns other addresses unchanged.
-func disguise(a ma.Multiaddr) ma.Multiaddr {
-	if zones(a) == 1 {
+func maskLinkLocal(a ma.Multiaddr) ma.Multiaddr {
+	if countZones(a) == 1 {
 		return append(ma.Multiaddr{a[0]}, a...)
 	}
 	return a
 }
 
 // unmaskLinkLocal reverses maskLinkLocal.
-func undisguise(a ma.Multiaddr) ma.Multiaddr {
-	if n := zones(a); n > 1 {
+func unmaskLinkLocal(a ma.Multiaddr) ma.Multiaddr {
+	if n := countZones(a); n > 1 {
 		return a[n-1:]
 	}
 	return a
 }
 
 // countZones returns the number of zones at the start of an address.
-func zones(a ma.Multiaddr) int {
+func countZones(a ma.Multiaddr) int {
 	for i := range a {
 		if a[i].Code() != ma.P_IP6ZONE {
 			return i
@@ -35,7 +35,7 @@ func zones(a ma.Multiaddr) int {
 }
 
 // CanDial reports whether a is a TCP address, ignoring any zones.
-func (t *tcpDialer) CanDial(a ma.Multiaddr) bool { return t.TcpTransport.CanDial(a[zones(a):]) }
+func (t *tcpTransport) CanDial(a ma.Multiaddr) bool { return t.TcpTransport.CanDial(a[countZones(a):]) }
 
 // CanDial reports whether a is a QUIC address, ignoring any zones.
-func (t *quicDialer) CanDial(a ma.Multiaddr) bool { return t.Transport.CanDial(a[zones(a):]) }
+func (t *quicTransport) CanDial(a ma.Multiaddr) bool { return t.Transport.CanDial(a[countZones(a):]) }

@@ -24,9 +24,9 @@ func TestDialUpdateKeepsZone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	to := disguise(ma.StringCast("/ip6zone/lo" + plain.String()))
-	dialer := openHost(t, id.Random(), overTCP).stack.swarm.TransportForDialing(to).(*tcpDialer)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	to := maskLinkLocal(ma.StringCast("/ip6zone/lo" + plain.String()))
+	dialer := openHost(t, id.Random(), overTCP).stack.swarm.TransportForDialing(to).(*tcpTransport)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	updates, failed := make(chan tpt.DialUpdate, 1), make(chan error, 1)
 	go func() {
 		_, err := dialer.DialWithUpdates(ctx, to, randomPeer(), updates)

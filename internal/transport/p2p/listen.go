@@ -18,7 +18,7 @@ import (
 type listenAddr struct {
 	addr     ma.Multiaddr
 	optional bool
-	free     ma.Multiaddr // same address with port 0, used if the default port is taken; nil for a configured port
+	fallback ma.Multiaddr // same address with port 0, used if the default port is taken; nil for a configured port
 }
 
 // listenAddrs returns the configured listen addresses. The default is free ports on loopback for reach Host, and
@@ -28,7 +28,7 @@ func listenAddrs(cfg transport.Config) ([]listenAddr, error) {
 	texts := cfg.Listen
 	if len(texts) == 0 {
 		if cfg.Reach != transport.ReachHost {
-			return listenByDefault()
+			return defaultListenAddrs()
 		}
 		texts = []string{"127.0.0.1:0"}
 	}
@@ -49,7 +49,7 @@ func listenAddrs(cfg transport.Config) ([]listenAddr, error) {
 	return out, nil
 }
 
-func listenByDefault() ([]listenAddr, error) {
+func defaultListenAddrs() ([]listenAddr, error) {
 	out, err := expandListen(fmt.Sprintf(":%d", transport.DefaultPort))
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func listenByDefault() ([]listenAddr, error) {
 		return nil, err
 	}
 	for i := range out {
-		out[i].free = free[i].addr
+		out[i].fallback = free[i].addr
 	}
 	return out, nil
 }

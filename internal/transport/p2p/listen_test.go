@@ -47,7 +47,7 @@ func TestListenAddrs(t *testing.T) {
 			if a.optional {
 				text = "?" + text
 			}
-			if a.free != nil && a.free.String() == strings.Replace(a.addr.String(), "4001", "0", 1) {
+			if a.fallback != nil && a.fallback.String() == strings.Replace(a.addr.String(), "4001", "0", 1) {
 				text += " or 0"
 			}
 			texts = append(texts, text)
@@ -94,7 +94,7 @@ func TestDefaultPort(t *testing.T) {
 	}
 }
 
-func ipOf(t *testing.T, addr string) netip.Addr {
+func mustParseIP(t *testing.T, addr string) netip.Addr {
 	t.Helper()
 	parts := strings.Split(addr, "/")
 	ip, err := netip.ParseAddr(parts[2])
@@ -113,7 +113,7 @@ func TestReachHost(t *testing.T) {
 		t.Errorf("addresses are %v, want one for each transport", addrs)
 	}
 	for _, a := range addrs {
-		if !ipOf(t, a).IsLoopback() {
+		if !mustParseIP(t, a).IsLoopback() {
 			t.Errorf("%s is not a loopback address", a)
 		}
 	}
@@ -133,7 +133,7 @@ func TestReachLAN(t *testing.T) {
 		t.Fatalf("addresses are %v", addrs)
 	}
 	for _, a := range addrs {
-		ip := ipOf(t, a)
+		ip := mustParseIP(t, a)
 		if ip.IsUnspecified() || ip.Is6() && ip.IsLinkLocalUnicast() {
 			t.Errorf("%s cannot be dialed from another host", a)
 		}
@@ -153,7 +153,7 @@ func TestReachLAN(t *testing.T) {
 		if err != nil || prefix.Addr().IsLinkLocalUnicast() || prefix.Addr().IsLoopback() {
 			continue
 		}
-		if !slices.ContainsFunc(addrs, func(a string) bool { return ipOf(t, a) == prefix.Addr() }) {
+		if !slices.ContainsFunc(addrs, func(a string) bool { return mustParseIP(t, a) == prefix.Addr() }) {
 			t.Errorf("interface address %v is not among %v", prefix.Addr(), addrs)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Listen implements [tpt.Transport].
-func (t *tcpDialer) Listen(addr ma.Multiaddr) (tpt.Listener, error) {
+func (t *tcpTransport) Listen(addr ma.Multiaddr) (tpt.Listener, error) {
 	l, err := t.TcpTransport.Listen(addr)
 	if err != nil {
 		return nil, err

@@ -14,14 +14,14 @@ import (
 // CheckMultiaddr returns an error if a multiaddr cannot be dialed. It accepts multiaddrs of transports other than TCP
 // and QUIC.
 func CheckMultiaddr(text string) error {
-	_, err := parseDialled(text)
+	_, err := parseDialAddr(text)
 	return err
 }
 
 // CheckSite is like [CheckMultiaddr] for an address without a peer ID. It also rejects circuit addresses, which do not
 // identify a single peer.
 func CheckSite(text string) error {
-	a, err := parseDialled(text)
+	a, err := parseDialAddr(text)
 	if err == nil && isCircuit(a) {
 		err = errors.New("a relay serves many peers: prefix the address with the peer's identity and @")
 	}
@@ -49,7 +49,7 @@ func parseAddr(text string) (ma.Multiaddr, error) {
 	if err != nil {
 		return nil, err
 	}
-	if manet.IsIP6LinkLocal(a) && zones(a) == 0 {
+	if manet.IsIP6LinkLocal(a) && countZones(a) == 0 {
 		return nil, transport.ErrNoZone
 	}
 	switch first := a[0]; first.Code() {
@@ -62,7 +62,7 @@ func parseAddr(text string) (ma.Multiaddr, error) {
 }
 
 // parseDialAddr parses a multiaddr and checks that it can be dialed.
-func parseDialled(text string) (ma.Multiaddr, error) {
+func parseDialAddr(text string) (ma.Multiaddr, error) {
 	if strings.HasSuffix(text, transport.ThroughRelay) {
 		return parseCircuit(text)
 	}
@@ -70,19 +70,19 @@ func parseDialled(text string) (ma.Multiaddr, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := zones(a) // index of the host component
+	at := countZones(a) // index of the host component
 	switch a[at].Code() {
 	case ma.P_IP4, ma.P_IP6, ma.P_DNS, ma.P_DNS4, ma.P_DNS6:
 	default:
 		return a, nil
 	}
-	ways := a[at+1:]
-	tcp := len(ways) == 1 && ways[0].Code() == ma.P_TCP
-	quic := len(ways) == 2 && ways[0].Code() == ma.P_UDP && ways[1].Code() == ma.P_QUIC_V1
+	suffix := a[at+1:]
+	tcp := len(suffix) == 1 && suffix[0].Code() == ma.P_TCP
+	quic := len(suffix) == 2 && suffix[0].Code() == ma.P_UDP && suffix[1].Code() == ma.P_QUIC_V1
 	switch {
 	case manet.IsIPUnspecified(a):
 		return nil, transport.ErrUnspecified
-	case !tcp && !quic || ways[0].Value() == "0":
+	case !tcp && !quic || suffix[0].Value() == "0":
 		host := a[:at+1].String()
 		return nil, fmt.Errorf("want %s/tcp/4001 or %s/udp/4001/quic-v1, with the port in place of 4001", host, host)
 	}

@@ -7,20 +7,20 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-func TestParseDialled(t *testing.T) {
+func TestParseDialAddr(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		"/ip4/10.0.0.5/tcp/4001", "/ip6/fd00::5/udp/4001/quic-v1", "/dns/node-1.example/tcp/1", "/dns4/node_1/tcp/1", "/memory/1",
 		"/ip6zone/eth0/ip6/fe80::1/tcp/1", "/ip6zone/eth0/ip6/fe80::1/udp/1/quic-v1",
 	} {
-		if a, err := parseDialled(text); err != nil || a.String() != text {
+		if a, err := parseDialAddr(text); err != nil || a.String() != text {
 			t.Errorf("%q: %v, %v", text, a, err)
 		}
 	}
 	const relay = "/p2p/12D3KooWK99VoVxNE7XzyBwXEzW7xhK7Gpv85r9F3V3fyKSUKPH5"
 	for _, text := range []string{"/ip4/10.0.0.5/tcp/4001", "/ip6/fd00::5/udp/4001/quic-v1"} {
 		text += relay + transport.ThroughRelay
-		if a, err := parseDialled(text); err != nil || a.String() != text {
+		if a, err := parseDialAddr(text); err != nil || a.String() != text {
 			t.Errorf("%q: %v, %v", text, a, err)
 		}
 		if err := CheckSite(text); err == nil || !strings.Contains(err.Error(), "identity") {
@@ -46,7 +46,7 @@ func TestParseDialled(t *testing.T) {
 		"/nonsense":                       "nonsense",
 		"/":                               "",
 	} {
-		if a, err := parseDialled(text); err == nil || !strings.Contains(err.Error(), want) {
+		if a, err := parseDialAddr(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v; want %q in the error", text, a, err, want)
 		}
 	}

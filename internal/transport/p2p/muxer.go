@@ -16,14 +16,14 @@ const writeTimeout = time.Minute
 
 // maxMuxerFrame is the size of the largest yamux frame, including its header. With the default of 64 KiB, a 64 KiB
 // payload and its headers would need a second frame for the last few bytes.
-const maxMessage = 66 << 10
+const maxMuxerFrame = 66 << 10
 
 // muxer is the stream multiplexer for TCP: yamux on top of an [activityConn].
 type muxer struct{ yamux network.Multiplexer }
 
 func newMuxer() network.Multiplexer {
 	c := *yamux.DefaultTransport.Config()
-	c.MaxMessageSize = maxMessage
+	c.MaxMessageSize = maxMuxerFrame
 	c.EnableKeepAlive = false // The control stream has its own heartbeat.
 	c.ConnectionWriteTimeout = writeTimeout
 	t := yamux.Transport(yamuxlib.Config(c))
@@ -31,9 +31,9 @@ func newMuxer() network.Multiplexer {
 }
 
 func (m muxer) NewConn(c net.Conn, isServer bool, scope network.PeerScope) (network.MuxedConn, error) {
-	e := &ear{Conn: c}
-	e.heard.Store(clock())
-	muxed, err := m.yamux.NewConn(e, isServer, firstWindows{scope})
+	e := &activityConn{Conn: c}
+	e.lastReadAt.Store(monoNow())
+	muxed, err := m.yamux.NewConn(e, isServer, initialWindowScope{scope})
 	if err != nil {
 		return nil, err
 	}
@@ -44,17 +44,17 @@ func (m muxer) NewConn(c net.Conn, isServer bool, scope network.PeerScope) (netw
 // because the stream limits already bound that memory. If the initial window is denied, yamux closes the whole
 // connection for an inbound stream, and leaks one of its 256 pending-stream slots for an outbound stream. Window growth
 // is counted, and can be denied safely.
-type firstWindows struct{ network.PeerScope }
+type initialWindowScope struct{ network.PeerScope }
 
-func (s firstWindows) BeginSpan() (network.ResourceScopeSpan, error) {
+func (s initialWindowScope) BeginSpan() (network.ResourceScopeSpan, error) {
 	span, err := s.PeerScope.BeginSpan()
-	return firstWindow{span}, err
+	return initialWindowSpan{span}, err
 }
 
-type firstWindow struct{ network.ResourceScopeSpan }
+type initialWindowSpan struct{ network.ResourceScopeSpan }
 
 // ReserveMemory grants reservations of the highest priority, which yamux uses only for the initial window.
-func (w firstWindow) ReserveMemory(size int, priority uint8) error {
+func (w initialWindowSpan) ReserveMemory(size int, priority uint8) error {
 	if priority == network.ReservationPriorityAlways {
 		return nil
 	}
@@ -63,13 +63,13 @@ func (w firstWindow) ReserveMemory(size int, priority uint8) error {
 
 type muxedConn struct {
 	network.MuxedConn
-	ear *ear
+	activity *activityConn
 }
 
 // As exposes the activityConn to [host.connOf].
 func (c muxedConn) As(target any) bool {
-	if t, ok := target.(**ear); ok {
-		*t = c.ear
+	if t, ok := target.(**activityConn); ok {
+		*t = c.activity
 		return true
 	}
 	return c.MuxedConn.As(target)
@@ -77,15 +77,15 @@ func (c muxedConn) As(target any) bool {
 
 // activityConn records when data last arrived on a TCP connection. It sits below the multiplexer, because a stream's
 // Read can block while it sends a window update, and then does not show that the peer is alive.
-type ear struct {
+type activityConn struct {
 	net.Conn
-	heard atomic.Int64 // a monoNow value
+	lastReadAt atomic.Int64 // a monoNow value
 }
 
-func (e *ear) Read(b []byte) (int, error) {
+func (e *activityConn) Read(b []byte) (int, error) {
 	n, err := e.Conn.Read(b)
 	if n > 0 {
-		e.heard.Store(clock())
+		e.lastReadAt.Store(monoNow())
 	}
 	return n, err
 }
@@ -94,7 +94,7 @@ func (e *ear) Read(b []byte) (int, error) {
 var epoch = time.Now()
 
 // monoNow returns the nanoseconds since epoch on the monotonic clock. Unlike a time.Time, the value fits in an atomic.
-func clock() int64 { return int64(time.Since(epoch)) }
+func monoNow() int64 { return int64(time.Since(epoch)) }
 
 // monoTime converts a monoNow value to a time.
-func onClock(t int64) time.Time { return epoch.Add(time.Duration(t)) }
+func monoTime(t int64) time.Time { return epoch.Add(time.Duration(t)) }

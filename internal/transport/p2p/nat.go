@@ -26,7 +26,7 @@ import (
 func (h *host) newNATManager() *nat.Manager {
 	return nat.NewManager(h.ctx, natHost{h}, nat.Config{
 		Logger:             h.log,
-		Metrics:            h.meter.nat,
+		Metrics:            h.metrics.nat,
 		Transient:          h.cfg.Passing,
 		Advertised:         len(h.advertised) > 0,
 		WithoutRelaying:    h.cfg.WithoutRelaying,
@@ -69,8 +69,8 @@ func (h *host) serveHolePunch(s transport.Stream) {
 // natHost implements [nat.Host] and [nat.Prober].
 type natHost struct{ *host }
 
-func (h natHost) Go(fn func()) bool { return h.start(fn) }
-func (h natHost) RefreshAddrs()     { h.readdress() }
+func (h natHost) Go(fn func()) bool { return h.spawn(fn) }
+func (h natHost) RefreshAddrs()     { h.refreshAddrs() }
 
 func (h natHost) DirectConns() []nat.Conn {
 	type ranked struct {
@@ -85,7 +85,7 @@ func (h natHost) DirectConns() []nat.Conn {
 		}
 	}
 	h.mu.Unlock()
-	scope := func(r ranked) nat.Scope { return nat.ScopeOf(ipIn(r.conn.raw.RemoteMultiaddr())) }
+	scope := func(r ranked) nat.Scope { return nat.ScopeOf(addrIP(r.conn.raw.RemoteMultiaddr())) }
 	slices.SortFunc(all, func(a, b ranked) int { return cmp.Or(cmp.Compare(scope(a), scope(b)), cmp.Compare(a.rtt, b.rtt)) })
 	out := make([]nat.Conn, len(all))
 	for i, r := range all {
@@ -95,14 +95,14 @@ func (h natHost) DirectConns() []nat.Conn {
 }
 
 func (h natHost) DirectConn(p id.PeerID) nat.Conn {
-	if c := h.directly(p); c != nil {
+	if c := h.directConn(p); c != nil {
 		return natConn{c}
 	}
 	return nil
 }
 
 func (h natHost) DialDirect(ctx context.Context, p id.PeerID) (nat.Conn, error) {
-	c, err := h.connectDirectly(ctx, id.PeerAddr{ID: p})
+	c, err := h.connectDirect(ctx, id.PeerAddr{ID: p})
 	if err != nil {
 		return nil, err
 	}
@@ -112,8 +112,8 @@ func (h natHost) DialDirect(ctx context.Context, p id.PeerID) (nat.Conn, error) 
 // RelayCandidates examines a bounded sample of the peers, in the random order of map iteration.
 func (h natHost) RelayCandidates(limit int, onlyIPv4 bool) (out []id.PeerID) {
 	public := func(addr string) bool {
-		a, err := parseDialled(addr)
-		return err == nil && !isCircuit(a) && ipIn(a).IsValid() && nat.ScopeOf(ipIn(a)) == nat.ScopePublic &&
+		a, err := parseDialAddr(addr)
+		return err == nil && !isCircuit(a) && addrIP(a).IsValid() && nat.ScopeOf(addrIP(a)) == nat.ScopePublic &&
 			(!onlyIPv4 || isPublicIPv4(a))
 	}
 	h.mu.Lock()
@@ -131,14 +131,14 @@ func (h natHost) RelayCandidates(limit int, onlyIPv4 bool) (out []id.PeerID) {
 }
 
 func (h natHost) ListenIPs() (out []netip.Addr) {
-	for _, a := range spellOut(h.listening(), interfaces()) {
-		out = append(out, ipIn(a))
+	for _, a := range expandWildcards(h.boundAddrs(), interfaces()) {
+		out = append(out, addrIP(a))
 	}
 	return out
 }
 
 func (h natHost) PublicIPv4Addrs() (out []string) {
-	for _, a := range slices.Concat(h.advertised, spellOut(h.listening(), interfaces())) {
+	for _, a := range slices.Concat(h.advertised, expandWildcards(h.boundAddrs(), interfaces())) {
 		if isPublicIPv4(a) && !slices.Contains(out, a.String()) {
 			out = append(out, a.String())
 		}
@@ -152,9 +152,9 @@ func (h natHost) IsLocalIP(ip netip.Addr) bool {
 }
 
 func (h natHost) CircuitAddr(relay id.PeerID, relayAddr string) (string, error) {
-	addr, err := circuitAddress(relay, relayAddr)
+	addr, err := formatCircuitAddr(relay, relayAddr)
 	if err == nil {
-		_, err = parseDialled(addr)
+		_, err = parseDialAddr(addr)
 	}
 	return addr, err
 }
@@ -166,7 +166,7 @@ func (h natHost) Probe(ctx context.Context, ip netip.Addr, port nat.Port) (id.Pe
 		return id.PeerID{}, err
 	}
 	if !port.UDP {
-		return h.ask(ctx, network.AddrDelay{Addr: a})
+		return h.identifyAddr(ctx, network.AddrDelay{Addr: a})
 	}
 	config, _ := h.stack.identity.ConfigForPeer(randomPeer())
 	config.NextProtos = []string{"libp2p"}
@@ -175,15 +175,15 @@ func (h natHost) Probe(ctx context.Context, ip netip.Addr, port nat.Port) (id.Pe
 	if err == nil {
 		c.CloseWithError(0, "")
 	}
-	return whoAnswered(a, err)
+	return peerFromDialError(a, err)
 }
 
 // natConn implements [nat.Conn] and [nat.RelayedConn].
 type natConn struct{ *conn }
 
 func (c natConn) Peer() id.PeerID       { return c.peer }
-func (c natConn) Done() <-chan struct{} { return c.gone }
-func (c natConn) HasDirectConn() bool   { return c.host.directly(c.peer) != nil }
+func (c natConn) Done() <-chan struct{} { return c.done }
+func (c natConn) HasDirectConn() bool   { return c.host.directConn(c.peer) != nil }
 
 func (c natConn) Open(ctx context.Context, protocol string) (transport.Stream, error) {
 	s, err := c.open(ctx, protocol)
@@ -203,7 +203,7 @@ func (c natConn) LocalAddrs() []string {
 
 func (c natConn) DialSimultaneous(addrs []string, client bool, timeout time.Duration) error {
 	h := c.host
-	p, err := peerOf(c.peer)
+	p, err := toLibp2pID(c.peer)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (c natConn) DialSimultaneous(addrs []string, client bool, timeout time.Dura
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if reason := direct.why(); reason != nil {
+	if reason := direct.closeReason(); reason != nil {
 		return reason
 	}
 	return nil
@@ -247,7 +247,7 @@ func (p *punchedInbound) As(target any) bool {
 // parseDirectAddrs parses multiaddrs, and skips circuit addresses and addresses that are not dialable.
 func parseDirectAddrs(addrs []string) (out []ma.Multiaddr) {
 	for _, addr := range addrs {
-		if a, err := parseDialled(addr); err == nil && !isCircuit(a) {
+		if a, err := parseDialAddr(addr); err == nil && !isCircuit(a) {
 			out = append(out, a)
 		}
 	}
@@ -255,7 +255,7 @@ func parseDirectAddrs(addrs []string) (out []ma.Multiaddr) {
 }
 
 func isPublicIPv4(a ma.Multiaddr) bool {
-	ip := ipIn(a)
+	ip := addrIP(a)
 	return ip.Is4() && nat.ScopeOf(ip) == nat.ScopePublic
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	peersMax = 1 << 16 // bounds host.peers
-	bansMax  = 1 << 14 // bounds host.bans
+	maxPeers = 1 << 16 // bounds host.peers
+	maxBans  = 1 << 14 // bounds host.bans
 
 	// duplicateGrace is how long both sides use duplicate connections before the surplus connections are closed.
 	duplicateGrace = 2 * time.Second
@@ -20,24 +20,24 @@ const (
 
 // peerState is the host's record of one peer. host.mu guards it.
 type peerState struct {
-	addrs     []string              // addresses to dial, oldest first; copied on write
-	worked    string                // address of the last successful dial; never evicted from addrs
-	usable    []*conn               // connections that have completed the hello
-	newest    transport.Incarnation // highest known incarnation; zero after Forget
-	seen      int64                 // monoNow value of its last activity; open connections may have a later value
-	over      bool                  // that incarnation has exited, unless it still has a connection
-	rtt       time.Duration         // latest round-trip time; zero if not measured
-	tags      map[string]bool       // set by Protect
-	resolving bool                  // resolveDuplicates is running
-	arrival   *arrival              // shared by the dials in progress; nil if there has been none
+	addrs       []string              // addresses to dial, oldest first; copied on write
+	workingAddr string                // address of the last successful dial; never evicted from addrs
+	usable      []*conn               // connections that have completed the hello
+	newest      transport.Incarnation // highest known incarnation; zero after Forget
+	lastSeen    int64                 // monoNow value of its last activity; open connections may have a later value
+	exited      bool                  // that incarnation has exited, unless it still has a connection
+	rtt         time.Duration         // latest round-trip time; zero if not measured
+	tags        map[string]bool       // set by Protect
+	resolving   bool                  // resolveDuplicates is running
+	connected   *connSignal           // shared by the dials in progress; nil if there has been none
 }
 
 // peerLocked returns the record of a peer, and creates it if necessary.
 func (h *host) peerLocked(p id.PeerID) *peerState {
 	st := h.peers[p]
 	if st == nil {
-		if len(h.peers) >= peersMax {
-			h.forgetLocked()
+		if len(h.peers) >= maxPeers {
+			h.evictPeersLocked()
 		}
 		st = new(peerState)
 		h.peers[p] = st
@@ -46,8 +46,8 @@ func (h *host) peerLocked(p id.PeerID) *peerState {
 }
 
 // evictPeersLocked removes up to a tenth of the peers. It keeps connected and protected peers.
-func (h *host) forgetLocked() {
-	left := peersMax / 10
+func (h *host) evictPeersLocked() {
+	left := maxPeers / 10
 	for p, st := range h.peers {
 		if left == 0 {
 			return
@@ -65,7 +65,7 @@ func (h *host) forgetLocked() {
 func (st *peerState) best() *conn {
 	var best *conn
 	for _, c := range st.usable {
-		if best == nil || c.before(best) {
+		if best == nil || c.betterThan(best) {
 			best = c
 		}
 	}
@@ -73,23 +73,23 @@ func (st *peerState) best() *conn {
 }
 
 // betterThan reports whether c is preferred to another connection to the same peer.
-func (c *conn) before(o *conn) bool {
+func (c *conn) betterThan(o *conn) bool {
 	if direct := c.circuit == nil; direct != (o.circuit == nil) {
 		return direct
 	}
-	if p := c.preferred(); p != o.preferred() {
+	if p := c.dialedBySmallerID(); p != o.dialedBySmallerID() {
 		return p
 	}
-	return c.order > o.order
+	return c.dialSeq > o.dialSeq
 }
 
 // dialedBySmallerID reports whether the side with the smaller peer ID dialed the connection.
-func (c *conn) preferred() bool { return c.dialed == (c.host.self.Compare(c.peer) < 0) }
+func (c *conn) dialedBySmallerID() bool { return c.dialed == (c.host.self.Compare(c.peer) < 0) }
 
 // connSignal is a context that is canceled when a connection to a peer becomes usable.
-type arrival struct {
+type connSignal struct {
 	context.Context
-	end context.CancelFunc
+	fire context.CancelFunc
 }
 
 // untilUsable returns a context that is also canceled when any inbound or outbound connection to the peer becomes
@@ -106,11 +106,11 @@ func (h *host) untilUsable(ctx context.Context, p id.PeerID, direct bool) (conte
 		cancel()
 		return ctx, cancel
 	}
-	if st.arrival == nil {
+	if st.connected == nil {
 		c, end := context.WithCancel(context.Background())
-		st.arrival = &arrival{c, end}
+		st.connected = &connSignal{c, end}
 	}
-	stop := context.AfterFunc(st.arrival, cancel)
+	stop := context.AfterFunc(st.connected, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
@@ -124,27 +124,27 @@ func (st *peerState) remove(c *conn) bool {
 }
 
 // announceStreamsLocked sends the pending stream headers to a peer that has duplicate connections.
-func (h *host) introduceLocked(st *peerState) {
-	var silent []*stream
+func (h *host) announceStreamsLocked(st *peerState) {
+	var pending []*stream
 	for _, c := range st.usable {
-		silent = append(silent, c.setDoubled(len(st.usable) > 1)...)
+		pending = append(pending, c.setHasDuplicate(len(st.usable) > 1)...)
 	}
-	if len(silent) == 0 {
+	if len(pending) == 0 {
 		return
 	}
-	h.startLocked(func() {
-		for _, s := range silent {
-			s.begin(nil)
+	h.spawnLocked(func() {
+		for _, s := range pending {
+			s.sendHeader(nil)
 		}
 	})
 }
 
 // peerUsesAllConns reports whether the peer has been using all of its connections for duplicateGrace. By then it has
 // chosen the same connection as this side, and any streams that it opened on the other connections have arrived.
-func (st *peerState) metAll() bool {
-	latest := clock() - int64(duplicateGrace)
+func (st *peerState) peerUsesAllConns() bool {
+	latest := monoNow() - int64(duplicateGrace)
 	return !slices.ContainsFunc(st.usable, func(c *conn) bool {
-		met := c.met.Load()
+		met := c.firstPingAt.Load()
 		return met == 0 || met > latest
 	})
 }
@@ -160,18 +160,18 @@ func (h *host) resolveDuplicates(p id.PeerID) {
 		case <-h.ctx.Done():
 			return
 		}
-		h.drop(h.outdone(p), link.CodeTimeout)
+		h.closeConns(h.staleConns(p), link.CodeTimeout)
 		h.mu.Lock()
 		st := h.peers[p]
 		if st == nil || len(st.usable) < 2 {
 			if st != nil {
 				st.resolving = false
-				h.introduceLocked(st)
+				h.announceStreamsLocked(st)
 			}
 			h.mu.Unlock()
 			return
 		}
-		keep, met := st.best(), st.metAll()
+		keep, met := st.best(), st.peerUsesAllConns()
 		var idle []*conn
 		for _, c := range st.usable {
 			if met && c != keep && c.streams.Load() == 0 {
@@ -179,7 +179,7 @@ func (h *host) resolveDuplicates(p id.PeerID) {
 			}
 		}
 		h.mu.Unlock()
-		h.drop(idle, link.CodeUnneeded)
+		h.closeConns(idle, link.CodeUnneeded)
 	}
 }
 
@@ -209,7 +209,7 @@ func (h *host) Connections() []transport.Connection {
 	var out []transport.Connection
 	for p, st := range h.peers {
 		if c := st.best(); c != nil {
-			out = append(out, transport.Connection{Peer: p, Transport: c.transport, Dialled: c.dialed, Since: c.born, Relay: c.relay()})
+			out = append(out, transport.Connection{Peer: p, Transport: c.transport, Dialled: c.dialed, Since: c.createdAt, Relay: c.relay()})
 		}
 	}
 	slices.SortFunc(out, func(a, b transport.Connection) int { return a.Peer.Compare(b.Peer) })
@@ -226,14 +226,14 @@ func (h *host) RTT(p id.PeerID) (time.Duration, bool) {
 	return st.rtt, true
 }
 
-func (h *host) Supersede(p id.PeerID, newest transport.Incarnation, quiet time.Duration) {
+func (h *host) Supersede(p id.PeerID, newest transport.Incarnation, sinceSeen time.Duration) {
 	h.mu.Lock()
-	old := h.supersedeLocked(p, newest, clock()-int64(quiet))
-	if st := h.peers[p]; quiet == transport.Over && newest == st.newest {
-		st.over = true
+	old := h.supersedeLocked(p, newest, monoNow()-int64(sinceSeen))
+	if st := h.peers[p]; sinceSeen == transport.Over && newest == st.newest {
+		st.exited = true
 	}
 	h.mu.Unlock()
-	h.drop(old, link.CodeSupplanted)
+	h.closeConns(old, link.CodeSupplanted)
 }
 
 // supersedeLocked records the newest incarnation of a peer and when it was last seen. It returns the connections of
@@ -244,12 +244,12 @@ func (h *host) supersedeLocked(p id.PeerID, newest transport.Incarnation, seen i
 	case newest < st.newest:
 		return nil
 	case newest == st.newest:
-		if seen > st.seen {
-			st.seen, st.over = seen, false
+		if seen > st.lastSeen {
+			st.lastSeen, st.exited = seen, false
 		}
 		return nil
 	}
-	st.newest, st.seen, st.over = newest, seen, false
+	st.newest, st.lastSeen, st.exited = newest, seen, false
 	for _, c := range st.usable {
 		if c.incarnation < newest {
 			old = append(old, c)
@@ -259,35 +259,35 @@ func (h *host) supersedeLocked(p id.PeerID, newest transport.Incarnation, seen i
 }
 
 // newestOf returns the newest incarnation of a peer and the time since it was last seen.
-func (h *host) newestOf(p id.PeerID) (newest transport.Incarnation, quiet time.Duration) {
+func (h *host) newestOf(p id.PeerID) (newest transport.Incarnation, sinceSeen time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	st := h.peers[p]
 	if st == nil {
 		return 0, 0
 	}
-	seen, over := st.seen, st.over
+	seen, exited := st.lastSeen, st.exited
 	for _, c := range st.usable {
 		if c.incarnation == st.newest {
-			seen, over = max(seen, c.lastHeard()), false
+			seen, exited = max(seen, c.lastActivity()), false
 		}
 	}
-	if over {
+	if exited {
 		return st.newest, transport.Over
 	}
-	return st.newest, time.Duration(max(0, clock()-seen))
+	return st.newest, time.Duration(max(0, monoNow()-seen))
 }
 
 func (h *host) Forget(p id.PeerID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[p]; st != nil && len(st.usable) == 0 {
-		st.newest, st.seen, st.over = 0, 0, false
+		st.newest, st.lastSeen, st.exited = 0, 0, false
 	}
 }
 
-func (h *host) Outlive(known transport.Incarnation, quiet time.Duration) bool {
-	raised, rival := h.life.Outlive(known, quiet)
+func (h *host) Outlive(known transport.Incarnation, sinceSeen time.Duration) bool {
+	raised, rival := h.life.Outlive(known, sinceSeen)
 	if raised {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -297,15 +297,15 @@ func (h *host) Outlive(known transport.Incarnation, quiet time.Duration) bool {
 }
 
 // handleSupplanted handles a peer's report that it knows a newer incarnation of this node's identity.
-func (h *host) supplanted(told id.PeerID, newest transport.Incarnation, quiet time.Duration) {
-	if h.isClosing() || h.Outlive(newest, quiet) {
+func (h *host) handleSupplanted(reporter id.PeerID, newest transport.Incarnation, sinceSeen time.Duration) {
+	if h.isClosing() || h.Outlive(newest, sinceSeen) {
 		return
 	}
 	h.mu.Lock()
 	h.emitLocked(transport.Event{Kind: transport.DuplicateIdentity, Peer: h.self, Code: link.CodeSupplanted})
 	h.mu.Unlock()
 	// Package discovery logs the warning.
-	h.log.Debug("a peer knows a newer incarnation of this identity", "peer", told)
+	h.log.Debug("a peer knows a newer incarnation of this identity", "peer", reporter)
 }
 
 func (h *host) Ban(p id.PeerID, d time.Duration) {
@@ -319,7 +319,7 @@ func (h *host) Ban(p id.PeerID, d time.Duration) {
 // banLocked records a ban. If the table is full, it evicts the ban that expires first. The table needs a bound because
 // an attacker can create any number of identities.
 func (h *host) banLocked(p id.PeerID, until time.Time) {
-	if _, known := h.bans[p]; !known && len(h.bans) >= bansMax {
+	if _, known := h.bans[p]; !known && len(h.bans) >= maxBans {
 		var first id.PeerID
 		var ends time.Time
 		for o, at := range h.bans {

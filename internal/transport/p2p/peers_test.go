@@ -21,10 +21,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-func TestMerge(t *testing.T) {
+func TestMergeAddrs(t *testing.T) {
 	t.Parallel()
 	var many []string
-	for i := range addrsMax {
+	for i := range maxAddrs {
 		many = append(many, fmt.Sprint("/", i))
 	}
 	for _, c := range []struct {
@@ -42,7 +42,7 @@ func TestMerge(t *testing.T) {
 		{[]string{"/old"}, many, append([]string{"/old"}, many[1:]...), "/old"},
 	} {
 		before := slices.Clone(c.known)
-		if got := merge(c.known, c.more, c.worked); !slices.Equal(got, c.want) {
+		if got := mergeAddrs(c.known, c.more, c.worked); !slices.Equal(got, c.want) {
 			t.Errorf("%v and %v: got %v, want %v", c.known, c.more, got, c.want)
 		}
 		if !slices.Equal(c.known, before) {
@@ -52,7 +52,7 @@ func TestMerge(t *testing.T) {
 }
 
 // usableCount returns the number of usable connections that h has to a peer.
-func usable(h *host, to id.PeerID) int {
+func usableCount(h *host, to id.PeerID) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st := h.peers[to]; st != nil {
@@ -65,22 +65,22 @@ func usable(h *host, to id.PeerID) int {
 // disconnect event.
 func TestSimultaneousDials(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		type pair struct {
 			hosts [2]*host
-			seen  [2]*watched
+			seen  [2]*eventLog
 		}
 		var pairs []pair
 		var wg sync.WaitGroup
 		for range 10 {
 			x, y := openHost(t, network, listen), openHost(t, network, listen)
-			pairs = append(pairs, pair{[2]*host{x, y}, [2]*watched{watch(t, x), watch(t, y)}})
+			pairs = append(pairs, pair{[2]*host{x, y}, [2]*eventLog{watch(t, x), watch(t, y)}})
 			for _, d := range [][2]*host{{x, y}, {y, x}} {
 				d[0].Learn(d[1].Addr())
 				wg.Go(func() {
 					for i := range 10 {
-						if err := ask(context.Background(), d[0], d[1].ID(), "hello"); err != nil {
+						if err := echo(context.Background(), d[0], d[1].ID(), "hello"); err != nil {
 							t.Errorf("exchange %d: %v", i, err)
 							return
 						}
@@ -91,7 +91,7 @@ func TestSimultaneousDials(t *testing.T) {
 		wg.Wait()
 		twice := 0
 		for _, p := range pairs {
-			if usable(p.hosts[0], p.hosts[1].ID()) > 1 {
+			if usableCount(p.hosts[0], p.hosts[1].ID()) > 1 {
 				twice++
 			}
 		}
@@ -101,11 +101,11 @@ func TestSimultaneousDials(t *testing.T) {
 		for _, p := range pairs {
 			x, y := p.hosts[0], p.hosts[1]
 			for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-				here, there := usable(x, y.ID()), usable(y, x.ID())
+				here, there := usableCount(x, y.ID()), usableCount(y, x.ID())
 				if here == 1 && there == 1 {
 					break
 				}
-				if time.Since(start) > patience {
+				if time.Since(start) > testTimeout {
 					t.Fatalf("the sides list %d and %d connections, want one; they saw %v and %v", here, there, p.seen[0].all(), p.seen[1].all())
 				}
 			}
@@ -119,9 +119,9 @@ func TestSimultaneousDials(t *testing.T) {
 }
 
 // Resolving duplicate connections does not close a stream, even if nothing has been written to it.
-func TestSilentStreamOfSecondConnection(t *testing.T) {
+func TestDuplicateConnectionKeepsUnwrittenStream(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		type opened struct {
 			stream transport.Stream
@@ -146,11 +146,11 @@ func TestSilentStreamOfSecondConnection(t *testing.T) {
 		}
 		wg.Wait()
 		// Without a duplicate connection, the header is not sent early, and the stream may time out after five seconds.
-		all = slices.DeleteFunc(all, func(o opened) bool { return usable(o.from, o.stream.Peer()) < 2 })
+		all = slices.DeleteFunc(all, func(o opened) bool { return usableCount(o.from, o.stream.Peer()) < 2 })
 		t.Logf("%d streams have a duplicate connection", len(all))
 		time.Sleep(2*duplicateGrace + 500*time.Millisecond)
 		for _, o := range all {
-			o.stream.SetReadDeadline(time.Now().Add(patience))
+			o.stream.SetReadDeadline(time.Now().Add(testTimeout))
 			_, err := o.stream.Write([]byte("x"))
 			if err == nil {
 				_, err = o.stream.Read(make([]byte, 1))
@@ -161,7 +161,7 @@ func TestSilentStreamOfSecondConnection(t *testing.T) {
 			o.stream.Close()
 		}
 		for _, o := range all {
-			eventually(t, "one connection is left", func() bool { return usable(o.from, o.stream.Peer()) < 2 })
+			eventually(t, "one connection is left", func() bool { return usableCount(o.from, o.stream.Peer()) < 2 })
 		}
 	})
 }
@@ -177,13 +177,13 @@ func TestBestConnection(t *testing.T) {
 		conns []conn
 		want  int
 	}{
-		{"single connection", small, []conn{{dialed: true, order: 1}}, 0},
-		{"the peer is smaller", small, []conn{{dialed: true, order: 9}, {dialed: false, order: 1}}, 1},
-		{"this side is smaller", large, []conn{{dialed: true, order: 1}, {dialed: false, order: 9}}, 0},
-		{"the latest", small, []conn{{order: 1}, {order: 3}, {order: 2}}, 1},
+		{"single connection", small, []conn{{dialed: true, dialSeq: 1}}, 0},
+		{"the peer is smaller", small, []conn{{dialed: true, dialSeq: 9}, {dialed: false, dialSeq: 1}}, 1},
+		{"this side is smaller", large, []conn{{dialed: true, dialSeq: 1}, {dialed: false, dialSeq: 9}}, 0},
+		{"the latest", small, []conn{{dialSeq: 1}, {dialSeq: 3}, {dialSeq: 2}}, 1},
 		{"the latest that the smaller side dialed", large,
-			[]conn{{dialed: true, order: 1}, {dialed: true, order: 2}, {dialed: false, order: 3}}, 1},
-		{"the latest, if the smaller side dialed none", large, []conn{{order: 1}, {order: 2}}, 1},
+			[]conn{{dialed: true, dialSeq: 1}, {dialed: true, dialSeq: 2}, {dialed: false, dialSeq: 3}}, 1},
+		{"the latest, if the smaller side dialed none", large, []conn{{dialSeq: 1}, {dialSeq: 2}}, 1},
 	} {
 		var st peerState
 		for i := range c.conns {
@@ -204,7 +204,7 @@ func TestBestConnection(t *testing.T) {
 func TestIdleConnectionsAreClosed(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
-	h := openTuned(t, tuning{tendEvery: 20 * time.Millisecond, idleMax: 2, idleGrace: time.Second}, network, overTCP)
+	h := openTuned(t, tuning{interval: 20 * time.Millisecond, maxIdle: 2, idleTimeout: time.Second}, network, overTCP)
 	running := make(chan struct{}, 1)
 	h.Handle("wait", func(s transport.Stream) {
 		defer s.Close()
@@ -229,7 +229,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	for _, p := range peers[1:] {
 		connectTo(t, p, h.Addr()) // If this is slow, some connections are closed before all are open.
 	}
-	var seen []*watched
+	var seen []*eventLog
 	for _, p := range peers {
 		seen = append(seen, watch(t, p))
 	}
@@ -254,21 +254,21 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 }
 
 // The peer table is bounded, and keeps connected and protected peers.
-func TestPeersAreForgotten(t *testing.T) {
+func TestPeerTableIsBounded(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	h, friend := openHost(t, network, overTCP), openHost(t, network, overTCP)
 	connect(t, friend, h)
 	kept := id.Of("protected")
 	h.Protect(id.PeerID(kept), "test")
-	for range peersMax + 1000 {
+	for range maxPeers + 1000 {
 		h.Learn(id.PeerAddr{ID: id.PeerID(id.Random()), Addrs: []string{"/ip4/127.0.0.1/tcp/1"}})
 	}
 	h.mu.Lock()
 	n, protected := len(h.peers), h.peers[id.PeerID(kept)] != nil
 	h.mu.Unlock()
-	if n > peersMax || n < peersMax/2 {
-		t.Errorf("%d peers are remembered, want at most %d", n, peersMax)
+	if n > maxPeers || n < maxPeers/2 {
+		t.Errorf("%d peers are remembered, want at most %d", n, maxPeers)
 	}
 	if !protected || !h.Connected(friend.ID()) {
 		t.Error("a protected or connected peer was forgotten")
@@ -284,31 +284,31 @@ func TestBansAreBounded(t *testing.T) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.banLocked(first, now.Add(time.Hour))
-	for range bansMax - 1 {
+	for range maxBans - 1 {
 		h.banLocked(id.PeerID(id.Random()), now.Add(2*time.Hour))
 	}
 	h.banLocked(first, now.Add(time.Hour)) // Renewing a ban needs no new entry.
-	if len(h.bans) != bansMax || !h.bannedLocked(first) {
-		t.Fatalf("%d bans, want %d, the first among them", len(h.bans), bansMax)
+	if len(h.bans) != maxBans || !h.bannedLocked(first) {
+		t.Fatalf("%d bans, want %d, the first among them", len(h.bans), maxBans)
 	}
 	h.banLocked(last, now.Add(2*time.Hour))
-	if len(h.bans) != bansMax || h.bannedLocked(first) || !h.bannedLocked(last) {
-		t.Errorf("%d bans, want %d, the last and not the first among them", len(h.bans), bansMax)
+	if len(h.bans) != maxBans || h.bannedLocked(first) || !h.bannedLocked(last) {
+		t.Errorf("%d bans, want %d, the last and not the first among them", len(h.bans), maxBans)
 	}
 }
 
 // Rejected peers leave no state in the host or in libp2p's peerstore.
-func TestStrangersLeaveNoTrace(t *testing.T) {
+func TestRejectedPeersLeaveNoState(t *testing.T) {
 	t.Parallel()
 	v := newVictim(t, overTCP, "")
 	for range 10 {
 		foreign := openHost(t, id.Random(), overTCP)
 		eventually(t, "the peer is rejected", func() bool {
 			err := foreign.Connect(t.Context(), v.Addr())
-			if link.CodeOf(err) != link.CodeDifferentNetwork && !tooSlow(err) {
+			if link.CodeOf(err) != link.CodeDifferentNetwork && !isTransient(err) {
 				t.Fatalf("got %v", err)
 			}
-			return !tooSlow(err)
+			return !isTransient(err)
 		})
 		foreign.Close()
 	}
@@ -331,15 +331,15 @@ func TestEventsAreBounded(t *testing.T) {
 		calls.Add(1)
 	})
 	h.mu.Lock()
-	for range 3 * eventsMax {
+	for range 3 * maxQueuedEvents {
 		h.emitLocked(transport.Event{Kind: transport.Refused})
 	}
 	h.emitLocked(transport.Event{Kind: transport.Connected})
 	n := len(h.events.queue)
 	h.mu.Unlock()
 	close(block)
-	if n < eventsMax || n > eventsMax+1 {
-		t.Errorf("%d events are queued, want %d plus the Connected event", n, eventsMax)
+	if n < maxQueuedEvents || n > maxQueuedEvents+1 {
+		t.Errorf("%d events are queued, want %d plus the Connected event", n, maxQueuedEvents)
 	}
 	eventually(t, "all queued events are delivered", func() bool { return int(calls.Load()) >= n })
 }
@@ -351,7 +351,7 @@ func TestMetrics(t *testing.T) {
 	with := func(c *transport.Config) { c.Metrics = registry }
 	x, y := openHost(t, network, overTCP, with), openHost(t, network, overTCP, with)
 	connect(t, x, y)
-	if err := ask(t.Context(), x, y.ID(), "hello"); err != nil {
+	if err := echo(t.Context(), x, y.ID(), "hello"); err != nil {
 		t.Fatal(err)
 	}
 	foreign := openHost(t, id.Random(), overTCP, with)
@@ -363,7 +363,7 @@ func TestMetrics(t *testing.T) {
 		"mosaik_network_sent_bytes_total",
 	}
 	families, err := registry.Gather()
-	for deadline := time.Now().Add(patience); err == nil && len(families) < len(want) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testTimeout); err == nil && len(families) < len(want) && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond) // The rejection is counted shortly after Connect returns.
 		families, err = registry.Gather()
 	}
@@ -395,7 +395,7 @@ func TestOpenErrors(t *testing.T) {
 	network := id.Random()
 	x, y := openHost(t, network, overTCP), openHost(t, network, overTCP)
 	connect(t, x, y)
-	for _, bad := range []string{"", controlProtocol, strings.Repeat("x", headerMax+1)} {
+	for _, bad := range []string{"", controlProtocol, strings.Repeat("x", maxProtocolLen+1)} {
 		if _, err := x.Open(t.Context(), y.ID(), bad); err == nil {
 			t.Errorf("a stream of protocol %q was opened", bad)
 		}
@@ -403,7 +403,7 @@ func TestOpenErrors(t *testing.T) {
 	if !x.Connected(y.ID()) {
 		t.Error("a bad name closed the connection")
 	}
-	if err := ask(t.Context(), x, y.ID(), "hello"); err != nil {
+	if err := echo(t.Context(), x, y.ID(), "hello"); err != nil {
 		t.Error(err)
 	}
 }
@@ -412,11 +412,11 @@ func TestOpenErrors(t *testing.T) {
 // open.
 func TestTooManyStreams(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		x, y := openHost(t, network, listen), openHost(t, network, listen)
 		connect(t, x, y)
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		var streams []transport.Stream
 		for range maxStreamsIn - 1 { // The control stream counts too.
@@ -424,7 +424,7 @@ func TestTooManyStreams(t *testing.T) {
 			if err != nil {
 				t.Fatalf("stream %d: %v", len(streams), err)
 			}
-			s.SetReadDeadline(time.Now().Add(patience))
+			s.SetReadDeadline(time.Now().Add(testTimeout))
 			if _, err := s.Write([]byte("x")); err != nil {
 				t.Fatalf("stream %d: %v", len(streams), err)
 			}
@@ -433,7 +433,7 @@ func TestTooManyStreams(t *testing.T) {
 			}
 			streams = append(streams, s)
 		}
-		wait := patience
+		wait := testTimeout
 		if listen == overQUIC {
 			wait = time.Second // Open blocks until a stream is available.
 		}
@@ -443,7 +443,7 @@ func TestTooManyStreams(t *testing.T) {
 		if err == nil {
 			defer s.Close()
 			s.Write([]byte("x"))
-			s.SetReadDeadline(time.Now().Add(patience))
+			s.SetReadDeadline(time.Now().Add(testTimeout))
 			_, err = s.Read(make([]byte, 1))
 		}
 		if listen == overTCP && link.CodeOf(err) != link.CodeOverloaded || listen == overQUIC && !errors.Is(err, context.DeadlineExceeded) {
@@ -452,7 +452,7 @@ func TestTooManyStreams(t *testing.T) {
 		for _, s := range streams {
 			s.Close()
 		}
-		eventually(t, "there is room again", func() bool { return ask(t.Context(), x, y.ID(), "hello") == nil })
+		eventually(t, "there is room again", func() bool { return echo(t.Context(), x, y.ID(), "hello") == nil })
 		if len(x.Peers()) != 1 {
 			t.Error("the connection was lost")
 		}
@@ -460,7 +460,7 @@ func TestTooManyStreams(t *testing.T) {
 }
 
 // libp2p's error codes are converted to link codes.
-func TestLibraryCodes(t *testing.T) {
+func TestLibp2pErrorCodes(t *testing.T) {
 	t.Parallel()
 	for from, want := range map[error]link.Code{
 		&network.ConnError{ErrorCode: network.ConnErrorCode(link.CodeBanned)}: link.CodeBanned,

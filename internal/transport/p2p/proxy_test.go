@@ -21,21 +21,21 @@ import (
 )
 
 // proxy forwards traffic to a host. While partitioned is set, it silently drops all traffic in both directions.
-type cable struct {
-	addr id.PeerAddr // the host's address through the proxy
-	cut  atomic.Bool
-	slow int                          // bytes per second in each direction; zero for no limit
-	late atomic.Int64                 // added TCP latency in nanoseconds
-	tap  atomic.Pointer[func([]byte)] // called concurrently with all forwarded data; may be nil
+type proxy struct {
+	addr           id.PeerAddr // the host's address through the proxy
+	partitioned    atomic.Bool
+	bytesPerSecond int                          // bytes per second in each direction; zero for no limit
+	latency        atomic.Int64                 // added TCP latency in nanoseconds
+	tap            atomic.Pointer[func([]byte)] // called concurrently with all forwarded data; may be nil
 
 	closed chan struct{}
 	wg     sync.WaitGroup
 }
 
 // newProxy starts a proxy for the first listen address of a host.
-func lay(t *testing.T, to *host, bytesPerSecond int) *cable {
+func newProxy(t *testing.T, to *host, bytesPerSecond int) *proxy {
 	t.Helper()
-	c := &cable{slow: bytesPerSecond, closed: make(chan struct{})}
+	c := &proxy{bytesPerSecond: bytesPerSecond, closed: make(chan struct{})}
 	target := socketOf(t, to.Addr())
 	var own net.Addr
 	var shut io.Closer
@@ -70,7 +70,7 @@ func lay(t *testing.T, to *host, bytesPerSecond int) *cable {
 	return c
 }
 
-func (c *cable) serveTCP(l net.Listener, target string) {
+func (c *proxy) serveTCP(l net.Listener, target string) {
 	for {
 		in, err := l.Accept()
 		if err != nil {
@@ -84,7 +84,7 @@ func (c *cable) serveTCP(l net.Listener, target string) {
 		for _, way := range [][2]net.Conn{{in, out}, {out, in}} {
 			c.wg.Go(func() {
 				defer way[1].Close()
-				c.carry(way[0], way[1])
+				c.forward(way[0], way[1])
 			})
 		}
 		c.wg.Go(func() {
@@ -95,38 +95,38 @@ func (c *cable) serveTCP(l net.Listener, target string) {
 	}
 }
 
-func (c *cable) listen(b []byte) {
+func (c *proxy) capture(b []byte) {
 	if tap := c.tap.Load(); tap != nil {
 		(*tap)(b)
 	}
 }
 
 // forward copies one direction of a TCP connection.
-func (c *cable) carry(from, to net.Conn) {
-	speed := rate.NewLimiter(rate.Limit(c.slow), 16<<10)
+func (c *proxy) forward(from, to net.Conn) {
+	speed := rate.NewLimiter(rate.Limit(c.bytesPerSecond), 16<<10)
 	buf := make([]byte, 16<<10)
 	for {
 		n, err := from.Read(buf)
 		if err != nil {
-			if c.cut.Load() {
+			if c.partitioned.Load() {
 				<-c.closed // The partition also hides the close.
 			}
 			return
 		}
-		if c.slow > 0 {
+		if c.bytesPerSecond > 0 {
 			speed.WaitN(context.Background(), n)
 		}
-		if late := time.Duration(c.late.Load()); late > 0 {
+		if late := time.Duration(c.latency.Load()); late > 0 {
 			select {
 			case <-time.After(late):
 			case <-c.closed:
 			}
 		}
-		if c.cut.Load() {
+		if c.partitioned.Load() {
 			<-c.closed
 			return
 		}
-		c.listen(buf[:n])
+		c.capture(buf[:n])
 		if _, err := to.Write(buf[:n]); err != nil {
 			return
 		}
@@ -134,7 +134,7 @@ func (c *cable) carry(from, to net.Conn) {
 }
 
 // serveUDP forwards the datagrams of one client.
-func (c *cable) serveUDP(s net.PacketConn, target net.Addr) {
+func (c *proxy) serveUDP(s net.PacketConn, target net.Addr) {
 	var client atomic.Pointer[net.Addr]
 	out, err := net.Dial("udp", target.String())
 	if err != nil {
@@ -147,8 +147,8 @@ func (c *cable) serveUDP(s net.PacketConn, target net.Addr) {
 			if err != nil {
 				return
 			}
-			if to := client.Load(); to != nil && !c.cut.Load() {
-				c.listen(buf[:n])
+			if to := client.Load(); to != nil && !c.partitioned.Load() {
+				c.capture(buf[:n])
 				s.WriteTo(buf[:n], *to)
 			}
 		}
@@ -161,8 +161,8 @@ func (c *cable) serveUDP(s net.PacketConn, target net.Addr) {
 			return
 		}
 		client.Store(&from)
-		if !c.cut.Load() {
-			c.listen(buf[:n])
+		if !c.partitioned.Load() {
+			c.capture(buf[:n])
 			out.Write(buf[:n])
 		}
 	}
@@ -170,19 +170,19 @@ func (c *cable) serveUDP(s net.PacketConn, target net.Addr) {
 
 // After a network partition or power failure, no socket reports an error. Both sides detect the failure by heartbeat
 // timeout.
-func TestCableCut(t *testing.T) {
+func TestPartitionIsDetected(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		x, y := openHost(t, network, listen), openHost(t, network, listen)
-		c := lay(t, x, 0)
+		c := newProxy(t, x, 0)
 		connectTo(t, y, c.addr)
-		if err := ask(t.Context(), y, x.ID(), "before"); err != nil {
+		if err := echo(t.Context(), y, x.ID(), "before"); err != nil {
 			t.Fatal(err)
 		}
-		seen := [2]*watched{watch(t, x), watch(t, y)}
+		seen := [2]*eventLog{watch(t, x), watch(t, y)}
 		start := time.Now()
-		c.cut.Store(true)
+		c.partitioned.Store(true)
 		for i, other := range []*host{y, x} {
 			e := seen[i].wait(t, "the timeout is reported", transport.Disconnected, other.ID(), link.CodeTimeout)
 			took := e.at.Sub(start)
@@ -198,27 +198,27 @@ func TestCableCut(t *testing.T) {
 
 // An eavesdropper sees neither the payload nor the network ID.
 func TestTrafficIsEncrypted(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		x, y := openHost(t, network, listen, withSecret("a long secret")), openHost(t, network, listen, withSecret("a long secret"))
-		c := lay(t, x, 0)
+		c := newProxy(t, x, 0)
 		var mu sync.Mutex
-		var heard []byte
+		var captured []byte
 		tap := func(b []byte) {
 			mu.Lock()
 			defer mu.Unlock()
-			heard = append(heard, b...)
+			captured = append(captured, b...)
 		}
 		c.tap.Store(&tap)
 		connectTo(t, y, c.addr)
-		const said = "a confidential message for the peer"
-		if err := ask(t.Context(), y, x.ID(), said); err != nil {
+		const payload = "a confidential message for the peer"
+		if err := echo(t.Context(), y, x.ID(), payload); err != nil {
 			t.Fatal(err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if len(heard) < len(said) || bytes.Contains(heard, []byte(said)) || bytes.Contains(heard, network[:]) {
-			t.Errorf("%d bytes were captured, some of them in plain text", len(heard))
+		if len(captured) < len(payload) || bytes.Contains(captured, []byte(payload)) || bytes.Contains(captured, network[:]) {
+			t.Errorf("%d bytes were captured, some of them in plain text", len(captured))
 		}
 	})
 }
@@ -226,28 +226,28 @@ func TestTrafficIsEncrypted(t *testing.T) {
 // Each side applies its own heartbeat timeout. The peer's pongs satisfy the side with the shorter timeout.
 func TestHeartbeatSettings(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
-		hasty := openHost(t, network, listen, func(c *transport.Config) {
+		fast := openHost(t, network, listen, func(c *transport.Config) {
 			c.Heartbeat, c.DeadAfter = 200*time.Millisecond, 2*time.Second
 		})
-		calm := openHost(t, network, listen, func(c *transport.Config) {
+		slow := openHost(t, network, listen, func(c *transport.Config) {
 			c.Heartbeat, c.DeadAfter = 4*time.Second, 8*time.Second
 		})
-		c := lay(t, calm, 0)
-		connectTo(t, hasty, c.addr)
-		seenHasty, seenCalm := watch(t, hasty), watch(t, calm)
+		c := newProxy(t, slow, 0)
+		connectTo(t, fast, c.addr)
+		fastEvents, slowEvents := watch(t, fast), watch(t, slow)
 		time.Sleep(3 * time.Second)
-		if _, ok := seenHasty.find(transport.Disconnected, calm.ID(), 0); ok {
+		if _, ok := fastEvents.find(transport.Disconnected, slow.ID(), 0); ok {
 			t.Error("the fast side disconnected although its peer responded")
 		}
 		start := time.Now()
-		c.cut.Store(true)
-		e := seenHasty.wait(t, "the fast side disconnects", transport.Disconnected, calm.ID(), link.CodeTimeout)
+		c.partitioned.Store(true)
+		e := fastEvents.wait(t, "the fast side disconnects", transport.Disconnected, slow.ID(), link.CodeTimeout)
 		if took := e.at.Sub(start); took > 2*time.Second+slack {
 			t.Errorf("the fast side disconnected after %v", took)
 		}
-		e = seenCalm.wait(t, "the slow side disconnects", transport.Disconnected, hasty.ID(), link.CodeTimeout)
+		e = slowEvents.wait(t, "the slow side disconnects", transport.Disconnected, fast.ID(), link.CodeTimeout)
 		if took := e.at.Sub(start); took < 3*time.Second || took > 8*time.Second+slack {
 			t.Errorf("the slow side disconnected after %v", took)
 		}
@@ -258,7 +258,7 @@ func TestHeartbeatSettings(t *testing.T) {
 }
 
 // On a slow, congested link, pings are late or dropped. The connection stays open as long as data arrives.
-func TestHeartbeatOnFullLine(t *testing.T) {
+func TestHeartbeatOnCongestedLink(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	network := id.Random()
@@ -277,9 +277,9 @@ func TestHeartbeatOnFullLine(t *testing.T) {
 			}
 		})
 	}
-	c := lay(t, x, 128<<10)
+	c := newProxy(t, x, 128<<10)
 	connectTo(t, y, c.addr)
-	seen := [2]*watched{watch(t, x), watch(t, y)}
+	seen := [2]*eventLog{watch(t, x), watch(t, y)}
 	stop := time.Now().Add(2*transport.DefaultDeadAfter + 2*time.Second)
 	var wg sync.WaitGroup
 	for i, from := range []*host{x, y} {

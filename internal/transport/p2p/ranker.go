@@ -18,26 +18,26 @@ const (
 // it has two to four times the throughput of QUIC at half the CPU cost. Public addresses keep libp2p's order, which
 // prefers QUIC. Relays come last.
 func rankDials(addrs []ma.Multiaddr) []network.AddrDelay {
-	var near, far, relays []ma.Multiaddr
+	var private, public, relays []ma.Multiaddr
 	for _, a := range addrs {
 		switch {
 		case isCircuit(a):
 			relays = append(relays, a)
 		case manet.IsPublicAddr(a):
-			far = append(far, a)
+			public = append(public, a)
 		default:
-			near = append(near, a)
+			private = append(private, a)
 		}
 	}
 	out := make([]network.AddrDelay, 0, len(addrs))
 	hasTCP := false
-	for _, a := range near {
+	for _, a := range private {
 		if isTCP(a) {
 			hasTCP = true
 			out = append(out, network.AddrDelay{Addr: a})
 		}
 	}
-	for _, a := range near {
+	for _, a := range private {
 		if isTCP(a) {
 			continue
 		}
@@ -47,15 +47,15 @@ func rankDials(addrs []ma.Multiaddr) []network.AddrDelay {
 		}
 		out = append(out, d)
 	}
-	for _, d := range swarm.DefaultDialRanker(far) {
-		if len(near) > 0 {
+	for _, d := range swarm.DefaultDialRanker(public) {
+		if len(private) > 0 {
 			d.Delay += 2 * quicDelay
 		}
 		out = append(out, d)
 	}
 	for _, a := range relays {
 		d := network.AddrDelay{Addr: a}
-		if len(near)+len(far) > 0 {
+		if len(private)+len(public) > 0 {
 			d.Delay = relayDelay
 		}
 		out = append(out, d)

@@ -14,10 +14,10 @@ import (
 const (
 	// versionCleanSecrets is the first version whose nodes normalize their secrets and can have several. Older nodes
 	// prove their secret exactly as it was configured.
-	versionClean = 2
+	versionCleanSecrets = 2
 
 	// versionOptionalSecret is the first version whose open nodes accept a zero proof among other proofs.
-	versionOptional = 5
+	versionOptionalSecret = 5
 
 	// maxNeedSecret bounds secrets.needSecret.
 	maxNeedSecret = 1024
@@ -58,9 +58,9 @@ func (c credentials) verify(hs *handshake.Context, r handshake.Role, proofs []ha
 
 // secrets holds the keys of a host's network secrets. It is safe for concurrent use.
 type secrets struct {
-	keys      []handshake.Key // key of the current secret, then of former secrets; empty without a secret
-	givenKeys []handshake.Key // like keys, but not normalized; for peers before versionCleanSecrets
-	open      bool            // the host has no secret, or its secret is optional
+	keys    []handshake.Key // key of the current secret, then of former secrets; empty without a secret
+	rawKeys []handshake.Key // like keys, but not normalized; for peers before versionCleanSecrets
+	open    bool            // the host has no secret, or its secret is optional
 
 	mu         sync.Mutex
 	needSecret map[id.PeerID]bool // peers before versionOptionalSecret that rejected the zero proof; guarded by mu
@@ -72,29 +72,29 @@ func newSecrets(cfg *transport.Config) *secrets {
 		return s
 	}
 	s.keys = append(s.keys, handshake.KeyOf(cfg.Secret, cfg.Network))
-	s.givenKeys = append(s.givenKeys, handshake.KeyOf(cmp.Or(cfg.GivenSecret, cfg.Secret), cfg.Network))
+	s.rawKeys = append(s.rawKeys, handshake.KeyOf(cmp.Or(cfg.GivenSecret, cfg.Secret), cfg.Network))
 	for _, secret := range cfg.FormerSecrets {
 		if secret != transport.NoSecret {
 			s.keys = append(s.keys, handshake.KeyOf(secret, cfg.Network))
 		}
 	}
-	s.givenKeys = append(s.givenKeys, s.keys[1:]...)
+	s.rawKeys = append(s.rawKeys, s.keys[1:]...)
 	return s
 }
 
 // accepted returns the credentials of which a peer must have one.
-func (s *secrets) accepted(theirs transport.Versions) credentials {
-	if theirs.Max < versionClean {
-		return credentials{s.givenKeys, s.open}
+func (s *secrets) accepted(remote transport.Versions) credentials {
+	if remote.Max < versionCleanSecrets {
+		return credentials{s.rawKeys, s.open}
 	}
 	return credentials{s.keys, s.open}
 }
 
 // offered returns the credentials that the host proves to a peer that it has dialed. Older peers accept only some
 // combinations of proofs, so successive attempts offer them different credentials.
-func (s *secrets) offered(peer id.PeerID, theirs transport.Versions) credentials {
-	c := s.accepted(theirs)
-	if s.alternates(theirs) {
+func (s *secrets) offered(peer id.PeerID, remote transport.Versions) credentials {
+	c := s.accepted(remote)
+	if s.alternates(remote) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if !s.needSecret[peer] {
@@ -102,7 +102,7 @@ func (s *secrets) offered(peer id.PeerID, theirs transport.Versions) credentials
 		}
 		c.open = false
 	}
-	if theirs.Max < versionClean && len(c.keys) > 1 { // Such a peer accepts only a single proof.
+	if remote.Max < versionCleanSecrets && len(c.keys) > 1 { // Such a peer accepts only a single proof.
 		i := rand.IntN(len(c.keys))
 		c.keys = c.keys[i : i+1]
 	}
@@ -110,13 +110,13 @@ func (s *secrets) offered(peer id.PeerID, theirs transport.Versions) credentials
 }
 
 // alternates reports whether a peer gets either the zero proof or the other proofs, because it rejects a mix of them.
-func (s *secrets) alternates(theirs transport.Versions) bool {
-	return s.open && len(s.keys) > 0 && theirs.Max < versionOptional
+func (s *secrets) alternates(remote transport.Versions) bool {
+	return s.open && len(s.keys) > 0 && remote.Max < versionOptionalSecret
 }
 
 // recordRejection records that a peer has rejected the offered credentials.
-func (s *secrets) refused(peer id.PeerID, theirs transport.Versions, offered credentials) {
-	if !s.alternates(theirs) {
+func (s *secrets) recordRejection(peer id.PeerID, remote transport.Versions, offered credentials) {
+	if !s.alternates(remote) {
 		return
 	}
 	s.mu.Lock()

@@ -11,12 +11,12 @@ import (
 
 // A host proves its normalized secret to current peers, and its secret as configured to older peers, whichever side
 // dials.
-func TestSecretAsGiven(t *testing.T) {
+func TestOlderPeersGetUnnormalizedSecret(t *testing.T) {
 	t.Parallel()
 	const clean, given = "open sesame", "open sesame\n"
 	network := id.Random()
 	cleaned := func(c *transport.Config) { c.Secret, c.GivenSecret = clean, given }
-	earlier, latest := transport.Versions{Min: 1, Max: versionClean - 1}, transport.Spoken
+	earlier, latest := transport.Versions{Min: 1, Max: versionCleanSecrets - 1}, transport.Spoken
 	for _, c := range []struct {
 		name   string
 		speaks transport.Versions
@@ -50,7 +50,7 @@ func TestSecretAsGiven(t *testing.T) {
 func TestFormerSecretOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
-	earlier := func(c *transport.Config) { c.Speaks = transport.Versions{Min: 1, Max: versionClean - 1} }
+	earlier := func(c *transport.Config) { c.Speaks = transport.Versions{Min: 1, Max: versionCleanSecrets - 1} }
 	h := openHost(t, network, overTCP, withSecret("new"), func(c *transport.Config) { c.FormerSecrets = []string{"old"} })
 	stranger, other := openHost(t, network, overTCP, withSecret("another"), earlier), openHost(t, network, overTCP, withSecret("old"), earlier)
 	for range 40 {
@@ -70,7 +70,7 @@ func TestOptionalSecretWithEarlierVersions(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
 	h := openHost(t, network, overTCP, withSecret("new"), func(c *transport.Config) { c.FormerSecrets = []string{transport.NoSecret} })
-	for _, version := range []uint8{versionClean - 1, versionOptional - 1} {
+	for _, version := range []uint8{versionCleanSecrets - 1, versionOptionalSecret - 1} {
 		speaks := transport.Versions{Min: 1, Max: version}
 		earlier := func(c *transport.Config) { c.Speaks = speaks }
 		open, private := openHost(t, network, overTCP, earlier), openHost(t, network, overTCP, withSecret("new"), earlier)

@@ -23,7 +23,7 @@ import (
 // certificateOption returns the option that makes a node's certificates valid at all times. By default, libp2p's
 // certificates are valid from an hour before their creation, so a host whose clock is further behind rejects every
 // peer. The certificate only carries the identity key, so its dates protect nothing.
-func certificate() (libp2ptls.IdentityOption, error) {
+func certificateOption() (libp2ptls.IdentityOption, error) {
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	if err != nil {
 		return nil, err
@@ -38,42 +38,42 @@ func certificate() (libp2ptls.IdentityOption, error) {
 
 // tlsTransport is libp2p's TLS for TCP connections, with certificates that are valid at all times. libp2p's own
 // transport has no option for that.
-type security struct {
+type tlsTransport struct {
 	identity *libp2ptls.Identity
 	self     peer.ID
 }
 
-func newSecurity(key crypto.PrivKey) (*security, error) {
+func newTLSTransport(key crypto.PrivKey) (*tlsTransport, error) {
 	self, err := peer.IDFromPrivateKey(key)
 	if err != nil {
 		return nil, err
 	}
-	template, err := certificate()
+	template, err := certificateOption()
 	if err != nil {
 		return nil, err
 	}
 	identity, err := libp2ptls.NewIdentity(key, template)
-	return &security{identity, self}, err
+	return &tlsTransport{identity, self}, err
 }
 
-func (s *security) ID() protocol.ID { return libp2ptls.ID }
+func (s *tlsTransport) ID() protocol.ID { return libp2ptls.ID }
 
-func (s *security) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
-	t, err := takeTurn(ctx, insecure)
+func (s *tlsTransport) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
+	t, err := acquireSlot(ctx, insecure)
 	if err != nil {
 		insecure.Close()
 		return nil, err
 	}
-	defer t.end()
+	defer t.release()
 	return s.secure(ctx, t, p, tls.Server)
 }
 
-func (s *security) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
+func (s *tlsTransport) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
 	return s.secure(ctx, insecure, p, tls.Client)
 }
 
 // secure performs the TLS handshake, which also negotiates the multiplexer. It closes the connection on failure.
-func (s *security) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
+func (s *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
 	config, keys := s.identity.ConfigForPeer(p)
 	config.NextProtos = append([]string{string(yamux.ID)}, config.NextProtos...)
 	c := side(insecure, config)
@@ -82,10 +82,10 @@ func (s *security) secure(ctx context.Context, insecure net.Conn, p peer.ID, sid
 		key := <-keys // This does not block: the handshake has sent the key or closed the channel.
 		if key == nil {
 			err = errors.New("the handshake produced no key")
-		} else if who, e := peer.IDFromPublicKey(key); e != nil {
+		} else if peerID, e := peer.IDFromPublicKey(key); e != nil {
 			err = e
 		} else {
-			return &securedConn{Conn: c, self: s.self, peer: who, key: key}, nil
+			return &tlsConn{Conn: c, self: s.self, peer: peerID, key: key}, nil
 		}
 	}
 	insecure.Close()
@@ -93,16 +93,16 @@ func (s *security) secure(ctx context.Context, insecure net.Conn, p peer.ID, sid
 }
 
 // tlsConn is a TLS connection between two authenticated peers.
-type securedConn struct {
+type tlsConn struct {
 	*tls.Conn
 	self, peer peer.ID
 	key        crypto.PubKey
 }
 
-func (c *securedConn) LocalPeer() peer.ID             { return c.self }
-func (c *securedConn) RemotePeer() peer.ID            { return c.peer }
-func (c *securedConn) RemotePublicKey() crypto.PubKey { return c.key }
-func (c *securedConn) ConnState() network.ConnectionState {
+func (c *tlsConn) LocalPeer() peer.ID             { return c.self }
+func (c *tlsConn) RemotePeer() peer.ID            { return c.peer }
+func (c *tlsConn) RemotePublicKey() crypto.PubKey { return c.key }
+func (c *tlsConn) ConnState() network.ConnectionState {
 	muxer := protocol.ID(c.ConnectionState().NegotiatedProtocol)
 	if muxer != yamux.ID {
 		return network.ConnectionState{}

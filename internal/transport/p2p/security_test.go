@@ -23,11 +23,11 @@ func identityOf(t *testing.T, name string) (crypto.PrivKey, peer.ID) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	who, err := peer.IDFromPrivateKey(key)
+	peerID, err := peer.IDFromPrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return key, who
+	return key, peerID
 }
 
 // Two hosts whose clocks are decades apart complete the handshake. The synctest clock starts in the year 2000.
@@ -35,12 +35,12 @@ func TestHandshakeWithAWrongClock(t *testing.T) {
 	t.Parallel()
 	serverKey, server := identityOf(t, "server")
 	clientKey, client := identityOf(t, "client")
-	today, err := newSecurity(serverKey)
+	today, err := newTLSTransport(serverKey)
 	if err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		past, err := newSecurity(clientKey)
+		past, err := newTLSTransport(clientKey)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +69,7 @@ func TestHandshakeWithAWrongClock(t *testing.T) {
 }
 
 // QUIC certificates are also valid at all times.
-func TestCertificateOfQUIC(t *testing.T) {
+func TestQUICCertificateNeverExpires(t *testing.T) {
 	t.Parallel()
 	h := openHost(t, id.Random(), overQUIC)
 	key, _ := identityOf(t, "client")
@@ -78,7 +78,7 @@ func TestCertificateOfQUIC(t *testing.T) {
 		t.Fatal(err)
 	}
 	config, _ := identity.ConfigForPeer("")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	_, addr, err := manet.DialArgs(ma.StringCast(h.Addr().Addrs[0]))
 	if err != nil {

@@ -96,7 +96,7 @@ func newStack(cfg transport.Config, gater connmgr.ConnectionGater) (*stack, erro
 		return nil, err
 	}
 	s.closers = append([]func() error{s.swarm.Close}, s.closers...)
-	handshakes := newHandshakes()
+	handshakes := newHandshakeTracker()
 	if err := s.addTCP(key, limits, gater, handshakes); err != nil {
 		return nil, fmt.Errorf("TCP: %w", err)
 	}
@@ -118,10 +118,10 @@ func (s *stack) listen(on []listenAddr) error {
 		var err error
 		if !taken {
 			err = s.swarm.Listen(l.addr)
-			taken = err != nil && l.free != nil
+			taken = err != nil && l.fallback != nil
 		}
 		if taken {
-			err = s.swarm.Listen(l.free)
+			err = s.swarm.Listen(l.fallback)
 		}
 		if err != nil && !l.optional {
 			return fmt.Errorf("listen on %s: %w", l.addr, err)
@@ -132,14 +132,14 @@ func (s *stack) listen(on []listenAddr) error {
 
 // addTCP adds TCP with TLS 1.3. It disables port reuse for two reasons. A second node on the same port must fail to
 // listen. And simultaneous dials must not merge into one connection on which both sides are TLS clients.
-func (s *stack) addTCP(key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakes) error {
+func (s *stack) addTCP(key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakeTracker) error {
 	muxers := []tptu.StreamMuxer{{ID: yamux.ID, Muxer: newMuxer()}}
-	security, err := newSecurity(key)
+	security, err := newTLSTransport(key)
 	if err != nil {
 		return err
 	}
 	s.identity = security.identity
-	upgrader, err := tptu.New([]sec.SecureTransport{gathering{security}}, muxers, nil, limits, gater, tptu.WithAcceptTimeout(acceptTimeout))
+	upgrader, err := tptu.New([]sec.SecureTransport{coalescingTransport{security}}, muxers, nil, limits, gater, tptu.WithAcceptTimeout(acceptTimeout))
 	if err != nil {
 		return err
 	}
@@ -148,13 +148,13 @@ func (s *stack) addTCP(key crypto.PrivKey, limits network.ResourceManager, gater
 	if err != nil {
 		return err
 	}
-	return s.swarm.AddTransport(&tcpDialer{t, hs})
+	return s.swarm.AddTransport(&tcpTransport{t, hs})
 }
 
 // addQUIC adds QUIC. Its reset and token keys depend only on the identity. A node that restarts on its old port after a
 // crash can therefore close its peers' old connections with a stateless reset (RFC 9000, section 10.3).
 func (s *stack) addQUIC(
-	cfg transport.Config, key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakes,
+	cfg transport.Config, key crypto.PrivKey, limits network.ResourceManager, gater connmgr.ConnectionGater, hs *handshakeTracker,
 ) error {
 	var reset quic.StatelessResetKey
 	var token quic.TokenGeneratorKey
@@ -167,7 +167,7 @@ func (s *stack) addQUIC(
 	}
 	// libp2p consults the gater only after the QUIC handshake, so add a check before it.
 	early := func(ctx context.Context, from *quic.ClientInfo) (context.Context, error) {
-		if a, err := manet.FromNetAddr(from.RemoteAddr); err == nil && !gater.InterceptAccept(remote{a}) {
+		if a, err := manet.FromNetAddr(from.RemoteAddr); err == nil && !gater.InterceptAccept(remoteOnly{a}) {
 			return nil, errors.New("too many peers at this address were rejected")
 		}
 		return ctx, nil
@@ -178,7 +178,7 @@ func (s *stack) addQUIC(
 		return err
 	}
 	s.closers = append(s.closers, reuse.Close)
-	template, err := certificate()
+	template, err := certificateOption()
 	if err != nil {
 		return err
 	}
@@ -186,14 +186,14 @@ func (s *stack) addQUIC(
 	if err != nil {
 		return err
 	}
-	return s.swarm.AddTransport(&quicDialer{t, hs})
+	return s.swarm.AddTransport(&quicTransport{t, hs})
 }
 
 // remoteOnly implements [network.ConnMultiaddrs] for a connection whose local address is unknown.
-type remote struct{ addr ma.Multiaddr }
+type remoteOnly struct{ addr ma.Multiaddr }
 
-func (remote) LocalMultiaddr() ma.Multiaddr    { return nil }
-func (r remote) RemoteMultiaddr() ma.Multiaddr { return r.addr }
+func (remoteOnly) LocalMultiaddr() ma.Multiaddr    { return nil }
+func (r remoteOnly) RemoteMultiaddr() ma.Multiaddr { return r.addr }
 
 func (s *stack) close() error {
 	var first error

@@ -20,9 +20,9 @@ import (
 // sent with the first write. If there are duplicate connections to the peer, it is sent immediately, so that the peer
 // does not close the connection as unused.
 const (
-	headerMax     = 255
-	headerTimeout = 5 * time.Second
-	maxEarly      = 32 // inbound streams per connection that may wait for the hello
+	maxProtocolLen  = 255
+	headerTimeout   = 5 * time.Second
+	maxEarlyStreams = 32 // inbound streams per connection that may wait for the hello
 
 	// scopeProtocol is the only protocol name that the resource manager sees. Setting it moves a stream out of the
 	// transient scope.
@@ -35,58 +35,58 @@ type stream struct {
 	raw      network.Stream
 	protocol string
 
-	opening sync.Mutex  // held while the header is sent
-	header  atomic.Bool // this side opened the stream and has not sent the header
-	over    atomic.Bool // Close or Abort has been called
+	headerMu      sync.Mutex  // held while the header is sent
+	headerPending atomic.Bool // this side opened the stream and has not sent the header
+	released      atomic.Bool // Close or Abort has been called
 }
 
 // open opens a stream on this specific connection.
 func (c *conn) open(ctx context.Context, protocol string) (*stream, error) {
-	c.enter()
+	c.addStream()
 	raw, err := c.raw.NewStream(ctx)
 	if err != nil {
-		c.leave()
+		c.removeStream()
 		return nil, err
 	}
 	s := &stream{conn: c, raw: raw, protocol: protocol}
-	s.header.Store(true)
+	s.headerPending.Store(true)
 	if err := raw.SetProtocol(scopeProtocol); err != nil {
 		s.Abort(link.CodeOverloaded)
 		return nil, err
 	}
-	if c.addSilent(s) {
-		s.begin(nil) // An error here also fails the first write.
+	if c.addUnannounced(s) {
+		s.sendHeader(nil) // An error here also fails the first write.
 	}
 	return s, nil
 }
 
 // addUnannounced records a stream whose header has not been sent. It reports whether to send the header immediately.
-func (c *conn) addSilent(s *stream) (doubled bool) {
+func (c *conn) addUnannounced(s *stream) (hasDuplicate bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.silent == nil {
-		c.silent = make(map[*stream]struct{})
+	if c.unannounced == nil {
+		c.unannounced = make(map[*stream]struct{})
 	}
-	c.silent[s] = struct{}{}
-	return c.doubled
+	c.unannounced[s] = struct{}{}
+	return c.hasDuplicate
 }
 
-func (c *conn) removeSilent(s *stream) {
+func (c *conn) removeUnannounced(s *stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.silent, s)
+	delete(c.unannounced, s)
 }
 
 // setHasDuplicate records whether there is another connection to the peer. If so, it returns the streams whose headers
 // must be sent.
-func (c *conn) setDoubled(doubled bool) []*stream {
+func (c *conn) setHasDuplicate(hasDuplicate bool) []*stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.doubled = doubled
-	if !doubled {
+	c.hasDuplicate = hasDuplicate
+	if !hasDuplicate {
 		return nil
 	}
-	return slices.Collect(maps.Keys(c.silent))
+	return slices.Collect(maps.Keys(c.unannounced))
 }
 
 func (s *stream) Peer() id.PeerID   { return s.conn.peer }
@@ -94,42 +94,42 @@ func (s *stream) Protocol() string  { return s.protocol }
 func (s *stream) Transport() string { return s.conn.transport }
 
 func (s *stream) Incarnation() transport.Incarnation { return s.conn.incarnation }
-func (s *stream) Speaks() transport.Versions         { return s.conn.speaks }
+func (s *stream) Speaks() transport.Versions         { return s.conn.versions }
 
 // Read returns either data or an error. libp2p may return both, for example if it fails to send a window update, and
 // the caller must not lose the data in that case.
 func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.raw.Read(b)
 	if n > 0 {
-		s.conn.host.meter.ingress.Add(float64(n))
+		s.conn.host.metrics.ingress.Add(float64(n))
 		return n, nil
 	}
 	return 0, s.translate(err)
 }
 
 func (s *stream) Write(b []byte) (int, error) {
-	n, begun, err := s.begin(b)
-	if !begun {
+	n, sent, err := s.sendHeader(b)
+	if !sent {
 		n, err = s.raw.Write(b)
 	}
-	s.conn.host.meter.egress.Add(float64(n))
+	s.conn.host.metrics.egress.Add(float64(n))
 	return n, s.translate(err)
 }
 
 // sendHeader writes the header followed by b, if the header is pending. It reports whether it wrote anything.
-func (s *stream) begin(b []byte) (n int, begun bool, err error) {
-	if !s.header.Load() {
+func (s *stream) sendHeader(b []byte) (n int, sent bool, err error) {
+	if !s.headerPending.Load() {
 		return 0, false, nil
 	}
-	s.opening.Lock()
-	defer s.opening.Unlock()
-	if !s.header.Load() {
+	s.headerMu.Lock()
+	defer s.headerMu.Unlock()
+	if !s.headerPending.Load() {
 		return 0, false, nil
 	}
 	h := append([]byte{byte(len(s.protocol))}, s.protocol...)
 	n, err = s.raw.Write(append(h, b...))
-	s.header.Store(false)
-	s.conn.removeSilent(s)
+	s.headerPending.Store(false)
+	s.conn.removeUnannounced(s)
 	return max(0, n-len(h)), true, err
 }
 
@@ -137,40 +137,40 @@ func (s *stream) SetReadDeadline(t time.Time) error  { return s.raw.SetReadDeadl
 func (s *stream) SetWriteDeadline(t time.Time) error { return s.raw.SetWriteDeadline(t) }
 
 func (s *stream) CloseWrite() error {
-	if _, _, err := s.begin(nil); err != nil {
+	if _, _, err := s.sendHeader(nil); err != nil {
 		return s.translate(err)
 	}
 	return s.translate(s.raw.CloseWrite())
 }
 
 func (s *stream) Close() error {
-	if !s.leave() {
+	if !s.release() {
 		return nil
 	}
-	if s.header.Load() {
+	if s.headerPending.Load() {
 		return s.raw.Reset() // The peer has not seen the stream yet.
 	}
 	return s.translate(s.raw.Close())
 }
 
 func (s *stream) Abort(code link.Code) error {
-	s.leave()
+	s.release()
 	return s.raw.ResetWithError(network.StreamErrorCode(code))
 }
 
 // release removes the stream from the connection's count. It returns false if it has been called before.
-func (s *stream) leave() bool {
-	first := s.over.CompareAndSwap(false, true)
+func (s *stream) release() bool {
+	first := s.released.CompareAndSwap(false, true)
 	if first {
-		s.conn.removeSilent(s)
-		s.conn.leave()
+		s.conn.removeUnannounced(s)
+		s.conn.removeStream()
 	}
 	return first
 }
 
 // handleStream handles an inbound stream. The swarm calls it in a new goroutine, and limits the number of streams per
 // peer.
-func (h *host) incoming(raw network.Stream) {
+func (h *host) handleStream(raw network.Stream) {
 	h.mu.Lock()
 	if h.closing {
 		h.mu.Unlock()
@@ -182,10 +182,10 @@ func (h *host) incoming(raw network.Stream) {
 	defer h.wg.Done()
 
 	c := h.connOf(raw.Conn())
-	s, why := c.receive(raw)
-	if why != nil {
-		h.meter.refuse(why)
-		raw.ResetWithError(network.StreamErrorCode(why.Code))
+	s, reason := c.acceptStream(raw)
+	if reason != nil {
+		h.metrics.countRejection(reason)
+		raw.ResetWithError(network.StreamErrorCode(reason.Code))
 		return
 	}
 	if s == nil {
@@ -195,22 +195,22 @@ func (h *host) incoming(raw network.Stream) {
 	handler := h.handlers[s.protocol]
 	h.mu.Unlock()
 	if handler == nil {
-		h.meter.refuse(&link.CloseError{Code: link.CodeUnknownProtocol})
+		h.metrics.countRejection(&link.CloseError{Code: link.CodeUnknownProtocol})
 		raw.ResetWithError(network.StreamErrorCode(link.CodeUnknownProtocol))
 		return
 	}
-	c.enter()
+	c.addStream()
 	handler(s)
 }
 
 // acceptStream reads the header of an inbound stream and waits for the hello. It returns the stream, or a reason to
 // reject it. It serves a control stream itself, and then returns nil, nil.
-func (c *conn) receive(raw network.Stream) (*stream, *link.CloseError) {
+func (c *conn) acceptStream(raw network.Stream) (*stream, *link.CloseError) {
 	select {
 	case <-c.ready:
 	default:
-		defer c.early.Add(-1)
-		if c.early.Add(1) > maxEarly {
+		defer c.earlyStreams.Add(-1)
+		if c.earlyStreams.Add(1) > maxEarlyStreams {
 			return nil, &link.CloseError{Code: link.CodeOverloaded}
 		}
 	}
@@ -221,12 +221,12 @@ func (c *conn) receive(raw network.Stream) (*stream, *link.CloseError) {
 	case err != nil:
 		return nil, &link.CloseError{Code: link.CodeProtocolViolation}
 	case protocol == controlProtocol:
-		c.accept(raw)
+		c.acceptControl(raw)
 		return nil, nil
 	}
 	<-c.ready
-	if why := c.why(); why != nil {
-		return nil, &link.CloseError{Code: why.Code}
+	if reason := c.closeReason(); reason != nil {
+		return nil, &link.CloseError{Code: reason.Code}
 	}
 	if err := raw.SetProtocol(scopeProtocol); err != nil {
 		return nil, &link.CloseError{Code: link.CodeOverloaded}

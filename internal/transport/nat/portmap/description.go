@@ -32,7 +32,7 @@ func describe(ctx context.Context, location string) []*upnp {
 	if err != nil {
 		return nil
 	}
-	body, err := do(ctx, http.MethodGet, at, "", nil)
+	body, err := doHTTP(ctx, http.MethodGet, at, "", nil)
 	if err != nil {
 		return nil
 	}
@@ -40,7 +40,7 @@ func describe(ctx context.Context, location string) []*upnp {
 	if err != nil {
 		return nil
 	}
-	all := servicesIn(body, at)
+	all := parseServices(body, at)
 	var connected, others []*upnp
 	for _, u := range all {
 		u.self = self
@@ -55,7 +55,7 @@ func describe(ctx context.Context, location string) []*upnp {
 }
 
 // parseServices returns the WAN services in a device description that was fetched from the given URL.
-func servicesIn(description []byte, at *url.URL) (out []*upnp) {
+func parseServices(description []byte, at *url.URL) (out []*upnp) {
 	var root struct {
 		Base   string `xml:"URLBase"`
 		Device device `xml:"device"`

@@ -16,15 +16,15 @@ import (
 
 // natPMP is a NAT-PMP client of one router.
 type natPMP struct {
-	router  netip.AddrPort
-	epoch   time.Duration // the age of the router's mapping table at the last check
-	checked time.Time     // zero before the first check
+	router    netip.AddrPort
+	epoch     time.Duration // the age of the router's mapping table at the last check
+	checkedAt time.Time     // zero before the first check
 }
 
 const (
-	natPMPPort  = 5351
-	natPMPFirst = 250 * time.Millisecond // timeout of the first attempt; it doubles with each further attempt
-	natPMPTries = 4
+	natPMPPort           = 5351
+	natPMPInitialTimeout = 250 * time.Millisecond // timeout of the first attempt; it doubles with each further attempt
+	natPMPAttempts       = 4
 )
 
 func defaultNATPMP() (netip.AddrPort, error) {
@@ -49,13 +49,13 @@ func findNATPMP(address func() (netip.AddrPort, error)) finder {
 }
 
 func (n *natPMP) check(ctx context.Context) (external netip.Addr, lost bool, err error) {
-	response, err := n.ask(ctx, []byte{0, 0}, 12)
+	response, err := n.roundTrip(ctx, []byte{0, 0}, 12)
 	if err != nil {
 		return netip.Addr{}, false, err
 	}
 	epoch, now := time.Duration(binary.BigEndian.Uint32(response[4:]))*time.Second, time.Now()
-	lost = !n.checked.IsZero() && epochJumped(epoch-n.epoch, now.Sub(n.checked))
-	n.epoch, n.checked = epoch, now
+	lost = !n.checkedAt.IsZero() && epochJumped(epoch-n.epoch, now.Sub(n.checkedAt))
+	n.epoch, n.checkedAt = epoch, now
 	return specified(netip.AddrFrom4([4]byte(response[8:]))), lost, nil
 }
 
@@ -75,7 +75,7 @@ func specified(ip netip.Addr) netip.Addr {
 }
 
 func (n *natPMP) add(ctx context.Context, p Port, preferred uint16) (lease, error) {
-	l, err := n.change(ctx, p, lease{preferred, requestedLifetime})
+	l, err := n.requestMapping(ctx, p, lease{preferred, requestedLifetime})
 	if err == nil && (l.external == 0 || l.lifetime == 0) {
 		err = fmt.Errorf("the router granted no mapping for %v", p)
 	}
@@ -83,11 +83,11 @@ func (n *natPMP) add(ctx context.Context, p Port, preferred uint16) (lease, erro
 }
 
 func (n *natPMP) remove(ctx context.Context, p Port, _ uint16) error {
-	_, err := n.change(ctx, p, lease{})
+	_, err := n.requestMapping(ctx, p, lease{})
 	return err
 }
 
-func (n *natPMP) change(ctx context.Context, p Port, want lease) (lease, error) {
+func (n *natPMP) requestMapping(ctx context.Context, p Port, want lease) (lease, error) {
 	operation := byte(2)
 	if p.UDP {
 		operation = 1
@@ -96,7 +96,7 @@ func (n *natPMP) change(ctx context.Context, p Port, want lease) (lease, error) 
 	b = binary.BigEndian.AppendUint16(b, p.Number)
 	b = binary.BigEndian.AppendUint16(b, want.external)
 	b = binary.BigEndian.AppendUint32(b, uint32(want.lifetime.Seconds()))
-	response, err := n.ask(ctx, b, 16)
+	response, err := n.roundTrip(ctx, b, 16)
 	if err != nil {
 		return lease{}, err
 	}
@@ -108,34 +108,34 @@ func (n *natPMP) change(ctx context.Context, p Port, want lease) (lease, error) 
 
 // roundTrip sends a request, with retransmissions, and returns the first size bytes of the response. It returns
 // ErrNoRouter if there is no response.
-func (n *natPMP) ask(ctx context.Context, request []byte, size int) ([]byte, error) {
+func (n *natPMP) roundTrip(ctx context.Context, request []byte, size int) ([]byte, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "udp", n.router.String())
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	answer := make([]byte, 64)
-	for try := range natPMPTries {
+	response := make([]byte, 64)
+	for try := range natPMPAttempts {
 		if _, err := c.Write(request); err != nil {
 			return nil, err
 		}
-		c.SetReadDeadline(time.Now().Add(natPMPFirst << try))
+		c.SetReadDeadline(time.Now().Add(natPMPInitialTimeout << try))
 		for {
-			got, err := c.Read(answer)
+			got, err := c.Read(response)
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				break
 			} else if err != nil {
 				return nil, err
 			}
-			if got < 4 || answer[1] != request[1]|0x80 {
+			if got < 4 || response[1] != request[1]|0x80 {
 				continue
 			}
-			if code := binary.BigEndian.Uint16(answer[2:]); code != 0 {
+			if code := binary.BigEndian.Uint16(response[2:]); code != 0 {
 				return nil, fmt.Errorf("the router rejected the request with NAT-PMP code %d", code)
 			}
 			if got >= size {
-				return answer[:size], nil
+				return response[:size], nil
 			}
 		}
 	}
@@ -152,10 +152,10 @@ func defaultGateway() (netip.Addr, error) {
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	return gatewayIn(string(routes))
+	return parseGateway(string(routes))
 }
 
-func gatewayIn(routes string) (netip.Addr, error) {
+func parseGateway(routes string) (netip.Addr, error) {
 	for line := range strings.Lines(routes) {
 		f := strings.Fields(line)
 		if len(f) < 8 || f[1] != "00000000" || f[7] != "00000000" {

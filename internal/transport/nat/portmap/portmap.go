@@ -87,12 +87,12 @@ type finder func(ctx context.Context) iter.Seq[gateway]
 //
 // It calls report from the calling goroutine after the first attempt, whenever the mapping changes, and whenever it has
 // restored a mapping that the router had lost. If no port is mapped, err gives the reason.
-func Keep(ctx context.Context, ports []Port, report func(m Mapping, err error)) {
-	keep(ctx, ports, report, findNATPMP(defaultNATPMP), findUPnP(ssdpGroup))
+func Maintain(ctx context.Context, ports []Port, report func(m Mapping, err error)) {
+	maintain(ctx, ports, report, findNATPMP(defaultNATPMP), findUPnP(ssdpGroup))
 }
 
-func keep(ctx context.Context, ports []Port, report func(Mapping, error), finders ...finder) {
-	k := newKeeper(ports, finders...)
+func maintain(ctx context.Context, ports []Port, report func(Mapping, error), finders ...finder) {
+	k := newMapper(ports, finders...)
 	defer k.release(ctx)
 	policy := searchBackoff
 	var failures backoff.State
@@ -122,7 +122,7 @@ func keep(ctx context.Context, ports []Port, report func(Mapping, error), finder
 }
 
 // mapper is the state of [Maintain]. It is not safe for concurrent use.
-type keeper struct {
+type mapper struct {
 	ports   []Port
 	finders []finder
 
@@ -133,13 +133,13 @@ type keeper struct {
 	renewAt   time.Time
 }
 
-func newKeeper(ports []Port, finders ...finder) *keeper {
-	return &keeper{ports: ports, finders: finders, preferred: make(map[Port]uint16)}
+func newMapper(ports []Port, finders ...finder) *mapper {
+	return &mapper{ports: ports, finders: finders, preferred: make(map[Port]uint16)}
 }
 
 // refresh checks the mappings, and renews or creates them as needed. It reports whether it had to create them. It fails
 // if no port is mapped afterward.
-func (k *keeper) refresh(ctx context.Context) (restored bool, err error) {
+func (k *mapper) refresh(ctx context.Context) (restored bool, err error) {
 	if len(k.mapped) > 0 {
 		addr, lost, err := k.router.check(ctx)
 		if err == nil {
@@ -166,7 +166,7 @@ func (k *keeper) refresh(ctx context.Context) (restored bool, err error) {
 }
 
 // candidates yields the routers that respond to a search, and then the current router, in case it missed the search.
-func (k *keeper) candidates(ctx context.Context) iter.Seq[gateway] {
+func (k *mapper) candidates(ctx context.Context) iter.Seq[gateway] {
 	return func(yield func(gateway) bool) {
 		for _, find := range k.finders {
 			for g := range find(ctx) {
@@ -182,7 +182,7 @@ func (k *keeper) candidates(ctx context.Context) iter.Seq[gateway] {
 }
 
 // renew requests all ports from a router. If the router grants at least one, it becomes the current router.
-func (k *keeper) renew(ctx context.Context, g gateway) (err error) {
+func (k *mapper) renew(ctx context.Context, g gateway) (err error) {
 	start, interval := time.Now(), maxRenewal
 	mapped := make(map[Port]uint16)
 	for _, p := range k.ports {
@@ -205,7 +205,7 @@ func (k *keeper) renew(ctx context.Context, g gateway) (err error) {
 	return nil
 }
 
-func (k *keeper) mapping() (m Mapping) {
+func (k *mapper) mapping() (m Mapping) {
 	for _, p := range k.ports {
 		if external, ok := k.mapped[p]; ok {
 			m.Addr, m.Ports = k.addr, append(m.Ports, Port{p.UDP, external})
@@ -215,7 +215,7 @@ func (k *keeper) mapping() (m Mapping) {
 }
 
 // release removes the mappings after ctx has been canceled. If a removal fails, the mapping is left to expire.
-func (k *keeper) release(ctx context.Context) {
+func (k *mapper) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	for p, external := range k.mapped {

@@ -92,11 +92,11 @@ func (g *fakeGateway) after(d time.Duration) (valid int, reported []int) {
 }
 
 // withMaintain runs a test while maintain runs in virtual time, and then checks that the mappings are removed.
-func keeping(t *testing.T, g *fakeGateway, test func(*testing.T)) {
+func withMaintain(t *testing.T, g *fakeGateway, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
 		g.expires = make(map[Port]time.Time)
 		ctx, cancel := context.WithCancel(t.Context())
-		go keep(ctx, bothPorts, func(m Mapping, _ error) { g.with(func() { g.reports = append(g.reports, m) }) }, findOnly(g))
+		go maintain(ctx, bothPorts, func(m Mapping, _ error) { g.with(func() { g.reports = append(g.reports, m) }) }, findOnly(g))
 		test(t)
 		cancel()
 		if valid, _ := g.after(0); valid > 0 {
@@ -109,7 +109,7 @@ func TestMappingNeverExpires(t *testing.T) {
 	t.Parallel()
 	for _, lifetime := range []time.Duration{2 * time.Second, time.Minute, time.Hour} {
 		g := &fakeGateway{lifetime: lifetime}
-		keeping(t, g, func(t *testing.T) {
+		withMaintain(t, g, func(t *testing.T) {
 			for i := range 30 {
 				if valid, reported := g.after(lifetime / 10); valid != 2 || len(reported) != 1 {
 					t.Fatalf("lifetime %v, step %d: %d valid mappings, reports %v", lifetime, i, valid, reported)
@@ -125,7 +125,7 @@ func TestMappingNeverExpires(t *testing.T) {
 func TestRouterRestarts(t *testing.T) {
 	t.Parallel()
 	g := &fakeGateway{lifetime: time.Hour}
-	keeping(t, g, func(t *testing.T) {
+	withMaintain(t, g, func(t *testing.T) {
 		expect := func(what string, d time.Duration, wantValid int, want ...int) {
 			if valid, reported := g.after(d); valid != wantValid || !slices.Equal(reported, want) {
 				t.Errorf("%s: %d valid mappings, reports %v; want %d, %v", what, valid, reported, wantValid, want)
@@ -146,7 +146,7 @@ func TestRouterRestarts(t *testing.T) {
 func TestRouterStartsLater(t *testing.T) {
 	t.Parallel()
 	g := &fakeGateway{lifetime: time.Hour, down: true}
-	keeping(t, g, func(t *testing.T) {
+	withMaintain(t, g, func(t *testing.T) {
 		g.after(time.Minute)
 		g.with(func() { g.down = false })
 		if valid, _ := g.after(2 * time.Minute); valid != 2 {
@@ -156,10 +156,10 @@ func TestRouterStartsLater(t *testing.T) {
 }
 
 // The mappings are also removed if the context is canceled during a renewal.
-func TestEndWhileRenewing(t *testing.T) {
+func TestCancelDuringRenewal(t *testing.T) {
 	t.Parallel()
 	g := &fakeGateway{lifetime: time.Hour}
-	keeping(t, g, func(*testing.T) {
+	withMaintain(t, g, func(*testing.T) {
 		g.after(time.Second)
 		g.with(func() { g.hangs = true })
 		g.after(maxRenewal)
@@ -169,7 +169,7 @@ func TestEndWhileRenewing(t *testing.T) {
 func TestNoRouter(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
-	keep(ctx, bothPorts, func(m Mapping, err error) {
+	maintain(ctx, bothPorts, func(m Mapping, err error) {
 		if len(m.Ports) > 0 || !errors.Is(err, ErrNoRouter) {
 			t.Errorf("reported %v and %v", m, err)
 		}

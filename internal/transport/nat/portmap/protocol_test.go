@@ -24,7 +24,7 @@ var protocols = map[string]func(*testing.T, *router) finder{
 	"UPnP":    func(t *testing.T, r *router) finder { return r.serveUPnP(t) },
 }
 
-func mustRefresh(t *testing.T, k *keeper) (restored bool) {
+func mustRefresh(t *testing.T, k *mapper) (restored bool) {
 	t.Helper()
 	restored, err := k.refresh(t.Context())
 	if err != nil {
@@ -40,7 +40,7 @@ func TestLifecycle(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRouter()
-			k := newKeeper(bothPorts, findNone, serve(t, r))
+			k := newMapper(bothPorts, findNone, serve(t, r))
 			want := Mapping{r.addr, bothPorts}
 			for _, step := range []string{"start", "check", "restart", "check", "new address"} {
 				switch step {
@@ -71,7 +71,7 @@ func TestGrantedLifetime(t *testing.T) {
 	for name, serve := range protocols {
 		r := newRouter()
 		r.maxSeconds = 60
-		k := newKeeper(bothPorts, serve(t, r))
+		k := newMapper(bothPorts, serve(t, r))
 		before := time.Now()
 		mustRefresh(t, k)
 		if k.renewAt.Before(before.Add(30*time.Second)) || time.Until(k.renewAt) > 30*time.Second {
@@ -80,11 +80,11 @@ func TestGrantedLifetime(t *testing.T) {
 	}
 }
 
-func TestNothingGranted(t *testing.T) {
+func TestZeroLifetimeIsNoMapping(t *testing.T) {
 	t.Parallel()
 	r := newRouter()
 	r.maxSeconds = 0
-	k := newKeeper(bothPorts, r.serveNATPMP(t))
+	k := newMapper(bothPorts, r.serveNATPMP(t))
 	if _, err := k.refresh(t.Context()); err == nil || len(k.mapping().Ports) > 0 {
 		t.Errorf("a lifetime of 0 counts as the mapping %v", k.mapping())
 	}
@@ -95,7 +95,7 @@ func TestPortTakenAfterRestart(t *testing.T) {
 	t.Parallel()
 	for name, serve := range protocols {
 		r := newRouter()
-		k := newKeeper(bothPorts[:1], serve(t, r))
+		k := newMapper(bothPorts[:1], serve(t, r))
 		mustRefresh(t, k)
 		r.restart()
 		r.with(func() { r.table[bothPorts[0]] = entry{"192.168.1.9", 4001, 0} })
@@ -115,7 +115,7 @@ func TestManyHosts(t *testing.T) {
 		control, _ := url.Parse(serveHTTP(t, r))
 		for i := range hosts + 1 {
 			u := &upnp{service: wanIP, control: control, self: fmt.Sprint("192.168.1.", 10+min(i, hosts-1))}
-			k := newKeeper(bothPorts, findOnly(u))
+			k := newMapper(bothPorts, findOnly(u))
 			mustRefresh(t, k)
 			if got := k.mapping().Ports; len(got) != 2 || got[0].Number != got[1].Number {
 				t.Errorf("code %d: host %d has the ports %v", code, i, got)
@@ -133,7 +133,7 @@ func TestLimitedRouters(t *testing.T) {
 	for _, permanent := range []bool{false, true} {
 		r := newRouter()
 		r.permanent, r.unlisted = permanent, !permanent
-		k := newKeeper(bothPorts, r.serveUPnP(t))
+		k := newMapper(bothPorts, r.serveUPnP(t))
 		mustRefresh(t, k)
 		if mustRefresh(t, k) || r.count() != 2 || time.Until(k.renewAt) < maxRenewal/2 {
 			t.Errorf("permanent %v: %d mappings, renewal in %v", permanent, r.count(), time.Until(k.renewAt))
@@ -147,7 +147,7 @@ func TestSecondService(t *testing.T) {
 	dsl, cable := newRouter(), newRouter()
 	online := dsl.addr
 	dsl.addr = netip.IPv4Unspecified()
-	k := newKeeper(bothPorts, serveSSDP(t, serveDescription(t, describeServices("", wanPPP, serveHTTP(t, dsl), wanIP, serveHTTP(t, cable)))))
+	k := newMapper(bothPorts, serveSSDP(t, serveDescription(t, describeServices("", wanPPP, serveHTTP(t, dsl), wanIP, serveHTTP(t, cable)))))
 	mustRefresh(t, k)
 	if dsl.count() != 0 || cable.count() != 2 {
 		t.Errorf("the disconnected service has %d mappings, the connected one %d", dsl.count(), cable.count())
@@ -168,7 +168,7 @@ func TestOtherDevices(t *testing.T) {
 	locations = append(locations,
 		serveDescription(t, describeServices("", wanIP, serveHTTP(t, http.NotFoundHandler()))),
 		serveDescription(t, describeServices("", wanIP, serveHTTP(t, r))))
-	mustRefresh(t, newKeeper(bothPorts, serveSSDP(t, locations...)))
+	mustRefresh(t, newMapper(bothPorts, serveSSDP(t, locations...)))
 	if r.count() != 2 {
 		t.Errorf("the router has %d mappings", r.count())
 	}
@@ -181,7 +181,7 @@ func TestSlowDevice(t *testing.T) {
 	r := newRouter()
 	slow := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, q *http.Request) { <-q.Context().Done() }))
 	defer slow.Close()
-	mustRefresh(t, newKeeper(bothPorts, serveSSDP(t, slow.URL, serveDescription(t, describeServices("", wanIP, serveHTTP(t, r))))))
+	mustRefresh(t, newMapper(bothPorts, serveSSDP(t, slow.URL, serveDescription(t, describeServices("", wanIP, serveHTTP(t, r))))))
 }
 
 func TestControlURL(t *testing.T) {
@@ -197,7 +197,7 @@ func TestControlURL(t *testing.T) {
 		{"another scheme", "", "https://192.168.1.1/ctl", ""},
 	} {
 		got := ""
-		for _, u := range servicesIn([]byte(describeServices(c.base, wanIP, c.control)), at) {
+		for _, u := range parseServices([]byte(describeServices(c.base, wanIP, c.control)), at) {
 			got += u.control.String()
 		}
 		if got != c.want {
@@ -223,14 +223,14 @@ func TestEpochJumped(t *testing.T) {
 }
 
 // A device cannot direct this host's requests to a third party.
-func TestElsewhere(t *testing.T) {
+func TestLocationOnOtherHostIsRejected(t *testing.T) {
 	t.Parallel()
 	from := net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.168.1.1:1900"))
 	for at, ok := range map[string]bool{
 		"http://192.168.1.1:5000/a.xml": true, "http://192.168.1.2:5000/a.xml": false, "http://router/a.xml": false,
 		"file:///etc/passwd": false, "https://192.168.1.1/": false, "": false,
 	} {
-		if got := location([]byte("HTTP/1.1 200 OK\r\nLOCATION: "+at+"\r\n\r\n"), from); (got == at) != ok && at != "" || got != "" && !ok {
+		if got := parseLocation([]byte("HTTP/1.1 200 OK\r\nLOCATION: "+at+"\r\n\r\n"), from); (got == at) != ok && at != "" || got != "" && !ok {
 			t.Errorf("%q: %q", at, got)
 		}
 	}
@@ -258,25 +258,25 @@ func TestSilentDevice(t *testing.T) {
 	}
 }
 
-func TestGateway(t *testing.T) {
+func TestParseGateway(t *testing.T) {
 	t.Parallel()
 	routes := "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n" +
 		"eth0\t0001A8C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n" +
 		"eth0\t00000000\t0101A8C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"
-	got, err := gatewayIn(routes)
+	got, err := parseGateway(routes)
 	if binary.NativeEndian.Uint16([]byte{1, 0}) == 1 && (err != nil || got.String() != "192.168.1.1") {
 		t.Errorf("got %v, %v", got, err)
 	}
 	for _, bad := range []string{"", "eth0 00000000", "eth0 00000000 zz 0 0 0 0 00000000"} {
-		if got, err := gatewayIn(bad); err == nil {
+		if got, err := parseGateway(bad); err == nil {
 			t.Errorf("%q: %v", bad, got)
 		}
 	}
 }
 
 // A malformed SSDP response must not cause a panic.
-func FuzzSearchAnswer(f *testing.F) {
+func FuzzSearchResponse(f *testing.F) {
 	f.Add([]byte("HTTP/1.1 200 OK\r\nLOCATION: http://192.168.1.1:5000/a.xml\r\n\r\n"))
 	from := net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.168.1.1:1900"))
-	f.Fuzz(func(t *testing.T, b []byte) { location(b, from) })
+	f.Fuzz(func(t *testing.T, b []byte) { parseLocation(b, from) })
 }

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	requestTime = 3 * time.Second
-	answerMax   = 256 << 10 // bounds a description or response in bytes, including its header
+	requestTimeout  = 3 * time.Second
+	maxResponseSize = 256 << 10 // bounds a description or response in bytes, including its header
 )
 
 // result holds the output arguments of all actions that this package calls.
@@ -39,7 +39,7 @@ func (u *upnp) call(ctx context.Context, action string, arguments ...string) (re
 		fmt.Fprintf(&b, "<%s>%s</%[1]s>", arguments[i], arguments[i+1])
 	}
 	fmt.Fprintf(&b, "</u:%s></s:Body></s:Envelope>", action)
-	body, err := do(ctx, http.MethodPost, u.control, u.service+"#"+action, b.Bytes())
+	body, err := doHTTP(ctx, http.MethodPost, u.control, u.service+"#"+action, b.Bytes())
 	var envelope struct {
 		Body struct {
 			Result result `xml:",any"`
@@ -66,8 +66,8 @@ func hostPort(u *url.URL) string { return net.JoinHostPort(u.Hostname(), cmp.Or(
 
 // doHTTP sends an HTTP request and returns the response body. It avoids http.Client, which would add half a megabyte of
 // code, such as HTTP/2, to every program that has a node.
-func do(ctx context.Context, method string, at *url.URL, action string, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTime)
+func doHTTP(ctx context.Context, method string, at *url.URL, action string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", hostPort(at))
 	if err != nil {
@@ -85,39 +85,39 @@ func do(ctx context.Context, method string, at *url.URL, action string, body []b
 	if _, err := c.Write(b.Bytes()); err != nil {
 		return nil, err
 	}
-	r := bufio.NewReader(io.LimitReader(c, answerMax))
-	answer, err := http.ReadResponse(r, nil)
-	for err == nil && answer.StatusCode == http.StatusContinue { // Some routers send 100 Continue unsolicited.
-		answer, err = http.ReadResponse(r, nil)
+	r := bufio.NewReader(io.LimitReader(c, maxResponseSize))
+	response, err := http.ReadResponse(r, nil)
+	for err == nil && response.StatusCode == http.StatusContinue { // Some routers send 100 Continue unsolicited.
+		response, err = http.ReadResponse(r, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
-	got, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	got, err := io.ReadAll(response.Body)
 	if err != nil {
 		return nil, err
 	}
-	if answer.StatusCode != http.StatusOK {
-		return nil, failure(answer.Status, got)
+	if response.StatusCode != http.StatusOK {
+		return nil, responseError(response.Status, got)
 	}
 	return got, nil
 }
 
 // upnpError is a SOAP fault from the router.
-type refusal struct {
-	Code int    `xml:"Body>Fault>detail>UPnPError>errorCode"`
-	Text string `xml:"Body>Fault>detail>UPnPError>errorDescription"`
+type upnpError struct {
+	Code        int    `xml:"Body>Fault>detail>UPnPError>errorCode"`
+	Description string `xml:"Body>Fault>detail>UPnPError>errorDescription"`
 }
 
-func (r *refusal) Error() string {
+func (r *upnpError) Error() string {
 	return fmt.Sprintf("the router rejected the request with UPnP code %d", r.Code)
 }
 
-func failure(status string, body []byte) error {
-	var why refusal
-	if unmarshal(body, &why) == nil && why.Code != 0 {
-		return &why
+func responseError(status string, body []byte) error {
+	var fault upnpError
+	if unmarshal(body, &fault) == nil && fault.Code != 0 {
+		return &fault
 	}
 	return fmt.Errorf("the router responded with status %.40q", status)
 }

@@ -16,10 +16,10 @@ import (
 var ssdpGroup = netip.MustParseAddrPort("239.255.255.250:1900")
 
 const (
-	searchTime   = 2500 * time.Millisecond
-	drainTime    = 10 * time.Millisecond // to read a response that is already queued
-	maxResponses = 256                   // some devices respond many times to every search
-	maxDevices   = 16
+	searchTimeout = 2500 * time.Millisecond
+	drainTimeout  = 10 * time.Millisecond // to read a response that is already queued
+	maxResponses  = 256                   // some devices respond many times to every search
+	maxDevices    = 16
 )
 
 // findUPnP returns a finder for the WAN services of the routers that respond to an SSDP search at an address.
@@ -53,17 +53,17 @@ func search(ctx context.Context, group netip.AddrPort) iter.Seq[string] {
 				return
 			}
 		}
-		end := time.Now().Add(searchTime)
+		end := time.Now().Add(searchTimeout)
 		b := make([]byte, 2<<10)
 		var seen []string
 		for range maxResponses {
 			// A slow device can use up the search time while the router's response is queued.
-			c.SetReadDeadline(time.Now().Add(max(time.Until(end), drainTime)))
+			c.SetReadDeadline(time.Now().Add(max(time.Until(end), drainTimeout)))
 			n, from, err := c.ReadFrom(b)
 			if err != nil {
 				return
 			}
-			if at := location(b[:n], from); at != "" && !slices.Contains(seen, at) {
+			if at := parseLocation(b[:n], from); at != "" && !slices.Contains(seen, at) {
 				if seen = append(seen, at); !yield(at) || len(seen) == maxDevices {
 					return
 				}
@@ -74,8 +74,8 @@ func search(ctx context.Context, group netip.AddrPort) iter.Seq[string] {
 
 // parseLocation returns the description URL in an SSDP response. It returns "" unless the URL points to the sender
 // itself, so that a device cannot direct requests to a third party.
-func location(answer []byte, from net.Addr) string {
-	r, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(answer)), nil)
+func parseLocation(response []byte, from net.Addr) string {
+	r, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(response)), nil)
 	if err != nil {
 		return ""
 	}

@@ -39,9 +39,9 @@ const maxAddAttempts = 8
 var errOtherService = errors.New("the router has connected through another WAN service")
 
 // hasErrorCode reports whether err is a UPnP error with one of the codes.
-func refused(err error, codes ...int) bool {
-	why, ok := errors.AsType[*refusal](err)
-	return ok && slices.Contains(codes, why.Code)
+func hasErrorCode(err error, codes ...int) bool {
+	fault, ok := errors.AsType[*upnpError](err)
+	return ok && slices.Contains(codes, fault.Code)
 }
 
 // connected reports whether the service's WAN link is up.
@@ -61,9 +61,9 @@ func (u *upnp) add(ctx context.Context, p Port, preferred uint16) (lease, error)
 		switch {
 		case err == nil:
 			return u.granted(ctx, p, external), nil
-		case refused(err, onlyPermanent):
+		case hasErrorCode(err, onlyPermanent):
 			seconds = 0
-		case refused(err, conflictInMapping, conflictWithOther, actionFailed):
+		case hasErrorCode(err, conflictInMapping, conflictWithOther, actionFailed):
 			external = alternativePort(u.self, p.Number, attempt)
 		default:
 			return lease{}, err
@@ -106,7 +106,7 @@ func (u *upnp) lookup(ctx context.Context, p Port, external uint16) (r result, o
 
 func (u *upnp) check(ctx context.Context) (external netip.Addr, lost bool, err error) {
 	r, err := u.call(ctx, "GetExternalIPAddress")
-	if _, responded := errors.AsType[*refusal](err); err != nil && !responded {
+	if _, responded := errors.AsType[*upnpError](err); err != nil && !responded {
 		return netip.Addr{}, false, err
 	}
 	if ip, err := netip.ParseAddr(r.External); err == nil && ip.Is4() {

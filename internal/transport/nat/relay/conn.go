@@ -18,21 +18,21 @@ import (
 const (
 	// window is the number of unacknowledged bytes that one side may send. It also bounds the data that a relay buffers
 	// for a slow peer.
-	window   = 256 << 10
-	frameMax = 32 << 10              // data bytes per frame
-	ackDelay = 20 * time.Millisecond // maximum delay of an acknowledgment
-	lastWait = time.Second           // how long pending data may take to be delivered after Close
-	keptSize = 16 << 10              // buffer capacity in bytes that an idle connection keeps
+	window        = 256 << 10
+	maxFrameData  = 32 << 10              // data bytes per frame
+	ackDelay      = 20 * time.Millisecond // maximum delay of an acknowledgment
+	lingerTimeout = time.Second           // how long pending data may take to be delivered after Close
+	maxIdleBuffer = 16 << 10              // buffer capacity in bytes that an idle connection keeps
 )
 
-var errLost = errors.New("lost the path to the peer")
+var errPathLost = errors.New("lost the path to the peer")
 
 // Conn is a reliable byte stream between two peers that can migrate between carriers. It implements net.Conn, except
 // for LocalAddr and RemoteAddr, and is safe for concurrent use. Its goroutines exit soon after Close.
 type Conn struct {
 	session [16]byte
 	spawn   func(func()) bool // see Dial
-	forget  func([16]byte)    // called with the session ID when the connection terminates; may be nil
+	onClose func([16]byte)    // called with the session ID when the connection terminates; may be nil
 	lost    chan struct{}     // has capacity one; signaled when the carrier fails
 
 	mu      sync.Mutex // guards the following fields
@@ -41,36 +41,36 @@ type Conn struct {
 	key     []byte // see SetKey
 	carrier link.Stream
 	via     id.PeerID // remote end of the latest carrier, even after it has failed
-	turns   uint64    // sequence number of the next candidate carrier; used only by the dialer
-	taken   uint64    // lowest sequence number that may still replace the carrier
+	nextSeq uint64    // sequence number of the next candidate carrier; used only by the dialer
+	minSeq  uint64    // lowest sequence number that may still replace the carrier
 
-	out       bytes.Buffer // written but not acknowledged
-	confirmed uint64       // offset of the first byte in out
-	sent      uint64       // offset of the next byte to send on the carrier
-	since     time.Time    // when out last became non-empty or was partly acknowledged
-	marked    uint64       // offset whose acknowledgment measures the path's latency; unset if <= acked
-	markedAt  time.Time    // when the data up to probeOffset was sent
+	out         bytes.Buffer // written but not acknowledged
+	acked       uint64       // offset of the first byte in out
+	sent        uint64       // offset of the next byte to send on the carrier
+	progressAt  time.Time    // when out last became non-empty or was partly acknowledged
+	probeOffset uint64       // offset whose acknowledgment measures the path's latency; unset if <= acked
+	probeSentAt time.Time    // when the data up to probeOffset was sent
 
 	in       bytes.Buffer // received but not read
 	received uint64       // offset after the last byte in in
-	told     uint64       // offset in the last acknowledgment that was sent
+	lastAck  uint64       // offset in the last acknowledgment that was sent
 	ackDue   bool         // an acknowledgment must be sent
 	ackTimer *time.Timer  // sets ackDue after ackDelay; nil if not running
 
-	eof      bool  // the peer has closed
-	closed   bool  // Close has been called
-	finished bool  // all data and the final frame have been written to the carrier
-	err      error // terminal error; nil while the connection is open
+	eof     bool  // the peer has closed
+	closed  bool  // Close has been called
+	finSent bool  // all data and the final frame have been written to the carrier
+	err     error // terminal error; nil while the connection is open
 
-	readBy, writeBy deadline
+	readDeadline, writeDeadline deadline
 
-	later []func() // functions that unlock runs in new goroutines
+	deferred []func() // functions that unlock runs in new goroutines
 }
 
-func newConn(spawn func(func()) bool, dialled bool) *Conn {
+func newConn(spawn func(func()) bool, dialed bool) *Conn {
 	c := &Conn{spawn: spawn, lost: make(chan struct{}, 1)}
 	c.changed = sync.NewCond(&c.mu)
-	if dialled {
+	if dialed {
 		rand.Read(c.session[:])
 	}
 	return c
@@ -80,19 +80,19 @@ func newConn(spawn func(func()) bool, dialled bool) *Conn {
 // The host locks its own mutex in spawn, and calls [Conn.Via] while it holds that mutex. Also, aborting a stream can
 // block for as long as a write.
 func (c *Conn) unlock() {
-	later := c.later
-	c.later = nil
+	deferred := c.deferred
+	c.deferred = nil
 	c.mu.Unlock()
-	for _, fn := range later {
+	for _, fn := range deferred {
 		if !c.spawn(fn) {
-			c.fail(errLost, link.CodeShutdown) // The host is closed, and so are all streams.
+			c.fail(errPathLost, link.CodeShutdown) // The host is closed, and so are all streams.
 		}
 	}
 }
 
 // SetKey sets the key that authenticates new carriers. Only the two peers may know it. A connection without a key
 // cannot migrate.
-func (c *Conn) Prove(key []byte) {
+func (c *Conn) SetKey(key []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.key = key
@@ -105,16 +105,16 @@ func (c *Conn) Lost() <-chan struct{} { return c.lost }
 // PathStatus reports whether the connection has a carrier, and how well the carrier works. stall is how long pending
 // data has waited without any acknowledgment. lag is how long a sampled byte has been unacknowledged, even if earlier
 // bytes are being acknowledged. Both are zero if no data is pending.
-func (c *Conn) Carried() (ok bool, silent, late time.Duration) {
+func (c *Conn) PathStatus() (ok bool, stall, lag time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out.Len() > 0 {
-		silent = time.Since(c.since)
+		stall = time.Since(c.progressAt)
 	}
-	if c.marked > c.confirmed {
-		late = time.Since(c.markedAt)
+	if c.probeOffset > c.acked {
+		lag = time.Since(c.probeSentAt)
 	}
-	return c.carrier != nil, silent, late
+	return c.carrier != nil, stall, lag
 }
 
 // Via returns the remote end of the latest carrier: a relay, or the peer itself.
@@ -143,13 +143,13 @@ func (c *Conn) Read(b []byte) (int, error) {
 			return 0, c.err
 		case c.eof:
 			return 0, io.EOF
-		case c.readBy.passed():
+		case c.readDeadline.expired():
 			return 0, os.ErrDeadlineExceeded
 		}
 		c.changed.Wait()
 	}
 	n, _ := c.in.Read(b)
-	release(&c.in)
+	releaseBuffer(&c.in)
 	c.acknowledgeLocked()
 	return n, nil
 }
@@ -157,11 +157,11 @@ func (c *Conn) Read(b []byte) (int, error) {
 // acknowledgeLocked schedules an acknowledgment. It is sent immediately if the peer's window may be running out, and
 // after ackDelay otherwise.
 func (c *Conn) acknowledgeLocked() {
-	switch unsaid := c.readLocked() - c.told; {
-	case unsaid >= window/4:
+	switch unacked := c.readOffsetLocked() - c.lastAck; {
+	case unacked >= window/4:
 		c.ackDue = true
 		c.changed.Broadcast()
-	case unsaid > 0 && c.ackTimer == nil:
+	case unacked > 0 && c.ackTimer == nil:
 		c.ackTimer = time.AfterFunc(ackDelay, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -173,7 +173,7 @@ func (c *Conn) acknowledgeLocked() {
 }
 
 // readOffsetLocked returns the offset up to which the application has read.
-func (c *Conn) readLocked() uint64 { return c.received - uint64(c.in.Len()) }
+func (c *Conn) readOffsetLocked() uint64 { return c.received - uint64(c.in.Len()) }
 
 // Write implements net.Conn. It returns when all of b is buffered.
 func (c *Conn) Write(b []byte) (n int, err error) {
@@ -187,7 +187,7 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 			return n, c.err
 		case c.eof:
 			return n, io.ErrClosedPipe
-		case c.writeBy.passed():
+		case c.writeDeadline.expired():
 			return n, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return n, nil
@@ -198,7 +198,7 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 			continue
 		}
 		if c.out.Len() == 0 {
-			c.since = time.Now()
+			c.progressAt = time.Now()
 		}
 		c.out.Write(b[:room])
 		b, n = b[room:], n+room
@@ -217,30 +217,30 @@ func (c *Conn) Close() error {
 		return nil
 	}
 	c.closed = true
-	c.readBy.stop()
-	c.writeBy.stop()
+	c.readDeadline.stop()
+	c.writeDeadline.stop()
 	c.changed.Broadcast()
 	if c.carrier == nil {
 		c.failLocked(io.ErrClosedPipe, link.CodeSuccess)
 	} else {
-		c.later = append(c.later, c.finish)
+		c.deferred = append(c.deferred, c.linger)
 	}
 	return nil
 }
 
 // linger waits up to lingerTimeout for pending data to be acknowledged, and then terminates the connection.
-func (c *Conn) finish() {
-	late := false
-	timer := time.AfterFunc(lastWait, func() {
+func (c *Conn) linger() {
+	timedOut := false
+	timer := time.AfterFunc(lingerTimeout, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		late = true
+		timedOut = true
 		c.changed.Broadcast()
 	})
 	defer timer.Stop()
 	c.mu.Lock()
 	defer c.unlock()
-	for !late && c.err == nil && !c.eof && (!c.finished || c.out.Len() > 0) {
+	for !timedOut && c.err == nil && !c.eof && (!c.finSent || c.out.Len() > 0) {
 		c.changed.Wait()
 	}
 	c.failLocked(io.ErrClosedPipe, link.CodeSuccess)
@@ -262,20 +262,20 @@ func (c *Conn) failLocked(err error, code link.Code) {
 	if c.ackTimer != nil {
 		c.ackTimer.Stop()
 	}
-	if s := c.carrier; s != nil && c.finished {
-		c.later = append(c.later, func() { s.Close() }) // The final frame may still be in flight.
+	if s := c.carrier; s != nil && c.finSent {
+		c.deferred = append(c.deferred, func() { s.Close() }) // The final frame may still be in flight.
 	} else if s != nil {
-		c.later = append(c.later, func() { s.Abort(code) })
+		c.deferred = append(c.deferred, func() { s.Abort(code) })
 	}
 	c.carrier = nil
-	if c.forget != nil {
-		c.forget(c.session)
+	if c.onClose != nil {
+		c.onClose(c.session)
 	}
 	c.changed.Broadcast()
-	c.tellLost()
+	c.notifyLost()
 }
 
-func (c *Conn) tellLost() {
+func (c *Conn) notifyLost() {
 	select {
 	case c.lost <- struct{}{}:
 	default:
@@ -288,12 +288,12 @@ func (c *Conn) SetDeadline(t time.Time) error {
 }
 
 // SetReadDeadline implements net.Conn.
-func (c *Conn) SetReadDeadline(t time.Time) error { return c.set(&c.readBy, t) }
+func (c *Conn) SetReadDeadline(t time.Time) error { return c.setDeadline(&c.readDeadline, t) }
 
 // SetWriteDeadline implements net.Conn.
-func (c *Conn) SetWriteDeadline(t time.Time) error { return c.set(&c.writeBy, t) }
+func (c *Conn) SetWriteDeadline(t time.Time) error { return c.setDeadline(&c.writeDeadline, t) }
 
-func (c *Conn) set(d *deadline, t time.Time) error {
+func (c *Conn) setDeadline(d *deadline, t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || c.err != nil {
@@ -318,7 +318,7 @@ type deadline struct {
 	timer *time.Timer
 }
 
-func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
+func (d *deadline) expired() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
 
 func (d *deadline) stop() {
 	if d.timer != nil {
@@ -327,8 +327,8 @@ func (d *deadline) stop() {
 }
 
 // releaseBuffer frees the memory of a large buffer that is empty.
-func release(b *bytes.Buffer) {
-	if b.Len() == 0 && b.Cap() > keptSize {
+func releaseBuffer(b *bytes.Buffer) {
+	if b.Len() == 0 && b.Cap() > maxIdleBuffer {
 		*b = bytes.Buffer{}
 	}
 }

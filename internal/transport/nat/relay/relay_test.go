@@ -25,10 +25,10 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 // node is a simulated host that runs a relay and accepts relayed connections.
 type node struct {
 	transport.Host
-	t      *testing.T
-	server *relay.Server
-	wg     sync.WaitGroup
-	calls  chan *relay.Conn // inbound connections
+	t        *testing.T
+	server   *relay.Server
+	wg       sync.WaitGroup
+	accepted chan *relay.Conn // inbound connections
 }
 
 func open(t *testing.T, f *simnet.Fabric, network id.ID, seed byte, limits relay.Limits) *node {
@@ -38,14 +38,14 @@ func open(t *testing.T, f *simnet.Fabric, network id.ID, seed byte, limits relay
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{Host: h, t: t, calls: make(chan *relay.Conn, 8)}
+	n := &node{Host: h, t: t, accepted: make(chan *relay.Conn, 8)}
 	n.server = relay.NewServer(n, limits)
 	sessions := relay.NewSessions(n.start)
 	h.Handle(relay.ServerProtocol, func(s transport.Stream) { n.server.Serve(t.Context(), s, s.Peer()) })
 	h.Handle(relay.CarrierProtocol, func(s transport.Stream) {
-		if c, _, err := sessions.Carry(s); err == nil && c != nil {
-			c.Prove([]byte("key"))
-			n.calls <- c
+		if c, _, err := sessions.Accept(s); err == nil && c != nil {
+			c.SetKey([]byte("key"))
+			n.accepted <- c
 		}
 	})
 	t.Cleanup(func() { h.Close(); n.wg.Wait() })
@@ -54,12 +54,12 @@ func open(t *testing.T, f *simnet.Fabric, network id.ID, seed byte, limits relay
 
 func (n *node) start(fn func()) bool { n.wg.Go(fn); return true }
 
-func (n *node) Carrier(ctx context.Context, p id.PeerID) (link.Stream, error) {
+func (n *node) OpenCarrier(ctx context.Context, p id.PeerID) (link.Stream, error) {
 	return n.Open(ctx, p, relay.CarrierProtocol)
 }
 
-func (n *node) Outside() ([]string, bool)          { return n.Addr().Addrs, true }
-func (n *node) Count(places, circuits, copied int) {}
+func (n *node) RelayAddrs() ([]string, bool)                 { return n.Addr().Addrs, true }
+func (n *node) AddMetrics(reservations, circuits, bytes int) {}
 
 func (n *node) join(to *node) {
 	n.t.Helper()
@@ -69,14 +69,14 @@ func (n *node) join(to *node) {
 }
 
 // reserve makes a reservation at a relay. It lasts as long as the returned stream.
-func (n *node) hold(at *node) transport.Stream {
+func (n *node) reserve(at *node) transport.Stream {
 	n.t.Helper()
 	n.join(at)
 	s, err := n.Open(n.t.Context(), at.ID(), relay.ServerProtocol)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if _, err := relay.Hold(n.t.Context(), s); err != nil {
+	if _, err := relay.Reserve(n.t.Context(), s); err != nil {
 		n.t.Fatal(err)
 	}
 	return s
@@ -87,13 +87,13 @@ func (n *node) circuit(through, to *node) (transport.Stream, error) {
 	if through == to {
 		s, err := n.Open(n.t.Context(), to.ID(), relay.CarrierProtocol)
 		if err == nil {
-			err = relay.Direct(s, n.ID())
+			err = relay.PrepareDirect(s, n.ID())
 		}
 		return s, err
 	}
 	s, err := n.Open(n.t.Context(), through.ID(), relay.ServerProtocol)
 	if err == nil {
-		err = relay.Call(s, to.ID())
+		err = relay.RequestCircuit(s, to.ID())
 	}
 	return s, err
 }
@@ -104,16 +104,16 @@ func (n *node) dial(through, to *node) (near, far *relay.Conn) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	near, err = relay.Begin(n.t.Context(), s, n.start)
+	near, err = relay.Dial(n.t.Context(), s, n.start)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	near.Prove([]byte("key"))
-	return near, <-to.calls
+	near.SetKey([]byte("key"))
+	return near, <-to.accepted
 }
 
 // A connection delivers each byte once and in order across migrations and carrier resets.
-func TestBytesSurviveMoves(t *testing.T) {
+func TestBytesSurviveMigrations(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := simnet.New(simnet.Options{Seed: 1})
@@ -125,7 +125,7 @@ func TestBytesSurviveMoves(t *testing.T) {
 		}
 		from, to, relays := all[0], all[1], all[2:]
 		for _, r := range relays {
-			to.hold(r)
+			to.reserve(r)
 			from.join(r)
 		}
 		from.join(to)
@@ -137,7 +137,7 @@ func TestBytesSurviveMoves(t *testing.T) {
 			sent[i] = byte(rng.Uint32())
 		}
 		var wg sync.WaitGroup
-		over := make(chan struct{})
+		finished := make(chan struct{})
 		for _, ends := range [][2]*relay.Conn{{near, far}, {far, near}} {
 			wg.Go(func() {
 				for rest := sent; len(rest) > 0; {
@@ -156,11 +156,11 @@ func TestBytesSurviveMoves(t *testing.T) {
 				}
 			})
 		}
-		go func() { wg.Wait(); close(over) }()
-		moves := 0
+		go func() { wg.Wait(); close(finished) }()
+		migrations := 0
 		for done := false; !done; {
 			select {
-			case <-over:
+			case <-finished:
 				done = true
 			case <-near.Lost():
 			case <-time.After(time.Duration(rng.IntN(60)) * time.Millisecond):
@@ -170,17 +170,17 @@ func TestBytesSurviveMoves(t *testing.T) {
 			}
 			through := []*node{relays[0], relays[1], to}[rng.IntN(3)]
 			s, err := from.circuit(through, to)
-			if err == nil && near.Move(t.Context(), s) == nil {
-				moves++
+			if err == nil && near.Migrate(t.Context(), s) == nil {
+				migrations++
 			}
 			for _, r := range relays { // A reset also closes the reservation.
-				if places, _ := r.server.Load(); places == 0 {
-					to.hold(r)
+				if reservations, _ := r.server.Load(); reservations == 0 {
+					to.reserve(r)
 				}
 			}
 		}
-		if moves < 5 { // The number depends on the speed of the chosen paths.
-			t.Errorf("only %d migrations", moves)
+		if migrations < 5 { // The number depends on the speed of the chosen paths.
+			t.Errorf("only %d migrations", migrations)
 		}
 		if err := near.Close(); err != nil {
 			t.Error(err)
@@ -198,72 +198,72 @@ func TestLimits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := simnet.New(simnet.Options{Seed: 1})
-		limits := relay.Limits{Places: 1, Circuits: 2, Each: 2, Rate: 100 << 10, Total: 1 << 20}
+		limits := relay.Limits{Reservations: 1, Circuits: 2, CircuitsPerPeer: 2, CircuitRate: 100 << 10, TotalRate: 1 << 20}
 		network := id.Of("limits")
-		middle := open(t, f, network, 1, limits)
+		relayNode := open(t, f, network, 1, limits)
 		to, from, late := open(t, f, network, 2, limits), open(t, f, network, 3, limits), open(t, f, network, 4, limits)
-		to.hold(middle)
-		from.join(middle)
+		to.reserve(relayNode)
+		from.join(relayNode)
 
-		s, err := late.Open(t.Context(), middle.ID(), relay.ServerProtocol)
-		if late.join(middle); err != nil {
-			s, err = late.Open(t.Context(), middle.ID(), relay.ServerProtocol)
+		s, err := late.Open(t.Context(), server.ID(), relay.ServerProtocol)
+		if late.join(relayNode); err != nil {
+			s, err = late.Open(t.Context(), server.ID(), relay.ServerProtocol)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := relay.Hold(t.Context(), s); link.CodeOf(err) != link.CodeOverloaded {
+		if _, err := relay.Reserve(t.Context(), s); link.CodeOf(err) != link.CodeOverloaded {
 			t.Errorf("second reservation: %v", err)
 		}
-		refused := func(what string, to *node, want link.Code) {
+		wantRejected := func(what string, to *node, want link.Code) {
 			t.Helper()
-			s, err := from.circuit(middle, to)
+			s, err := from.circuit(relayNode, to)
 			if err == nil {
-				_, err = relay.Begin(t.Context(), s, from.start)
+				_, err = relay.Dial(t.Context(), s, from.start)
 			}
 			if link.CodeOf(err) != want {
 				t.Errorf("%s: %v, want %v", what, err, want)
 			}
 		}
-		refused("circuit to a peer without a reservation", late, link.CodeUnknownPeer)
-		near, far := from.dial(middle, to)
-		second, _ := from.dial(middle, to)
-		refused("a third circuit", to, link.CodeOverloaded)
+		wantRejected("circuit to a peer without a reservation", late, link.CodeUnknownPeer)
+		near, far := from.dial(relayNode, to)
+		second, _ := from.dial(relayNode, to)
+		wantRejected("a third circuit", to, link.CodeOverloaded)
 
-		began := time.Now()
+		start := time.Now()
 		go near.Write(make([]byte, 500<<10))
 		if _, err := io.ReadFull(far, make([]byte, 500<<10)); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took < 4*time.Second || took > 10*time.Second {
+		if took := time.Since(start); took < 4*time.Second || took > 10*time.Second {
 			t.Errorf("500 KiB took %v at 100 KiB a second", took)
 		}
 		near.Close()
 		second.Close()
 		time.Sleep(5 * time.Second)
-		if _, circuits := middle.server.Load(); circuits != 0 {
+		if _, circuits := relayNode.server.Load(); circuits != 0 {
 			t.Errorf("%d circuits are left", circuits)
 		}
 	})
 }
 
 // A reservation is revoked when the relay loses an address that the reservation was granted with.
-func TestMovedRelay(t *testing.T) {
+func TestRevokeStale(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := simnet.New(simnet.Options{Seed: 1})
 		network := id.Of("moved")
-		middle, to := open(t, f, network, 1, relay.DefaultLimits), open(t, f, network, 2, relay.DefaultLimits)
-		s := to.hold(middle)
-		places := func() int {
+		relayNode, to := open(t, f, network, 1, relay.DefaultLimits), open(t, f, network, 2, relay.DefaultLimits)
+		s := to.reserve(relayNode)
+		reservations := func() int {
 			time.Sleep(time.Second)
-			n, _ := middle.server.Load()
+			n, _ := relayNode.server.Load()
 			return n
 		}
-		if middle.server.Review(append(middle.Addr().Addrs, "another")); places() != 1 {
+		if relayNode.server.RevokeStale(append(server.Addr().Addrs, "another")); reservations() != 1 {
 			t.Error("the reservation was revoked although its addresses are current")
 		}
-		if middle.server.Review([]string{"another"}); places() != 0 {
+		if relayNode.server.RevokeStale([]string{"another"}); reservations() != 0 {
 			t.Error("the reservation with a stale address was not revoked")
 		}
 		if _, err := s.Read(make([]byte, 1)); err == nil {
@@ -273,7 +273,7 @@ func TestMovedRelay(t *testing.T) {
 }
 
 // A migration fails without the connection's key, and the current carrier stays in use.
-func TestForeignCarrier(t *testing.T) {
+func TestMigrationNeedsKey(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := simnet.New(simnet.Options{Seed: 1})
@@ -281,12 +281,12 @@ func TestForeignCarrier(t *testing.T) {
 		to, from := open(t, f, network, 1, relay.DefaultLimits), open(t, f, network, 2, relay.DefaultLimits)
 		from.join(to)
 		near, far := from.dial(to, to)
-		near.Prove([]byte("another key"))
+		near.SetKey([]byte("another key"))
 		s, err := from.circuit(to, to)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := near.Move(t.Context(), s); err == nil {
+		if err := near.Migrate(t.Context(), s); err == nil {
 			t.Error("the peer accepted a carrier with an invalid proof")
 		}
 		go near.Write([]byte("x"))

@@ -31,75 +31,75 @@ const (
 )
 
 const (
-	messageMax    = 4 << 10 // bounds each message at the start of a stream, in bytes
-	messageTime   = 5 * time.Second
-	maxPlaceAddrs = 4
-	maxAddrBytes  = 160
+	maxMessageSize = 4 << 10 // bounds each message at the start of a stream, in bytes
+	messageTimeout = 5 * time.Second
+	maxRelayAddrs  = 4
+	maxAddrBytes   = 160
 )
 
 // errBadMessage reports an unexpected or malformed message.
-var errMessage = &link.CloseError{Code: link.CodeProtocolViolation}
+var errBadMessage = &link.CloseError{Code: link.CodeProtocolViolation}
 
 // request is the first message on a stream to a relay.
 type request struct {
-	hold   bool      // requests a reservation for the sender
-	target id.PeerID // otherwise, the peer to which the sender wants a circuit
+	reserve bool      // requests a reservation for the sender
+	target  id.PeerID // otherwise, the peer to which the sender wants a circuit
 }
 
 func (m *request) Fields(c *wirefmt.Cursor) {
-	c.Bool(&m.hold)
+	c.Bool(&m.reserve)
 	c.Array(m.target[:])
 }
 
 // reserveResponse grants a reservation.
-type place struct {
+type reserveResponse struct {
 	addrs []string // the multiaddrs at which peers can dial the relay
 }
 
-func (m *place) Fields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &m.addrs, maxPlaceAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, maxAddrBytes) })
+func (m *reserveResponse) Fields(c *wirefmt.Cursor) {
+	wirefmt.List(c, &m.addrs, maxRelayAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, maxAddrBytes) })
 }
 
 // carrierHeader is the first message of [CarrierProtocol]. It names the dialer.
-type caller struct{ peer id.PeerID }
+type carrierHeader struct{ peer id.PeerID }
 
-func (m *caller) Fields(c *wirefmt.Cursor) { c.Array(m.peer[:]) }
+func (m *carrierHeader) Fields(c *wirefmt.Cursor) { c.Array(m.peer[:]) }
 
 // attachRequest is the dialer's first message on each candidate carrier. The dialer may try several streams
 // concurrently. The stream on which it sends its first frame becomes the carrier.
-type opening struct {
+type attachRequest struct {
 	session  [16]byte
-	turn     uint64 // increases with each candidate carrier of the session; zero starts a session
+	seq      uint64 // increases with each candidate carrier of the session; zero starts a session
 	received uint64 // offset up to which the dialer has received data
 	proof    [sha256.Size]byte
 }
 
-func (m *opening) Fields(c *wirefmt.Cursor) {
+func (m *attachRequest) Fields(c *wirefmt.Cursor) {
 	c.Array(m.session[:])
-	c.Fixed64(&m.turn)
+	c.Fixed64(&m.seq)
 	c.Fixed64(&m.received)
 	c.Array(m.proof[:])
 }
 
 // attachResponse is the acceptor's response to an attachRequest.
-type acceptance struct {
+type attachResponse struct {
 	received uint64
 	proof    [sha256.Size]byte
 }
 
-func (m *acceptance) Fields(c *wirefmt.Cursor) {
+func (m *attachResponse) Fields(c *wirefmt.Cursor) {
 	c.Fixed64(&m.received)
 	c.Array(m.proof[:])
 }
 
 // prove returns a MAC that shows that a message comes from the given side of the session. The MAC covers the sequence
 // number, so that a relay cannot replay it. Without a key, the proof is zero.
-func prove(key []byte, who byte, turn, received uint64) (proof [sha256.Size]byte) {
+func prove(key []byte, side byte, seq, received uint64) (proof [sha256.Size]byte) {
 	if key == nil {
 		return proof
 	}
 	mac := hmac.New(sha256.New, key)
-	b := binary.BigEndian.AppendUint64([]byte{who}, turn)
+	b := binary.BigEndian.AppendUint64([]byte{side}, seq)
 	mac.Write(binary.BigEndian.AppendUint64(b, received))
 	mac.Sum(proof[:0])
 	return proof
@@ -107,14 +107,14 @@ func prove(key []byte, who byte, turn, received uint64) (proof [sha256.Size]byte
 
 // The two sides of a session, as encoded in proofs.
 const (
-	dialler byte = iota + 1
+	dialer byte = iota + 1
 	acceptor
 )
 
 // codeOf returns the code with which to abort a stream after a failure.
 func codeOf(err error) link.Code {
-	if why, ok := errors.AsType[*link.CloseError](err); ok && !why.Remote {
-		return why.Code
+	if closeErr, ok := errors.AsType[*link.CloseError](err); ok && !closeErr.Remote {
+		return closeErr.Code
 	}
 	return link.CodeUnexpectedClose
 }

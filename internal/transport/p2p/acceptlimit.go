@@ -12,11 +12,11 @@ import (
 
 // Parameters of the acceptLimiter.
 const (
-	knocksBurst  = 20
-	knocksEvery  = 100 * time.Millisecond // time per connection after the burst
-	knocksMost   = 4096                   // addresses that are tracked
-	knocksSweep  = time.Second            // minimum time between sweeps for full buckets
-	knocksPrefix = 64                     // an IPv6 user controls all addresses of such a prefix
+	acceptBurst         = 20
+	acceptInterval      = 100 * time.Millisecond // time per connection after the burst
+	maxLimitedAddrs     = 4096                   // addresses that are tracked
+	bucketSweepInterval = time.Second            // minimum time between sweeps for full buckets
+	ipv6PrefixBits      = 64                     // an IPv6 user controls all addresses of such a prefix
 )
 
 // acceptLimiter limits the rate of inbound connections from addresses whose peers were rejected during the hello. The
@@ -25,20 +25,20 @@ const (
 // When an address exceeds its rate, its connections are rejected before the handshake. That includes legitimate peers,
 // which retry. A connection whose hello succeeds does not count. An address without rejections has no limit, so any
 // number of nodes behind it can start at once.
-type knocks struct {
-	mu    sync.Mutex // guards the following fields and the buckets
-	from  map[netip.Prefix]*knocker
-	swept time.Time // when full buckets were last removed
+type acceptLimiter struct {
+	mu      sync.Mutex // guards the following fields and the buckets
+	buckets map[netip.Prefix]*addrBucket
+	sweptAt time.Time // when full buckets were last removed
 }
 
 // addrBucket is the token bucket of an address whose peers were rejected.
-type knocker struct {
-	limiter *rate.Limiter // holds one token per connection
-	told    time.Time     // when the limit was last logged for this address
+type addrBucket struct {
+	limiter  *rate.Limiter // holds one token per connection
+	loggedAt time.Time     // when the limit was last logged for this address
 }
 
 func prefixOf(a netip.Addr) netip.Prefix {
-	bits := knocksPrefix
+	bits := ipv6PrefixBits
 	if a = a.Unmap().WithZone(""); a.Is4() {
 		bits = a.BitLen()
 	}
@@ -48,58 +48,58 @@ func prefixOf(a netip.Addr) netip.Prefix {
 
 // sourceIP returns the address that a connection counts against. For a relayed connection it returns the zero address,
 // because the relay is not responsible for the peer.
-func origin(c network.ConnMultiaddrs) netip.Addr {
+func sourceIP(c network.ConnMultiaddrs) netip.Addr {
 	if m := c.RemoteMultiaddr(); !isCircuit(m) {
-		return ipIn(m)
+		return addrIP(m)
 	}
 	return netip.Addr{}
 }
 
 // allow reports whether a connection from the address may start its handshake and, if not, whether to log the
 // rejection.
-func (k *knocks) admits(a netip.Addr, now time.Time) (ok, news bool) {
+func (k *acceptLimiter) allow(a netip.Addr, now time.Time) (ok, shouldLog bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	x := k.from[prefixOf(a)]
+	x := k.buckets[prefixOf(a)]
 	if x == nil {
 		return true, false
 	}
 	if x.limiter.AllowN(now, 1) {
 		return true, false
 	}
-	if now.Sub(x.told) < tellAgain {
+	if now.Sub(x.loggedAt) < rejectionLogInterval {
 		return false, false
 	}
-	x.told = now
+	x.loggedAt = now
 	return false, true
 }
 
 // recordRejection starts to limit the connections from an address.
-func (k *knocks) refused(a netip.Addr, now time.Time) {
+func (k *acceptLimiter) recordRejection(a netip.Addr, now time.Time) {
 	p := prefixOf(a)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.from[p] != nil || !p.IsValid() {
+	if k.buckets[p] != nil || !p.IsValid() {
 		return
 	}
-	if len(k.from) >= knocksMost && now.Sub(k.swept) > knocksSweep {
-		k.swept = now
-		maps.DeleteFunc(k.from, func(_ netip.Prefix, x *knocker) bool {
-			return x.limiter.TokensAt(now) >= knocksBurst
+	if len(k.buckets) >= maxLimitedAddrs && now.Sub(k.sweptAt) > bucketSweepInterval {
+		k.sweptAt = now
+		maps.DeleteFunc(k.buckets, func(_ netip.Prefix, x *addrBucket) bool {
+			return x.limiter.TokensAt(now) >= acceptBurst
 		})
 	}
-	if len(k.from) < knocksMost {
-		limiter := rate.NewLimiter(rate.Every(knocksEvery), knocksBurst)
+	if len(k.buckets) < maxLimitedAddrs {
+		limiter := rate.NewLimiter(rate.Every(acceptInterval), acceptBurst)
 		limiter.AllowN(now, 1) // Charge the rejected connection.
-		k.from[p] = &knocker{limiter: limiter}
+		k.buckets[p] = &addrBucket{limiter: limiter}
 	}
 }
 
 // refund returns the token of a connection whose hello succeeded.
-func (k *knocks) letIn(a netip.Addr, now time.Time) {
+func (k *acceptLimiter) refund(a netip.Addr, now time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if x := k.from[prefixOf(a)]; x != nil {
+	if x := k.buckets[prefixOf(a)]; x != nil {
 		x.limiter.AllowN(now, -1) // A negative count returns a token. The limiter still caps the tokens at its burst.
 	}
 }

@@ -18,14 +18,14 @@ import (
 
 // detectionTime is how soon an idle system must detect a dead or hung process. The tests allow more time under load.
 const (
-	noticed     = 7 * time.Second
-	noticedBusy = noticed + slack
+	detectionTime       = 7 * time.Second
+	loadedDetectionTime = detectionTime + slack
 )
 
 // A killed process is detected, and its open streams fail.
 func TestKilledProcess(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		h := openHost(t, network, listen)
 		bystander := openHost(t, network, listen)
@@ -45,14 +45,14 @@ func TestKilledProcess(t *testing.T) {
 		e := seen.wait(t, "the crash is reported", transport.Disconnected, c.addr.ID, 0)
 		took := e.at.Sub(killed)
 		t.Logf("detected after %v: %v", took.Round(time.Millisecond), e.Code)
-		if took > noticedBusy {
-			t.Errorf("detected after %v, want %v", took, noticed)
+		if took > loadedDetectionTime {
+			t.Errorf("detected after %v, want %v", took, detectionTime)
 		}
-		s.SetReadDeadline(time.Now().Add(patience))
+		s.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := io.Copy(io.Discard, s); err == nil || link.CodeOf(err) == link.CodeTimeout && listen == overTCP {
 			t.Errorf("read on a stream to the killed process: %v", err)
 		}
-		if err := ask(t.Context(), bystander, h.ID(), "hello"); err != nil {
+		if err := echo(t.Context(), bystander, h.ID(), "hello"); err != nil {
 			t.Errorf("a bystander: %v", err)
 		}
 	})
@@ -62,7 +62,7 @@ func TestKilledProcess(t *testing.T) {
 // reconnect.
 func TestHangingProcess(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		h := openHost(t, network, listen)
 		c := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})
@@ -73,22 +73,22 @@ func TestHangingProcess(t *testing.T) {
 		e := seen.wait(t, "the timeout is reported", transport.Disconnected, c.addr.ID, link.CodeTimeout)
 		took := e.at.Sub(stopped)
 		t.Logf("detected after %v", took.Round(time.Millisecond))
-		if took > noticedBusy || took < time.Second {
-			t.Errorf("detected after %v, want at most %v, and not before heartbeats are missing", took, noticed)
+		if took > loadedDetectionTime || took < time.Second {
+			t.Errorf("detected after %v, want at most %v, and not before heartbeats are missing", took, detectionTime)
 		}
 		c.Signal(syscall.SIGCONT)
-		eventually(t, "the process sees the disconnect", func() bool { return strings.Contains(c.order("events"), "2/") })
+		eventually(t, "the process sees the disconnect", func() bool { return strings.Contains(c.command("events"), "2/") })
 		c.connect(h)
-		if err := ask(t.Context(), h, c.addr.ID, "welcome back"); err != nil {
+		if err := echo(t.Context(), h, c.addr.ID, "welcome back"); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
 // A process that is suspended for less than the heartbeat timeout stays connected.
-func TestShortStop(t *testing.T) {
+func TestShortSuspendKeepsConnection(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		h := openHost(t, network, listen)
 		c := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})
@@ -97,14 +97,14 @@ func TestShortStop(t *testing.T) {
 		c.Signal(syscall.SIGSTOP)
 		time.Sleep(2 * time.Second) // Its last heartbeat can be another two seconds old.
 		c.Signal(syscall.SIGCONT)
-		if err := ask(t.Context(), h, c.addr.ID, "awake?"); err != nil {
+		if err := echo(t.Context(), h, c.addr.ID, "awake?"); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(4 * time.Second) // A false timeout would have fired by now.
 		if e, ok := seen.find(transport.Disconnected, c.addr.ID, 0); ok {
 			t.Errorf("disconnected: %v", e.Code)
 		}
-		if events := c.order("events"); strings.Contains(events, "2/") {
+		if events := c.command("events"); strings.Contains(events, "2/") {
 			t.Errorf("the stopped process saw %s", events)
 		}
 	})
@@ -112,9 +112,9 @@ func TestShortStop(t *testing.T) {
 
 // Two processes that are suspended together, as in a paused virtual machine, find all deadlines expired when they
 // resume. They stay connected.
-func TestStoppedTogether(t *testing.T) {
+func TestJointSuspendKeepsConnection(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		var c [2]*child
 		for i := range c {
@@ -130,7 +130,7 @@ func TestStoppedTogether(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second) // A false timeout would have fired by now.
 		for i, c := range c {
-			if events := c.order("events"); strings.Contains(events, "2/") {
+			if events := c.command("events"); strings.Contains(events, "2/") {
 				t.Errorf("process %d saw %s", i, events)
 			}
 		}
@@ -140,7 +140,7 @@ func TestStoppedTogether(t *testing.T) {
 // A node that restarts on another port is reachable as soon as it has dialed a peer. The peer closes the connections of
 // the old incarnation without waiting for a timeout.
 func TestRestartOnAnotherPort(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		h := openHost(t, network, listen)
 		first := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})
@@ -155,12 +155,12 @@ func TestRestartOnAnotherPort(t *testing.T) {
 		start := time.Now()
 		// The child's side may be ready slightly earlier.
 		seen.wait(t, "the new incarnation is reported", transport.Connected, second.addr.ID, 0)
-		if err := ask(t.Context(), h, second.addr.ID, "hello again"); err != nil {
+		if err := echo(t.Context(), h, second.addr.ID, "hello again"); err != nil {
 			t.Fatal(err)
 		}
 		took := time.Since(start)
 		t.Logf("first response after %v", took.Round(time.Millisecond))
-		if took > noticedBusy {
+		if took > loadedDetectionTime {
 			t.Errorf("the first response took %v, as if the old incarnation had to time out", took)
 		}
 		e := seen.wait(t, "the old incarnation is disconnected", transport.Disconnected, second.addr.ID, 0)
@@ -176,14 +176,14 @@ func TestRestartOnAnotherPort(t *testing.T) {
 
 // A restart on the same port is detected even if the new process dials no peer.
 func TestRestartOnTheSamePort(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		// Use a long timeout, so that a slow child restarts before the heartbeat times out.
-		h := openHost(t, network, listen, func(c *transport.Config) { c.DeadAfter = patience - 5*time.Second })
+		h := openHost(t, network, listen, func(c *transport.Config) { c.DeadAfter = testTimeout - 5*time.Second })
 		first := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})
 		first.connect(h)
 		for range 3 { // By then, QUIC has sent its stateless reset token.
-			if err := ask(t.Context(), h, first.addr.ID, "hello"); err != nil {
+			if err := echo(t.Context(), h, first.addr.ID, "hello"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -198,7 +198,7 @@ func TestRestartOnTheSamePort(t *testing.T) {
 			t.Errorf("detected after %v, by timeout; the next heartbeat should have caused a reset", took)
 		}
 		connectTo(t, h, second.addr)
-		if err := ask(t.Context(), h, second.addr.ID, "hello again"); err != nil {
+		if err := echo(t.Context(), h, second.addr.ID, "hello again"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -207,7 +207,7 @@ func TestRestartOnTheSamePort(t *testing.T) {
 // If two processes run with the same key, peers disconnect the older process and report why. The newer process works
 // normally.
 func TestIdentityOpenedTwice(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		h := openHost(t, network, listen)
 		seen := watch(t, h)
@@ -217,15 +217,15 @@ func TestIdentityOpenedTwice(t *testing.T) {
 		newer.connect(h)
 		seen.wait(t, "the older process is disconnected", transport.Disconnected, older.addr.ID, link.CodeSupplanted)
 		eventually(t, "the older process reports the duplicate identity", func() bool {
-			return strings.Contains(older.order("events"), "4/409")
+			return strings.Contains(older.command("events"), "4/409")
 		})
-		if got := older.order("connect %s", h.Addr()); !strings.Contains(got, link.CodeSupplanted.String()) {
+		if got := older.command("connect %s", h.Addr()); !strings.Contains(got, link.CodeSupplanted.String()) {
 			t.Errorf("the older process reconnected: %s", got)
 		}
-		if err := ask(t.Context(), h, newer.addr.ID, "hello"); err != nil {
+		if err := echo(t.Context(), h, newer.addr.ID, "hello"); err != nil {
 			t.Error(err)
 		}
-		if events := newer.order("events"); strings.Contains(events, "4/") || strings.Contains(events, "2/") {
+		if events := newer.command("events"); strings.Contains(events, "4/") || strings.Contains(events, "2/") {
 			t.Errorf("the newer process saw %s", events)
 		}
 	})
@@ -234,9 +234,9 @@ func TestIdentityOpenedTwice(t *testing.T) {
 // Peers see a graceful shutdown immediately, with CodeShutdown.
 //
 // defects: 72
-func TestCloseIsSeen(t *testing.T) {
+func TestPeerSeesGracefulShutdown(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		var times []time.Duration
 		for range 20 {
@@ -271,7 +271,7 @@ func TestCloseIsSeen(t *testing.T) {
 
 // A hung peer with full buffers does not block Close.
 func TestCloseWithHangingPeer(t *testing.T) {
-	onBoth(t, func(t *testing.T, listen string) {
+	overBothTransports(t, func(t *testing.T, listen string) {
 		network := id.Random()
 		h := openHost(t, network, listen)
 		c := startChild(t, childConfig{Network: network, Seed: t.Name(), Listen: listen})

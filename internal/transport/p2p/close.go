@@ -11,70 +11,70 @@ import (
 const (
 	// closeWait is how long the closing side waits for the peer to read the reason and close first. Closing immediately
 	// would lose the reason, because TCP connections are closed with a reset, which discards data in flight.
-	farewellWait = 200 * time.Millisecond
+	closeWait = 200 * time.Millisecond
 
 	// shutdownWait replaces closeWait when the host shuts down, because the peer's handlers first read pending data.
-	goodbyeWait = 600 * time.Millisecond
-	lingerMax   = 400 * time.Millisecond // how long these handlers may take
+	shutdownWait  = 600 * time.Millisecond
+	lingerTimeout = 400 * time.Millisecond // how long these handlers may take
 )
 
 // close closes the connection and sends the code to the peer.
-func (c *conn) close(code link.Code) { c.endAndHangUp(&link.CloseError{Code: code}) }
+func (c *conn) close(code link.Code) { c.closeWithReason(&link.CloseError{Code: code}) }
 
-func (c *conn) endAndHangUp(why *link.CloseError) {
-	c.end(why)
-	c.hangUp()
+func (c *conn) closeWithReason(reason *link.CloseError) {
+	c.markClosed(reason)
+	c.teardown()
 }
 
 // closeConns marks the connections as closed and tears them down in the background.
-func (h *host) drop(conns []*conn, code link.Code) {
+func (h *host) closeConns(conns []*conn, code link.Code) {
 	for _, c := range conns {
-		c.end(&link.CloseError{Code: code})
-		h.start(c.hangUp)
+		c.markClosed(&link.CloseError{Code: code})
+		h.spawn(c.teardown)
 	}
 }
 
 // teardown closes the libp2p connection of a conn that is marked closed. It waits for a bounded time, after which the
 // teardown continues in the background.
-func (c *conn) hangUp() {
-	if !c.hanging.CompareAndSwap(false, true) {
+func (c *conn) teardown() {
+	if !c.tearingDown.CompareAndSwap(false, true) {
 		return
 	}
-	why, over := c.why(), make(chan struct{})
-	wait := c.host.start(func() {
-		defer close(over)
-		c.partFor(why)
-		c.shut(why.Code)
+	reason, done := c.closeReason(), make(chan struct{})
+	started := c.host.spawn(func() {
+		defer close(done)
+		c.drain(reason)
+		c.closeSocket(reason.Code)
 	})
-	if !wait {
+	if !started {
 		return // The host has closed, and so have all of its connections.
 	}
-	patience := farewellWait
-	if why.Code == link.CodeShutdown {
-		patience = goodbyeWait
+	timeout := closeWait
+	if reason.Code == link.CodeShutdown {
+		timeout = shutdownWait
 	}
-	timer := time.NewTimer(patience + farewellWait)
+	timer := time.NewTimer(timeout + closeWait)
 	defer timer.Stop()
 	select {
-	case <-over:
+	case <-done:
 	case <-timer.C:
 	}
 }
 
 // closeSocket closes the libp2p connection with a code, for a peer that did not receive the close frame. Over TCP,
 // libp2p first waits for pending writes. A hung peer would block them indefinitely, so closeSocket makes them time out.
-func (c *conn) shut(code link.Code) {
-	over := make(chan struct{})
-	defer close(over)
-	if c.ear != nil {
-		c.host.start(func() {
-			tick := time.NewTicker(farewellWait)
+func (c *conn) closeSocket(code link.Code) {
+	done := make(chan struct{})
+	defer close(done)
+	if c.activity != nil {
+		c.host.spawn(func() {
+			tick := time.NewTicker(closeWait)
 			defer tick.Stop()
 			for {
 				select {
 				case <-tick.C:
-					c.ear.SetWriteDeadline(time.Now())
-				case <-over:
+					c.activity.SetWriteDeadline(time.Now())
+				case <-done:
 					return
 				}
 			}
@@ -85,37 +85,37 @@ func (c *conn) shut(code link.Code) {
 
 // drain prepares a graceful close. The closing side waits until the peer has read the reason and closed. After the
 // peer's shutdown, this side lets its handlers read the data that arrived before the close frame.
-func (c *conn) partFor(why *link.CloseError) {
+func (c *conn) drain(reason *link.CloseError) {
 	c.mu.Lock()
-	control, greeted := c.control, c.greeted
+	control, helloDone := c.control, c.helloDone
 	c.mu.Unlock()
 	switch {
-	case !greeted:
-	case why.Remote && why.Code == link.CodeShutdown:
+	case !helloDone:
+	case reason.Remote && reason.Code == link.CodeShutdown:
 		c.linger()
-	case why.Remote:
-	case why.Code == link.CodeShutdown:
-		c.waitControlled(goodbyeWait)
-	case why.Code == link.CodeTimeout, why.Code == link.CodeProcessEnded: // The peer is not reading.
+	case reason.Remote:
+	case reason.Code == link.CodeShutdown:
+		c.waitControlDone(shutdownWait)
+	case reason.Code == link.CodeTimeout, reason.Code == link.CodeProcessEnded: // The peer is not reading.
 	default:
-		c.host.start(func() {
+		c.host.spawn(func() {
 			for _, s := range c.raw.GetStreams() {
 				if s != control {
-					s.ResetWithError(network.StreamErrorCode(why.Code))
+					s.ResetWithError(network.StreamErrorCode(reason.Code))
 				}
 			}
 		})
-		c.waitControlled(farewellWait)
+		c.waitControlDone(closeWait)
 	}
 }
 
 // waitControlDone waits until the reader of the control stream exits, which means that the peer has closed the
 // connection.
-func (c *conn) waitControlled(wait time.Duration) {
+func (c *conn) waitControlDone(wait time.Duration) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
-	case <-c.controlled:
+	case <-c.controlDone:
 	case <-timer.C:
 	case <-c.host.ctx.Done():
 	}
@@ -123,7 +123,7 @@ func (c *conn) waitControlled(wait time.Duration) {
 
 // linger gives the stream handlers up to lingerTimeout to read pending data and close their streams.
 func (c *conn) linger() {
-	timer := time.NewTimer(lingerMax)
+	timer := time.NewTimer(lingerTimeout)
 	defer timer.Stop()
 	for c.streams.Load() > 0 {
 		select {

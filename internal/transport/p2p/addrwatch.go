@@ -13,33 +13,33 @@ import (
 )
 
 const (
-	interfacesEvery = time.Second            // between polls of the interface addresses
-	readdressEvery  = 10 * time.Second       // between checks of the published addresses if no interface has changed
-	silenceGrace    = 500 * time.Millisecond // how late a heartbeat may arrive before it counts as missed
+	interfacePollInterval = time.Second            // between polls of the interface addresses
+	addrCheckInterval     = 10 * time.Second       // between checks of the published addresses if no interface has changed
+	heartbeatGrace        = 500 * time.Millisecond // how late a heartbeat may arrive before it counts as missed
 )
 
 // watchAddresses signals AddrsChanged when the published addresses change. That happens when the interfaces change, as
 // with a new DHCP lease, or when the NAT manager finds other external or circuit addresses.
 func (h *host) watchAddresses() {
-	tick := time.NewTicker(interfacesEvery)
+	tick := time.NewTicker(interfacePollInterval)
 	defer tick.Stop()
-	before, told, looked := ownAddresses(), h.Addr().Addrs, time.Now()
+	before, published, checkedAt := localIPs(), h.Addr().Addrs, time.Now()
 	for {
 		select {
 		case <-tick.C:
-			now := ownAddresses()
-			if maps.Equal(now, before) && time.Since(looked) < readdressEvery {
+			now := localIPs()
+			if maps.Equal(now, before) && time.Since(checkedAt) < addrCheckInterval {
 				continue
 			}
-			h.moved(before, now)
+			h.interfacesChanged(before, now)
 			before = now
-		case <-h.look:
+		case <-h.refresh:
 		case <-h.ctx.Done():
 			return
 		}
-		looked = time.Now()
-		if now := h.Addr().Addrs; !slices.Equal(now, told) {
-			told = now
+		checkedAt = time.Now()
+		if now := h.Addr().Addrs; !slices.Equal(now, published) {
+			published = now
 			select {
 			case h.addrsChanged <- struct{}{}:
 			default:
@@ -49,17 +49,17 @@ func (h *host) watchAddresses() {
 }
 
 // refreshAddrs makes watchAddresses check the published addresses immediately. It does not block.
-func (h *host) readdress() {
+func (h *host) refreshAddrs() {
 	select {
-	case h.look <- struct{}{}:
+	case h.refresh <- struct{}{}:
 	default:
 	}
 }
 
 // interfacesChanged closes the connections that a lost address has broken, without waiting for the heartbeat timeout.
 // It also restarts reachability detection.
-func (h *host) moved(before, now map[netip.Addr]bool) {
-	other := func(a, b map[netip.Addr]bool) bool {
+func (h *host) interfacesChanged(before, now map[netip.Addr]bool) {
+	hasExtra := func(a, b map[netip.Addr]bool) bool {
 		for ip := range a {
 			if !b[ip] && !transport.LinkLocal(ip) { // Link-local addresses come and go with each container.
 				return true
@@ -67,18 +67,18 @@ func (h *host) moved(before, now map[netip.Addr]bool) {
 		}
 		return false
 	}
-	lost := other(before, now)
+	lost := hasExtra(before, now)
 	if lost {
-		h.drop(h.stranded(now), link.CodeTimeout)
-		h.start(h.dropSilent)
+		h.closeConns(h.connsOnLostIPs(now), link.CodeTimeout)
+		h.spawn(h.closeSilentConns)
 	}
-	if lost || other(now, before) {
+	if lost || hasExtra(now, before) {
 		h.nat.Reset()
 	}
 }
 
 // localIPs returns the addresses of all interfaces. The set is empty if the system does not provide them.
-func ownAddresses() map[netip.Addr]bool {
+func localIPs() map[netip.Addr]bool {
 	all, _ := net.InterfaceAddrs()
 	out := make(map[netip.Addr]bool, len(all))
 	for _, a := range all {
@@ -91,7 +91,7 @@ func ownAddresses() map[netip.Addr]bool {
 
 // connsOnLostIPs returns the connections whose local address is not in the given set. It skips QUIC connections that
 // use a wildcard socket.
-func (h *host) stranded(now map[netip.Addr]bool) (out []*conn) {
+func (h *host) connsOnLostIPs(now map[netip.Addr]bool) (out []*conn) {
 	if len(now) == 0 {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (h *host) stranded(now map[netip.Addr]bool) (out []*conn) {
 	defer h.mu.Unlock()
 	for _, list := range h.conns {
 		for _, c := range list {
-			if ip := ipIn(c.raw.LocalMultiaddr()).WithZone(""); ip.IsValid() && !ip.IsUnspecified() && !now[ip] {
+			if ip := addrIP(c.raw.LocalMultiaddr()).WithZone(""); ip.IsValid() && !ip.IsUnspecified() && !now[ip] {
 				out = append(out, c)
 			}
 		}
@@ -108,9 +108,9 @@ func (h *host) stranded(now map[netip.Addr]bool) (out []*conn) {
 }
 
 // closeSilentConns waits for one heartbeat interval, and closes the connections that have received nothing meanwhile.
-func (h *host) dropSilent() {
-	since := clock()
-	timer := time.NewTimer(h.pingEvery + silenceGrace)
+func (h *host) closeSilentConns() {
+	since := monoNow()
+	timer := time.NewTimer(h.pingInterval + heartbeatGrace)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -121,27 +121,27 @@ func (h *host) dropSilent() {
 	var silent []*conn
 	for _, st := range h.peers {
 		for _, c := range st.usable {
-			if c.lastHeard() < since {
+			if c.lastActivity() < since {
 				silent = append(silent, c)
 			}
 		}
 	}
 	h.mu.Unlock()
-	h.drop(silent, link.CodeTimeout)
+	h.closeConns(silent, link.CodeTimeout)
 }
 
 // staleConns returns the connections to a peer that have missed a heartbeat, provided that another connection has not.
 // That means that the peer has moved, and the stale connections use its old address.
-func (h *host) outdone(p id.PeerID) (out []*conn) {
+func (h *host) staleConns(p id.PeerID) (out []*conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	st := h.peers[p]
 	if st == nil {
 		return nil
 	}
-	late := clock() - int64(h.pingEvery+silenceGrace)
+	late := monoNow() - int64(h.pingInterval+heartbeatGrace)
 	for _, c := range st.usable {
-		if c.lastHeard() < late {
+		if c.lastActivity() < late {
 			out = append(out, c)
 		}
 	}

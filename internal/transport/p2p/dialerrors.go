@@ -19,9 +19,9 @@ import (
 )
 
 // dialErrors holds the distinct errors from dialing a peer's addresses. Its message is a single line.
-type unreached []error
+type dialErrors []error
 
-func (u unreached) Error() string {
+func (u dialErrors) Error() string {
 	texts := make([]string, len(u))
 	for i, err := range u {
 		texts[i] = err.Error()
@@ -29,9 +29,9 @@ func (u unreached) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-func (u unreached) Unwrap() []error { return u }
+func (u dialErrors) Unwrap() []error { return u }
 
-func (u unreached) add(err error) unreached {
+func (u dialErrors) add(err error) dialErrors {
 	if slices.ContainsFunc(u, func(o error) bool { return o.Error() == err.Error() }) {
 		return u
 	}
@@ -45,13 +45,13 @@ func dialFailure(err error) error {
 	if !ok {
 		return err
 	}
-	var out unreached
+	var out dialErrors
 	for _, e := range all.DialErrors {
-		why := addrFailure(e.Address, e.Cause)
-		if _, other := why.(*transport.OtherPeerError); other {
-			return why
+		reason := addrFailure(e.Address, e.Cause)
+		if _, other := reason.(*transport.OtherPeerError); other {
+			return reason
 		}
-		out = out.add(why)
+		out = out.add(reason)
 	}
 	switch {
 	case len(out) > 0:
@@ -66,29 +66,29 @@ func dialFailure(err error) error {
 // addrFailure converts the error from dialing one address.
 func addrFailure(addr ma.Multiaddr, err error) error {
 	if m, ok := errors.AsType[sec.ErrPeerIDMismatch](err); ok {
-		if who, err := idOf(m.Actual); err == nil {
-			return &transport.OtherPeerError{Peer: who, Addr: hostPort(addr)}
+		if peerID, err := fromLibp2pID(m.Actual); err == nil {
+			return &transport.OtherPeerError{Peer: peerID, Addr: hostPort(addr)}
 		}
 	}
-	why := names.Line(err.Error(), maxReason)
+	reason := names.Line(err.Error(), maxErrorLen)
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		why = errno.Error()
+		reason = errno.Error()
 	} else if errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {
-		why = "no response"
+		reason = "no response"
 	}
-	return &addrError{hostPort(addr) + ": " + why, err}
+	return &addrError{hostPort(addr) + ": " + reason, err}
 }
 
 type addrError struct {
-	text  string
+	msg   string
 	cause error
 }
 
-func (e *addrError) Error() string { return e.text }
+func (e *addrError) Error() string { return e.msg }
 func (e *addrError) Unwrap() error { return e.cause }
 
 func hostPort(addr ma.Multiaddr) string {
-	addr = undisguise(addr)
+	addr = unmaskLinkLocal(addr)
 	if _, text, err := manet.DialArgs(addr); err == nil {
 		return text
 	}
@@ -96,19 +96,19 @@ func hostPort(addr ma.Multiaddr) string {
 }
 
 // libp2pIDPattern matches libp2p's string form of an Ed25519 peer ID.
-var libraryID = regexp.MustCompile(`12D3KooW[1-9A-HJ-NP-Za-km-z]{44}`)
+var libp2pIDPattern = regexp.MustCompile(`12D3KooW[1-9A-HJ-NP-Za-km-z]{44}`)
 
 // maxErrorLen bounds a libp2p error message in bytes, because it may quote data from the peer.
-const maxReason = 200
+const maxErrorLen = 200
 
 // sanitizeError makes a libp2p error safe to display. It reduces the message to one bounded line, and replaces libp2p's
 // peer IDs with mosaik's short IDs.
-func foreign(err error) error {
+func sanitizeError(err error) error {
 	text := err.Error()
-	ours := libraryID.ReplaceAllStringFunc(names.Line(text, 10*maxReason), func(s string) string {
+	ours := libp2pIDPattern.ReplaceAllStringFunc(names.Line(text, 10*maxErrorLen), func(s string) string {
 		if p, err := peer.Decode(s); err == nil {
-			if who, err := idOf(p); err == nil {
-				return who.Short()
+			if peerID, err := fromLibp2pID(p); err == nil {
+				return peerID.Short()
 			}
 		}
 		return "a peer"

@@ -17,7 +17,7 @@ import (
 )
 
 // lossyStream is one end of an in-memory stream. After a number of bytes it starts to drop writes, and later it breaks.
-type path struct {
+type lossyStream struct {
 	net.Conn
 
 	mu   sync.Mutex // guards the following fields
@@ -26,9 +26,9 @@ type path struct {
 }
 
 // newLossyPair returns both ends of a stream with random faults.
-func newPath(rng *rand.Rand) (near, far *path) {
-	end := func(c net.Conn) *path {
-		p := &path{Conn: c, good: rng.IntN(150_000), lost: rng.IntN(50_000)}
+func newLossyPair(rng *rand.Rand) (near, far *lossyStream) {
+	end := func(c net.Conn) *lossyStream {
+		p := &lossyStream{Conn: c, good: rng.IntN(150_000), lost: rng.IntN(50_000)}
 		if rng.IntN(4) == 0 {
 			p.good = rng.IntN(200) // Even the initial messages may be lost.
 		}
@@ -41,7 +41,7 @@ func newPath(rng *rand.Rand) (near, far *path) {
 	return end(a), end(b)
 }
 
-func (p *path) Write(b []byte) (int, error) {
+func (p *lossyStream) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	good := min(p.good, len(b))
 	p.good -= good
@@ -58,9 +58,9 @@ func (p *path) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (p *path) Peer() id.PeerID       { return id.PeerID{1} }
-func (p *path) CloseWrite() error     { return p.Close() }
-func (p *path) Abort(link.Code) error { return p.Close() }
+func (p *lossyStream) Peer() id.PeerID       { return id.PeerID{1} }
+func (p *lossyStream) CloseWrite() error     { return p.Close() }
+func (p *lossyStream) Abort(link.Code) error { return p.Close() }
 
 // A connection delivers each byte once and in order, even if its carriers drop bytes, stall or break at any point,
 // including during a migration.
@@ -78,23 +78,23 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 	spawn := func(fn func()) bool { go fn(); return true }
 	sessions := NewSessions(spawn)
 	calls := make(chan *Conn, 1)
-	answer := func(s *path) {
-		if c, _, err := sessions.Carry(s); err == nil && c != nil {
-			c.Prove([]byte("key"))
+	accept := func(s *lossyStream) {
+		if c, _, err := sessions.Accept(s); err == nil && c != nil {
+			c.SetKey([]byte("key"))
 			calls <- c
 		}
 	}
-	a, b := newPath(rng)
+	a, b := newLossyPair(rng)
 	a.good, b.good = 1000, 1000
-	go answer(b)
-	if err := Direct(a, id.PeerID{2}); err != nil {
+	go accept(b)
+	if err := PrepareDirect(a, id.PeerID{2}); err != nil {
 		t.Fatal(err)
 	}
-	near, err := Begin(t.Context(), a, spawn)
+	near, err := Dial(t.Context(), a, spawn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	near.Prove([]byte("key"))
+	near.SetKey([]byte("key"))
 	far := <-calls
 
 	data := make([]byte, 2<<20)
@@ -103,10 +103,10 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 	}
 	var work sync.WaitGroup
 	for _, ends := range [][2]*Conn{{near, far}, {far, near}} {
-		pieces := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		sizes := rand.New(rand.NewPCG(rng.Uint64(), 0))
 		work.Go(func() {
 			for rest := data; len(rest) > 0; {
-				n := min(len(rest), 1+pieces.IntN(60_000))
+				n := min(len(rest), 1+sizes.IntN(60_000))
 				if _, err := ends[0].Write(rest[:n]); err != nil {
 					t.Errorf("write: %v", err)
 					return
@@ -135,9 +135,9 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 			t.Fatal("the connection makes no progress")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+rng.IntN(2000))*time.Millisecond)
-		a, b := newPath(rng)
-		go answer(b)
-		if Direct(a, id.PeerID{2}) == nil && near.Move(ctx, a) == nil {
+		a, b := newLossyPair(rng)
+		go accept(b)
+		if PrepareDirect(a, id.PeerID{2}) == nil && near.Migrate(ctx, a) == nil {
 			moves++
 		}
 		cancel()
@@ -148,7 +148,7 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 	}
 	near.Close()
 	far.Close()
-	time.Sleep(2 * lastWait)
+	time.Sleep(2 * lingerTimeout)
 	sessions.mu.Lock()
 	defer sessions.mu.Unlock()
 	if len(sessions.all) > 0 {
@@ -158,27 +158,27 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 
 // The dialer selects one of several candidate carriers by sending on it. A candidate with a lower sequence number
 // cannot replace the selected carrier, even if its data arrives later.
-func TestLateCarrier(t *testing.T) {
+func TestStaleCarrierIsRejected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		key := []byte("key")
 		c := newConn(func(fn func()) bool { go fn(); return true }, false)
-		c.Prove(key)
+		c.SetKey(key)
 		var ends []net.Conn
 		var errs []chan error
-		for turn := range uint64(2) {
+		for seq := range uint64(2) {
 			a, b := net.Pipe()
 			err := make(chan error, 1)
 			go func() {
-				err <- c.accept(&path{Conn: b, good: 1 << 30}, &opening{turn: turn + 1, proof: prove(key, dialler, turn+1, 0)})
+				err <- c.accept(&lossyStream{Conn: b, good: 1 << 30}, &attachRequest{seq: seq + 1, proof: prove(key, dialer, seq+1, 0)})
 			}()
-			if err := link.Receive(a, messageMax, new(acceptance)); err != nil {
+			if err := link.Receive(a, maxMessageSize, new(attachResponse)); err != nil {
 				t.Fatal(err)
 			}
 			ends, errs = append(ends, a), append(errs, err)
 		}
 		synctest.Wait()
-		if ok, _, _ := c.Carried(); ok {
+		if ok, _, _ := c.PathStatus(); ok {
 			t.Error("a stream became the carrier before the dialer selected it")
 		}
 		for _, i := range []int{1, 0} {
@@ -194,7 +194,7 @@ func TestLateCarrier(t *testing.T) {
 		}
 		c.mu.Unlock()
 		c.Close()
-		time.Sleep(2 * lastWait)
+		time.Sleep(2 * lingerTimeout)
 		for _, end := range ends {
 			end.Close()
 		}

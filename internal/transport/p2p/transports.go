@@ -24,7 +24,7 @@ import (
 // than its head start. And a QUIC dial to a closed port fails only after a timeout.
 
 // tcpHandshakeWait bounds how long a QUIC dial waits for a TCP handshake that is in progress.
-const handshakePatience = time.Second
+const tcpHandshakeWait = time.Second
 
 // portProbeDelay is how long a QUIC dial may take before portClosed starts to probe the port.
 const portProbeDelay = 10 * time.Millisecond
@@ -34,51 +34,53 @@ var portProbeBackoff = backoff.Policy{Initial: 2 * portProbeDelay, Max: 500 * ti
 
 // handshakeTracker counts, for each peer, the outbound TCP connections whose handshake is in progress. It is safe for
 // concurrent use.
-type handshakes struct {
-	mu   sync.Mutex
-	with map[peer.ID]*handshakesWith
+type handshakeTracker struct {
+	mu    sync.Mutex
+	peers map[peer.ID]*peerHandshakes
 }
 
-type handshakesWith struct {
+type peerHandshakes struct {
 	count int
-	none  chan struct{} // closed when count drops to zero
+	idle  chan struct{} // closed when count drops to zero
 }
 
-func newHandshakes() *handshakes { return &handshakes{with: make(map[peer.ID]*handshakesWith)} }
+func newHandshakeTracker() *handshakeTracker {
+	return &handshakeTracker{peers: make(map[peer.ID]*peerHandshakes)}
+}
 
-func (hs *handshakes) begin(p peer.ID) {
+func (hs *handshakeTracker) add(p peer.ID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
-	w := hs.with[p]
+	w := hs.peers[p]
 	if w == nil {
-		w = &handshakesWith{none: make(chan struct{})}
-		hs.with[p] = w
+		w = &peerHandshakes{idle: make(chan struct{})}
+		hs.peers[p] = w
 	}
 	w.count++
 }
 
-func (hs *handshakes) end(p peer.ID) {
+func (hs *handshakeTracker) done(p peer.ID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
-	w := hs.with[p]
+	w := hs.peers[p]
 	if w.count--; w.count == 0 {
-		delete(hs.with, p)
-		close(w.none)
+		delete(hs.peers, p)
+		close(w.idle)
 	}
 }
 
 // wait blocks until no handshake with the peer is in progress, for at most tcpHandshakeWait.
-func (hs *handshakes) wait(ctx context.Context, p peer.ID) error {
+func (hs *handshakeTracker) wait(ctx context.Context, p peer.ID) error {
 	hs.mu.Lock()
-	w := hs.with[p]
+	w := hs.peers[p]
 	hs.mu.Unlock()
 	if w == nil {
 		return nil
 	}
-	timer := time.NewTimer(handshakePatience)
+	timer := time.NewTimer(tcpHandshakeWait)
 	defer timer.Stop()
 	select {
-	case <-w.none:
+	case <-w.idle:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -86,51 +88,51 @@ func (hs *handshakes) wait(ctx context.Context, p peer.ID) error {
 }
 
 // tcpTransport wraps libp2p's TCP transport and tracks the handshakes that are in progress.
-type tcpDialer struct {
+type tcpTransport struct {
 	*tcp.TcpTransport
-	handshakes *handshakes
+	handshakes *handshakeTracker
 }
 
-func (t *tcpDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
+func (t *tcpTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
 	return t.DialWithUpdates(ctx, to, p, nil)
 }
 
 // DialWithUpdates dials the peer, and sends an update when the TCP connection is established.
-func (t *tcpDialer) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
-	if half, client, _ := network.GetSimultaneousConnect(ctx); half && !client {
+func (t *tcpTransport) DialWithUpdates(ctx context.Context, to ma.Multiaddr, p peer.ID, updates chan<- tpt.DialUpdate) (tpt.CapableConn, error) {
+	if simultaneous, client, _ := network.GetSimultaneousConnect(ctx); simultaneous && !client {
 		return nil, errTCPServerRole
 	}
-	connected, over := make(chan tpt.DialUpdate, 1), make(chan struct{})
+	connected, done := make(chan tpt.DialUpdate, 1), make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer close(over)
+	defer close(done)
 	wg.Go(func() {
 		select {
 		case u := <-connected:
-			t.handshakes.begin(p)
-			defer t.handshakes.end(p)
+			t.handshakes.add(p)
+			defer t.handshakes.done(p)
 			u.Addr = to // The swarm identifies the dial by the masked address.
 			select {
 			case updates <- u:
 			default: // The swarm does not depend on the update.
 			}
-			<-over
-		case <-over:
+			<-done
+		case <-done:
 		}
 	})
-	return t.TcpTransport.DialWithUpdates(ctx, undisguise(to), p, connected)
+	return t.TcpTransport.DialWithUpdates(ctx, unmaskLinkLocal(to), p, connected)
 }
 
 // quicTransport wraps libp2p's QUIC transport. On loopback and private addresses, it gives precedence to a TCP
 // handshake that is in progress, and fails quickly if the port is closed.
-type quicDialer struct {
+type quicTransport struct {
 	tpt.Transport
-	handshakes *handshakes
+	handshakes *handshakeTracker
 }
 
-func (t *quicDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
-	to = undisguise(to)
-	if half, client, _ := network.GetSimultaneousConnect(ctx); half {
+func (t *quicTransport) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.CapableConn, error) {
+	to = unmaskLinkLocal(to)
+	if simultaneous, client, _ := network.GetSimultaneousConnect(ctx); simultaneous {
 		c, err := t.Transport.Dial(ctx, to, p)
 		if err == nil && !client {
 			c = &punchedInbound{c}
@@ -146,7 +148,7 @@ func (t *quicDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if refused(ctx, to) {
+		if portClosed(ctx, to) {
 			cancel(syscall.ECONNREFUSED)
 		}
 	})
@@ -162,7 +164,7 @@ func (t *quicDialer) Dial(ctx context.Context, to ma.Multiaddr, p peer.ID) (tpt.
 // portClosed probes a UDP port until ctx is canceled, and reports whether the remote host responds with "port
 // unreachable". It uses a connected socket, because the unconnected sockets of QUIC do not receive that error. Nodes
 // ignore the probes. On Windows it never returns true, because package net disables these errors for UDP sockets.
-func refused(ctx context.Context, to ma.Multiaddr) bool {
+func portClosed(ctx context.Context, to ma.Multiaddr) bool {
 	timer := time.NewTimer(portProbeDelay)
 	defer timer.Stop()
 	select {

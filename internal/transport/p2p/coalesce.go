@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	maxRecord  = 16 << 10           // payload bytes in one TLS record
-	gatherSize = maxMessage + 2<<10 // fits the largest yamux frame as TLS records, even as small records
+	maxTLSRecord       = 16 << 10              // payload bytes in one TLS record
+	coalesceBufferSize = maxMuxerFrame + 2<<10 // fits the largest yamux frame as TLS records, even as small records
 )
 
 // coalescingTransport wraps a secure transport so that each Write makes one system call. On its own, crypto/tls makes
@@ -19,49 +19,49 @@ const (
 //
 // Reads are not buffered. A 64 KiB read buffer gains less than 5%, because crypto/tls often reads 32 KiB at once, and
 // it costs a copy and memory for each connection.
-type gathering struct{ sec.SecureTransport }
+type coalescingTransport struct{ sec.SecureTransport }
 
-func (t gathering) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
-	return gatherUnder(insecure, func(c net.Conn) (sec.SecureConn, error) { return t.SecureTransport.SecureInbound(ctx, c, p) })
+func (t coalescingTransport) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
+	return secureCoalesced(insecure, func(c net.Conn) (sec.SecureConn, error) { return t.SecureTransport.SecureInbound(ctx, c, p) })
 }
 
-func (t gathering) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
-	return gatherUnder(insecure, func(c net.Conn) (sec.SecureConn, error) { return t.SecureTransport.SecureOutbound(ctx, c, p) })
+func (t coalescingTransport) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
+	return secureCoalesced(insecure, func(c net.Conn) (sec.SecureConn, error) { return t.SecureTransport.SecureOutbound(ctx, c, p) })
 }
 
-func gatherUnder(insecure net.Conn, secure func(net.Conn) (sec.SecureConn, error)) (sec.SecureConn, error) {
-	raw := &gatherer{Conn: insecure}
+func secureCoalesced(insecure net.Conn, secure func(net.Conn) (sec.SecureConn, error)) (sec.SecureConn, error) {
+	raw := &coalescer{Conn: insecure}
 	c, err := secure(raw)
 	if err != nil {
 		return nil, err
 	}
 	if path, ok := insecure.(*circuitConn); ok {
-		if err := path.bind(c); err != nil {
+		if err := path.bindKey(c); err != nil {
 			c.Close()
 			return nil, err
 		}
 	}
-	return &gatheredConn{SecureConn: c, raw: raw}, nil
+	return &coalescedConn{SecureConn: c, raw: raw}, nil
 }
 
 // coalescedConn is a secure connection on top of a coalescer.
-type gatheredConn struct {
+type coalescedConn struct {
 	sec.SecureConn
-	raw     *gatherer
-	writing sync.Mutex // held during Write and Close
+	raw     *coalescer
+	writeMu sync.Mutex // held during Write and Close
 }
 
 // Write returns once all of b has been passed to the socket. After a failure, the number of bytes written is unknown
 // and all later writes fail.
-func (c *gatheredConn) Write(b []byte) (int, error) {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	if len(b) <= maxRecord {
+func (c *coalescedConn) Write(b []byte) (int, error) {
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
+	if len(b) <= maxTLSRecord {
 		return c.SecureConn.Write(b)
 	}
-	c.raw.gather()
+	c.raw.cork()
 	n, err := c.SecureConn.Write(b)
-	if failed := c.raw.release(); failed != nil {
+	if failed := c.raw.uncork(); failed != nil {
 		return 0, failed
 	}
 	return n, err
@@ -69,17 +69,17 @@ func (c *gatheredConn) Write(b []byte) (int, error) {
 
 // Close sends the TLS close_notify alert and closes the connection. If a Write is in progress, it might be blocked, so
 // Close skips the alert and interrupts the Write, as crypto/tls does.
-func (c *gatheredConn) Close() error {
-	if !c.writing.TryLock() {
+func (c *coalescedConn) Close() error {
+	if !c.writeMu.TryLock() {
 		return c.raw.Conn.Close()
 	}
-	defer c.writing.Unlock()
+	defer c.writeMu.Unlock()
 	return c.SecureConn.Close()
 }
 
 // coalescer is the connection below TLS. It buffers writes between cork and uncork. At other times, such as during the
 // handshake, it passes them through.
-type gatherer struct {
+type coalescer struct {
 	net.Conn
 
 	mu  sync.Mutex // held while writing; guards the following fields
@@ -87,45 +87,45 @@ type gatherer struct {
 	err error      // error of a failed flush; fails all later writes, because the stream has a gap
 }
 
-var gatherBuffers = sync.Pool{New: func() any {
-	b := make([]byte, 0, gatherSize)
+var coalesceBuffers = sync.Pool{New: func() any {
+	b := make([]byte, 0, coalesceBufferSize)
 	return &b
 }}
 
-func (g *gatherer) gather() {
+func (g *coalescer) cork() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.buf = gatherBuffers.Get().(*[]byte)
+	g.buf = coalesceBuffers.Get().(*[]byte)
 }
 
 // uncork flushes and releases the buffer. It returns the error of this flush or an earlier flush.
-func (g *gatherer) release() error {
+func (g *coalescer) uncork() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.flush()
-	gatherBuffers.Put(g.buf)
+	coalesceBuffers.Put(g.buf)
 	g.buf = nil
 	return g.err
 }
 
 // flush writes the buffer, unless an earlier flush has failed.
-func (g *gatherer) flush() {
+func (g *coalescer) flush() {
 	if len(*g.buf) > 0 && g.err == nil {
 		_, g.err = g.Conn.Write(*g.buf)
 	}
 	*g.buf = (*g.buf)[:0]
 }
 
-func (g *gatherer) Write(b []byte) (int, error) {
+func (g *coalescer) Write(b []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.buf != nil && len(*g.buf)+len(b) > gatherSize {
+	if g.buf != nil && len(*g.buf)+len(b) > coalesceBufferSize {
 		g.flush()
 	}
 	switch {
 	case g.err != nil:
 		return 0, g.err
-	case g.buf == nil || len(b) > gatherSize:
+	case g.buf == nil || len(b) > coalesceBufferSize:
 		return g.Conn.Write(b)
 	}
 	*g.buf = append(*g.buf, b...)

@@ -22,54 +22,54 @@ import (
 
 // lag is the delay that a relay adds to forwarded data. It can grow over time.
 type lag struct {
-	mu    sync.Mutex
-	since time.Time // when the delay started; zero for no delay
-	most  time.Duration
-	grows float64 // delay added per unit of elapsed time; zero applies the limit immediately
+	mu     sync.Mutex
+	since  time.Time // when the delay started; zero for no delay
+	limit  time.Duration
+	growth float64 // delay added per unit of elapsed time; zero applies the limit immediately
 }
 
-func (l *lag) begin(most time.Duration, grows float64) {
+func (l *lag) start(most time.Duration, grows float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.since, l.most, l.grows = time.Now(), most, grows
+	l.since, l.limit, l.growth = time.Now(), most, grows
 }
 
-func (l *lag) now() time.Duration {
+func (l *lag) current() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.since.IsZero():
 		return 0
-	case l.grows == 0:
-		return l.most
+	case l.growth == 0:
+		return l.limit
 	default:
-		return min(l.most, time.Duration(l.grows*float64(time.Since(l.since))))
+		return min(l.limit, time.Duration(l.growth*float64(time.Since(l.since))))
 	}
 }
 
 // laggingStream is a relay's side of a circuit. It delays data without reordering it.
-type lagging struct {
+type laggingStream struct {
 	transport.Stream
 	lag    *lag
-	begin  sync.Once
-	pieces chan piece
+	once   sync.Once
+	chunks chan chunk
 	rest   []byte
 }
 
-type piece struct {
+type chunk struct {
 	data []byte
 	err  error
 	due  time.Time
 }
 
-func (s *lagging) Read(b []byte) (int, error) {
-	s.begin.Do(func() {
-		s.pieces = make(chan piece, 1<<14) // holds more than one window
+func (s *laggingStream) Read(b []byte) (int, error) {
+	s.once.Do(func() {
+		s.chunks = make(chan chunk, 1<<14) // holds more than one window
 		go func() {
 			for {
 				buf := make([]byte, 4<<10)
 				n, err := s.Stream.Read(buf)
-				s.pieces <- piece{buf[:n], err, time.Now().Add(s.lag.now())}
+				s.chunks <- chunk{buf[:n], err, time.Now().Add(s.lag.current())}
 				if err != nil {
 					return
 				}
@@ -77,10 +77,10 @@ func (s *lagging) Read(b []byte) (int, error) {
 		}()
 	})
 	if len(s.rest) == 0 {
-		p := <-s.pieces
+		p := <-s.chunks
 		time.Sleep(time.Until(p.due))
 		if s.rest = p.data; p.err != nil {
-			s.pieces <- p
+			s.chunks <- p
 			return 0, p.err
 		}
 	}
@@ -90,15 +90,15 @@ func (s *lagging) Read(b []byte) (int, error) {
 }
 
 // openLaggingRelay opens a relay whose delay the test controls.
-func openLagging(t *testing.T, network id.ID) (r *host, by *lag) {
+func openLaggingRelay(t *testing.T, network id.ID) (r *host, by *lag) {
 	t.Helper()
-	r, by = openHost(t, network, "127.0.0.1:0", everywhere), new(lag)
-	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.nat.ServeRelay(&lagging{Stream: s, lag: by}) })
+	r, by = openHost(t, network, "127.0.0.1:0", reachInternet), new(lag)
+	r.Handle(relay.ServerProtocol, func(s transport.Stream) { r.nat.ServeRelay(&laggingStream{Stream: s, lag: by}) })
 	return r, by
 }
 
 // echoUntil pipelines messages on an echo stream until stop returns true. It checks that all responses arrive in order.
-func chat(t *testing.T, s transport.Stream, stop func() bool) {
+func echoUntil(t *testing.T, s transport.Stream, stop func() bool) {
 	t.Helper()
 	var lines atomic.Int64
 	over := make(chan struct{})
@@ -114,7 +114,7 @@ func chat(t *testing.T, s transport.Stream, stop func() bool) {
 				case <-time.After(time.Millisecond):
 				}
 			}
-			s.SetReadDeadline(time.Now().Add(patience))
+			s.SetReadDeadline(time.Now().Add(testTimeout))
 			want := fmt.Sprintf("%08d", i)
 			got := make([]byte, len(want))
 			if _, err := io.ReadFull(s, got); err != nil || string(got) != want {
@@ -125,8 +125,8 @@ func chat(t *testing.T, s transport.Stream, stop func() bool) {
 	})
 	defer reading.Wait()
 	defer close(over)
-	for began := time.Now(); !stop(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(began) > patience {
+	for start := time.Now(); !stop(); time.Sleep(20 * time.Millisecond) {
+		if time.Since(start) > testTimeout {
 			t.Error("the path does not change")
 			return
 		}
@@ -139,89 +139,89 @@ func chat(t *testing.T, s transport.Stream, stop func() bool) {
 }
 
 // A connection migrates away from a relay whose delay keeps growing, even though data keeps arriving.
-func TestLateRelay(t *testing.T) {
+func TestMigratesFromSlowRelay(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	network := id.Random()
-	target := openHost(t, network, "", hidden)
+	target := openHost(t, network, "", behindNAT)
 	target.Handle(nat.HolePunchProtocol, nil)
 	lags := make(map[id.PeerID]*lag)
 	for range 2 {
-		r, by := openLagging(t, network)
+		r, by := openLaggingRelay(t, network)
 		lags[r.ID()] = by
 		connect(t, target, r)
 	}
-	at := behind(t, target, 2)
-	from := openHost(t, network, "127.0.0.1:0", everywhere)
+	at := waitForRelays(t, target, 2)
+	from := openHost(t, network, "127.0.0.1:0", reachInternet)
 	connectTo(t, from, at)
 	s, err := from.Open(t.Context(), target.ID(), "echo")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	say(t, s, "before")
-	through, _ := pathTo(from, target.ID())
-	lags[through].begin(4*time.Second, 0.75)
-	chat(t, s, func() bool {
-		now, _ := pathTo(from, target.ID())
-		return now != through
+	echoOn(t, s, "before")
+	relayID, _ := relayTo(from, target.ID())
+	lags[relayID].start(4*time.Second, 0.75)
+	echoUntil(t, s, func() bool {
+		now, _ := relayTo(from, target.ID())
+		return now != relayID
 	})
-	began := time.Now()
-	say(t, s, "after")
-	if took := time.Since(began); took > time.Second+slack {
+	start := time.Now()
+	echoOn(t, s, "after")
+	if took := time.Since(start); took > time.Second+slack {
 		t.Errorf("a response took %v on the other path", took)
 	}
-	other := openHost(t, network, "127.0.0.1:0", everywhere)
+	other := openHost(t, network, "127.0.0.1:0", reachInternet)
 	connectTo(t, other, at)
-	if now, _ := pathTo(other, target.ID()); now == through {
+	if now, _ := relayTo(other, target.ID()); now == relayID {
 		t.Error("a new connection uses the slow relay")
 	}
 }
 
 // A connection keeps working through a slow relay if there is no other relay.
-func TestOnlyRelayIsLate(t *testing.T) {
+func TestKeepsOnlySlowRelay(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	network := id.Random()
-	r, by := openLagging(t, network)
-	target := openHost(t, network, "", hidden)
+	r, by := openLaggingRelay(t, network)
+	target := openHost(t, network, "", behindNAT)
 	target.Handle(nat.HolePunchProtocol, nil)
 	connect(t, target, r)
-	at := behind(t, target, 1)
-	from := openHost(t, network, "127.0.0.1:0", everywhere)
+	at := waitForRelays(t, target, 1)
+	from := openHost(t, network, "127.0.0.1:0", reachInternet)
 	connectTo(t, from, at)
 	s, err := from.Open(t.Context(), target.ID(), "echo")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	say(t, s, "before") // Announce the stream before the delay starts.
-	by.begin(3500*time.Millisecond, 0)
+	echoOn(t, s, "before") // Announce the stream before the delay starts.
+	by.start(3500*time.Millisecond, 0)
 	end := time.Now().Add(8 * time.Second)
-	chat(t, s, func() bool { return time.Now().After(end) })
+	echoUntil(t, s, func() bool { return time.Now().After(end) })
 }
 
 // A broken path is replaced as soon as possible. Attempts to leave a slow or stalled path back off, because the other
 // paths may be no better.
-func TestWhenToMove(t *testing.T) {
+func TestMigrationPolicy(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name        string
-		path        path
+		path        pathState
 		better      bool
 		least, most int // attempts in ten minutes
 	}{
-		{"good", path{carries: true, relayed: true, silent: time.Second, late: time.Second}, false, 0, 0},
-		{"direct connection", path{carries: true, relayed: true}, true, 590, 600},
-		{"broken", path{relayed: true}, false, 590, 600},
-		{"stalled", path{carries: true, relayed: true, silent: 2 * time.Second}, false, 18, 32},
-		{"slow relay", path{carries: true, relayed: true, late: 4 * time.Second}, false, 18, 32},
-		{"slow direct link", path{carries: true, late: 4 * time.Second}, false, 0, 0},
+		{"good", pathState{hasCarrier: true, relayed: true, stall: time.Second, lag: time.Second}, false, 0, 0},
+		{"direct connection", pathState{hasCarrier: true, relayed: true}, true, 590, 600},
+		{"broken", pathState{relayed: true}, false, 590, 600},
+		{"stalled", pathState{hasCarrier: true, relayed: true, stall: 2 * time.Second}, false, 18, 32},
+		{"slow relay", pathState{hasCarrier: true, relayed: true, lag: 4 * time.Second}, false, 18, 32},
+		{"slow direct link", pathState{hasCarrier: true, lag: 4 * time.Second}, false, 0, 0},
 	} {
-		var m moves
+		var m migrationPolicy
 		var tries []time.Duration
 		begin := time.Now()
-		for at := time.Duration(0); at < 10*time.Minute; at += circuitCheck {
+		for at := time.Duration(0); at < 10*time.Minute; at += pathCheckInterval {
 			if _, ok := m.next(begin.Add(at), c.path, c.better); ok {
 				tries = append(tries, at)
 			}
@@ -229,55 +229,55 @@ func TestWhenToMove(t *testing.T) {
 		if n := len(tries); n < c.least || n > c.most {
 			t.Errorf("%s: %d attempts in ten minutes, want %d to %d", c.name, n, c.least, c.most)
 		}
-		if c.most > 0 && (tries[0] > 0 || tries[1] > 2*circuitRetry) {
+		if c.most > 0 && (tries[0] > 0 || tries[1] > 2*migrationInterval) {
 			t.Errorf("%s: the first attempts are after %v", c.name, tries[:2])
 		}
 	}
-	if longest := transport.DefaultHeartbeat + circuitStall + circuitCheck + circuitMove; longest >= transport.DefaultDeadAfter {
+	if longest := transport.DefaultHeartbeat + pathStallThreshold + pathCheckInterval + migrationTimeout; longest >= transport.DefaultDeadAfter {
 		t.Errorf("another path may be found %v after the last received data, but connections time out after %v", longest, transport.DefaultDeadAfter)
 	}
 }
 
 // Unresponsive relays do not delay the migration to a working relay, however many there are.
-func TestDeadRelays(t *testing.T) {
+func TestDeadRelaysDoNotDelayMigration(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	network := id.Random()
-	target, at, bad := behindSwallowing(t, network)
-	from := openHost(t, network, "127.0.0.1:0", everywhere)
+	target, at, bad := behindBlackholeRelays(t, network)
+	from := openHost(t, network, "127.0.0.1:0", reachInternet)
 	connectTo(t, from, at)
 	s, err := from.Open(t.Context(), target.ID(), "echo")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	say(t, s, "before")
+	echoOn(t, s, "before")
 	for range 6 {
 		l, err := net.Listen("tcp", "127.0.0.1:0") // Connections to this listener hang.
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { l.Close() })
-		a, err := circuitAddress(id.PeerID(keyOf(l.Addr().String())[32:]), fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", l.Addr().(*net.TCPAddr).Port))
+		a, err := formatCircuitAddr(id.PeerID(keyOf(l.Addr().String())[32:]), fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", l.Addr().(*net.TCPAddr).Port))
 		if err != nil {
 			t.Fatal(err)
 		}
 		from.Learn(id.PeerAddr{ID: target.ID(), Addrs: []string{a}})
 	}
-	through, _ := pathTo(from, target.ID())
-	bad[through].Store(true)
-	began := time.Now()
-	say(t, s, "after")
-	if took := time.Since(began); took > 5*time.Second+slack {
+	relayID, _ := relayTo(from, target.ID())
+	bad[relayID].Store(true)
+	start := time.Now()
+	echoOn(t, s, "after")
+	if took := time.Since(start); took > 5*time.Second+slack {
 		t.Errorf("migration to another relay took %v", took)
 	}
 }
 
 // stalledConn is a connection whose streams block all writes until they are aborted or testTimeout expires.
-type stalled struct{ network.Conn }
+type stalledConn struct{ network.Conn }
 
-func (stalled) NewStream(context.Context) (network.Stream, error) {
-	ctx, abort := context.WithTimeout(context.Background(), patience)
+func (stalledConn) NewStream(context.Context) (network.Stream, error) {
+	ctx, abort := context.WithTimeout(context.Background(), testTimeout)
 	return &stalledStream{ctx: ctx, abort: abort}, nil
 }
 
@@ -300,10 +300,10 @@ func (s *stalledStream) ResetWithError(network.StreamErrorCode) error { s.abort(
 // A stalled direct connection does not block a migration attempt beyond its context.
 func TestStalledDirectConnection(t *testing.T) {
 	t.Parallel()
-	h := openHost(t, id.Random(), "127.0.0.1:0", everywhere)
+	h := openHost(t, id.Random(), "127.0.0.1:0", reachInternet)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := h.circuits.straight(ctx, &conn{host: h, raw: stalled{}}); err == nil {
-		t.Errorf("the attempt ignored its context and returned after %v", patience)
+	if _, err := h.circuits.openDirectCarrier(ctx, &conn{host: h, raw: stalledConn{}}); err == nil {
+		t.Errorf("the attempt ignored its context and returned after %v", testTimeout)
 	}
 }

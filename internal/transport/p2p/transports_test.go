@@ -15,10 +15,10 @@ import (
 
 // fastFailure distinguishes an immediate result from the local dial timeout. A loaded system may exceed it in some
 // attempts, but not in all.
-const atOnce = dialTimeoutLocal - 500*time.Millisecond
+const fastFailure = dialTimeoutLocal - 500*time.Millisecond
 
 // A dial to a closed port fails immediately, over TCP and over QUIC.
-func TestNoListener(t *testing.T) {
+func TestDialToClosedPortFailsFast(t *testing.T) {
 	t.Parallel()
 	for _, listen := range []string{"", overTCP, overQUIC} {
 		network := id.Random()
@@ -30,13 +30,13 @@ func TestNoListener(t *testing.T) {
 			if err := from.Connect(t.Context(), addr); !errors.Is(err, transport.ErrUnreachable) {
 				t.Fatalf("%v: %v", addr, err)
 			}
-			return time.Since(start) < atOnce
+			return time.Since(start) < fastFailure
 		})
 	}
 }
 
 // A Connect whose dial hangs succeeds as soon as the peer connects from its side.
-func TestPeerDialsMeanwhile(t *testing.T) {
+func TestInboundConnectionCompletesConnect(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections but never responds.
 	if err != nil {
@@ -61,11 +61,11 @@ func TestPeerDialsMeanwhile(t *testing.T) {
 		}
 		defer c.Close()
 		connectTo(t, peer, h.Addr())
-		if err := <-failed; err != nil || time.Since(start) > atOnce {
+		if err := <-failed; err != nil || time.Since(start) > fastFailure {
 			t.Logf("after %v: %v", time.Since(start), err)
 			return false
 		}
-		if err := ask(t.Context(), h, peer.ID(), "hello"); err != nil {
+		if err := echo(t.Context(), h, peer.ID(), "hello"); err != nil {
 			t.Error(err)
 		}
 		return true
@@ -89,8 +89,8 @@ func TestSlowHandshake(t *testing.T) {
 		eventually(t, "a stream over "+want, func() bool {
 			from := openHost(t, network, "")
 			defer from.Close()
-			slow := lay(t, to, 0)
-			slow.late.Store(int64(late))
+			slow := newProxy(t, to, 0)
+			slow.latency.Store(int64(late))
 			slow.addr.Addrs = append(slow.addr.Addrs, quic)
 			connectTo(t, from, slow.addr)
 			s, err := from.Open(t.Context(), to.ID(), "echo")

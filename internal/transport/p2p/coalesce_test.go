@@ -21,37 +21,37 @@ import (
 )
 
 // recordingConn is a connection that records each write.
-type socket struct {
+type recordingConn struct {
 	net.Conn // receives the forwarded calls; may be nil
 
-	mu    sync.Mutex
-	calls [][]byte
-	takes int // bytes after which writes fail; negative for no limit
-	err   error
+	mu       sync.Mutex
+	calls    [][]byte
+	capacity int // bytes after which writes fail; negative for no limit
+	err      error
 }
 
-func (s *socket) Write(b []byte) (int, error) {
-	if n, err := s.note(b); err != nil || s.Conn == nil {
+func (s *recordingConn) Write(b []byte) (int, error) {
+	if n, err := s.record(b); err != nil || s.Conn == nil {
 		return n, err
 	}
 	return s.Conn.Write(b)
 }
 
-func (s *socket) note(b []byte) (int, error) {
+func (s *recordingConn) record(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, err := len(b), error(nil)
-	if s.takes >= 0 && n > s.takes {
-		n, err = s.takes, s.err
+	if s.capacity >= 0 && n > s.capacity {
+		n, err = s.capacity, s.err
 	}
-	if s.takes > 0 {
-		s.takes -= n
+	if s.capacity > 0 {
+		s.capacity -= n
 	}
 	s.calls = append(s.calls, bytes.Clone(b[:n]))
 	return n, err
 }
 
-func (s *socket) Close() error {
+func (s *recordingConn) Close() error {
 	if s.Conn != nil {
 		return s.Conn.Close()
 	}
@@ -59,7 +59,7 @@ func (s *socket) Close() error {
 }
 
 // written returns and clears the recorded writes.
-func (s *socket) written() [][]byte {
+func (s *recordingConn) written() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	calls := s.calls
@@ -68,17 +68,17 @@ func (s *socket) written() [][]byte {
 }
 
 // fakeTLS stands in for TLS. It prefixes each record with one byte.
-type records struct {
+type fakeTLS struct {
 	sec.SecureConn // nil
 	raw            net.Conn
 	between        func() // called after each record
 	closed         bool
 }
 
-func (r *records) Write(b []byte) (int, error) {
+func (r *fakeTLS) Write(b []byte) (int, error) {
 	n := 0
 	for len(b) > 0 {
-		part := b[:min(len(b), maxRecord)]
+		part := b[:min(len(b), maxTLSRecord)]
 		if _, err := r.raw.Write(append([]byte{'r'}, part...)); err != nil {
 			return n, err
 		}
@@ -90,25 +90,25 @@ func (r *records) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-func (r *records) Close() error {
+func (r *fakeTLS) Close() error {
 	r.closed = true
 	r.raw.Write([]byte("bye"))
 	return r.raw.Close()
 }
 
-func gatherFake(s net.Conn) (*gatheredConn, *records) {
-	fake := new(records)
-	c, _ := gatherUnder(s, func(raw net.Conn) (sec.SecureConn, error) {
+func coalesceFake(s net.Conn) (*coalescedConn, *fakeTLS) {
+	fake := new(fakeTLS)
+	c, _ := secureCoalesced(s, func(raw net.Conn) (sec.SecureConn, error) {
 		fake.raw = raw
 		return fake, nil
 	})
-	return c.(*gatheredConn), fake
+	return c.(*coalescedConn), fake
 }
 
 func asRecords(b []byte) []byte {
-	var s socket
-	s.takes = -1
-	(&records{raw: &s}).Write(b)
+	var s recordingConn
+	s.capacity = -1
+	(&fakeTLS{raw: &s}).Write(b)
 	return bytes.Join(s.written(), nil)
 }
 
@@ -118,15 +118,15 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-func TestGatherWritesOnce(t *testing.T) {
+func TestCoalesceWritesOnce(t *testing.T) {
 	for _, c := range []struct{ size, calls int }{
-		{0, 0}, {1, 1}, {maxRecord, 1}, {maxRecord + 1, 1}, {3 * maxRecord, 1}, {64 << 10, 1},
-		{gatherSize - 5, 1}, {gatherSize, 2}, // five records
+		{0, 0}, {1, 1}, {maxTLSRecord, 1}, {maxTLSRecord + 1, 1}, {3 * maxTLSRecord, 1}, {64 << 10, 1},
+		{coalesceBufferSize - 5, 1}, {coalesceBufferSize, 2}, // five records
 		{1 << 20, 16}, // four records at a time
 	} {
 		t.Run(fmt.Sprint(c.size), func(t *testing.T) {
-			s := &socket{takes: -1}
-			conn, _ := gatherFake(s)
+			s := &recordingConn{capacity: -1}
+			conn, _ := coalesceFake(s)
 			for range 2 {
 				b := randomBytes(c.size)
 				if n, err := conn.Write(b); n != len(b) || err != nil {
@@ -147,9 +147,9 @@ func TestGatherWritesOnce(t *testing.T) {
 	}
 }
 
-func TestGatherPassesOn(t *testing.T) {
-	s := &socket{takes: -1}
-	conn, fake := gatherFake(s)
+func TestCoalescePreservesOrder(t *testing.T) {
+	s := &recordingConn{capacity: -1}
+	conn, fake := coalesceFake(s)
 	at := func(want string) {
 		t.Helper()
 		if got := string(bytes.Join(s.written(), nil)); got != want {
@@ -174,24 +174,24 @@ func TestGatherPassesOn(t *testing.T) {
 		}
 		first = false
 	}
-	b := randomBytes(maxRecord + 10)
+	b := randomBytes(maxTLSRecord + 10)
 	if _, err := conn.Write(b); err != nil {
 		t.Fatal(err)
 	}
-	at(string(asRecords(b[:maxRecord])) + "alert" + string(asRecords(b[maxRecord:])))
+	at(string(asRecords(b[:maxTLSRecord])) + "alert" + string(asRecords(b[maxTLSRecord:])))
 
 	alert("alert")
 	at("alert")
-	long := randomBytes(gatherSize + 1)
+	long := randomBytes(coalesceBufferSize + 1)
 	alert(string(long))
 	at(string(long))
 
-	conn.raw.gather() // The order also holds for a write that is larger than the buffer.
+	conn.raw.cork() // The order also holds for a write that is larger than the buffer.
 	alert("first")
 	alert(string(long))
 	alert("last")
 	at("first" + string(long))
-	if err := conn.raw.release(); err != nil {
+	if err := conn.raw.uncork(); err != nil {
 		t.Fatal(err)
 	}
 	at("last")
@@ -201,13 +201,13 @@ func TestGatherPassesOn(t *testing.T) {
 	at("bye")
 }
 
-func TestGatherFails(t *testing.T) {
+func TestCoalesceErrorIsPermanent(t *testing.T) {
 	broken := errors.New("broken")
 	// Fail during the first or the second flush.
 	for _, takes := range []int{0, 1, 40_000, 64<<10 + 3, 64<<10 + 4 + 10} {
 		t.Run(fmt.Sprint(takes), func(t *testing.T) {
-			s := &socket{takes: takes, err: broken}
-			conn, _ := gatherFake(s)
+			s := &recordingConn{capacity: takes, err: broken}
+			conn, _ := coalesceFake(s)
 			b := randomBytes(100_000)
 			if n, err := conn.Write(b); n != 0 || err != broken {
 				t.Fatalf("Write = %d, %v", n, err)
@@ -215,8 +215,8 @@ func TestGatherFails(t *testing.T) {
 			if got := bytes.Join(s.written(), nil); !bytes.Equal(got, asRecords(b)[:takes]) {
 				t.Errorf("the socket received wrong data, %d bytes", len(got))
 			}
-			s.takes = -1 // No data may follow the gap, even if the socket would accept it.
-			for _, size := range []int{1, maxRecord, maxRecord + 1, 100_000} {
+			s.capacity = -1 // No data may follow the gap, even if the socket would accept it.
+			for _, size := range []int{1, maxTLSRecord, maxTLSRecord + 1, 100_000} {
 				if _, err := conn.Write(b[:size]); err != broken {
 					t.Errorf("a later Write of %d: %v", size, err)
 				}
@@ -232,7 +232,7 @@ func TestGatherFails(t *testing.T) {
 }
 
 // securePair returns both ends of a coalescing TLS connection over TCP, and the dialer's socket.
-func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *socket) {
+func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *recordingConn) {
 	t.Helper()
 	type end struct {
 		transport sec.SecureTransport
@@ -248,7 +248,7 @@ func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *socket) {
 			t.Fatal(err)
 		}
 		self, _ := peer.IDFromPrivateKey(key)
-		return end{gathering{tr}, self}
+		return end{coalescingTransport{tr}, self}
 	}
 	a, b := newEnd(), newEnd()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -256,7 +256,7 @@ func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *socket) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -273,7 +273,7 @@ func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *socket) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s = &socket{Conn: c, takes: -1}
+	s = &recordingConn{Conn: c, capacity: -1}
 	dialer, err = a.transport.SecureOutbound(ctx, s, b.id)
 	wg.Wait()
 	if err != nil || t.Failed() {
@@ -288,7 +288,7 @@ func securePair(t *testing.T) (dialer, acceptor sec.SecureConn, s *socket) {
 
 // A yamux frame takes one system call with real TLS, both with the small records at the start of a connection and
 // later.
-func TestGatherTLS(t *testing.T) {
+func TestCoalesceWithTLS(t *testing.T) {
 	a, b, s := securePair(t)
 	s.written()
 	for i := range 10 {
@@ -299,7 +299,7 @@ func TestGatherTLS(t *testing.T) {
 		if calls := len(s.written()); calls != 1 {
 			t.Errorf("%d calls for write %d", calls, i)
 		}
-		b.SetReadDeadline(time.Now().Add(patience))
+		b.SetReadDeadline(time.Now().Add(testTimeout))
 		if _, err := io.ReadFull(b, got); err != nil || !bytes.Equal(got, sent) {
 			t.Fatalf("write %d arrived damaged, or %v", i, err)
 		}
@@ -317,12 +317,12 @@ func TestGatherTLS(t *testing.T) {
 }
 
 // With several concurrent writers on both ends, the bytes of each Write stay contiguous.
-func TestGatherConcurrent(t *testing.T) {
+func TestCoalesceConcurrentWrites(t *testing.T) {
 	const writers, writes = 3, 60
 	a, b, _ := securePair(t)
 	var wg sync.WaitGroup
 	for _, c := range []sec.SecureConn{a, b} {
-		c.SetDeadline(time.Now().Add(patience))
+		c.SetDeadline(time.Now().Add(testTimeout))
 		for w := range writers {
 			wg.Go(func() {
 				for range writes {
@@ -367,7 +367,7 @@ func fill(c net.Conn, size int) error {
 	}
 }
 
-func TestGatherDeadline(t *testing.T) {
+func TestCoalesceWriteDeadline(t *testing.T) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			a, _, _ := securePair(t)
@@ -392,13 +392,13 @@ func TestGatherDeadline(t *testing.T) {
 }
 
 // Close does not wait for a blocked Write, and does not send close_notify after it.
-func TestGatherCloseDuringWrite(t *testing.T) {
+func TestCoalesceCloseDuringWrite(t *testing.T) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			here, there := net.Pipe() // The other end is never read.
 			defer there.Close()
-			s := &socket{Conn: here, takes: -1}
-			conn, fake := gatherFake(s)
+			s := &recordingConn{Conn: here, capacity: -1}
+			conn, fake := coalesceFake(s)
 			failed := make(chan error, 1)
 			go func() { failed <- fill(conn, size) }()
 			eventually(t, "the Write is in progress", func() bool { return len(s.written()) > 0 })

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	patience = time.Minute      // bounds any wait, allowing for load and the race detector
-	slack    = 45 * time.Second // how much a loaded system may exceed a deadline
+	testTimeout = time.Minute      // bounds any wait, allowing for load and the race detector
+	slack       = 45 * time.Second // how much a loaded system may exceed a deadline
 )
 
 func keyOf(seed string) ed25519.PrivateKey {
@@ -64,7 +64,7 @@ func connect(t *testing.T, from, to transport.Host) {
 	t.Helper()
 	eventually(t, "both sides are connected", func() bool {
 		err := from.Connect(t.Context(), to.Addr())
-		if err != nil && !tooSlow(err) {
+		if err != nil && !isTransient(err) {
 			t.Fatalf("connect: %v", err)
 		}
 		return from.Connected(to.ID()) && to.Connected(from.ID())
@@ -76,7 +76,7 @@ func connectTo(t *testing.T, from *host, to id.PeerAddr) {
 	t.Helper()
 	eventually(t, "a connection", func() bool {
 		err := from.Connect(t.Context(), to)
-		if err != nil && !tooSlow(err) {
+		if err != nil && !isTransient(err) {
 			t.Fatalf("connect: %v", err)
 		}
 		return err == nil
@@ -84,24 +84,24 @@ func connectTo(t *testing.T, from *host, to id.PeerAddr) {
 }
 
 // isTransient reports whether a failed connection attempt could be caused by load.
-func tooSlow(err error) bool {
+func isTransient(err error) bool {
 	return errors.Is(err, transport.ErrUnreachable) || err != nil && link.CodeOf(err) == link.CodeTimeout
 }
 
 // echo sends a string on a new echo stream and checks the response.
-func ask(ctx context.Context, from transport.Host, to id.PeerID, text string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func echo(ctx context.Context, from transport.Host, to id.PeerID, text string) error {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	s, err := from.Open(ctx, to, "echo")
-	for tooSlow(err) && ctx.Err() == nil {
+	for isTransient(err) && ctx.Err() == nil {
 		s, err = from.Open(ctx, to, "echo")
 	}
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	s.SetReadDeadline(time.Now().Add(patience))
-	s.SetWriteDeadline(time.Now().Add(patience))
+	s.SetReadDeadline(time.Now().Add(testTimeout))
+	s.SetWriteDeadline(time.Now().Add(testTimeout))
 	if _, err := io.WriteString(s, text); err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func ask(ctx context.Context, from transport.Host, to id.PeerID, text string) er
 
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	within(t, patience, what, cond)
+	within(t, testTimeout, what, cond)
 }
 
 func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
@@ -130,7 +130,7 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
 }
 
 // eventLog records the events of a host with their arrival times.
-type watched struct {
+type eventLog struct {
 	mu     sync.Mutex
 	events []timedEvent
 }
@@ -140,8 +140,8 @@ type timedEvent struct {
 	at time.Time
 }
 
-func watch(t *testing.T, h transport.Host) *watched {
-	w := new(watched)
+func watch(t *testing.T, h transport.Host) *eventLog {
+	w := new(eventLog)
 	t.Cleanup(h.Watch(func(e transport.Event) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -151,14 +151,14 @@ func watch(t *testing.T, h transport.Host) *watched {
 }
 
 // all returns the events that have been recorded so far.
-func (w *watched) all() []timedEvent {
+func (w *eventLog) all() []timedEvent {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.events)
 }
 
 // find returns the first event of a kind for a peer. A zero code matches any code.
-func (w *watched) find(kind transport.EventKind, p id.PeerID, code link.Code) (timedEvent, bool) {
+func (w *eventLog) find(kind transport.EventKind, p id.PeerID, code link.Code) (timedEvent, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range w.events {
@@ -170,7 +170,7 @@ func (w *watched) find(kind transport.EventKind, p id.PeerID, code link.Code) (t
 }
 
 // wait waits until find returns an event.
-func (w *watched) wait(t *testing.T, what string, kind transport.EventKind, p id.PeerID, code link.Code) timedEvent {
+func (w *eventLog) wait(t *testing.T, what string, kind transport.EventKind, p id.PeerID, code link.Code) timedEvent {
 	t.Helper()
 	var e timedEvent
 	eventually(t, what, func() (ok bool) {

@@ -13,23 +13,23 @@ import (
 func TestRelayMetrics(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
-	r, target := openHost(t, network, "127.0.0.1:0", everywhere), openHost(t, network, "", hidden)
+	r, target := openHost(t, network, "127.0.0.1:0", reachInternet), openHost(t, network, "", behindNAT)
 	target.Handle(nat.HolePunchProtocol, nil)
 	connect(t, target, r)
-	at := behind(t, target, 1)
-	from := openHost(t, network, "127.0.0.1:0", everywhere)
+	at := waitForRelays(t, target, 1)
+	from := openHost(t, network, "127.0.0.1:0", reachInternet)
 	connectTo(t, from, at)
-	if err := ask(t.Context(), from, target.ID(), string(make([]byte, 10_000))); err != nil {
+	if err := echo(t.Context(), from, target.ID(), string(make([]byte, 10_000))); err != nil {
 		t.Fatal(err)
 	}
 	count := func(relays, relayed, circuits float64) func() bool {
 		return func() bool {
-			return testutil.ToFloat64(target.meter.nat.Relays) == relays && testutil.ToFloat64(r.meter.nat.RelayedPeers) == relayed &&
-				testutil.ToFloat64(r.meter.nat.Circuits) == circuits
+			return testutil.ToFloat64(target.metrics.nat.Relays) == relays && testutil.ToFloat64(r.metrics.nat.RelayedPeers) == relayed &&
+				testutil.ToFloat64(r.metrics.nat.Circuits) == circuits
 		}
 	}
 	eventually(t, "a reservation and a circuit", count(1, 1, 1))
-	if n := testutil.ToFloat64(r.meter.nat.RelayedBytes); n < 20_000 {
+	if n := testutil.ToFloat64(r.metrics.nat.RelayedBytes); n < 20_000 {
 		t.Errorf("%v bytes are counted, want at least 20,000", n)
 	}
 	from.Close()

@@ -11,42 +11,42 @@ import (
 )
 
 // blockedStream is a stream whose peer has stopped reading. As over QUIC, Close does not interrupt a blocked Write.
-type stuck struct {
+type blockedStream struct {
 	link.Stream
-	aborted  chan struct{}
-	aborting func() // called by Abort; may be nil
-	once     sync.Once
+	aborted chan struct{}
+	onAbort func() // called by Abort; may be nil
+	once    sync.Once
 }
 
-func newStuck(aborting func()) *stuck {
-	return &stuck{aborted: make(chan struct{}), aborting: aborting}
+func newBlockedStream(aborting func()) *blockedStream {
+	return &blockedStream{aborted: make(chan struct{}), onAbort: aborting}
 }
 
-func (s *stuck) Read([]byte) (int, error)         { <-s.aborted; return 0, errLost }
-func (s *stuck) Write([]byte) (int, error)        { <-s.aborted; return 0, errLost }
-func (s *stuck) Close() error                     { return nil }
-func (s *stuck) SetWriteDeadline(time.Time) error { return nil }
-func (s *stuck) Peer() id.PeerID                  { return id.PeerID{1} }
-func (s *stuck) Abort(link.Code) error {
-	if s.aborting != nil {
-		s.aborting()
+func (s *blockedStream) Read([]byte) (int, error)         { <-s.aborted; return 0, errPathLost }
+func (s *blockedStream) Write([]byte) (int, error)        { <-s.aborted; return 0, errPathLost }
+func (s *blockedStream) Close() error                     { return nil }
+func (s *blockedStream) SetWriteDeadline(time.Time) error { return nil }
+func (s *blockedStream) Peer() id.PeerID                  { return id.PeerID{1} }
+func (s *blockedStream) Abort(link.Code) error {
+	if s.onAbort != nil {
+		s.onAbort()
 	}
 	s.once.Do(func() { close(s.aborted) })
 	return nil
 }
 
 // Close aborts a blocked carrier, which lets the goroutine that writes to it exit.
-func TestCloseOnStuckPath(t *testing.T) {
+func TestCloseAbortsBlockedCarrier(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newConn(func(fn func()) bool { go fn(); return true }, true)
-		c.Prove([]byte("key"))
-		s := newStuck(nil)
+		c.SetKey([]byte("key"))
+		s := newBlockedStream(nil)
 		if err := c.install(s, 0, 0); err != nil {
 			t.Fatal(err)
 		}
 		c.Close()
-		time.Sleep(2 * lastWait)
+		time.Sleep(2 * lingerTimeout)
 		select {
 		case <-s.aborted:
 		default:
@@ -58,7 +58,7 @@ func TestCloseOnStuckPath(t *testing.T) {
 
 // A host calls Via while it holds the mutex that spawn needs. Via must therefore not block while the connection spawns
 // a goroutine, or while it aborts a stream, which can be slow.
-func TestPathIsToldAtAnyTime(t *testing.T) {
+func TestViaNeverBlocks(t *testing.T) {
 	t.Parallel()
 	var c *Conn
 	asked := func(when string) {
@@ -75,14 +75,14 @@ func TestPathIsToldAtAnyTime(t *testing.T) {
 		go fn()
 		return true
 	}, true)
-	c.Prove([]byte("key"))
+	c.SetKey([]byte("key"))
 	ended := make(chan struct{}, 2)
-	for turn := range uint64(2) {
-		s := newStuck(func() {
+	for seq := range uint64(2) {
+		s := newBlockedStream(func() {
 			asked("a stream is aborted")
 			ended <- struct{}{}
 		})
-		if err := c.install(s, turn, 0); err != nil {
+		if err := c.install(s, seq, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
