@@ -29,7 +29,7 @@ import (
 // To reject the peer, a side sends a close frame with the reason instead of its next message, and closes the connection
 // with the same code. After the hello, the stream carries heartbeats until a close frame is sent. A close frame with
 // CodeSupplanted also carries the newer incarnation and the time since it was last seen, because the receiver may have
-// to raise its own incarnation above that of an earlier run.
+// to raise its own incarnation above an earlier run's incarnation.
 const (
 	controlProtocol   = "hello/1"
 	maxControlFrame   = 4 << 10

@@ -205,9 +205,9 @@ func TestLimits(t *testing.T) {
 		to.reserve(relayNode)
 		from.join(relayNode)
 
-		s, err := late.Open(t.Context(), server.ID(), relay.ServerProtocol)
+		s, err := late.Open(t.Context(), relayNode.ID(), relay.ServerProtocol)
 		if late.join(relayNode); err != nil {
-			s, err = late.Open(t.Context(), server.ID(), relay.ServerProtocol)
+			s, err = late.Open(t.Context(), relayNode.ID(), relay.ServerProtocol)
 		}
 		if err != nil {
 			t.Fatal(err)
