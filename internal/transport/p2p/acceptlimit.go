@@ -26,9 +26,9 @@ const (
 // which retry. A connection whose hello succeeds does not count. An address without rejections has no limit, so any
 // number of nodes behind it can start at once.
 type acceptLimiter struct {
-	mu      sync.Mutex // guards the following fields and the buckets
-	buckets map[netip.Prefix]*addrBucket
-	sweptAt time.Time // when full buckets were last removed
+	mu      sync.Mutex                   // guards the following fields and the buckets
+	buckets map[netip.Prefix]*addrBucket // only addresses with a rejection have a bucket
+	sweptAt time.Time                    // when full buckets were last removed
 }
 
 // addrBucket is the token bucket of an address whose peers were rejected.
@@ -37,6 +37,7 @@ type addrBucket struct {
 	loggedAt time.Time     // when the limit was last logged for this address
 }
 
+// prefixOf returns the key of the bucket for an address.
 func prefixOf(a netip.Addr) netip.Prefix {
 	bits := ipv6PrefixBits
 	if a = a.Unmap().WithZone(""); a.Is4() {
@@ -57,49 +58,49 @@ func sourceIP(c network.ConnMultiaddrs) netip.Addr {
 
 // allow reports whether a connection from the address may start its handshake and, if not, whether to log the
 // rejection.
-func (k *acceptLimiter) allow(a netip.Addr, now time.Time) (ok, shouldLog bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	x := k.buckets[prefixOf(a)]
-	if x == nil {
+func (l *acceptLimiter) allow(a netip.Addr, now time.Time) (ok, shouldLog bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := l.buckets[prefixOf(a)]
+	if b == nil {
 		return true, false
 	}
-	if x.limiter.AllowN(now, 1) {
+	if b.limiter.AllowN(now, 1) {
 		return true, false
 	}
-	if now.Sub(x.loggedAt) < rejectionLogInterval {
+	if now.Sub(b.loggedAt) < rejectionLogInterval {
 		return false, false
 	}
-	x.loggedAt = now
+	b.loggedAt = now
 	return false, true
 }
 
 // recordRejection starts to limit the connections from an address.
-func (k *acceptLimiter) recordRejection(a netip.Addr, now time.Time) {
+func (l *acceptLimiter) recordRejection(a netip.Addr, now time.Time) {
 	p := prefixOf(a)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.buckets[p] != nil || !p.IsValid() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.buckets[p] != nil || !p.IsValid() {
 		return
 	}
-	if len(k.buckets) >= maxLimitedAddrs && now.Sub(k.sweptAt) > bucketSweepInterval {
-		k.sweptAt = now
-		maps.DeleteFunc(k.buckets, func(_ netip.Prefix, x *addrBucket) bool {
+	if len(l.buckets) >= maxLimitedAddrs && now.Sub(l.sweptAt) > bucketSweepInterval {
+		l.sweptAt = now
+		maps.DeleteFunc(l.buckets, func(_ netip.Prefix, x *addrBucket) bool {
 			return x.limiter.TokensAt(now) >= acceptBurst
 		})
 	}
-	if len(k.buckets) < maxLimitedAddrs {
+	if len(l.buckets) < maxLimitedAddrs {
 		limiter := rate.NewLimiter(rate.Every(acceptInterval), acceptBurst)
 		limiter.AllowN(now, 1) // Charge the rejected connection.
-		k.buckets[p] = &addrBucket{limiter: limiter}
+		l.buckets[p] = &addrBucket{limiter: limiter}
 	}
 }
 
 // refund returns the token of a connection whose hello succeeded.
-func (k *acceptLimiter) refund(a netip.Addr, now time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if x := k.buckets[prefixOf(a)]; x != nil {
-		x.limiter.AllowN(now, -1) // A negative count returns a token. The limiter still caps the tokens at its burst.
+func (l *acceptLimiter) refund(a netip.Addr, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if b := l.buckets[prefixOf(a)]; b != nil {
+		b.limiter.AllowN(now, -1) // A negative count returns a token. The limiter still caps the tokens at its burst.
 	}
 }

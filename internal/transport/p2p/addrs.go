@@ -17,11 +17,11 @@ import (
 
 // advertisedAddrs parses the configured addresses that the host publishes in addition to its listen addresses. A
 // host:port address expands to TCP and QUIC, and its host may be a DNS name.
-func advertisedAddrs(texts []string) (out []ma.Multiaddr, err error) {
-	for _, text := range texts {
-		addrs, err := expandAdvertised(text)
+func advertisedAddrs(configured []string) (out []ma.Multiaddr, err error) {
+	for _, addr := range configured {
+		addrs, err := expandAdvertised(addr)
 		if err != nil {
-			return nil, fmt.Errorf("advertised address %q: %w", text, err)
+			return nil, fmt.Errorf("advertised address %q: %w", addr, err)
 		}
 		out = append(out, addrs...)
 	}
@@ -31,15 +31,15 @@ func advertisedAddrs(texts []string) (out []ma.Multiaddr, err error) {
 	return out, nil
 }
 
-func expandAdvertised(text string) ([]ma.Multiaddr, error) {
-	if strings.HasPrefix(text, "/") {
-		a, err := parseDialAddr(text)
+func expandAdvertised(addr string) ([]ma.Multiaddr, error) {
+	if strings.HasPrefix(addr, "/") {
+		a, err := parseDialAddr(addr)
 		if err == nil && manet.IsIP6LinkLocal(a) {
 			err = transport.ErrLinkLocal
 		}
 		return []ma.Multiaddr{a}, err
 	}
-	host, port, err := transport.SplitAdvertised(text)
+	host, port, err := transport.SplitAdvertised(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +125,8 @@ func rankAddrs(all []candidate, reach transport.Reach) []string {
 	})
 	var out []string
 	for _, c := range all {
-		if text := c.addr.String(); !slices.Contains(out, text) && len(out) < maxAddrs {
-			out = append(out, text)
+		if addr := c.addr.String(); !slices.Contains(out, addr) && len(out) < maxAddrs {
+			out = append(out, addr)
 		}
 	}
 	return out

@@ -47,9 +47,9 @@ func TestRankAddrs(t *testing.T) {
 		many = append(many, candidatesOn("eth0", fmt.Sprintf("2001:db8::%x", n+1))...)
 	}
 	for name, c := range map[string]struct {
-		all  []candidate
-		want []string // the first IP addresses, in order
-		most int      // the total number of multiaddrs
+		all   []candidate
+		want  []string // the first IP addresses, in order
+		count int      // the total number of multiaddrs
 	}{
 		"only loopback":                         {loopback, []string{"127.0.0.1"}, 2},
 		"no loopback beside others":             {slices.Concat(loopback, lan), []string{"192.168.1.7"}, 2},
@@ -69,8 +69,8 @@ func TestRankAddrs(t *testing.T) {
 				ips = append(ips, ip)
 			}
 		}
-		if len(got) != c.most || len(ips) < len(c.want) || !slices.Equal(ips[:len(c.want)], c.want) {
-			t.Errorf("%s: got %v, want %d addresses that start with %v", name, got, c.most, c.want)
+		if len(got) != c.count || len(ips) < len(c.want) || !slices.Equal(ips[:len(c.want)], c.want) {
+			t.Errorf("%s: got %v, want %d addresses that start with %v", name, got, c.count, c.want)
 		}
 	}
 	if got := rankAddrs(lan, transport.ReachLAN); len(got) != 2 || !strings.Contains(got[0], "/tcp/") {

@@ -32,8 +32,8 @@ func TestHelloAttacks(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		secret string
-		say    func(net id.ID) []byte // sent on the control stream; nil opens no control stream
-		end    bool                   // close the stream afterward
+		send   func(net id.ID) []byte // sent on the control stream; nil opens no control stream
+		eof    bool                   // close the stream afterward
 		code   link.Code
 	}{
 		{"silent connection", "", nil, false, link.CodeTimeout},
@@ -77,12 +77,12 @@ func TestHelloAttacks(t *testing.T) {
 				raw := a.dial(v.host)
 				start := time.Now()
 				var s network.Stream
-				if c.say == nil {
+				if c.send == nil {
 					s = silentWatch(a, raw)
 				} else {
-					s = a.open(raw, append(header(controlProtocol), c.say(v.network)...)...)
+					s = a.open(raw, append(header(controlProtocol), c.send(v.network)...)...)
 				}
-				if c.end {
+				if c.eof {
 					s.CloseWrite()
 				}
 				got := readCloseCode(s)
@@ -97,7 +97,7 @@ func TestHelloAttacks(t *testing.T) {
 					}
 				}
 				// Without a control stream there is no close frame, and the connection's own code can be lost.
-				if got != want && (c.say != nil || got != link.CodeUnexpectedClose) {
+				if got != want && (c.send != nil || got != link.CodeUnexpectedClose) {
 					t.Errorf("the attacker received %v, want %v", got, want)
 				}
 				v.wantRejected(a, want)
@@ -155,8 +155,8 @@ func TestControlAttacks(t *testing.T) {
 	ping := framed(append([]byte{framePing}, make([]byte, pingSize-1)...))
 	for _, c := range []struct {
 		name string
-		say  []byte
-		end  bool
+		send []byte
+		eof  bool
 		code link.Code
 	}{
 		{"oversize frame", framed(make([]byte, maxControlFrame+1)), false, link.CodeFrameTooLarge},
@@ -179,8 +179,8 @@ func TestControlAttacks(t *testing.T) {
 				s := a.join(a.dial(v.host), v.network)
 				eventually(t, "the attacker is connected", func() bool { return v.Connected(a.id) })
 				start := time.Now()
-				s.Write(c.say)
-				if c.end {
+				s.Write(c.send)
+				if c.eof {
 					s.CloseWrite()
 				}
 				if got := readCloseCode(s); got != c.code {

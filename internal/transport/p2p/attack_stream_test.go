@@ -33,8 +33,8 @@ func TestStreamAttacks(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string
-		say  []byte
-		end  bool
+		send []byte
+		eof  bool
 		code link.Code
 	}{
 		{"silence", nil, false, link.CodeTimeout},
@@ -49,15 +49,15 @@ func TestStreamAttacks(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			overBothTransports(t, func(t *testing.T, listen string) {
-				if c.say == nil && !c.end && listen == overQUIC {
+				if c.send == nil && !c.eof && listen == overQUIC {
 					t.Skip("QUIC does not announce a stream before its first byte")
 				}
 				v := newVictim(t, listen, "")
 				a := newAttacker(t, listen)
 				raw := v.admit(a)
 				start := time.Now()
-				s := a.open(raw, c.say...)
-				if c.end {
+				s := a.open(raw, c.send...)
+				if c.eof {
 					s.CloseWrite()
 				}
 				if got := readCloseCode(s); got != c.code {

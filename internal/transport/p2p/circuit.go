@@ -29,7 +29,7 @@ type circuitTransport struct {
 	host     *host
 	upgrader tpt.Upgrader
 	limits   network.ResourceManager
-	sessions *relay.Sessions
+	sessions *relay.Sessions // inbound relayed connections
 	accepted chan tpt.CapableConn
 }
 
@@ -214,12 +214,12 @@ func isCircuit(a ma.Multiaddr) bool {
 }
 
 // formatCircuitAddr returns the circuit address for a relay and one of the relay's addresses.
-func formatCircuitAddr(relayID id.PeerID, at string) (string, error) {
+func formatCircuitAddr(relayID id.PeerID, relayAddr string) (string, error) {
 	p, err := toLibp2pID(relayID)
 	if err != nil {
 		return "", err
 	}
-	return at + "/p2p/" + p.String() + transport.ThroughRelay, nil
+	return relayAddr + "/p2p/" + p.String() + transport.ThroughRelay, nil
 }
 
 // splitCircuitAddr returns the relay in a circuit address, and the relay's own address.
@@ -236,19 +236,19 @@ func splitCircuitAddr(a ma.Multiaddr) (relayID id.PeerID, addr string, err error
 }
 
 // parseCircuit parses and validates a circuit address.
-func parseCircuit(text string) (ma.Multiaddr, error) {
-	a, err := ma.NewMultiaddr(text)
+func parseCircuit(addr string) (ma.Multiaddr, error) {
+	a, err := ma.NewMultiaddr(addr)
 	if err != nil {
 		return nil, err
 	}
-	_, at, err := splitCircuitAddr(a)
+	_, relayAddr, err := splitCircuitAddr(a)
 	if err != nil {
 		return nil, err
 	}
-	if strings.Contains(at, "/p2p") {
+	if strings.Contains(relayAddr, "/p2p") {
 		return nil, errNestedRelay
 	}
-	_, err = parseDialAddr(at)
+	_, err = parseDialAddr(relayAddr)
 	return a, err
 }
 

@@ -118,15 +118,15 @@ func TestCommandDialsThroughRelay(t *testing.T) {
 }
 
 // echoOn sends a string on an echo stream and checks the response.
-func echoOn(t *testing.T, s transport.Stream, text string) {
+func echoOn(t *testing.T, s transport.Stream, msg string) {
 	t.Helper()
 	s.SetReadDeadline(time.Now().Add(testTimeout))
-	got := make([]byte, len(text))
-	if _, err := io.WriteString(s, text); err != nil {
+	got := make([]byte, len(msg))
+	if _, err := io.WriteString(s, msg); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadFull(s, got); err != nil || string(got) != text {
-		t.Fatalf("got %q and %v, want %q", got, err, text)
+	if _, err := io.ReadFull(s, got); err != nil || string(got) != msg {
+		t.Fatalf("got %q and %v, want %q", got, err, msg)
 	}
 }
 

@@ -20,9 +20,9 @@ type conn struct {
 	host      *host
 	raw       network.Conn
 	peer      id.PeerID
-	transport string
-	dialed    bool // this side dialed the connection
-	createdAt time.Time
+	transport string        // "tcp" or "quic"
+	dialed    bool          // this side dialed the connection
+	createdAt time.Time     // start of the hello timeout
 	activity  *activityConn // tracks reads on a TCP or relayed connection; nil for QUIC
 	circuit   *circuitConn  // the underlying circuit; nil for a direct connection
 
@@ -275,13 +275,13 @@ func (c *conn) markClosed(reason *link.CloseError) {
 func (h *host) connClosed(c *conn, reason *link.CloseError) {
 	h.metrics.countClose(reason.Code)
 	// Log without the mutex, because a log handler may use the network.
-	if text, level := h.detachConn(c, reason); text != "" {
-		h.log.Log(h.ctx, level, text, "peer", c.peer, "address", addrIP(c.raw.RemoteMultiaddr()), "reason", reason.Reason(), "remote", reason.Remote)
+	if msg, level := h.detachConn(c, reason); msg != "" {
+		h.log.Log(h.ctx, level, msg, "peer", c.peer, "address", addrIP(c.raw.RemoteMultiaddr()), "reason", reason.Reason(), "remote", reason.Remote)
 	}
 }
 
 // detachConn is the part of connClosed that holds the mutex. It returns the message to log, which may be empty.
-func (h *host) detachConn(c *conn, reason *link.CloseError) (text string, level slog.Level) {
+func (h *host) detachConn(c *conn, reason *link.CloseError) (msg string, level slog.Level) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	st := h.peers[c.peer]

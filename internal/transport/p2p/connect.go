@@ -201,14 +201,14 @@ func (h *host) addrsOf(p id.PeerID) []string {
 
 // setDialAddrs replaces the peer's addresses in the swarm's peerstore. It fails if no address is dialable.
 func (h *host) setDialAddrs(peerID id.PeerID) error {
-	texts := h.addrsOf(peerID)
+	known := h.addrsOf(peerID)
 	var addrs []ma.Multiaddr
 	unusable := transport.ErrNoAddress
-	for _, text := range texts {
-		if a, err := parseDialAddr(text); err == nil {
+	for _, addr := range known {
+		if a, err := parseDialAddr(addr); err == nil {
 			addrs = append(addrs, maskLinkLocal(a))
 		} else {
-			unusable = fmt.Errorf("%w: %q: %w", transport.ErrNoAddress, text, err)
+			unusable = fmt.Errorf("%w: %q: %w", transport.ErrNoAddress, addr, err)
 		}
 	}
 	if len(addrs) == 0 {

@@ -22,11 +22,11 @@ import (
 type dialErrors []error
 
 func (u dialErrors) Error() string {
-	texts := make([]string, len(u))
+	msgs := make([]string, len(u))
 	for i, err := range u {
-		texts[i] = err.Error()
+		msgs[i] = err.Error()
 	}
-	return strings.Join(texts, "; ")
+	return strings.Join(msgs, "; ")
 }
 
 func (u dialErrors) Unwrap() []error { return u }
@@ -89,8 +89,8 @@ func (e *addrError) Unwrap() error { return e.cause }
 
 func hostPort(addr ma.Multiaddr) string {
 	addr = unmaskLinkLocal(addr)
-	if _, text, err := manet.DialArgs(addr); err == nil {
-		return text
+	if _, endpoint, err := manet.DialArgs(addr); err == nil {
+		return endpoint
 	}
 	return addr.String()
 }
@@ -104,8 +104,8 @@ const maxErrorLen = 200
 // sanitizeError makes a libp2p error safe to display. It reduces the message to one bounded line, and replaces libp2p's
 // peer IDs with mosaik's short IDs.
 func sanitizeError(err error) error {
-	text := err.Error()
-	ours := libp2pIDPattern.ReplaceAllStringFunc(names.Line(text, 10*maxErrorLen), func(s string) string {
+	msg := err.Error()
+	sanitized := libp2pIDPattern.ReplaceAllStringFunc(names.Line(msg, 10*maxErrorLen), func(s string) string {
 		if p, err := peer.Decode(s); err == nil {
 			if peerID, err := fromLibp2pID(p); err == nil {
 				return peerID.Short()
@@ -113,8 +113,8 @@ func sanitizeError(err error) error {
 		}
 		return "a peer"
 	})
-	if ours == text {
+	if sanitized == msg {
 		return err
 	}
-	return &addrError{ours, err}
+	return &addrError{sanitized, err}
 }

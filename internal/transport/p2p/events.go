@@ -15,21 +15,21 @@ const maxQueuedEvents = 4096
 // eventQueue delivers a host's events in order, from a goroutine that runs only while the queue is not empty. Watchers
 // must not block, so the queue normally holds at most one burst of connections. host.mu guards it.
 type eventQueue struct {
-	stopped  bool
-	running  bool
+	stopped  bool // the host has closed; events are dropped
+	running  bool // dispatch is running
 	queue    []queuedEvent
 	watchers []*watcher // copied on write
 }
 
 type queuedEvent struct {
 	event transport.Event
-	to    []*watcher
+	to    []*watcher // the watchers at the time of the event
 }
 
 type watcher struct {
 	mu       sync.Mutex // held while fn runs
 	fn       func(transport.Event)
-	canceled bool
+	canceled bool // guarded by mu
 }
 
 func (h *host) Watch(fn func(transport.Event)) (cancel func()) {

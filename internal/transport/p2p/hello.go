@@ -29,7 +29,7 @@ import (
 // To reject the peer, a side sends a close frame with the reason instead of its next message, and closes the connection
 // with the same code. After the hello, the stream carries heartbeats until a close frame is sent. A close frame with
 // CodeSupplanted also carries the newer incarnation and the time since it was last seen, because the receiver may have
-// to raise its own incarnation above an earlier run's incarnation.
+// to raise its incarnation, if the newer incarnation belongs to an earlier run of the same node.
 const (
 	controlProtocol   = "hello/1"
 	maxControlFrame   = 4 << 10
@@ -336,14 +336,14 @@ func (ctl *control) checkHello(m hello) error {
 }
 
 func (ctl *control) initiate() (remote hello, rtt time.Duration, err error) {
-	local, begin := ctl.localHello(), time.Now()
+	local, start := ctl.localHello(), time.Now()
 	if err := ctl.send(append([]byte{byte(len(controlProtocol))}, controlProtocol...), local.encode()); err != nil {
 		return remote, 0, err
 	}
 	if remote, err = ctl.readHello(); err != nil {
 		return remote, 0, err
 	}
-	rtt = time.Since(begin)
+	rtt = time.Since(start)
 	h := ctl.conn.host
 	hs := handshake.Context{
 		Purpose: proofPurpose, Network: h.cfg.Network,
@@ -364,7 +364,7 @@ func (ctl *control) respond() (remote hello, rtt time.Duration, err error) {
 	if err != nil && link.CodeOf(err) != link.CodeIncompatibleVersion {
 		return remote, 0, err
 	}
-	local, begin := ctl.localHello(), time.Now()
+	local, start := ctl.localHello(), time.Now()
 	// Respond even if the versions are incompatible, so that the peer can report both.
 	if e := ctl.send(nil, local.encode()); e != nil || err != nil {
 		return remote, 0, cmp.Or(err, e)
@@ -378,7 +378,7 @@ func (ctl *control) respond() (remote hello, rtt time.Duration, err error) {
 	if err != nil {
 		return remote, 0, err
 	}
-	rtt = time.Since(begin)
+	rtt = time.Since(start)
 	return remote, rtt, ctl.send(nil, encodeProofs(common.prove(&hs, handshake.Acceptor)))
 }
 
@@ -396,7 +396,7 @@ func (ctl *control) readHello() (hello, error) {
 }
 
 // verify reads the peer's proofs and returns the credential that both sides have.
-func (ctl *control) verify(hs *handshake.Context, own credentials, r handshake.Role) (common credentials, err error) {
+func (ctl *control) verify(hs *handshake.Context, local credentials, r handshake.Role) (common credentials, err error) {
 	b, err := ctl.read()
 	if err != nil {
 		return common, err
@@ -405,7 +405,7 @@ func (ctl *control) verify(hs *handshake.Context, own credentials, r handshake.R
 	if err != nil {
 		return common, err
 	}
-	common, ok := own.verify(hs, r, proofs)
+	common, ok := local.verify(hs, r, proofs)
 	if !ok {
 		return common, &link.CloseError{Code: link.CodeBadProof}
 	}

@@ -89,7 +89,7 @@ func isTransient(err error) bool {
 }
 
 // echo sends a string on a new echo stream and checks the response.
-func echo(ctx context.Context, from transport.Host, to id.PeerID, text string) error {
+func echo(ctx context.Context, from transport.Host, to id.PeerID, msg string) error {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	s, err := from.Open(ctx, to, "echo")
@@ -102,15 +102,15 @@ func echo(ctx context.Context, from transport.Host, to id.PeerID, text string) e
 	defer s.Close()
 	s.SetReadDeadline(time.Now().Add(testTimeout))
 	s.SetWriteDeadline(time.Now().Add(testTimeout))
-	if _, err := io.WriteString(s, text); err != nil {
+	if _, err := io.WriteString(s, msg); err != nil {
 		return err
 	}
 	if err := s.CloseWrite(); err != nil {
 		return err
 	}
 	got, err := io.ReadAll(s)
-	if err == nil && string(got) != text {
-		err = fmt.Errorf("got %q, want %q", got, text)
+	if err == nil && string(got) != msg {
+		err = fmt.Errorf("got %q, want %q", got, msg)
 	}
 	return err
 }

@@ -37,16 +37,16 @@ type host struct {
 	pingInterval     time.Duration // heartbeat interval
 	heartbeatTimeout time.Duration // a connection that receives nothing for this long is closed
 	self             id.PeerID
-	life             *transport.Life
+	life             *transport.Life // this node's incarnation
 	secrets          *secrets
 	log              *slog.Logger
 	logLimiter       *rate.Limiter // limits the log lines that unauthenticated peers can cause
 	acceptLimiter    acceptLimiter
-	advertised       []ma.Multiaddr
+	advertised       []ma.Multiaddr // parsed from the configuration
 	stack            *stack
-	circuits         *circuitTransport // nil if the host does not use relays
-	nat              *nat.Manager      // nil unless the reach is Internet
-	dialBacks        *nat.DialBackServer
+	circuits         *circuitTransport   // nil if the host does not use relays
+	nat              *nat.Manager        // nil unless the reach is Internet
+	dialBacks        *nat.DialBackServer // nil if the host does not use relays
 	metrics          *metrics
 
 	addrsChanged chan struct{}
@@ -56,11 +56,11 @@ type host struct {
 	wg           sync.WaitGroup // counts all goroutines; add to it under mu or from a counted goroutine
 	done         chan struct{}  // closed when Close or Kill has completed
 
-	mu               sync.Mutex // guards the following fields
-	closing          bool       // the host rejects new connections and streams
-	finished         bool       // no more goroutines may start
-	handlers         map[string]func(transport.Stream)
-	conns            map[peer.ID][]*conn // all connections of the swarm, including those without a hello
+	mu               sync.Mutex                        // guards the following fields
+	closing          bool                              // the host rejects new connections and streams
+	finished         bool                              // no more goroutines may start
+	handlers         map[string]func(transport.Stream) // keyed by protocol
+	conns            map[peer.ID][]*conn               // all connections of the swarm, including those without a hello
 	peers            map[id.PeerID]*peerState
 	bans             map[id.PeerID]time.Time // expiry time of each ban
 	dials            uint64                  // number of outbound connections; see conn.dialSeq

@@ -146,10 +146,10 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	}
 	var addrs []ma.Multiaddr
 	wait := dialTimeoutLocal
-	for _, text := range site {
-		a, err := parseDialAddr(text)
+	for _, addr := range site {
+		a, err := parseDialAddr(addr)
 		if err != nil {
-			return id.PeerID{}, fmt.Errorf("p2p: identify %s: %w", text, err)
+			return id.PeerID{}, fmt.Errorf("p2p: identify %s: %w", addr, err)
 		}
 		if manet.IsPublicAddr(a) {
 			wait = dialTimeout

@@ -158,9 +158,9 @@ func TestIdentifyNonNodeServers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			begin := time.Now()
+			start := time.Now()
 			peerID, err := h.Identify(t.Context(), sites[0])
-			if took := time.Since(begin); !errors.Is(err, transport.ErrUnreachable) || took > dialTimeoutLocal+5*time.Second {
+			if took := time.Since(start); !errors.Is(err, transport.ErrUnreachable) || took > dialTimeoutLocal+5*time.Second {
 				t.Errorf("Identify = %v, %v after %v", peerID, err, took)
 			}
 			l.Close()

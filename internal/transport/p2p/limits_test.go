@@ -64,22 +64,22 @@ func TestStreamsOpenWithoutMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer acceptor.Close()
-	for way, ends := range map[string][2]network.MuxedConn{"dialer": {dialer, acceptor}, "acceptor": {acceptor, dialer}} {
+	for opener, ends := range map[string][2]network.MuxedConn{"dialer": {dialer, acceptor}, "acceptor": {acceptor, dialer}} {
 		for i := range 300 {
 			out, err := ends[0].OpenStream(t.Context())
 			if err != nil {
-				t.Fatalf("stream %d of the %s: %v", i, way, err)
+				t.Fatalf("stream %d of the %s: %v", i, opener, err)
 			}
 			in, err := ends[1].AcceptStream()
 			if err != nil {
-				t.Fatalf("stream %d of the %s is not accepted: %v", i, way, err)
+				t.Fatalf("stream %d of the %s is not accepted: %v", i, opener, err)
 			}
 			go func() {
 				io.WriteString(out, "x")
 				out.CloseWrite()
 			}()
 			if b, err := io.ReadAll(in); err != nil || string(b) != "x" {
-				t.Fatalf("stream %d of the %s: got %q, %v", i, way, b, err)
+				t.Fatalf("stream %d of the %s: got %q, %v", i, opener, b, err)
 			}
 		}
 	}

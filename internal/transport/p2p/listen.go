@@ -25,18 +25,18 @@ type listenAddr struct {
 // [transport.DefaultPort] on all interfaces otherwise. It removes duplicates, because libp2p's QUIC panics if it
 // listens twice on the same address with port 0.
 func listenAddrs(cfg transport.Config) ([]listenAddr, error) {
-	texts := cfg.Listen
-	if len(texts) == 0 {
+	configured := cfg.Listen
+	if len(configured) == 0 {
 		if cfg.Reach != transport.ReachHost {
 			return defaultListenAddrs()
 		}
-		texts = []string{"127.0.0.1:0"}
+		configured = []string{"127.0.0.1:0"}
 	}
 	var out []listenAddr
-	for _, text := range texts {
-		addrs, err := expandListen(text)
+	for _, addr := range configured {
+		addrs, err := expandListen(addr)
 		if err != nil {
-			return nil, fmt.Errorf("listen address %q: %w", text, err)
+			return nil, fmt.Errorf("listen address %q: %w", addr, err)
 		}
 		for _, a := range addrs {
 			if i := slices.IndexFunc(out, func(o listenAddr) bool { return o.addr.Equal(a.addr) }); i >= 0 {
@@ -66,9 +66,9 @@ func defaultListenAddrs() ([]listenAddr, error) {
 
 // expandListen converts host:port to TCP and QUIC multiaddrs, and returns a multiaddr unchanged. An empty host means
 // all interfaces.
-func expandListen(text string) ([]listenAddr, error) {
-	if strings.HasPrefix(text, "/") {
-		a, err := parseAddr(text)
+func expandListen(addr string) ([]listenAddr, error) {
+	if strings.HasPrefix(addr, "/") {
+		a, err := parseAddr(addr)
 		if err != nil {
 			return nil, err
 		}
@@ -77,10 +77,10 @@ func expandListen(text string) ([]listenAddr, error) {
 		}
 		return []listenAddr{{addr: a}}, nil
 	}
-	if _, err := strconv.ParseUint(text, 10, 16); err == nil {
-		return nil, fmt.Errorf("a port needs a leading colon: write :%s", text)
+	if _, err := strconv.ParseUint(addr, 10, 16); err == nil {
+		return nil, fmt.Errorf("a port needs a leading colon: write :%s", addr)
 	}
-	host, port, err := transport.SplitHostPort(text)
+	host, port, err := transport.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}

@@ -116,26 +116,26 @@ func (t *circuitTransport) openDirectCarrier(ctx context.Context, direct *conn) 
 // is set.
 func (t *circuitTransport) relayOptions(c *circuitConn, includeCurrent bool) (options []pathOption) {
 	relays := make(map[id.PeerID]ma.Multiaddr)
-	for _, text := range t.host.addrsOf(c.peer) {
-		a, err := parseDialAddr(text)
+	for _, addr := range t.host.addrsOf(c.peer) {
+		a, err := parseDialAddr(addr)
 		if err != nil || !isCircuit(a) {
 			continue
 		}
-		if relayID, at, err := splitCircuitAddr(a); err == nil {
+		if relayID, relayAddr, err := splitCircuitAddr(a); err == nil {
 			// A dial to the relay then tries all of its addresses.
-			t.host.Learn(id.PeerAddr{ID: relayID, Addrs: []string{at}})
+			t.host.Learn(id.PeerAddr{ID: relayID, Addrs: []string{relayAddr}})
 			relays[relayID] = a
 		}
 	}
 	for relayID, a := range relays {
-		w := pathOption{open: func(ctx context.Context) (transport.Stream, error) { return t.openCircuit(ctx, a, c.peer) }}
+		option := pathOption{open: func(ctx context.Context) (transport.Stream, error) { return t.openCircuit(ctx, a, c.peer) }}
 		if relayID == c.Via() {
 			if !includeCurrent {
 				continue
 			}
-			w.delay = sameRelayDelay
+			option.delay = sameRelayDelay
 		}
-		options = append(options, w)
+		options = append(options, option)
 	}
 	return options
 }
@@ -146,14 +146,14 @@ func (t *circuitTransport) migrate(c *circuitConn, options []pathOption) {
 	ctx, cancel := context.WithTimeout(t.host.ctx, migrationTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	for _, w := range options {
+	for _, option := range options {
 		all.Go(func() {
 			select {
-			case <-time.After(w.delay):
+			case <-time.After(option.delay):
 			case <-ctx.Done():
 				return
 			}
-			s, err := w.open(ctx)
+			s, err := option.open(ctx)
 			if err == nil && t.logMigration(c, s, c.Migrate(ctx, s)) {
 				cancel()
 			}
@@ -162,6 +162,7 @@ func (t *circuitTransport) migrate(c *circuitConn, options []pathOption) {
 	all.Wait()
 }
 
+// logMigration logs the result of a migration to s, and reports whether it succeeded.
 func (t *circuitTransport) logMigration(c *circuitConn, s transport.Stream, err error) bool {
 	if err != nil {
 		t.host.log.Debug("connection migration failed", "peer", c.peer, "path", s.Peer(), "err", err)

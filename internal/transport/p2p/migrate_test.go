@@ -28,10 +28,10 @@ type lag struct {
 	growth float64 // delay added per unit of elapsed time; zero applies the limit immediately
 }
 
-func (l *lag) start(most time.Duration, grows float64) {
+func (l *lag) start(maxDelay time.Duration, grows float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.since, l.limit, l.growth = time.Now(), most, grows
+	l.since, l.limit, l.growth = time.Now(), maxDelay, grows
 }
 
 func (l *lag) current() time.Duration {
@@ -101,13 +101,13 @@ func openLaggingRelay(t *testing.T, network id.ID) (r *host, by *lag) {
 func echoUntil(t *testing.T, s transport.Stream, stop func() bool) {
 	t.Helper()
 	var lines atomic.Int64
-	over := make(chan struct{})
+	done := make(chan struct{})
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		for i := int64(0); ; i++ {
 			for i == lines.Load() {
 				select {
-				case <-over:
+				case <-done:
 					if i == lines.Load() {
 						return
 					}
@@ -124,7 +124,7 @@ func echoUntil(t *testing.T, s transport.Stream, stop func() bool) {
 		}
 	})
 	defer reading.Wait()
-	defer close(over)
+	defer close(done)
 	for start := time.Now(); !stop(); time.Sleep(20 * time.Millisecond) {
 		if time.Since(start) > testTimeout {
 			t.Error("the path does not change")
@@ -206,10 +206,10 @@ func TestKeepsOnlySlowRelay(t *testing.T) {
 func TestMigrationPolicy(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name        string
-		path        pathState
-		better      bool
-		least, most int // attempts in ten minutes
+		name      string
+		path      pathState
+		hasDirect bool
+		min, max  int // attempts in ten minutes
 	}{
 		{"good", pathState{hasCarrier: true, relayed: true, stall: time.Second, lag: time.Second}, false, 0, 0},
 		{"direct connection", pathState{hasCarrier: true, relayed: true}, true, 590, 600},
@@ -220,16 +220,16 @@ func TestMigrationPolicy(t *testing.T) {
 	} {
 		var m migrationPolicy
 		var tries []time.Duration
-		begin := time.Now()
+		start := time.Now()
 		for at := time.Duration(0); at < 10*time.Minute; at += pathCheckInterval {
-			if _, ok := m.next(begin.Add(at), c.path, c.better); ok {
+			if _, ok := m.next(start.Add(at), c.path, c.hasDirect); ok {
 				tries = append(tries, at)
 			}
 		}
-		if n := len(tries); n < c.least || n > c.most {
-			t.Errorf("%s: %d attempts in ten minutes, want %d to %d", c.name, n, c.least, c.most)
+		if n := len(tries); n < c.min || n > c.max {
+			t.Errorf("%s: %d attempts in ten minutes, want %d to %d", c.name, n, c.min, c.max)
 		}
-		if c.most > 0 && (tries[0] > 0 || tries[1] > 2*migrationInterval) {
+		if c.max > 0 && (tries[0] > 0 || tries[1] > 2*migrationInterval) {
 			t.Errorf("%s: the first attempts are after %v", c.name, tries[:2])
 		}
 	}

@@ -13,15 +13,15 @@ import (
 
 // CheckMultiaddr returns an error if a multiaddr cannot be dialed. It accepts multiaddrs of transports other than TCP
 // and QUIC.
-func CheckMultiaddr(text string) error {
-	_, err := parseDialAddr(text)
+func CheckMultiaddr(addr string) error {
+	_, err := parseDialAddr(addr)
 	return err
 }
 
 // CheckSite is like [CheckMultiaddr] for an address without a peer ID. It also rejects circuit addresses, which do not
 // identify a single peer.
-func CheckSite(text string) error {
-	a, err := parseDialAddr(text)
+func CheckSite(addr string) error {
+	a, err := parseDialAddr(addr)
 	if err == nil && isCircuit(a) {
 		err = errors.New("a relay serves many peers: prefix the address with the peer's identity and @")
 	}
@@ -29,23 +29,23 @@ func CheckSite(text string) error {
 }
 
 // CheckListen returns an error if a listen address is malformed. It does not open a socket.
-func CheckListen(text string) error {
-	_, err := expandListen(text)
+func CheckListen(addr string) error {
+	_, err := expandListen(addr)
 	return err
 }
 
 // CheckAdvertised returns an error if an address cannot be advertised to peers.
-func CheckAdvertised(text string) error {
-	_, err := expandAdvertised(text)
+func CheckAdvertised(addr string) error {
+	_, err := expandAdvertised(addr)
 	return err
 }
 
 // parseAddr parses a multiaddr to listen on or to dial.
-func parseAddr(text string) (ma.Multiaddr, error) {
-	if addr, _, ok := strings.Cut(text, "/p2p/"); ok { // parseDialAddr handles circuit addresses before this point.
-		return nil, fmt.Errorf("a /p2p/ suffix is not allowed: write %s", addr)
+func parseAddr(addr string) (ma.Multiaddr, error) {
+	if prefix, _, ok := strings.Cut(addr, "/p2p/"); ok { // parseDialAddr handles circuit addresses before this point.
+		return nil, fmt.Errorf("a /p2p/ suffix is not allowed: write %s", prefix)
 	}
-	a, err := ma.NewMultiaddr(text)
+	a, err := ma.NewMultiaddr(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func parseAddr(text string) (ma.Multiaddr, error) {
 }
 
 // parseDialAddr parses a multiaddr and checks that it can be dialed.
-func parseDialAddr(text string) (ma.Multiaddr, error) {
-	if strings.HasSuffix(text, transport.ThroughRelay) {
-		return parseCircuit(text)
+func parseDialAddr(addr string) (ma.Multiaddr, error) {
+	if strings.HasSuffix(addr, transport.ThroughRelay) {
+		return parseCircuit(addr)
 	}
-	a, err := parseAddr(text)
+	a, err := parseAddr(addr)
 	if err != nil {
 		return nil, err
 	}

@@ -321,10 +321,10 @@ func (h *host) Ban(p id.PeerID, d time.Duration) {
 func (h *host) banLocked(p id.PeerID, until time.Time) {
 	if _, known := h.bans[p]; !known && len(h.bans) >= maxBans {
 		var first id.PeerID
-		var ends time.Time
+		var earliest time.Time
 		for o, at := range h.bans {
-			if ends.IsZero() || at.Before(ends) {
-				first, ends = o, at
+			if earliest.IsZero() || at.Before(earliest) {
+				first, earliest = o, at
 			}
 		}
 		delete(h.bans, first)

@@ -257,8 +257,8 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 func TestPeerTableIsBounded(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
-	h, friend := openHost(t, network, overTCP), openHost(t, network, overTCP)
-	connect(t, friend, h)
+	h, member := openHost(t, network, overTCP), openHost(t, network, overTCP)
+	connect(t, member, h)
 	kept := id.Of("protected")
 	h.Protect(id.PeerID(kept), "test")
 	for range maxPeers + 1000 {
@@ -270,7 +270,7 @@ func TestPeerTableIsBounded(t *testing.T) {
 	if n > maxPeers || n < maxPeers/2 {
 		t.Errorf("%d peers are remembered, want at most %d", n, maxPeers)
 	}
-	if !protected || !h.Connected(friend.ID()) {
+	if !protected || !h.Connected(member.ID()) {
 		t.Error("a protected or connected peer was forgotten")
 	}
 }

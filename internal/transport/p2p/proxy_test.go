@@ -37,21 +37,21 @@ func newProxy(t *testing.T, to *host, bytesPerSecond int) *proxy {
 	t.Helper()
 	c := &proxy{bytesPerSecond: bytesPerSecond, closed: make(chan struct{})}
 	target := socketOf(t, to.Addr())
-	var own net.Addr
+	var local net.Addr
 	var shut io.Closer
 	if target.Network() == "tcp" {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, shut = l.Addr(), l
+		local, shut = l.Addr(), l
 		c.wg.Go(func() { c.serveTCP(l, target.String()) })
 	} else {
 		s, err := net.ListenPacket("udp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, shut = s.LocalAddr(), s
+		local, shut = s.LocalAddr(), s
 		c.wg.Go(func() { c.serveUDP(s, target) })
 	}
 	t.Cleanup(func() {
@@ -59,11 +59,11 @@ func newProxy(t *testing.T, to *host, bytesPerSecond int) *proxy {
 		shut.Close()
 		c.wg.Wait()
 	})
-	m, err := manet.FromNetAddr(own)
+	m, err := manet.FromNetAddr(local)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if own.Network() == "udp" {
+	if local.Network() == "udp" {
 		m = m.Encapsulate(ma.StringCast("/quic-v1"))
 	}
 	c.addr = id.PeerAddr{ID: to.ID(), Addrs: []string{m.String()}}
@@ -81,10 +81,10 @@ func (c *proxy) serveTCP(l net.Listener, target string) {
 			in.Close()
 			continue
 		}
-		for _, way := range [][2]net.Conn{{in, out}, {out, in}} {
+		for _, pair := range [][2]net.Conn{{in, out}, {out, in}} {
 			c.wg.Go(func() {
-				defer way[1].Close()
-				c.forward(way[0], way[1])
+				defer pair[1].Close()
+				c.forward(pair[0], pair[1])
 			})
 		}
 		c.wg.Go(func() {
@@ -116,9 +116,9 @@ func (c *proxy) forward(from, to net.Conn) {
 		if c.bytesPerSecond > 0 {
 			speed.WaitN(context.Background(), n)
 		}
-		if late := time.Duration(c.latency.Load()); late > 0 {
+		if latency := time.Duration(c.latency.Load()); latency > 0 {
 			select {
-			case <-time.After(late):
+			case <-time.After(latency):
 			case <-c.closed:
 			}
 		}

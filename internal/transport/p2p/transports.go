@@ -40,7 +40,7 @@ type handshakeTracker struct {
 }
 
 type peerHandshakes struct {
-	count int
+	count int           // handshakes in progress
 	idle  chan struct{} // closed when count drops to zero
 }
 

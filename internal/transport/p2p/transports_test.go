@@ -22,9 +22,9 @@ func TestDialToClosedPortFailsFast(t *testing.T) {
 	t.Parallel()
 	for _, listen := range []string{"", overTCP, overQUIC} {
 		network := id.Random()
-		from, gone := openHost(t, network, listen), openHost(t, network, listen)
-		addr := gone.Addr()
-		gone.Close()
+		from, closed := openHost(t, network, listen), openHost(t, network, listen)
+		addr := closed.Addr()
+		closed.Close()
 		eventually(t, "an immediate failure", func() bool {
 			start := time.Now()
 			if err := from.Connect(t.Context(), addr); !errors.Is(err, transport.ErrUnreachable) {
@@ -75,7 +75,7 @@ func TestInboundConnectionCompletesConnect(t *testing.T) {
 // TCP is used even if its handshake outlasts its head start. QUIC is used if the TCP handshake hangs.
 func TestSlowHandshake(t *testing.T) {
 	t.Parallel()
-	for want, late := range map[string]time.Duration{"tcp": 100 * time.Millisecond, "quic": time.Minute} {
+	for want, latency := range map[string]time.Duration{"tcp": 100 * time.Millisecond, "quic": time.Minute} {
 		network := id.Random()
 		to := openHost(t, network, "")
 		addr := to.Addr()
@@ -90,7 +90,7 @@ func TestSlowHandshake(t *testing.T) {
 			from := openHost(t, network, "")
 			defer from.Close()
 			slow := newProxy(t, to, 0)
-			slow.latency.Store(int64(late))
+			slow.latency.Store(int64(latency))
 			slow.addr.Addrs = append(slow.addr.Addrs, quic)
 			connectTo(t, from, slow.addr)
 			s, err := from.Open(t.Context(), to.ID(), "echo")

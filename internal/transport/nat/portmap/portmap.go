@@ -66,7 +66,7 @@ var ErrNoRouter = errors.New("no router responds to NAT-PMP or UPnP")
 
 // lease is a mapping that a router has granted.
 type lease struct {
-	external uint16
+	external uint16 // external port
 	lifetime time.Duration
 }
 
@@ -124,13 +124,13 @@ func maintain(ctx context.Context, ports []Port, report func(Mapping, error), fi
 // mapper is the state of [Maintain]. It is not safe for concurrent use.
 type mapper struct {
 	ports   []Port
-	finders []finder
+	finders []finder // tried in order
 
-	router    gateway // the router that holds the mappings; nil before the first mapping
-	addr      netip.Addr
+	router    gateway         // the router that holds the mappings; nil before the first mapping
+	addr      netip.Addr      // the router's external address; invalid if unknown
 	mapped    map[Port]uint16 // external port for each mapped port
 	preferred map[Port]uint16 // last external port for each port; peers may still know it after the mapping is lost
-	renewAt   time.Time
+	renewAt   time.Time       // when the next renewal is due
 }
 
 func newMapper(ports []Port, finders ...finder) *mapper {

@@ -61,32 +61,32 @@ func TestCloseAbortsBlockedCarrier(t *testing.T) {
 func TestViaNeverBlocks(t *testing.T) {
 	t.Parallel()
 	var c *Conn
-	asked := func(when string) {
-		told := make(chan struct{})
-		go func() { c.Via(); close(told) }()
+	callVia := func(when string) {
+		returned := make(chan struct{})
+		go func() { c.Via(); close(returned) }()
 		select {
-		case <-told:
+		case <-returned:
 		case <-time.After(5 * time.Second):
 			t.Errorf("Via blocks while %s", when)
 		}
 	}
 	c = newConn(func(fn func()) bool {
-		asked("a goroutine is started")
+		callVia("a goroutine is started")
 		go fn()
 		return true
 	}, true)
 	c.SetKey([]byte("key"))
-	ended := make(chan struct{}, 2)
+	aborted := make(chan struct{}, 2)
 	for seq := range uint64(2) {
 		s := newBlockedStream(func() {
-			asked("a stream is aborted")
-			ended <- struct{}{}
+			callVia("a stream is aborted")
+			aborted <- struct{}{}
 		})
 		if err := c.install(s, seq, 0); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.Close()
-	<-ended
-	<-ended
+	<-aborted
+	<-aborted
 }

@@ -30,7 +30,7 @@ var errPathLost = errors.New("lost the path to the peer")
 // Conn is a reliable byte stream between two peers that can migrate between carriers. It implements net.Conn, except
 // for LocalAddr and RemoteAddr, and is safe for concurrent use. Its goroutines exit soon after Close.
 type Conn struct {
-	session [16]byte
+	session [16]byte          // random ID that the dialer chooses
 	spawn   func(func()) bool // see Dial
 	onClose func([16]byte)    // called with the session ID when the connection terminates; may be nil
 	lost    chan struct{}     // has capacity one; signaled when the carrier fails
@@ -38,11 +38,11 @@ type Conn struct {
 	mu      sync.Mutex // guards the following fields
 	changed *sync.Cond // broadcast when any of them changes
 
-	key     []byte // see SetKey
-	carrier link.Stream
-	via     id.PeerID // remote end of the latest carrier, even after it has failed
-	nextSeq uint64    // sequence number of the next candidate carrier; used only by the dialer
-	minSeq  uint64    // lowest sequence number that may still replace the carrier
+	key     []byte      // see SetKey
+	carrier link.Stream // nil after a failure, until the next migration
+	via     id.PeerID   // remote end of the latest carrier, even after it has failed
+	nextSeq uint64      // sequence number of the next candidate carrier; used only by the dialer
+	minSeq  uint64      // lowest sequence number that may still replace the carrier
 
 	out         bytes.Buffer // written but not acknowledged
 	acked       uint64       // offset of the first byte in out
@@ -52,7 +52,7 @@ type Conn struct {
 	probeSentAt time.Time    // when the data up to probeOffset was sent
 
 	in       bytes.Buffer // received but not read
-	received uint64       // offset after the last byte in in
+	received uint64       // offset after the last received byte
 	lastAck  uint64       // offset in the last acknowledgment that was sent
 	ackDue   bool         // an acknowledgment must be sent
 	ackTimer *time.Timer  // sets ackDue after ackDelay; nil if not running

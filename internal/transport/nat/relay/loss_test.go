@@ -121,12 +121,12 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 			}
 		})
 	}
-	over := make(chan struct{})
-	go func() { work.Wait(); close(over) }()
-	moves, attempts := 0, 0
+	finished := make(chan struct{})
+	go func() { work.Wait(); close(finished) }()
+	migrations, attempts := 0, 0
 	for done := false; !done; {
 		select {
-		case <-over:
+		case <-finished:
 			done = true
 		case <-near.Lost():
 		case <-time.After(time.Duration(rng.IntN(100)) * time.Millisecond):
@@ -138,13 +138,13 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 		a, b := newLossyPair(rng)
 		go accept(b)
 		if PrepareDirect(a, id.PeerID{2}) == nil && near.Migrate(ctx, a) == nil {
-			moves++
+			migrations++
 		}
 		cancel()
 	}
-	t.Logf("%d moves, %d attempts", moves, attempts)
-	if moves < 10 {
-		t.Errorf("only %d migrations", moves)
+	t.Logf("%d moves, %d attempts", migrations, attempts)
+	if migrations < 10 {
+		t.Errorf("only %d migrations", migrations)
 	}
 	near.Close()
 	far.Close()

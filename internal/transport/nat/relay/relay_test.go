@@ -260,7 +260,7 @@ func TestRevokeStale(t *testing.T) {
 			n, _ := relayNode.server.Load()
 			return n
 		}
-		if relayNode.server.RevokeStale(append(server.Addr().Addrs, "another")); reservations() != 1 {
+		if relayNode.server.RevokeStale(append(relayNode.Addr().Addrs, "another")); reservations() != 1 {
 			t.Error("the reservation was revoked although its addresses are current")
 		}
 		if relayNode.server.RevokeStale([]string{"another"}); reservations() != 0 {

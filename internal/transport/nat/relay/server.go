@@ -39,14 +39,14 @@ var DefaultLimits = Limits{Reservations: 256, Circuits: 512, CircuitsPerPeer: 64
 type Server struct {
 	limits   Limits
 	host     Host
-	total    *rate.Limiter
-	buffered atomic.Int64 // bytes buffered in all circuits
+	total    *rate.Limiter // enforces Limits.TotalRate
+	buffered atomic.Int64  // bytes buffered in all circuits
 
-	mu           sync.Mutex // guards the following fields
-	reservations map[id.PeerID]int
+	mu           sync.Mutex               // guards the following fields
+	reservations map[id.PeerID]int        // number of reservation streams of each peer
 	grantedAddrs map[link.Stream][]string // the addresses that each reservation was granted with
-	circuits     int
-	peerCircuits map[id.PeerID]int // open circuits to and from each peer
+	circuits     int                      // open circuits
+	peerCircuits map[id.PeerID]int        // open circuits to and from each peer
 }
 
 // Host is the node that a relay runs on.
@@ -244,10 +244,10 @@ type pipe struct {
 
 	mu        sync.Mutex
 	changed   *sync.Cond
-	queue     []byte
-	buffered  int  // bytes in queue, plus the bytes that are being written
-	readDone  bool // readLoop has exited
-	writeDone bool // writeLoop has exited
+	queue     []byte // read but not yet written
+	buffered  int    // bytes in queue, plus the bytes that are being written
+	readDone  bool   // readLoop has exited
+	writeDone bool   // writeLoop has exited
 }
 
 func newPipe(r *Server, from, to link.Stream) *pipe {

@@ -67,8 +67,8 @@ func TestRelayMemoryIsBounded(t *testing.T) {
 			work.Go(func() { r.splice(t.Context(), a, b) })
 		}
 		synctest.Wait()
-		if held, most := r.buffered.Load(), int64(limits.BufferedBytes+2*circuits*2*maxChunk); held > most || held < int64(limits.BufferedBytes) {
-			t.Errorf("%d bytes are buffered, want %d to %d", held, limits.BufferedBytes, most)
+		if held, limit := r.buffered.Load(), int64(limits.BufferedBytes+2*circuits*2*maxChunk); held > limit || held < int64(limits.BufferedBytes) {
+			t.Errorf("%d bytes are buffered, want %d to %d", held, limits.BufferedBytes, limit)
 		}
 		for _, e := range ends {
 			if e.written.Load() == 0 {
