@@ -114,7 +114,10 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
 	input.Tell(node.Of(net).Logger, k.name, rawName, name)
-	c := &collection{name: name, kind: k, reader: reader, capacity: o.capacity, types: t, priorityTypes: priorities, instance: own, group: g, maxAttempts: o.maxAttempts, tracer: node.Of(net).Tracer}
+	c := &collection{
+		name: name, kind: k, reader: reader, capacity: o.capacity, types: t, priorityTypes: priorities,
+		instance: own, group: g, maxAttempts: o.maxAttempts, tracer: node.Of(net).Tracer,
+	}
 	c.inspect(func(m *stateMachine) {
 		c.instance = m.instance // all handles share the instance of the first handle
 		if c.types, err = c.instance.addHandle(c, t); err == nil {

@@ -96,6 +96,20 @@ func ExampleMap_Update() {
 	// Output: 3 true
 }
 
+func ExampleTTL() {
+	ctx := context.Background()
+	net, fastBootstrap := exampleNode("example ttl")
+	defer net.Close()
+	sessions := must(collections.NewMap[string, string](net, "sessions", fastBootstrap))
+	defer sessions.Close()
+	put := must(sessions.Put(ctx, "token", "ann", collections.TTL(10*time.Millisecond)))
+	for c := range sessions.Watch(ctx, put.Version) {
+		fmt.Println(c.Kind, c.Key, c.Old)
+		break
+	}
+	// Output: expired token ann
+}
+
 func ExampleMapReader_Watch() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example watch")

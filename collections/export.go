@@ -132,7 +132,7 @@ func (c *collection) importLines(ctx context.Context, r io.Reader) (Outcome[int]
 	return out, err
 }
 
-// parse reads an export and returns the operations that add its elements.
+// parseExport reads an export and returns the operations that add its elements.
 func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 	own := c.types.pin()
 	conv := newJSONConverter(&replica.Schema{Key: own.row.Key, Priority: own.row.Priority, Types: []string{own.row.Value}})

@@ -70,7 +70,7 @@ func parseOptions(name string, opts []Option) (options, error) {
 
 // WithSecret restricts the collection to nodes that know a secret. Without this option, every node of the network can
 // join. Collections with the same name and different secrets are independent. To change the secret of an existing
-// collection; see [WithChangingSecret] and [CreatedWith].
+// collection, see [WithChangingSecret] and [CreatedWith].
 func WithSecret(secret string) Option {
 	return func(o *options) error {
 		if input.Setting(secret) == "" {
@@ -134,7 +134,7 @@ func (o *options) requireKey(k groups.Key) {
 
 // RequireTicket makes this node accept only members whose ticket the validator accepts. If the option is given several
 // times, all validators must accept. All nodes must pass the same validators in the same order; otherwise they open
-// different collections. To change the validators of an existing collection; see [CreatedWith].
+// different collections. To change the validators of an existing collection, see [CreatedWith].
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
 		o.tickets = true

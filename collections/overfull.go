@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// v0.2 stored the capacity of [Bounded] for lists but did not enforce it, so its lists can be larger than their capacity.
-// An Insert with replica.Command.V3 would truncate such a list. Without V3, replicas of all releases keep its elements.
+// v0.2 stored the capacity of [Bounded] for lists but did not enforce it, so its lists can exceed their capacity. An
+// Insert with replica.Command.V3 would truncate such a list. Without V3, replicas of all releases keep its elements.
 
 // preserveOverfull clears V3 in a command that inserts into a list that exceeds its capacity. Transactions make this
 // decision in txn.compatible.

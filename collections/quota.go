@@ -23,8 +23,8 @@ var ErrQuotaExceeded = errors.New("the quota of the collection is exceeded")
 // rejected. By default there is no limit.
 //
 // The quota is stored in the collection and applies to all writers, including writers without the option. The writer
-// that most recently opened the collection with the option sets the quota, and Quota(0) removes it. Readers and locks
-// ignore the option.
+// that most recently opened the collection with the option sets the quota and logs the change, so a node that restarts
+// with an old value restores that value. Quota(0) removes the limit. Readers and locks ignore the option.
 //
 // Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
 // first quota is stored once every member is reachable and no member runs v0.3 or earlier. Until then it applies only
@@ -99,7 +99,7 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 	} else if growth := cmd.MaxGrowth(); growth == 0 || u.reserveEstimate(growth, quota) {
 		return growth, nil
 	}
-	// Near the limit the exact growth matters. A rejection or a failed condition needs a strong read, because another node
+	// Near the limit, the exact growth matters. A rejection or a failed check needs a strong read, because another node
 	// may just have deleted elements or raised the quota.
 	for consistency := groups.Weak; ; {
 		var own *replica.Frozen

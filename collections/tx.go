@@ -158,7 +158,10 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			c.declared.Store(false) // the group switched to a history that lacks the types
 			continue
 		}
-		err := do(context.WithValue(ctx, txnKey{}, t), &collection{name: c.name, kind: c.kind, types: c.types, priorityTypes: c.priorityTypes, instance: c.instance, group: c.group, txn: t})
+		err := do(context.WithValue(ctx, txnKey{}, t), &collection{
+			name: c.name, kind: c.kind, types: c.types, priorityTypes: c.priorityTypes,
+			instance: c.instance, group: c.group, txn: t,
+		})
 		if err == nil {
 			err = t.err
 		}

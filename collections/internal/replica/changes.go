@@ -7,7 +7,7 @@ type ChangeKind uint8
 
 // The kinds of changes, with the fields of [Change] that they use.
 const (
-	ChangePut      ChangeKind = iota + 1 // Key, New, Old if there was a row; for queues also Rank and OldPriority
+	ChangePut      ChangeKind = iota + 1 // Key, New, Old if there was a row; for queues also Priority and OldPriority
 	ChangeDeleted                        // Key, Old
 	ChangeExpired                        // Key, Old
 	ChangeEvicted                        // Key, Old

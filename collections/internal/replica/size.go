@@ -4,8 +4,8 @@ package replica
 // command has removed yet.
 func (r *Replica) Size() int64 { return r.size }
 
-// Quota returns the limit on Size, or zero if there is none. Writers enforce it before they propose a command. Apply does
-// not, so that replicas of all releases have the same rows.
+// Quota returns the limit on Size, or zero if there is none. Writers enforce it before they propose a command. Apply
+// does not, so that replicas of all releases have the same rows.
 func (r *Replica) Quota() int64 { return r.quota }
 
 // account adds the effect of a change to the size.

@@ -17,7 +17,10 @@ type Frozen struct {
 // Freeze returns an immutable copy, in constant time. It must not be called concurrently with itself or with
 // Apply.
 func (r *Replica) Freeze() *Frozen {
-	f := &Frozen{Replica{kind: r.kind, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token, size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, waiters: r.waiters}}
+	f := &Frozen{Replica{
+		kind: r.kind, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token,
+		size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, waiters: r.waiters,
+	}}
 	f.schema.Types = f.schema.Types[:len(r.schema.Types):len(r.schema.Types)]
 	return f
 }

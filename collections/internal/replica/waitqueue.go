@@ -98,8 +98,8 @@ type WaitStatus struct {
 	// Deadline is the time from which another probe removes the first waiter. Zero means that it has not been probed.
 	Deadline int64
 
-	// RespondAt is when the caller must send its command again to answer a probe, so that its handle's waiters stay in
-	// the queue. Zero means that no response is needed. Usually the first waiter has proceeded by then.
+	// RespondAt is when the caller must send its command again to respond to a probe, so that its handle's waiters stay
+	// in the queue. Zero means that no response is needed. Usually the first waiter has proceeded by then.
 	RespondAt int64
 }
 
