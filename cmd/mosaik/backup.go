@@ -103,7 +103,7 @@ func backupLocalGroups(ctx context.Context, net *mosaik.Network, network, dir st
 		fmt.Fprintf(out, "%s (%s): wrote the state after %s to %s\n", g.Name, g.ID.Short(), humanize.Count(info.Index, "command"), path)
 	}
 	if failed > 0 {
-		return fmt.Errorf("failed to back up %s of %d", humanize.Count(failed, "group"), len(byGroup))
+		return fmt.Errorf("failed to back up %d of %s", failed, humanize.Count(len(byGroup), "group"))
 	}
 	return nil
 }

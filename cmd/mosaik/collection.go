@@ -56,11 +56,11 @@ with a dash.`, k.Name),
 		root.AddCommand(cmd)
 		return cmd
 	}
-	name, one, all := "NETWORK NAME", "one element or all elements", "all elements"
+	name, getTarget, all := "NETWORK NAME", "one element or all elements", "all elements"
 	if k.GetArgs == "" {
-		one, all = "the value", "the value"
+		getTarget, all = "the value", "the value"
 	}
-	addSubcommand(joinNonEmpty("get", name, k.GetArgs), "Print "+one, func(cmd *cobra.Command, c collection.Config, args []string) error {
+	addSubcommand(joinNonEmpty("get", name, k.GetArgs), "Print "+getTarget, func(cmd *cobra.Command, c collection.Config, args []string) error {
 		return k.Get(cmd.Context(), c, args)
 	})
 	var ttl time.Duration
@@ -92,7 +92,7 @@ with a dash.`, k.Name),
 		return k.Export(cmd.Context(), c, jobStates)
 	})
 	if k.Name == "queue" {
-		export.Flags().BoolVar(&jobStates, "job-states", false, "include job states (delayed, claimed, failed), so that an import restores them")
+		export.Flags().BoolVar(&jobStates, "job-states", false, "include job states (delayed, taken, failed), so that an import restores them")
 	}
 	addSubcommand(joinNonEmpty("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		added, existing, err := k.Import(cmd.Context(), c)

@@ -127,7 +127,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	case s := <-signals:
 		stop()
 		<-acquired
-		// lock.Close releases a lease that raced with the signal
+		// If the lock was acquired concurrently with the signal, lock.Close releases it.
 		return &exitError{signalExitCode(s), errors.New("interrupted")}
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ type lazyReader func() io.Reader
 // interruptibleStdin returns the standard input of cmd as a reader that fails once the command's context is canceled. A
 // plain read from a terminal would keep blocking.
 func interruptibleStdin(cmd *cobra.Command) io.Reader {
-	// lazy, so that commands that do not read never consume terminal input
+	// Start copying on the first Read, so that commands that do not read never consume terminal input.
 	return lazyReader(sync.OnceValue(func() io.Reader {
 		r, w := io.Pipe()
 		context.AfterFunc(cmd.Context(), func() { w.CloseWithError(context.Cause(cmd.Context())) })

@@ -95,7 +95,7 @@ func TestStoreBackupRestoreDelete(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(node, "node.key"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// the node's data directory, not its store
+	// The target is the node's data directory instead of its store.
 	fails("neither a store nor empty: it contains node.key", "restore", node, file)
 	must("made a new store in "+second+"\ngroup "+group+" begins with the state after 8 commands", "restore", second, file)
 	fails("is not a store directory; did you mean "+second+"?", "restore", node, file)

@@ -85,7 +85,7 @@ published, and the standard list follows months later.`,
 // replaceCollateral atomically replaces the file at path with data if data is valid collateral. Otherwise it leaves the
 // file unchanged.
 func replaceCollateral(path string, data []byte, now time.Time) error {
-	// verifiers ignore dot files in a collateral directory
+	// Verifiers ignore dot files in a collateral directory.
 	tmp := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
 	if err := os.WriteFile(tmp, data, 0o644); err != nil {
 		return err

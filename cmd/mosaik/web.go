@@ -38,6 +38,7 @@ const (
 	webDiscoveryTimeout  = 5 * time.Second // until the command warns that it found no node
 )
 
+// webConfig holds the settings of "mosaik web".
 type webConfig struct {
 	network     string
 	options     []mosaik.Option

@@ -97,7 +97,7 @@ func TestTDXImageBoots(t *testing.T) {
 		t.Fatal(err)
 	}
 	measured := measuredByFirmware(t, memory)
-	// same order as the profile
+	// Sort the events into the order of the profile.
 	slices.SortStableFunc(measured, func(a, b attest.Event) int { return strings.Compare(a.Register, b.Register) })
 	for i, want := range profile.Parts {
 		if i >= len(measured) || measured[i].Register != want.Register || !bytes.Equal(measured[i].Digest, want.Digest) {

@@ -44,6 +44,7 @@ type Config struct {
 
 	// The following fields apply to Publish.
 
+	// In supplies the lines. Its reads must fail once the context is canceled.
 	In io.Reader
 	// Wait is the timeout for the first consumer. Zero means no timeout.
 	Wait time.Duration
@@ -99,7 +100,7 @@ func Publish(ctx context.Context, c Config) error {
 
 // producerOptions returns the options that all producers use.
 func (c Config) producerOptions() []streams.Option {
-	// like a pipe, wait for a slow reader indefinitely
+	// Like a pipe, the producer waits indefinitely for a slow reader.
 	return []streams.Option{streams.History(c.History), streams.OnLag(c.Lag), streams.StallTimeout(-1)}
 }
 
