@@ -125,7 +125,7 @@ func TestStoreRecoverAfterQuorumLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustContain(t, text, "recovered")
-	mustContain(t, list(), "from "+before.History, "by order", "majority by itself")
+	mustContain(t, list(), "from "+before.History, "by order", "quorum by itself")
 	if text, err = run(t, "store", "recover", dirs[2], "--yes"); err != nil || !strings.Contains(text, "nothing to recover") {
 		t.Errorf("second recovery: got %s, %v", text, err)
 	}

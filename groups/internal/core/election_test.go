@@ -23,12 +23,12 @@ func TestLeaderIsReplacedImmediately(t *testing.T) {
 			}
 			c.formGroup(names...)
 			c.crash(c.leader(), true)
-			begin := c.now
+			start := c.now
 			if !c.runUntil(limit, func() bool {
 				l := c.leader()
 				return l != nil && l.status.Online
 			}) {
-				t.Errorf("%d members, round %d: no leader %v after the old one was gone", members, round, c.now-begin)
+				t.Errorf("%d members, round %d: no leader %v after the old one was gone", members, round, c.now-start)
 			}
 		}
 	}
@@ -76,11 +76,11 @@ func TestSuccessorLacksEntries(t *testing.T) {
 			c.deliver()
 		}
 		c.crash(old, true)
-		begin := c.now
+		start := c.now
 		if !c.runUntil(time.Second, func() bool { return ahead.status.Role == RoleLeader && ahead.status.Online }) {
-			t.Fatalf("round %d: no leader %v after the old one was gone", round, c.now-begin)
+			t.Fatalf("round %d: no leader %v after the old one was gone", round, c.now-start)
 		}
-		if c.now-begin > testTick {
+		if c.now-start > testTick {
 			rejected++
 		}
 	}

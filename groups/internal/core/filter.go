@@ -21,90 +21,90 @@ type raftFilter struct {
 }
 
 // onRaft validates a raft message and passes it to raft.
-func (g *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
+func (f *raftFilter) onRaft(from id.PeerID, m *wire.Raft) {
 	msg := m.Msg
-	if msg.GetTo() != g.self || g.r.rounds.paused() {
+	if msg.GetTo() != f.self || f.r.rounds.paused() {
 		return
 	}
 	sender := msg.GetFrom()
-	if row := g.table.Get(sender); row != nil {
-		if row.Peer != from || sender == g.self {
+	if row := f.table.Get(sender); row != nil {
+		if row.Peer != from || sender == f.self {
 			return // the peer is impersonating another member
 		}
 	} else {
-		if g.table.WasRemoved(sender) {
-			g.r.confChanger.sendRemoved(from, sender)
+		if f.table.WasRemoved(sender) {
+			f.r.confChanger.sendRemoved(from, sender)
 			return
 		}
 		// This member may not have reached the entry that adds the sender, so rely on the sender's hello.
-		if h := g.peers[from].hello; h == nil || h.HistoryID != g.historyID || h.Member != sender || !validMember(sender) {
+		if h := f.peers[from].hello; h == nil || h.HistoryID != f.historyID || h.Member != sender || !validMember(sender) {
 			return
 		}
 	}
-	if msg.GetTerm() > g.term+maxTermJump || msg.GetTerm() == 0 || msg.GetTerm() > maxTerm {
+	if msg.GetTerm() > f.term+maxTermJump || msg.GetTerm() == 0 || msg.GetTerm() > maxTerm {
 		return
 	}
-	if sender == g.lead {
-		g.lastLeaderContact = g.now
+	if sender == f.lead {
+		f.lastLeaderContact = f.now
 	}
-	g.r.election.onLeaderMessage(msg)
-	g.observeTime(m)
-	g.r.election.onVoteRequest(msg)
-	if !g.acceptable(msg) || g.r.leases.forbidden(msg) {
+	f.r.election.onLeaderMessage(msg)
+	f.observeTime(m)
+	f.r.election.onVoteRequest(msg)
+	if !f.acceptable(msg) || f.r.leases.forbidden(msg) {
 		return
 	}
-	if t := msg.GetType(); (t == raftpb.MsgApp || t == raftpb.MsgHeartbeat) && msg.GetTerm() >= g.term {
-		g.observeCommit(msg)
+	if t := msg.GetType(); (t == raftpb.MsgApp || t == raftpb.MsgHeartbeat) && msg.GetTerm() >= f.term {
+		f.observeCommit(msg)
 	}
-	g.r.confirmer.recordResponse(msg)
-	g.rn.Step(msg)
+	f.r.confirmer.recordResponse(msg)
+	f.rn.Step(msg)
 }
 
 // acceptable reports whether m is safe to pass to raft.
-func (g *raftFilter) acceptable(m *raftpb.Message) bool {
+func (f *raftFilter) acceptable(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgApp:
-		if g.checkMismatch(m) {
+		if f.checkMismatch(m) {
 			return false
 		}
-		return g.entriesOK(m)
+		return f.entriesOK(m)
 	case raftpb.MsgSnap:
-		return len(m.Entries) == 0 && g.r.fetcher.onSnapshot(m)
+		return len(m.Entries) == 0 && f.r.fetcher.onSnapshot(m)
 	case raftpb.MsgHeartbeat:
 		if len(m.Entries) > 0 || !contextOK(m.Context) {
 			return false
 		}
-		if g.catchUpIndex == 0 && isDirect(m) {
+		if f.catchUpIndex == 0 && isDirect(m) {
 			return false // it has no commit index, so observeCommit would consider this member caught up
 		}
-		if g.hasIndex(m.GetCommit()) {
+		if f.hasIndex(m.GetCommit()) {
 			return true
 		}
-		g.abortOnLostEntries(m)
+		f.abortOnLostEntries(m)
 		return false
 	case raftpb.MsgHeartbeatResp:
 		// The context is the number of a read round, which must have been started.
-		return len(m.Entries) == 0 && contextOK(m.Context) && contextValue(m.Context) <= g.r.reads.Rounds
+		return len(m.Entries) == 0 && contextOK(m.Context) && contextValue(m.Context) <= f.r.reads.Rounds
 	case raftpb.MsgAppResp:
 		if m.GetReject() && (m.GetRejectHint() < firstIndex || m.GetRejectHint() > m.GetIndex()) {
 			return false // all logs match at the first index
 		}
-		return len(m.Entries) == 0 && g.hasIndex(m.GetIndex())
+		return len(m.Entries) == 0 && f.hasIndex(m.GetIndex())
 	case raftpb.MsgTimeoutNow:
-		return len(m.Entries) == 0 && !g.r.disk.stalled()
+		return len(m.Entries) == 0 && !f.r.disk.stalled()
 	default:
 		return len(m.Entries) == 0
 	}
 }
 
 // hasIndex reports whether the log reaches index.
-func (g *raftFilter) hasIndex(index uint64) bool {
-	last, err := g.log.LastIndex()
-	if index > last && g.rn.mayBeReady {
-		if !g.r.syncRaft() { // entries that just arrived may not be in the log yet
+func (f *raftFilter) hasIndex(index uint64) bool {
+	last, err := f.log.LastIndex()
+	if index > last && f.rn.mayBeReady {
+		if !f.r.syncRaft() { // entries that just arrived may not be in the log yet
 			return false
 		}
-		last, err = g.log.LastIndex()
+		last, err = f.log.LastIndex()
 	}
 	return err == nil && index <= last
 }
@@ -113,34 +113,34 @@ func (g *raftFilter) hasIndex(index uint64) bool {
 // index. A heartbeat is not enough, because its commit index is capped at the follower's match index. However, the
 // response to a heartbeat makes the leader send any missing entries, so if a second heartbeat arrives with no append in
 // between, nothing was missing.
-func (g *raftFilter) observeCommit(m *raftpb.Message) {
-	g.leaderCommit = max(g.leaderCommit, m.GetCommit())
-	known := m.GetFrom() == g.lead && m.GetTerm() == g.term
+func (f *raftFilter) observeCommit(m *raftpb.Message) {
+	f.leaderCommit = max(f.leaderCommit, m.GetCommit())
+	known := m.GetFrom() == f.lead && m.GetTerm() == f.term
 	switch {
-	case known && g.catchUpIndex != 0:
+	case known && f.catchUpIndex != 0:
 		return
 	case !known && m.GetType() == raftpb.MsgHeartbeat:
-		g.catchUpIndex = 0
+		f.catchUpIndex = 0
 		return
 	}
-	g.catchUpIndex = max(m.GetCommit(), firstIndex)
-	if g.minApplied == 0 {
-		g.minApplied = g.catchUpIndex
+	f.catchUpIndex = max(m.GetCommit(), firstIndex)
+	if f.minApplied == 0 {
+		f.minApplied = f.catchUpIndex
 	}
 }
 
 // abortOnLostEntries stops a durable member if the leader's heartbeat shows that it acknowledged more entries than its
 // log holds. Synced data has been lost, so the member cannot be trusted, and the leader would wait for it forever.
-func (g *raftFilter) abortOnLostEntries(m *raftpb.Message) {
-	last, err := g.log.LastIndex()
-	if err != nil || g.rn == nil || g.fatal != nil || !g.cfg.Durable || m.GetTerm() < g.term {
+func (f *raftFilter) abortOnLostEntries(m *raftpb.Message) {
+	last, err := f.log.LastIndex()
+	if err != nil || f.rn == nil || f.fatal != nil || !f.cfg.Durable || m.GetTerm() < f.term {
 		return
 	}
-	g.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(), last, logstore.ErrCorrupt))
+	f.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(), last, logstore.ErrCorrupt))
 }
 
 // entriesOK reports whether an append is well-formed.
-func (g *raftFilter) entriesOK(m *raftpb.Message) bool {
+func (f *raftFilter) entriesOK(m *raftpb.Message) bool {
 	prev := m.GetLogTerm()
 	if prev > m.GetTerm() {
 		return false
@@ -174,15 +174,15 @@ func entryOK(e *raftpb.Entry) bool {
 // checkMismatch reports whether the leader's log differs from the local log in a committed entry, and records the
 // result. Within one history that happens only if a log was lost or replaced with an old copy. Raft would retry
 // forever.
-func (g *raftFilter) checkMismatch(m *raftpb.Message) bool {
-	if m.GetTerm() < g.term || m.GetTerm() == g.term && m.GetFrom() != g.lead {
+func (f *raftFilter) checkMismatch(m *raftpb.Message) bool {
+	if m.GetTerm() < f.term || m.GetTerm() == f.term && m.GetFrom() != f.lead {
 		return false
 	}
 	differs := func(index, term uint64) bool {
-		if index > g.commitIndex || term == 0 {
+		if index > f.commitIndex || term == 0 {
 			return false
 		}
-		have, err := g.log.Term(index)
+		have, err := f.log.Term(index)
 		return err == nil && have != 0 && have != term
 	}
 	at := uint64(0)
@@ -194,10 +194,10 @@ func (g *raftFilter) checkMismatch(m *raftpb.Message) bool {
 			at = e.GetIndex()
 		}
 	}
-	if at != g.mismatch.index {
-		g.statusChanged()
+	if at != f.mismatch.index {
+		f.statusChanged()
 	}
-	g.mismatch = logMismatch{at, g.now}
+	f.mismatch = logMismatch{at, f.now}
 	return at != 0
 }
 
@@ -208,8 +208,8 @@ type logMismatch struct {
 }
 
 // hasMismatch reports whether a mismatch with the leader's log was detected recently.
-func (g *raftFilter) hasMismatch() bool {
-	return g.mismatch.index != 0 && g.now-g.mismatch.seen < 2*maxMissedHeartbeats*g.leaderHeartbeat()
+func (f *raftFilter) hasMismatch() bool {
+	return f.mismatch.index != 0 && f.now-f.mismatch.seen < 2*maxMissedHeartbeats*f.leaderHeartbeat()
 }
 
 // contextOK reports whether c is a valid heartbeat context: empty, or the 8-byte number of a read round.

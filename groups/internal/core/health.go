@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// A disk can accept writes and never confirm them. Its member still sends and answers heartbeats, but its log does not
+// A disk can accept writes and never confirm them. Its member still sends and responds to heartbeats, but its log does not
 // advance: it cannot acknowledge entries or vote, and as a leader it cannot apply committed entries. Each member
 // monitors its own disk, and the leader monitors the logs of the others. A stalled leader transfers leadership, a
 // stalled member does not campaign, and package member moves its vote to a spare.
@@ -64,41 +64,41 @@ type stalledQuorum struct {
 
 // states returns the leader's view of all members. Members that have sent no message since the given time count as
 // unhealthy.
-func (w *healthMonitor) states(since time.Duration) []member.State {
-	l := &w.r.leader
+func (hm *healthMonitor) states(since time.Duration) []member.State {
+	l := &hm.r.leader
 	logs := make(map[uint64]tracker.Progress)
-	w.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) { logs[m] = p })
+	hm.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) { logs[m] = p })
 	var out []member.State
-	for _, row := range w.table.All() {
-		log, preference := logs[row.ID], w.preference(row)
+	for _, row := range hm.table.All() {
+		log, preference := logs[row.ID], hm.preference(row)
 		s := member.State{
 			ID: row.ID, Voter: row.Voter, Observer: preference == member.Observer, Willing: preference == member.Normal,
-			Leader: row.ID == w.self, Leaving: w.r.departure.departing(row), Durable: row.Durable, Volatile: w.isVolatile(row),
-			CaughtUp: log.Match >= l.caughtUpIndex && l.caughtUpIndex > 0 && !w.r.confChanger.onProbation(row.Peer),
+			Leader: row.ID == hm.self, Leaving: hm.r.departure.departing(row), Durable: row.Durable, Volatile: hm.isVolatile(row),
+			CaughtUp: log.Match >= l.caughtUpIndex && l.caughtUpIndex > 0 && !hm.r.confChanger.onProbation(row.Peer),
 		}
 		if log.RecentActive {
 			s.Match = log.Match
 		}
 		if s.Leader {
-			s.Closing = w.r.departure.isShuttingDown()
+			s.Closing = hm.r.departure.isShuttingDown()
 		} else {
-			s.Healthy, s.Dead = w.health(row)
-			s.Closing = w.isClosing(row)
-			s.Away = !s.Healthy && (w.away(row) || s.Closing)
-			s.Healthy = s.Healthy && w.peers[row.Peer].lastSeen >= since
+			s.Healthy, s.Dead = hm.health(row)
+			s.Closing = hm.isClosing(row)
+			s.Away = !s.Healthy && (hm.away(row) || s.Closing)
+			s.Healthy = s.Healthy && hm.peers[row.Peer].lastSeen >= since
 		}
 		out = append(out, s)
 	}
-	if !w.cfg.Bugs.AllVote {
+	if !hm.cfg.Bugs.AllVote {
 		member.FavorDisks(out)
 	}
 	return out
 }
 
 // health reports whether a member is healthy, and whether it should be treated as dead.
-func (w *healthMonitor) health(row *member.Row) (healthy, dead bool) {
-	p := w.peers[row.Peer]
-	if w.provenDead(row) != "" {
+func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
+	p := hm.peers[row.Peer]
+	if hm.provenDead(row) != "" {
 		return false, true
 	}
 	if p != nil && p.up {
@@ -106,134 +106,134 @@ func (w *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 		switch {
 		case h == nil:
 			return false, false
-		case h.HistoryID != w.historyID:
+		case h.HistoryID != hm.historyID:
 			return false, false // about to enter the history
-		case w.stalledSince(row) != 0:
-			return false, w.r.confChanger.isExpelled(row.Peer)
+		case hm.stalledSince(row) != 0:
+			return false, hm.r.confChanger.isExpelled(row.Peer)
 		default:
-			return w.now-p.lastSeen < maxMissedHeartbeats*w.cfg.Heartbeat && !w.logStalled(row.ID), false
+			return hm.now-p.lastSeen < maxMissedHeartbeats*hm.cfg.Heartbeat && !hm.logStalled(row.ID), false
 		}
 	}
-	limit := w.cfg.VolatileRemoval
+	limit := hm.cfg.VolatileRemoval
 	if row.Durable {
-		limit = w.cfg.DurableRemoval
+		limit = hm.cfg.DurableRemoval
 	}
-	return false, w.departed[row.ID] || w.silence(row) >= limit || w.r.confChanger.isExpelled(row.Peer)
+	return false, hm.departed[row.ID] || hm.silence(row) >= limit || hm.r.confChanger.isExpelled(row.Peer)
 }
 
 // silence returns the time since the leader last heard from a member.
-func (w *healthMonitor) silence(row *member.Row) time.Duration {
-	seen := w.r.leader.since
-	if p := w.peers[row.Peer]; p != nil {
+func (hm *healthMonitor) silence(row *member.Row) time.Duration {
+	seen := hm.r.leader.since
+	if p := hm.peers[row.Peer]; p != nil {
 		seen = max(seen, p.lastSeen)
 	}
-	return w.now - seen
+	return hm.now - seen
 }
 
 // away reports whether a member has been silent or stalled for so long that a spare may take its vote. The limit is
 // VolatileRemoval, even for a durable member, which keeps its membership for longer.
-func (w *healthMonitor) away(row *member.Row) bool {
-	x := w.lagging[row.ID]
-	return w.silence(row) >= w.cfg.VolatileRemoval || w.logStalled(row.ID) && x.duration(&w.cfg) >= w.cfg.VolatileRemoval
+func (hm *healthMonitor) away(row *member.Row) bool {
+	x := hm.lagging[row.ID]
+	return hm.silence(row) >= hm.cfg.VolatileRemoval || hm.logStalled(row.ID) && x.duration(&hm.cfg) >= hm.cfg.VolatileRemoval
 }
 
 // responsive reports whether a member responds to heartbeats. If it does not, its lag is not evidence of a stalled
 // disk.
-func (w *healthMonitor) responsive(m uint64) bool {
-	row := w.table.Get(m)
+func (hm *healthMonitor) responsive(m uint64) bool {
+	row := hm.table.Get(m)
 	if row == nil {
 		return false
 	}
-	p := w.peers[row.Peer]
-	return p != nil && p.up && w.now-p.lastSeen < 2*w.cfg.Heartbeat
+	p := hm.peers[row.Peer]
+	return p != nil && p.up && hm.now-p.lastSeen < 2*hm.cfg.Heartbeat
 }
 
 // tickLogs monitors the logs of the other members, and transfers leadership if the local disk is stalled.
-func (w *healthMonitor) tickLogs() {
-	last, err := w.log.LastIndex()
+func (hm *healthMonitor) tickLogs() {
+	last, err := hm.log.LastIndex()
 	if err != nil {
 		return
 	}
-	w.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
-		if m == w.self {
+	hm.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+		if m == hm.self {
 			return
 		}
-		x, behind := w.lagging[m]
-		was := x.exceeded(&w.cfg)
+		x, behind := hm.lagging[m]
+		was := x.exceeded(&hm.cfg)
 		switch {
 		// a learner's snapshot fetch is not a stall
 		case p.Match >= last, p.IsLearner && p.State == tracker.StateSnapshot:
 			x = progress{}
-			delete(w.lagging, m)
+			delete(hm.lagging, m)
 		case !behind || p.Match > x.match:
 			x.match = p.Match
-			x.restart(w.now)
-			w.lagging[m] = x
-		case w.responsive(m):
+			x.restart(hm.now)
+			hm.lagging[m] = x
+		case hm.responsive(m):
 			x.ticks++
-			w.lagging[m] = x
+			hm.lagging[m] = x
 		}
-		if x.exceeded(&w.cfg) != was {
-			w.statusChanged()
+		if x.exceeded(&hm.cfg) != was {
+			hm.statusChanged()
 		}
 	})
-	if w.r.disk.stalled() && w.now-w.yieldedAt >= 2*w.cfg.ElectionTimeout && member.SparesLeader(w.states(0)) {
-		w.yieldedAt = w.now
-		w.r.departure.transferLeadership()
+	if hm.r.disk.stalled() && hm.now-hm.yieldedAt >= 2*hm.cfg.ElectionTimeout && member.SparesLeader(hm.states(0)) {
+		hm.yieldedAt = hm.now
+		hm.r.departure.transferLeadership()
 	}
 }
 
 // forget drops the state of a removed member.
-func (w *healthMonitor) forget(m uint64) { delete(w.lagging, m) }
+func (hm *healthMonitor) forget(m uint64) { delete(hm.lagging, m) }
 
 // logStalled reports whether a lagging member has acknowledged no entry for stallLimit.
-func (w *healthMonitor) logStalled(m uint64) bool {
-	x := w.lagging[m]
-	return x.exceeded(&w.cfg) && !w.cfg.Bugs.IgnoreStalledDisks
+func (hm *healthMonitor) logStalled(m uint64) bool {
+	x := hm.lagging[m]
+	return x.exceeded(&hm.cfg) && !hm.cfg.Bugs.IgnoreStalledDisks
 }
 
 // tickDisks announces when the local disk stalls or recovers, and checks whether a quorum of disks is working.
-func (w *healthMonitor) tickDisks() {
-	if w.r.disk.tick(); w.r.hellos.condition() != w.r.hellos.announced {
-		w.r.hellos.announce()
+func (hm *healthMonitor) tickDisks() {
+	if hm.r.disk.tick(); hm.r.hellos.condition() != hm.r.hellos.announced {
+		hm.r.hellos.announce()
 	}
-	if w.rn == nil {
+	if hm.rn == nil {
 		return
 	}
 	working, stalled := 0, 0
-	for _, m := range w.conf.Voters {
-		row := w.table.Get(m)
-		switch p := w.peers[row.Peer]; {
-		case m == w.self && w.r.disk.stalled(), m != w.self && p != nil && p.up && p.condition&wire.Stalled != 0:
+	for _, m := range hm.conf.Voters {
+		row := hm.table.Get(m)
+		switch p := hm.peers[row.Peer]; {
+		case m == hm.self && hm.r.disk.stalled(), m != hm.self && p != nil && p.up && p.condition&wire.Stalled != 0:
 			stalled++
-		case m == w.self, p != nil && p.up:
+		case m == hm.self, p != nil && p.up:
 			working++
 		}
 	}
-	if half := len(w.conf.Voters) / 2; working > half || working+stalled <= half {
+	if half := len(hm.conf.Voters) / 2; working > half || working+stalled <= half {
 		stalled = 0
 	}
-	since := w.blocked.since
+	since := hm.blocked.since
 	switch {
-	case stalled == w.blocked.disks:
+	case stalled == hm.blocked.disks:
 		return
 	case stalled == 0:
 		since = 0
 	case since == 0:
-		since = max(w.now-stallLimit(&w.cfg), 1)
+		since = max(hm.now-stallLimit(&hm.cfg), 1)
 	}
-	w.blocked = stalledQuorum{since, stalled}
-	w.statusChanged()
+	hm.blocked = stalledQuorum{since, stalled}
+	hm.statusChanged()
 }
 
 // stalledSince returns the time since which the disk of another connected member has been stalled, or zero. Members
 // that run v0.2 do not report stalls, so the leader infers them from the progress of their logs.
-func (w *healthMonitor) stalledSince(row *member.Row) time.Duration {
-	switch p := w.peers[row.Peer]; {
-	case row.ID == w.self || p == nil || !p.up || p.hello == nil:
+func (hm *healthMonitor) stalledSince(row *member.Row) time.Duration {
+	switch p := hm.peers[row.Peer]; {
+	case row.ID == hm.self || p == nil || !p.up || p.hello == nil:
 		return 0
-	case p.condition == 0 && w.logStalled(row.ID):
-		return w.lagging[row.ID].since
+	case p.condition == 0 && hm.logStalled(row.ID):
+		return hm.lagging[row.ID].since
 	default:
 		return p.stalledSince
 	}

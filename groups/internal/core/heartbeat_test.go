@@ -40,7 +40,7 @@ func TestFollowerConfirmsOnlyItsLeadersRounds(t *testing.T) {
 		{"a response", leader, heartbeatMsg(1, raftpb.MsgHeartbeatResp, 10, 20, 5, 7), false},
 	} {
 		if none, later := new(HeartbeatState).Handle(c.from, c.m); none != nil || later {
-			t.Errorf("%s: answered by a member that follows no leader", c.name)
+			t.Errorf("%s: a member without a leader responded", c.name)
 		}
 		b := HeartbeatState{historyID: wire.HistoryID{1}, peer: leader, self: 20, leader: 10, term: 5}
 		response, later := b.Handle(c.from, c.m)

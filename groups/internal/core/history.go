@@ -23,11 +23,11 @@ const (
 // start enters a history with an empty log and the initial configuration. All later state arrives as entries.
 func (r *Replica) start(o wire.Ancestry) {
 	index, term := uint64(firstIndex), uint64(firstTerm)
-	begin := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: firstConf(o.Founders)}
+	start := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: firstConf(o.Founders)}
 	r.enter(o)
 	r.joiner.removed = false
 	if _, ok := r.disk.submit(logstore.Batch{
-		Begin: begin, State: &raftpb.HardState{Term: &term, Commit: &index}, Record: r.record(),
+		Begin: start, State: &raftpb.HardState{Term: &term, Commit: &index}, Record: r.record(),
 	}); !ok {
 		return
 	}
@@ -35,7 +35,7 @@ func (r *Replica) start(o wire.Ancestry) {
 	r.mergeState, r.policy = genesis.MergeState{}, o.Policy
 	r.userIndex, r.time, r.delivered, r.applied, r.commitIndex = 0, 0, index, index, index
 	r.term = term
-	r.startRaft(begin.ConfState)
+	r.startRaft(start.ConfState)
 }
 
 func firstConf(founders []wire.Member) *raftpb.ConfState {
@@ -158,14 +158,14 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 		r.abort(fmt.Errorf("core: fork: %w", err))
 		return
 	}
-	old, begin := r.historyID, &raftpb.SnapshotMetadata{Index: &at, Term: &term, ConfState: firstConf(to.Founders)}
+	old, start := r.historyID, &raftpb.SnapshotMetadata{Index: &at, Term: &term, ConfState: firstConf(to.Founders)}
 	r.self = self
 	r.enter(*to)
-	r.snapshots.inherit(old, begin.ConfState)
+	r.snapshots.inherit(old, start.ConfState)
 	r.addEnded(wire.Gone{From: old, Into: to.HistoryID, Round: round})
 	// Write a single batch, so that a crash leaves either the old history or the new one. Peers leave the old history
 	// when they learn of the new one, so it is announced only once it is durable.
-	seq, ok := r.disk.submit(logstore.Batch{Begin: begin, State: state, Entries: entries, Record: r.record()})
+	seq, ok := r.disk.submit(logstore.Batch{Begin: start, State: state, Entries: entries, Record: r.record()})
 	if !ok {
 		return
 	}
@@ -183,7 +183,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	r.forker.pendingEvent, r.markers.latest = event, state.GetCommit()
 	r.leaderChangedAt, r.muted = r.now, true
 	r.reads.Leave()
-	r.startRaft(begin.ConfState)
+	r.startRaft(start.ConfState)
 	if r.rn != nil && r.fatal == nil {
 		r.disk.afterSync(seq, r.forker.onSynced)
 	}

@@ -61,20 +61,20 @@ type joinTarget struct {
 }
 
 // tick takes the next step toward joining or bootstrapping a history.
-func (b *joiner) tick() {
-	if b.r.departure.active {
+func (j *joiner) tick() {
+	if j.r.departure.active {
 		return
 	}
-	if b.r.bootstrapper.releaseVote() {
-		b.r.saveRecord(func() {})
+	if j.r.bootstrapper.releaseVote() {
+		j.r.saveRecord(func() {})
 	}
-	switch b.next() {
+	switch j.next() {
 	case stepJoin:
-		if b.now == b.r.hellos.lastRetry {
-			b.joinBest()
+		if j.now == j.r.hellos.lastRetry {
+			j.joinBest()
 		}
 	case stepBootstrap:
-		b.r.bootstrapper.startBallot()
+		j.r.bootstrapper.startBallot()
 	}
 }
 
@@ -88,55 +88,55 @@ const (
 )
 
 // next returns the action that is due.
-func (b *joiner) next() joinStep {
+func (j *joiner) next() joinStep {
 	voters := 1 // unjoined potential voters, including this member
-	selfReluctant, me := b.rank(b.cfg.Self, uint8(b.cfg.Preference))
+	selfReluctant, me := j.rank(j.cfg.Self, uint8(j.cfg.Preference))
 	rank := 0
 	silent := false // a newly bonded peer has not sent its hello yet
-	for _, who := range b.bonded() {
-		p := b.peers[who]
+	for _, who := range j.bonded() {
+		p := j.peers[who]
 		h := p.hello
-		if h == nil || b.hasEnded(h.HistoryID) {
-			silent = silent || h == nil && b.now < p.upSince+b.cfg.BootstrapDelay
+		if h == nil || j.hasEnded(h.HistoryID) {
+			silent = silent || h == nil && j.now < p.upSince+j.cfg.BootstrapDelay
 			continue
 		}
 		if !h.HistoryID.IsZero() {
-			b.setBlocked(false, false)
+			j.setBlocked(false, false)
 			return stepJoin
 		}
 		if h.Preference == member.Observer {
 			continue
 		}
 		voters++
-		if reluctant, hash := b.rank(who, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
+		if reluctant, hash := j.rank(who, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
 			rank++
 		}
 	}
-	b.tickObstacles()
-	if b.cfg.Preference == Observer || silent || b.bootstrapBlocked() || voters < genesis.Quorum(b.r.bootstrapper.expected()) {
+	j.tickObstacles()
+	if j.cfg.Preference == Observer || silent || j.bootstrapBlocked() || voters < genesis.Quorum(j.r.bootstrapper.expected()) {
 		return stepWait
 	}
-	wait, since := b.bootstrapDelay(), max(b.unjoinedSince, b.lastBlocked)
+	wait, since := j.bootstrapDelay(), max(j.unjoinedSince, j.lastBlocked)
 	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
 	// unless this member knows that a history exists.
-	if (b.listedPeerMissing() || voters < b.r.bootstrapper.expected()) && (b.removed && b.listedPeerMissing() || b.now < since+2*wait) || b.now < since+wait+time.Duration(rank)*rankDelay {
+	if (j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) && (j.removed && j.listedPeerMissing() || j.now < since+2*wait) || j.now < since+wait+time.Duration(rank)*rankDelay {
 		return stepWait
 	}
 	return stepBootstrap
 }
 
 // bootstrapDelay returns how long this member looks for a history before it bootstraps one, if it has the lowest rank.
-func (b *joiner) bootstrapDelay() time.Duration {
-	if b.cfg.Preference == Reluctant {
-		return b.cfg.BootstrapDelay * reluctantFactor
+func (j *joiner) bootstrapDelay() time.Duration {
+	if j.cfg.Preference == Reluctant {
+		return j.cfg.BootstrapDelay * reluctantFactor
 	}
-	return b.cfg.BootstrapDelay
+	return j.cfg.BootstrapDelay
 }
 
 // listedPeerMissing reports whether the catalog lists a peer that has not sent a hello yet and so may have a history.
-func (b *joiner) listedPeerMissing() bool {
-	for _, who := range b.listed {
-		if p := b.peers[who]; who != b.cfg.Self && (p == nil || !p.up || p.hello == nil) {
+func (j *joiner) listedPeerMissing() bool {
+	for _, who := range j.listed {
+		if p := j.peers[who]; who != j.cfg.Self && (p == nil || !p.up || p.hello == nil) {
 			return true
 		}
 	}
@@ -145,8 +145,8 @@ func (b *joiner) listedPeerMissing() bool {
 
 // rank returns the sort key of a member that could bootstrap a history. Members that want to lead come first, and ties
 // are broken by a hash that differs between groups.
-func (b *joiner) rank(p id.PeerID, preference uint8) (reluctant bool, hash id.ID) {
-	return preference != member.Normal, b.cfg.Group.Derive([]byte("founder"), p[:])
+func (j *joiner) rank(p id.PeerID, preference uint8) (reluctant bool, hash id.ID) {
+	return preference != member.Normal, j.cfg.Group.Derive([]byte("founder"), p[:])
 }
 
 func compareRank(aReluctant bool, a id.ID, bReluctant bool, b id.ID) int {
@@ -161,29 +161,29 @@ func compareRank(aReluctant bool, a id.ID, bReluctant bool, b id.ID) int {
 
 // joinBest sends a join request to the leader of the best history among the bonded peers. tick repeats the request
 // until it is granted.
-func (b *joiner) joinBest() {
-	if best := b.best(); best != nil {
-		b.sendJoin(best.HistoryID, best.Leader)
+func (j *joiner) joinBest() {
+	if best := j.best(); best != nil {
+		j.sendJoin(best.HistoryID, best.Leader)
 	}
 }
 
 // onHistorySeen sends a join request if the best history or its leader has changed since the last request.
-func (b *joiner) onHistorySeen() {
-	if best := b.best(); best != nil && b.lastRequest != (joinTarget{best.HistoryID, best.Leader, b.self}) {
-		b.sendJoin(best.HistoryID, best.Leader)
+func (j *joiner) onHistorySeen() {
+	if best := j.best(); best != nil && j.lastRequest != (joinTarget{best.HistoryID, best.Leader, j.self}) {
+		j.sendJoin(best.HistoryID, best.Leader)
 	}
 }
 
 // best returns a peer's hello for the best history that this member can join now, or nil.
-func (b *joiner) best() (best *wire.Hello) {
-	if b.r.departure.active || b.r.disk.stalled() {
+func (j *joiner) best() (best *wire.Hello) {
+	if j.r.departure.active || j.r.disk.stalled() {
 		return nil
 	}
-	successor := b.mergedInto(b.successor)
-	joinable, _ := b.r.conflicts.joinable()
-	for _, who := range b.bonded() {
-		h := b.peers[who].hello
-		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || b.hasEnded(h.HistoryID) || !b.bondedWith(h.Leader) || b.canApply(h.Types.Last()) != nil ||
+	successor := j.mergedInto(j.successor)
+	joinable, _ := j.r.conflicts.joinable()
+	for _, who := range j.bonded() {
+		h := j.peers[who].hello
+		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) || !j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
 			!joinable(h) {
 			continue
 		}
@@ -199,49 +199,49 @@ func (b *joiner) best() (best *wire.Hello) {
 }
 
 // sendJoin asks the leader of history g to add this member.
-func (b *joiner) sendJoin(g wire.HistoryID, leader id.PeerID) {
-	me := b.selfMember()
-	b.lastRequest = joinTarget{g, leader, me.ID}
-	b.send(leader, &wire.Join{HistoryID: g, Member: me.ID, Nonce: me.Nonce, Preference: me.Preference, Durable: me.Durable})
+func (j *joiner) sendJoin(g wire.HistoryID, leader id.PeerID) {
+	me := j.selfMember()
+	j.lastRequest = joinTarget{g, leader, me.ID}
+	j.send(leader, &wire.Join{HistoryID: g, Member: me.ID, Nonce: me.Nonce, Preference: me.Preference, Durable: me.Durable})
 }
 
 // onAdmitted enters an existing history with an empty log, which the leader then fills.
-func (b *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
-	if !b.historyID.IsZero() || m.Member != b.self || !validAncestry(&m.Ancestry) || b.hasEnded(m.Ancestry.HistoryID) {
+func (j *joiner) onAdmitted(from id.PeerID, m *wire.Admitted) {
+	if !j.historyID.IsZero() || m.Member != j.self || !validAncestry(&m.Ancestry) || j.hasEnded(m.Ancestry.HistoryID) {
 		return
 	}
-	if slices.ContainsFunc(m.Ancestry.Founders, func(f wire.Member) bool { return f.ID == b.self }) {
+	if slices.ContainsFunc(m.Ancestry.Founders, func(f wire.Member) bool { return f.ID == j.self }) {
 		return // an initial voter enters through onFounded
 	}
-	if h := b.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
+	if h := j.peers[from].hello; h == nil || h.HistoryID != m.Ancestry.HistoryID {
 		return // the sender has not announced this history
 	}
-	b.successor = wire.HistoryID{}
-	b.r.start(m.Ancestry)
-	b.r.hellos.announce()
+	j.successor = wire.HistoryID{}
+	j.r.start(m.Ancestry)
+	j.r.hellos.announce()
 }
 
 // onRemoved handles the notice that this member was removed. Any member of the same history may send it, because all
 // members that this member knows may be gone.
-func (b *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
-	if m.Member != b.self {
+func (j *joiner) onRemoved(from id.PeerID, m *wire.Removed) {
+	if m.Member != j.self {
 		return
 	}
-	h := b.peers[from].hello
+	h := j.peers[from].hello
 	if h == nil || h.HistoryID != m.HistoryID || m.HistoryID.IsZero() {
 		return
 	}
 	switch {
-	case b.historyID.IsZero():
+	case j.historyID.IsZero():
 		// This member was added and removed before it was notified, so it must retry under a new ID.
-		b.self = b.newID()
-		b.r.hellos.announce()
-		b.joinBest()
-	case m.HistoryID != b.historyID:
-	case b.r.departure.active:
-		b.r.departure.confirm()
+		j.self = j.newID()
+		j.r.hellos.announce()
+		j.joinBest()
+	case m.HistoryID != j.historyID:
+	case j.r.departure.active:
+		j.r.departure.confirm()
 	default:
-		b.r.rejoin()
+		j.r.rejoin()
 	}
 }
 
@@ -284,57 +284,57 @@ func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 }
 
 // blocks reports whether an obstacle prevents this member from bootstrapping a group or voting in a bootstrap.
-func (b *joiner) blocks(o Obstacle) bool {
-	return !b.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(b.r.bootstrapper.expected()) == 1)
+func (j *joiner) blocks(o Obstacle) bool {
+	return !j.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(j.r.bootstrapper.expected()) == 1)
 }
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
-func (b *joiner) bootstrapBlocked() bool {
-	return b.wasRemoved() || slices.ContainsFunc(b.obstacles, b.blocks)
+func (j *joiner) bootstrapBlocked() bool {
+	return j.wasRemoved() || slices.ContainsFunc(j.obstacles, j.blocks)
 }
 
 // wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
 // history.
-func (b *joiner) wasRemoved() bool { return b.removed && b.cfg.Durable && !b.cfg.FoundAlone }
+func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg.FoundAlone }
 
 // tickObstacles records when obstacles last blocked the bootstrap. It also updates overdue and blocked for the status.
-func (b *joiner) tickObstacles() {
-	if slices.ContainsFunc(b.obstacles, func(o Obstacle) bool { return b.blocks(o) && !o.Listed && !o.Discovery }) {
-		b.lastBlocked = b.now
+func (j *joiner) tickObstacles() {
+	if slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return j.blocks(o) && !o.Listed && !o.Discovery }) {
+		j.lastBlocked = j.now
 	}
-	overdue := b.now >= b.unjoinedSince+b.bootstrapDelay()
-	if b.pendingDiscovery() != "" {
-		b.delayedTo = b.now - b.cfg.BootstrapDelay
-		b.r.reads.Postpone(b.delayedTo)
+	overdue := j.now >= j.unjoinedSince+j.bootstrapDelay()
+	if j.pendingDiscovery() != "" {
+		j.delayedTo = j.now - j.cfg.BootstrapDelay
+		j.r.reads.Postpone(j.delayedTo)
 	}
 	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
-	connecting := b.delayedTo > b.unjoinedSince && b.now < b.delayedTo+2*b.cfg.BootstrapDelay
-	lasting := func(o Obstacle) bool { return b.blocks(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
-	b.setBlocked(overdue, overdue && (b.wasRemoved() || slices.ContainsFunc(b.obstacles, lasting)))
+	connecting := j.delayedTo > j.unjoinedSince && j.now < j.delayedTo+2*j.cfg.BootstrapDelay
+	lasting := func(o Obstacle) bool { return j.blocks(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
+	j.setBlocked(overdue, overdue && (j.wasRemoved() || slices.ContainsFunc(j.obstacles, lasting)))
 }
 
 // pendingDiscovery describes what discovery is waiting for, if that keeps this member from bootstrapping the group.
-func (b *joiner) pendingDiscovery() string {
-	for _, o := range b.obstacles {
-		if o.Discovery && b.blocks(o) {
+func (j *joiner) pendingDiscovery() string {
+	for _, o := range j.obstacles {
+		if o.Discovery && j.blocks(o) {
 			return o.Text
 		}
 	}
 	return ""
 }
 
-func (b *joiner) setBlocked(overdue, blocked bool) {
-	if overdue != b.overdue || blocked != b.blocked {
-		b.overdue, b.blocked = overdue, blocked
-		b.statusChanged()
+func (j *joiner) setBlocked(overdue, blocked bool) {
+	if overdue != j.overdue || blocked != j.blocked {
+		j.overdue, j.blocked = overdue, blocked
+		j.statusChanged()
 	}
 }
 
 // whyBlocked lists the obstacles for a status reason, each preceded by a semicolon.
-func (b *joiner) whyBlocked() string {
+func (j *joiner) whyBlocked() string {
 	var out strings.Builder
-	for _, o := range b.obstacles {
-		if b.blocked || b.overdue && !o.Rejected { // otherwise the driver lists the rejected peers
+	for _, o := range j.obstacles {
+		if j.blocked || j.overdue && !o.Rejected { // otherwise the driver lists the rejected peers
 			out.WriteString("; " + o.Text)
 		}
 	}
@@ -342,8 +342,8 @@ func (b *joiner) whyBlocked() string {
 }
 
 // blockedCode returns the status code of a blocked bootstrap: the code of the first obstacle that has one.
-func (b *joiner) blockedCode() status.Code {
-	for _, o := range b.obstacles {
+func (j *joiner) blockedCode() status.Code {
+	for _, o := range j.obstacles {
 		if o.Code != "" {
 			return o.Code
 		}

@@ -91,21 +91,21 @@ func (p *promise) resume(now time.Duration) {
 }
 
 // promised reports whether a promise prevents this member from voting and campaigning.
-func (s *leases) promised() bool { return s.now < s.promise.until && !s.cfg.Bugs.BreakPromises }
+func (ls *leases) promised() bool { return ls.now < ls.promise.until && !ls.cfg.Bugs.BreakPromises }
 
 // onLease grants the leader's request, unless this member has just voted for another candidate.
-func (s *leases) onLease(from id.PeerID, m *wire.Lease) {
-	if !s.r.syncRaft() || !s.following() || from != s.leaderPeer() || m.Term != s.term || s.r.rounds.paused() || s.r.election.doubtsLeader() {
+func (ls *leases) onLease(from id.PeerID, m *wire.Lease) {
+	if !ls.r.syncRaft() || !ls.following() || from != ls.leaderPeer() || m.Term != ls.term || ls.r.rounds.paused() || ls.r.election.doubtsLeader() {
 		return
 	}
-	p := &s.promise
+	p := &ls.promise
 	if !p.recorded {
 		p.recorded = true
-		s.r.saveRecord(func() { s.promise.durable = true })
+		ls.r.saveRecord(func() { ls.promise.durable = true })
 	}
 	if p.durable {
-		p.until = s.now + leaseDuration
-		s.send(from, &wire.Leased{HistoryID: s.historyID, Term: m.Term, At: m.At})
+		p.until = ls.now + leaseDuration
+		ls.send(from, &wire.Leased{HistoryID: ls.historyID, Term: m.Term, At: m.At})
 	}
 }
 
@@ -113,47 +113,47 @@ func (s *leases) onLease(from id.PeerID, m *wire.Lease) {
 var transferContext = []byte("CampaignTransfer")
 
 // forbidden reports whether m must be withheld from raft because it could make this member break its promise.
-func (s *leases) forbidden(m *raftpb.Message) bool {
+func (ls *leases) forbidden(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgTimeoutNow:
-		if m.GetFrom() == s.lead && m.GetTerm() == s.term {
-			s.promise.until = 0
+		if m.GetFrom() == ls.lead && m.GetTerm() == ls.term {
+			ls.promise.until = 0
 		}
 		return false
 	case raftpb.MsgVote:
-		if m.GetTerm() > s.term && bytes.Equal(m.Context, transferContext) {
+		if m.GetTerm() > ls.term && bytes.Equal(m.Context, transferContext) {
 			// the previous term's leader consented, and it is the holder of the promise or a successor
-			s.promise.until = 0
+			ls.promise.until = 0
 		}
-		return s.promised()
+		return ls.promised()
 	case raftpb.MsgPreVote, raftpb.MsgPreVoteResp:
-		return s.promised()
+		return ls.promised()
 	default:
 		return false
 	}
 }
 
 // renew requests a new lease from all voters if a renewal is due.
-func (s *leases) renew() {
-	h := &s.held
-	if s.cfg.LeaseClock == nil || h.transferring || len(s.conf.Voters) < 2 || h.lastRequest > 0 && s.now-h.lastRequest < leaseRenewInterval {
+func (ls *leases) renew() {
+	h := &ls.held
+	if ls.cfg.LeaseClock == nil || h.transferring || len(ls.conf.Voters) < 2 || h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval {
 		return
 	}
-	h.lastRequest, h.lastRequestClock = s.now, s.cfg.LeaseClock()
-	for _, row := range s.table.All() {
-		if row.Voter && row.ID != s.self {
-			s.send(row.Peer, &wire.Lease{HistoryID: s.historyID, Term: s.term, At: uint64(h.lastRequestClock)})
+	h.lastRequest, h.lastRequestClock = ls.now, ls.cfg.LeaseClock()
+	for _, row := range ls.table.All() {
+		if row.Voter && row.ID != ls.self {
+			ls.send(row.Peer, &wire.Lease{HistoryID: ls.historyID, Term: ls.term, At: uint64(h.lastRequestClock)})
 		}
 	}
 }
 
 // onLeased records a member's promise.
-func (s *leases) onLeased(from id.PeerID, m *wire.Leased) {
-	h := &s.held
-	if !s.isLeader() || m.Term != s.term || m.At > uint64(h.lastRequestClock) {
+func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
+	h := &ls.held
+	if !ls.isLeader() || m.Term != ls.term || m.At > uint64(h.lastRequestClock) {
 		return
 	}
-	for _, row := range s.table.ByPeer(from) {
+	for _, row := range ls.table.ByPeer(from) {
 		if h.granted == nil {
 			h.granted = make(map[uint64]time.Duration)
 		}
@@ -162,16 +162,16 @@ func (s *leases) onLeased(from id.PeerID, m *wire.Leased) {
 }
 
 // current returns the leader's lease, or the zero value if it has none.
-func (s *leases) current() Lease {
-	h := &s.held
-	if len(h.granted) == 0 || !s.isLeader() || h.transferring || s.fatal != nil || s.r.stopped || s.muted || s.r.rounds.paused() || s.awaitingMembers() || !s.r.leader.ownTermCommitted() {
+func (ls *leases) current() Lease {
+	h := &ls.held
+	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.fatal != nil || ls.r.stopped || ls.muted || ls.r.rounds.paused() || ls.awaitingMembers() || !ls.r.leader.ownTermCommitted() {
 		return Lease{}
 	}
-	at := min(h.quorumTime(s.self, s.conf.Voters), h.quorumTime(s.self, s.conf.VotersOutgoing))
+	at := min(h.quorumTime(ls.self, ls.conf.Voters), h.quorumTime(ls.self, ls.conf.VotersOutgoing))
 	if at == 0 || at == math.MaxInt64 {
 		return Lease{}
 	}
-	return Lease{Until: at + leaseDuration - s.cfg.LeaseError, Index: s.r.offset + s.commitIndex}
+	return Lease{Until: at + leaseDuration - ls.cfg.LeaseError, Index: ls.r.offset + ls.commitIndex}
 }
 
 // quorumTime returns the latest time t such that a quorum of voters has granted a request sent at or after t. It

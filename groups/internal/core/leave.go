@@ -111,265 +111,265 @@ func (r *Replica) CancelLeave(now time.Duration) {
 }
 
 // start starts a departure and announces it to all peers.
-func (v *departure) start(keep, mustConfirm bool) {
-	if !v.activate(keep, mustConfirm) {
+func (d *departure) start(keep, mustConfirm bool) {
+	if !d.activate(keep, mustConfirm) {
 		return
 	}
-	v.r.confChanger.schedulePlan()
-	v.r.guard(func() {
-		v.r.hellos.announce()
-		v.tick()
+	d.r.confChanger.schedulePlan()
+	d.r.guard(func() {
+		d.r.hellos.announce()
+		d.tick()
 	})
 }
 
 // activate initializes a departure. It returns false if a departure is already active.
-func (v *departure) activate(keep, mustConfirm bool) bool {
-	if v.active {
+func (d *departure) activate(keep, mustConfirm bool) bool {
+	if d.active {
 		return false
 	}
-	*v = departure{component: v.component, absent: v.absent, active: true, keepMembership: keep, mustConfirm: mustConfirm, since: v.now, progressAt: v.now, lastAttempt: v.now - leaveRetryInterval}
-	v.statusChanged()
+	*d = departure{component: d.component, absent: d.absent, active: true, keepMembership: keep, mustConfirm: mustConfirm, since: d.now, progressAt: d.now, lastAttempt: d.now - leaveRetryInterval}
+	d.statusChanged()
 	return true
 }
 
 // cancel cancels the departure. It returns false if the departure is complete or was not started by RequestLeave.
-func (v *departure) cancel() bool {
-	if v.active && !v.mustConfirm || v.reported {
+func (d *departure) cancel() bool {
+	if d.active && !d.mustConfirm || d.reported {
 		return false
 	}
-	*v = departure{component: v.component, absent: v.absent}
-	v.out.LeaveCanceled = true
-	v.statusChanged()
+	*d = departure{component: d.component, absent: d.absent}
+	d.out.LeaveCanceled = true
+	d.statusChanged()
 	return true
 }
 
-func (v *departure) idle() bool { return !v.active }
+func (d *departure) idle() bool { return !d.active }
 
 // isLeaving reports whether this member is giving up its membership.
-func (v *departure) isLeaving() bool { return v.active && !v.keepMembership }
+func (d *departure) isLeaving() bool { return d.active && !d.keepMembership }
 
 // isShuttingDown reports whether this member is shutting down and keeping its membership.
-func (v *departure) isShuttingDown() bool { return v.active && v.keepMembership }
+func (d *departure) isShuttingDown() bool { return d.active && d.keepMembership }
 
 // confirm records that the group has removed this member.
-func (v *departure) confirm() { v.confirmed = v.active }
+func (d *departure) confirm() { d.confirmed = d.active }
 
 // finish reports to the driver that the departure is complete. The member keeps responding until it is stopped.
-func (v *departure) finish() { v.reported, v.out.Left = true, true }
+func (d *departure) finish() { d.reported, d.out.Left = true, true }
 
 // next returns the next step.
-func (v *departure) next(s *departureState) leaveStep {
+func (d *departure) next(s *departureState) leaveStep {
 	switch {
-	case !v.active || v.reported:
+	case !d.active || d.reported:
 		return leaveWait
-	case v.confirmed && !v.keepMembership, !s.member:
+	case d.confirmed && !d.keepMembership, !s.member:
 		return leaveFinish
-	case v.keepMembership && (s.drained && s.transferDone && !s.awaitsSpare || v.now-v.since >= leaveTimeout):
+	case d.keepMembership && (s.drained && s.transferDone && !s.awaitsSpare || d.now-d.since >= leaveTimeout):
 		return leaveFinish
-	case v.keepMembership && !s.drained:
+	case d.keepMembership && !s.drained:
 		return leaveWait
-	case !v.keepMembership && s.alone:
+	case !d.keepMembership && s.alone:
 		return leaveFinish
-	case !v.keepMembership && !v.mustConfirm && v.timedOut(s):
+	case !d.keepMembership && !d.mustConfirm && d.timedOut(s):
 		return leaveAbandon
-	case !s.drained && v.now-v.since < drainTimeout:
+	case !s.drained && d.now-d.since < drainTimeout:
 		return leaveWait // calls that are not in the log when the member is removed are lost
-	case v.now-v.lastAttempt < leaveRetryInterval:
+	case d.now-d.lastAttempt < leaveRetryInterval:
 		return leaveWait
 	}
-	v.lastAttempt = v.now
+	d.lastAttempt = d.now
 	return leaveRequest
 }
 
 // timedOut reports whether the member has waited long enough for confirmation.
-func (v *departure) timedOut(s *departureState) bool {
+func (d *departure) timedOut(s *departureState) bool {
 	limit := leaveTimeout
 	if s.hasSuccessor {
 		limit = successorTimeout
-		if s.progress > v.progress || s.restoring {
-			v.progress, v.progressAt = max(v.progress, s.progress), v.now
+		if s.progress > d.progress || s.restoring {
+			d.progress, d.progressAt = max(d.progress, s.progress), d.now
 		}
-		v.out.HandingOver = true
+		d.out.HandingOver = true
 	}
-	return v.now-v.progressAt >= limit || v.now-v.since >= maxLeaveDuration || s.isolated
+	return d.now-d.progressAt >= limit || d.now-d.since >= maxLeaveDuration || s.isolated
 }
 
 // tick takes the next step of a departure.
-func (v *departure) tick() {
-	if v.idle() || v.reported {
+func (d *departure) tick() {
+	if d.idle() || d.reported {
 		return
 	}
-	s := v.state()
-	switch v.next(&s) {
+	s := d.state()
+	switch d.next(&s) {
 	case leaveAbandon:
-		v.out.Abandoned = (v.awaitsAbsent() || v.anyPeerStaying()) && !v.replicatedElsewhere()
-		for _, p := range v.bonded() {
-			v.send(p, &wire.Left{HistoryID: v.historyID, Member: v.self})
+		d.out.Abandoned = (d.awaitsAbsent() || d.anyPeerStaying()) && !d.replicatedElsewhere()
+		for _, p := range d.bonded() {
+			d.send(p, &wire.Left{HistoryID: d.historyID, Member: d.self})
 		}
-		v.finish()
+		d.finish()
 	case leaveFinish:
-		v.finish()
+		d.finish()
 	case leaveRequest:
-		if v.isLeader() {
-			v.transferLeadership()
-		} else if to, ok := v.reachableLeader(); ok && v.isLeaving() {
-			v.send(to, &wire.Leave{HistoryID: v.historyID, Member: v.self})
+		if d.isLeader() {
+			d.transferLeadership()
+		} else if to, ok := d.reachableLeader(); ok && d.isLeaving() {
+			d.send(to, &wire.Leave{HistoryID: d.historyID, Member: d.self})
 		}
 	}
 }
 
 // state returns the input for next.
-func (v *departure) state() (s departureState) {
-	if v.rn == nil {
+func (d *departure) state() (s departureState) {
+	if d.rn == nil {
 		return s
 	}
-	s.member, s.drained, s.transferDone, s.awaitsSpare = true, v.r.session.Idle(), v.transferDone(), v.awaitsSpare()
-	if v.drainedAt == 0 && s.drained {
-		v.drainedAt = v.commitIndex
+	s.member, s.drained, s.transferDone, s.awaitsSpare = true, d.r.session.Idle(), d.transferDone(), d.awaitsSpare()
+	if d.drainedAt == 0 && s.drained {
+		d.drainedAt = d.commitIndex
 	}
-	if v.table.Len() == 1 {
-		s.alone = v.table.Get(v.self) != nil && !v.expectsJoin() && !v.awaitsAbsent()
-		s.isolated = len(v.bonded()) == 0
+	if d.table.Len() == 1 {
+		s.alone = d.table.Get(d.self) != nil && !d.expectsJoin() && !d.awaitsAbsent()
+		s.isolated = len(d.bonded()) == 0
 	}
-	found, progress, restoring := v.successorProgress()
-	s.hasSuccessor, s.progress, s.restoring = found && !v.replicatedElsewhere(), progress, restoring
+	found, progress, restoring := d.successorProgress()
+	s.hasSuccessor, s.progress, s.restoring = found && !d.replicatedElsewhere(), progress, restoring
 	return s
 }
 
 // anyPeerStaying reports whether a connected peer is not leaving. If all members leave, the end of the group is
 // intended.
-func (v *departure) anyPeerStaying() bool {
-	return len(v.bondedIf(func(p *peer) bool { return p.hello == nil || !p.hello.Leaving })) > 0
+func (d *departure) anyPeerStaying() bool {
+	return len(d.bondedIf(func(p *peer) bool { return p.hello == nil || !p.hello.Leaving })) > 0
 }
 
 // successorProgress reports whether the leader has remaining members that could succeed it, their combined progress in
 // entries and bytes, and whether any of them is restoring a fetched snapshot.
-func (v *departure) successorProgress() (found bool, progress uint64, restoring bool) {
-	if !v.isLeader() {
+func (d *departure) successorProgress() (found bool, progress uint64, restoring bool) {
+	if !d.isLeader() {
 		return false, 0, false
 	}
-	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
-		row := v.table.Get(m)
-		if m == v.self || row == nil || v.preference(row) == member.Observer || !v.bondedWith(row.Peer) || v.departing(row) {
+	d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+		row := d.table.Get(m)
+		if m == d.self || row == nil || d.preference(row) == member.Observer || !d.bondedWith(row.Peer) || d.departing(row) {
 			return
 		}
 		found = true
 		progress += p.Match
-		if x := v.r.sender.sent[m]; x != nil {
+		if x := d.r.sender.sent[m]; x != nil {
 			progress += x.done
 			restoring = restoring || x.total > 0 && x.done == x.total
 		}
 	})
-	return found || v.expectsJoin(), progress, restoring
+	return found || d.expectsJoin(), progress, restoring
 }
 
 // replicatedElsewhere reports whether a connected, remaining member has all commands that this member has. A departing
 // leader ignores the entries that were committed after its own calls finished: those calls came from other members,
 // which have the entries by the time the calls complete.
-func (v *departure) replicatedElsewhere() bool {
-	if v.userIndex == 0 {
+func (d *departure) replicatedElsewhere() bool {
+	if d.userIndex == 0 {
 		return true
 	}
-	if v.isLeader() {
-		found, minIndex := false, v.commitIndex
-		if v.drainedAt > 0 {
-			minIndex = min(minIndex, v.drainedAt)
+	if d.isLeader() {
+		found, minIndex := false, d.commitIndex
+		if d.drainedAt > 0 {
+			minIndex = min(minIndex, d.drainedAt)
 		}
-		v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
-			row := v.table.Get(m)
-			found = found || m != v.self && row != nil && v.bondedWith(row.Peer) && !v.departing(row) && p.Match >= minIndex
+		d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+			row := d.table.Get(m)
+			found = found || m != d.self && row != nil && d.bondedWith(row.Peer) && !d.departing(row) && p.Match >= minIndex
 		})
 		return found
 	}
-	return len(v.bondedIf(func(p *peer) bool {
+	return len(d.bondedIf(func(p *peer) bool {
 		h := p.hello
-		return h != nil && h.HistoryID == v.historyID && !h.Leaving && !h.Joining && (h.Commands >= v.userIndex || v.lead == h.Member)
+		return h != nil && h.HistoryID == d.historyID && !h.Leaving && !h.Joining && (h.Commands >= d.userIndex || d.lead == h.Member)
 	})) > 0
 }
 
 // recordAbsent records a member that was removed for silence, because it may return for the state. Removals that are
 // replayed while this member catches up are ignored.
-func (v *departure) recordAbsent(row *member.Row) {
-	if !v.r.online() || row.Peer == v.cfg.Self || v.bondedWith(row.Peer) || v.departing(row) || v.provenDead(row) != "" {
+func (d *departure) recordAbsent(row *member.Row) {
+	if !d.r.online() || row.Peer == d.cfg.Self || d.bondedWith(row.Peer) || d.departing(row) || d.provenDead(row) != "" {
 		return
 	}
-	if v.absent == nil {
-		v.absent = make(map[id.PeerID]time.Duration)
+	if d.absent == nil {
+		d.absent = make(map[id.PeerID]time.Duration)
 	}
-	v.absent[row.Peer] = v.now
+	d.absent[row.Peer] = d.now
 }
 
 // awaitsAbsent reports whether a member was recently removed for silence and has not reconnected.
-func (v *departure) awaitsAbsent() bool {
-	maps.DeleteFunc(v.absent, func(who id.PeerID, at time.Duration) bool { return v.bondedWith(who) || v.now-at >= absentTimeout })
-	return len(v.absent) > 0 && v.userIndex > 0
+func (d *departure) awaitsAbsent() bool {
+	maps.DeleteFunc(d.absent, func(who id.PeerID, at time.Duration) bool { return d.bondedWith(who) || d.now-at >= absentTimeout })
+	return len(d.absent) > 0 && d.userIndex > 0
 }
 
 // expectsJoin reports whether a connected peer is unjoined and so is about to join this history.
-func (v *departure) expectsJoin() bool {
-	return len(v.bondedIf(func(p *peer) bool {
+func (d *departure) expectsJoin() bool {
+	return len(d.bondedIf(func(p *peer) bool {
 		return p.hello == nil || p.hello.HistoryID.IsZero() && !p.hello.Leaving
 	})) > 0
 }
 
 // transferDone reports whether no leadership transfer is needed or possible: this member is not the leader, or no other
 // voter remains.
-func (v *departure) transferDone() bool { return !v.isLeader() || !v.anyVoterStaying() }
+func (d *departure) transferDone() bool { return !d.isLeader() || !d.anyVoterStaying() }
 
 // anyVoterStaying reports whether another connected voter is not shutting down.
-func (v *departure) anyVoterStaying() bool {
-	return slices.ContainsFunc(v.table.All(), func(row *member.Row) bool {
-		return row.Voter && row.ID != v.self && v.bondedWith(row.Peer) && !v.isClosing(row)
+func (d *departure) anyVoterStaying() bool {
+	return slices.ContainsFunc(d.table.All(), func(row *member.Row) bool {
+		return row.Voter && row.ID != d.self && d.bondedWith(row.Peer) && !d.isClosing(row)
 	})
 }
 
 // awaitsSpare reports whether this member, which is shutting down, must wait until a spare has taken over its vote. The
 // leader makes that change if its release supports the Closing condition.
-func (v *departure) awaitsSpare() bool {
-	if !v.isShuttingDown() || !v.isVoter() {
+func (d *departure) awaitsSpare() bool {
+	if !d.isShuttingDown() || !d.isVoter() {
 		return false
 	}
-	if !v.isLeader() {
-		leader, ok := v.reachableLeader()
-		if p := v.peers[leader]; ok && (p == nil || p.condition == 0) || !ok && v.now-v.r.leaderChangedAt >= v.cfg.ElectionTimeout {
+	if !d.isLeader() {
+		leader, ok := d.reachableLeader()
+		if p := d.peers[leader]; ok && (p == nil || p.condition == 0) || !ok && d.now-d.r.leaderChangedAt >= d.cfg.ElectionTimeout {
 			return false
 		}
-		if n := len(v.conf.Voters); n > member.Target(n, v.policy.MaxVoters) {
-			return v.anyVoterStaying() // a spare was promoted, and this member is about to be demoted
+		if n := len(d.conf.Voters); n > member.Target(n, d.policy.MaxVoters) {
+			return d.anyVoterStaying() // a spare was promoted, and this member is about to be demoted
 		}
 	}
-	return slices.ContainsFunc(v.table.All(), v.isSpare)
+	return slices.ContainsFunc(d.table.All(), d.isSpare)
 }
 
 // isSpare reports whether a member can take over this member's vote. Its Joining flag counts only once it has
 // acknowledged the hello that announced the shutdown, because an earlier flag may be stale.
-func (v *departure) isSpare(row *member.Row) bool {
-	p := v.peers[row.Peer]
-	if row.Voter || v.preference(row) == member.Observer || v.cfg.Durable && !row.Durable || p == nil || !p.up || p.hello == nil {
+func (d *departure) isSpare(row *member.Row) bool {
+	p := d.peers[row.Peer]
+	if row.Voter || d.preference(row) == member.Observer || d.cfg.Durable && !row.Durable || p == nil || !p.up || p.hello == nil {
 		return false
 	}
 	h := p.hello
-	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 && !(h.Joining && p.ackedVersion == v.r.hellos.version)
+	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 && !(h.Joining && p.ackedVersion == d.r.hellos.version)
 }
 
 // transferLeadership transfers leadership to the best other voter. If there is none, it triggers a membership plan,
 // which promotes a learner because it no longer counts this member. Raft aborts the transfer after an election timeout.
-func (v *departure) transferLeadership() {
-	best, _ := member.Successor(v.r.monitor.states(0))
+func (d *departure) transferLeadership() {
+	best, _ := member.Successor(d.r.monitor.states(0))
 	if best == 0 {
-		v.r.confChanger.schedulePlan()
+		d.r.confChanger.schedulePlan()
 		return
 	}
-	v.rn.TransferLeader(best)
+	d.rn.TransferLeader(best)
 }
 
 // departing reports whether a member has asked to be removed or has left without confirmation. It still counts toward
 // the quorum while it is connected.
-func (v *departure) departing(row *member.Row) bool {
-	if row.ID == v.self {
-		return v.isLeaving()
+func (d *departure) departing(row *member.Row) bool {
+	if row.ID == d.self {
+		return d.isLeaving()
 	}
-	p := v.peers[row.Peer]
+	p := d.peers[row.Peer]
 	announced := p != nil && p.hello != nil && p.hello.Member == row.ID && p.hello.Leaving
-	return announced || v.r.confChanger.leaving[row.ID] || v.departed[row.ID]
+	return announced || d.r.confChanger.leaving[row.ID] || d.departed[row.ID]
 }

@@ -10,12 +10,12 @@ func TestDepartureSteps(t *testing.T) {
 	t.Parallel()
 	idle := departureState{member: true, drained: true}
 	for _, c := range []struct {
-		name          string
-		keep, patient bool
-		now           departureState
-		change        func(*departure, *departureState) // applied after the first step
-		after         time.Duration
-		first, last   leaveStep
+		name              string
+		keep, mustConfirm bool
+		now               departureState
+		change            func(*departure, *departureState) // applied after the first step
+		after             time.Duration
+		first, last       leaveStep
 	}{
 		{name: "in no history", now: departureState{drained: true}, first: leaveFinish},
 		{name: "alone", now: departureState{member: true, drained: true, alone: true}, first: leaveFinish},
@@ -24,7 +24,7 @@ func TestDepartureSteps(t *testing.T) {
 		{name: "retries", now: idle, first: leaveRequest, after: leaveRetryInterval, last: leaveRequest},
 		{name: "waits before retrying", now: idle, first: leaveRequest, after: leaveRetryInterval - 1, last: leaveWait},
 		{name: "unconfirmed", now: idle, first: leaveRequest, after: leaveTimeout, last: leaveAbandon},
-		{name: "unconfirmed, confirmation required", patient: true, now: idle, first: leaveRequest, after: maxLeaveDuration, last: leaveRequest},
+		{name: "unconfirmed, confirmation required", mustConfirm: true, now: idle, first: leaveRequest, after: maxLeaveDuration, last: leaveRequest},
 		{name: "calls in flight", now: departureState{member: true}, first: leaveWait, after: drainTimeout, last: leaveRequest},
 		{name: "successor within its timeout", now: departureState{member: true, drained: true, hasSuccessor: true}, first: leaveRequest, after: successorTimeout - 1, last: leaveRequest},
 		{name: "successor times out", now: departureState{member: true, drained: true, hasSuccessor: true}, first: leaveRequest, after: successorTimeout, last: leaveAbandon},
@@ -39,7 +39,7 @@ func TestDepartureSteps(t *testing.T) {
 	} {
 		v := &newBareReplica().departure
 		v.now = time.Hour
-		if v.activate(c.keep, c.patient); v.activate(true, true) {
+		if v.activate(c.keep, c.mustConfirm); v.activate(true, true) {
 			t.Errorf("%s: a second departure started", c.name)
 		}
 		s := c.now

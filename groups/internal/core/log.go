@@ -295,38 +295,38 @@ func (r *membership) newScanner() logScanner {
 }
 
 // scan processes a normal entry. If visit is not nil, it is called for each call that takes effect.
-func (t *logScanner) scan(e *raftpb.Entry, visit func(session, number uint64, it Item)) error {
+func (sc *logScanner) scan(e *raftpb.Entry, visit func(session, number uint64, it Item)) error {
 	if isControl(e.Data) {
-		return t.applyControl(e.Data)
+		return sc.applyControl(e.Data)
 	}
-	if at, _ := calls.StampOf(e.Data); at > t.time {
-		t.time = at
+	if at, _ := calls.StampOf(e.Data); at > sc.time {
+		sc.time = at
 	}
 	var session uint64
 	return calls.EachItem(e.Data, func(s uint64, _ int) { session = s }, func(number uint64, count int, payload []byte) {
-		if t.mergeState.Phase != genesis.Active || !t.accept(session, number) {
+		if sc.mergeState.Phase != genesis.Active || !sc.accept(session, number) {
 			return
 		}
 		if visit != nil {
-			visit(session, number, Item{First: t.userIndex + 1, Count: count, Payload: payload, Time: t.time, Types: t.policy.Types})
+			visit(session, number, Item{First: sc.userIndex + 1, Count: count, Payload: payload, Time: sc.time, Types: sc.policy.Types})
 		}
-		t.userIndex += Index(count)
+		sc.userIndex += Index(count)
 	})
 }
 
-func (t *logScanner) accept(session, number uint64) bool {
-	if t.lastSeq == nil {
-		return t.sessions.Take(session, number)
+func (sc *logScanner) accept(session, number uint64) bool {
+	if sc.lastSeq == nil {
+		return sc.sessions.Take(session, number)
 	}
-	if number <= t.lastSeq[session] {
+	if number <= sc.lastSeq[session] {
 		return false
 	}
-	t.lastSeq[session] = number
+	sc.lastSeq[session] = number
 	return true
 }
 
 // applyControl applies a control entry.
-func (t *controlState) applyControl(data []byte) error {
+func (c *controlState) applyControl(data []byte) error {
 	kind, payload, err := splitControl(data)
 	if err != nil {
 		return err
@@ -336,19 +336,19 @@ func (t *controlState) applyControl(data []byte) error {
 		return nil
 	case kind == controlPolicy:
 		p, err := decodePolicy(payload)
-		if err == nil && takesEffect(&t.mergeState, &t.policy, &p) {
-			t.policy = p
+		if err == nil && takesEffect(&c.mergeState, &c.policy, &p) {
+			c.policy = p
 		}
 		return err
 	case kind == controlFence:
-		t.mergeState.Fence()
+		c.mergeState.Fence()
 		return nil
 	case kind >= controlFreeze && kind <= controlDissolve:
 		x, err := genesis.Decode(kind, payload)
 		if err != nil {
 			return err
 		}
-		t.mergeState.Apply(&x)
+		c.mergeState.Apply(&x)
 		return nil
 	default:
 		return fmt.Errorf("%w: kind %d", errControl, kind)

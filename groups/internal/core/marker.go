@@ -34,136 +34,136 @@ type markers struct {
 	proposedAt time.Duration // time of the last proposal, or zero
 }
 
-func (s *markers) want(now time.Duration) { s.wanted, s.wantedAt = true, now }
+func (ms *markers) want(now time.Duration) { ms.wanted, ms.wantedAt = true, now }
 
 // startAt records that the log starts after a snapshot at index.
-func (s *markers) startAt(index uint64) { s.latest = index }
+func (ms *markers) startAt(index uint64) { ms.latest = index }
 
-func (s *markers) idle() bool { return !s.wanted && s.proposed == 0 }
+func (ms *markers) idle() bool { return !ms.wanted && ms.proposed == 0 }
 
 // onMemberAdded requests a marker in advance if a new member will need a snapshot.
-func (s *markers) onMemberAdded() {
-	if first, err := s.log.FirstIndex(); err == nil && first > firstIndex+1 && s.cfg.Snapshots {
-		s.want(s.now)
+func (ms *markers) onMemberAdded() {
+	if first, err := ms.log.FirstIndex(); err == nil && first > firstIndex+1 && ms.cfg.Snapshots {
+		ms.want(ms.now)
 	}
 }
 
 // proposeDue proposes the markers and roots that are due.
-func (s *markers) proposeDue() {
-	l := &s.r.leader
-	if !s.isLeader() || l.Fresh {
+func (ms *markers) proposeDue() {
+	l := &ms.r.leader
+	if !ms.isLeader() || l.Fresh {
 		return
 	}
-	s.r.leader.trackCommit()
-	if s.wanted && s.r.leader.stuck() {
-		s.force()
+	ms.r.leader.trackCommit()
+	if ms.wanted && ms.r.leader.stuck() {
+		ms.force()
 	}
-	if !s.r.leader.ownTermCommitted() || s.delivered < l.termStart {
+	if !ms.r.leader.ownTermCommitted() || ms.delivered < l.termStart {
 		return
 	}
 	busy := false // the newest snapshot may still become available to offer
-	for _, sn := range s.r.snapshots.all {
+	for _, sn := range ms.r.snapshots.all {
 		if sn.forced || !sn.inheritedFrom.IsZero() {
 			continue
 		}
 		busy = !sn.invalid && !sn.offerable()
-		if sn.written && !sn.invalid && !sn.isAgreed && sn.proposed != s.term {
+		if sn.written && !sn.invalid && !sn.isAgreed && sn.proposed != ms.term {
 			p := binary.AppendUvarint([]byte{markerRoot}, sn.index)
-			if s.rn.Propose(control(controlMarker, append(p, sn.root[:]...))) {
-				sn.proposed = s.term
+			if ms.rn.Propose(control(controlMarker, append(p, sn.root[:]...))) {
+				sn.proposed = ms.term
 			}
 		}
 	}
-	if s.wanted && s.now-s.wantedAt > snapshotRequestTTL {
-		s.wanted = false
+	if ms.wanted && ms.now-ms.wantedAt > snapshotRequestTTL {
+		ms.wanted = false
 	}
-	if !s.wanted && !s.due() || busy || s.proposed == s.term || s.proposedAt != 0 && s.now-s.proposedAt < s.interval() {
+	if !ms.wanted && !ms.due() || busy || ms.proposed == ms.term || ms.proposedAt != 0 && ms.now-ms.proposedAt < ms.interval() {
 		return
 	}
-	if len(s.r.snapshots.all) >= maxSnapshots && s.inUse(s.r.snapshots.all[0]) && !s.outgrown() {
+	if len(ms.r.snapshots.all) >= maxSnapshots && ms.inUse(ms.r.snapshots.all[0]) && !ms.outgrown() {
 		return // a member is using the snapshot that would be dropped
 	}
-	if s.rn.Propose(control(controlMarker, binary.AppendUvarint([]byte{markerTake}, uint64(s.cfg.ChunkBytes)))) {
-		s.proposed, s.proposedAt = s.term, s.now
+	if ms.rn.Propose(control(controlMarker, binary.AppendUvarint([]byte{markerTake}, uint64(ms.cfg.ChunkBytes)))) {
+		ms.proposed, ms.proposedAt = ms.term, ms.now
 	}
 }
 
 // due reports whether a persistent log, on this member or another, has grown enough to need a new snapshot.
-func (s *markers) due() bool {
-	if !s.cfg.Snapshots {
+func (ms *markers) due() bool {
+	if !ms.cfg.Snapshots {
 		return false
 	}
-	if !s.r.snapshots.persistent {
-		return s.exceeds(s.delivered-min(s.latest, s.delivered), s.r.snapshots.bytesAtMarker) && s.table.Durable()
+	if !ms.r.snapshots.persistent {
+		return ms.exceeds(ms.delivered-min(ms.latest, ms.delivered), ms.r.snapshots.bytesAtMarker) && ms.table.Durable()
 	}
-	first, err := s.log.FirstIndex()
+	first, err := ms.log.FirstIndex()
 	if err != nil {
 		return false
 	}
 	since, logged := first-1, int64(0)
-	if n := len(s.r.snapshots.all); n > 0 {
-		since, logged = max(since, s.r.snapshots.all[n-1].index), s.r.snapshots.all[n-1].loggedBytes
+	if n := len(ms.r.snapshots.all); n > 0 {
+		since, logged = max(since, ms.r.snapshots.all[n-1].index), ms.r.snapshots.all[n-1].loggedBytes
 	}
-	return s.exceeds(s.delivered-min(since, s.delivered), logged)
+	return ms.exceeds(ms.delivered-min(since, ms.delivered), logged)
 }
 
 // exceeds reports whether the entries after a marker call for the next marker. entries is their number, and logged is
 // snapshots.loggedBytes at that marker. The limit is half of MaxLogBytes, so that the snapshot is written before the
 // log is full.
-func (s *markers) exceeds(entries uint64, logged int64) bool {
-	return entries > uint64(s.cfg.MaxLogEntries) || s.r.snapshots.loggedBytes-logged > s.cfg.MaxLogBytes/2
+func (ms *markers) exceeds(entries uint64, logged int64) bool {
+	return entries > uint64(ms.cfg.MaxLogEntries) || ms.r.snapshots.loggedBytes-logged > ms.cfg.MaxLogBytes/2
 }
 
 // interval returns the minimum time between two markers. It is short while large commands fill the log quickly.
-func (s *markers) interval() time.Duration {
-	if s.exceeds(0, s.r.snapshots.bytesAtMarker) && s.table.Durable() {
-		return s.cfg.Tick
+func (ms *markers) interval() time.Duration {
+	if ms.exceeds(0, ms.r.snapshots.bytesAtMarker) && ms.table.Durable() {
+		return ms.cfg.Tick
 	}
 	return markerInterval
 }
 
 // outgrown reports whether a durable log needs a new snapshot even though that aborts the fetch of an older one.
-func (s *markers) outgrown() bool {
-	first, err := s.log.FirstIndex()
-	return err == nil && s.r.snapshots.persistent && s.due() && !s.cfg.mayPin(s.delivered+1-first, s.log.Size())
+func (ms *markers) outgrown() bool {
+	first, err := ms.log.FirstIndex()
+	return err == nil && ms.r.snapshots.persistent && ms.due() && !ms.cfg.mayPin(ms.delivered+1-first, ms.log.Size())
 }
 
 // inUse reports whether a member has been sent the snapshot, or recently reported fetching it, and has not finished.
-func (s *markers) inUse(sn *snapshot) (yes bool) {
-	if sn.lastFetched != 0 && s.now-sn.lastFetched < 3*reportInterval {
+func (ms *markers) inUse(sn *snapshot) (yes bool) {
+	if sn.lastFetched != 0 && ms.now-sn.lastFetched < 3*reportInterval {
 		return true
 	}
-	s.rn.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
+	ms.rn.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
 		yes = yes || p.State == tracker.StateSnapshot && p.PendingSnapshot == sn.index
 	})
 	return yes
 }
 
 // force takes a snapshot without a marker, unless a suitable snapshot exists.
-func (s *markers) force() {
-	first, err := s.log.FirstIndex()
+func (ms *markers) force() {
+	first, err := ms.log.FirstIndex()
 	if err != nil {
 		return
 	}
-	for _, sn := range s.r.snapshots.all {
-		if !sn.invalid && sn.inheritedFrom.IsZero() && covers(sn.conf, s.conf) && sn.index+1 >= first {
+	for _, sn := range ms.r.snapshots.all {
+		if !sn.invalid && sn.inheritedFrom.IsZero() && covers(sn.conf, ms.conf) && sn.index+1 >= first {
 			sn.forced = true // an existing snapshot works just as well
 			return
 		}
 	}
-	term, err := s.log.Term(s.delivered)
+	term, err := ms.log.Term(ms.delivered)
 	if err != nil {
 		return
 	}
-	run := Apply{RaftIndex: s.r.offset + s.delivered, Term: term}
-	run.Marker = s.take(s.delivered, term, s.cfg.ChunkBytes, true)
-	s.r.deliver(run)
+	run := Apply{RaftIndex: ms.r.offset + ms.delivered, Term: term}
+	run.Marker = ms.take(ms.delivered, term, ms.cfg.ChunkBytes, true)
+	ms.r.deliver(run)
 }
 
 // take returns a request for the driver to take a snapshot at the given position.
-func (s *markers) take(index, term uint64, chunk int, forced bool) *Marker {
-	sn := s.r.snapshots.add(snapshot{index: index, term: term, userIndex: s.userIndex, conf: s.conf, forced: forced})
-	return &Marker{ID: sn.id, Index: index, Chunk: chunk, State: s.stateAt(index, term).Encode()}
+func (ms *markers) take(index, term uint64, chunk int, forced bool) *Marker {
+	sn := ms.r.snapshots.add(snapshot{index: index, term: term, userIndex: ms.userIndex, conf: ms.conf, forced: forced})
+	return &Marker{ID: sn.id, Index: index, Chunk: chunk, State: ms.stateAt(index, term).Encode()}
 }
 
 // markerEntry is a decoded controlMarker entry.
@@ -194,32 +194,32 @@ func decodeMarker(b []byte) (m markerEntry, err error) {
 }
 
 // commit applies a committed controlMarker entry.
-func (s *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
+func (ms *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 	m, err := decodeMarker(payload)
 	switch {
 	case err != nil:
 		return err
 	case m.take:
-		s.takeMarker(e, m.chunk, out)
+		ms.takeMarker(e, m.chunk, out)
 		return nil
 	default:
-		return s.agree(m.index, m.root)
+		return ms.agree(m.index, m.root)
 	}
 }
 
 // takeMarker requests a snapshot at the position of e.
-func (s *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
-	s.proposed, s.latest, s.r.snapshots.bytesAtMarker = 0, e.GetIndex(), s.r.snapshots.loggedBytes
-	if s.cfg.Snapshots && !s.r.snapshots.starved() {
-		out.Marker = s.take(e.GetIndex(), e.GetTerm(), chunk, false)
+func (ms *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
+	ms.proposed, ms.latest, ms.r.snapshots.bytesAtMarker = 0, e.GetIndex(), ms.r.snapshots.loggedBytes
+	if ms.cfg.Snapshots && !ms.r.snapshots.starved() {
+		out.Marker = ms.take(e.GetIndex(), e.GetTerm(), chunk, false)
 	}
 }
 
 // agree records the agreed root for the marker at index.
-func (s *markers) agree(index uint64, root Root) error {
-	if !s.r.fetcher.verifyRoot(index, root) {
+func (ms *markers) agree(index uint64, root Root) error {
+	if !ms.r.fetcher.verifyRoot(index, root) {
 		return errRootMismatch
 	}
-	s.r.snapshots.agree(index, root)
+	ms.r.snapshots.agree(index, root)
 	return nil
 }

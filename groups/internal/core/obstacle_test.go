@@ -8,7 +8,7 @@ import (
 
 // bootstrapsDespite gives a lone member the obstacles for two minutes. It reports whether the member bootstraps a group
 // during that time and, if not, how long it takes once the obstacles are gone.
-func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwhile bool, after time.Duration) {
+func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (during bool, after time.Duration) {
 	t.Helper()
 	c := newCluster()
 	n := c.start("a", set)
@@ -28,14 +28,14 @@ func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (meanwh
 
 func TestObstaclesBlockBootstrap(t *testing.T) {
 	t.Parallel()
-	rejected, silent, listed := Obstacle{Text: "refused", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
+	rejected, silent, listed := Obstacle{Text: "rejected", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
 	alone := func(c *Config) { c.FoundAlone = true }
 	for _, x := range []struct {
-		name  string
-		list  []Obstacle
-		set   func(*Config)
-		while bool          // bootstraps despite the obstacles
-		after time.Duration // minimum delay after the obstacles are gone
+		name   string
+		list   []Obstacle
+		set    func(*Config)
+		during bool          // bootstraps despite the obstacles
+		after  time.Duration // minimum delay after the obstacles are gone
 	}{
 		{"nothing", nil, nil, true, 0},
 		{"rejected", []Obstacle{rejected}, nil, false, 3 * time.Second},
@@ -43,9 +43,9 @@ func TestObstaclesBlockBootstrap(t *testing.T) {
 		{"listed", []Obstacle{listed}, nil, false, 0},
 		{"FoundAlone", []Obstacle{rejected, silent, listed}, alone, true, 0},
 	} {
-		while, after := bootstrapsDespite(t, x.list, x.set)
-		if while != x.while || after < x.after || after > x.after+time.Second {
-			t.Errorf("%s: bootstrapped despite obstacles: %v, want %v; delay afterward: %v, want %v", x.name, while, x.while, after, x.after)
+		during, after := bootstrapsDespite(t, x.list, x.set)
+		if during != x.during || after < x.after || after > x.after+time.Second {
+			t.Errorf("%s: bootstrapped despite obstacles: %v, want %v; delay afterward: %v, want %v", x.name, during, x.during, after, x.after)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestQuorumOverridesOnlySilentObstacles(t *testing.T) {
 		if online := a.status.Online && b.status.Online; online == o.Rejected {
 			t.Errorf("%+v: online: %v", o, online)
 		}
-		if o.Rejected && (!a.status.BootstrapBlocked || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the others")) {
+		if o.Rejected && (!a.status.BootstrapBlocked || !strings.Contains(a.status.Reason, "the peer") || !strings.Contains(b.status.Reason, "the status of the other members")) {
 			t.Errorf("%+v: a's reason is %q, b's reason is %q", o, a.status.Reason, b.status.Reason)
 		}
 	}

@@ -96,39 +96,39 @@ type policyManager struct{ component }
 const policyRetryInterval = 300 * time.Millisecond
 
 // process takes the next step of a policy change.
-func (s *policyManager) process(q *Request) (a Response, done bool) {
+func (pm *policyManager) process(q *Request) (a Response, done bool) {
 	a = Response{Request: q}
-	if s.rn != nil && s.policy.Change == q.change {
+	if pm.rn != nil && pm.policy.Change == q.change {
 		return a, true
 	}
-	if q.sent && s.policy.Revision >= q.revision {
+	if q.sent && pm.policy.Revision >= q.revision {
 		q.sent = false // another change came first
 	}
-	leader, reachable := s.reachableLeader()
+	leader, reachable := pm.reachableLeader()
 	switch {
 	case q.committed:
 		return a, true
-	case s.fenced():
+	case pm.fenced():
 		a.Outcome, a.Failure = FailedFenced, "the group no longer accepts commands"
 		return a, true
 	case q.canceled:
 		a.Outcome, a.Failure = q.outcome(FailedCancelled), "the request was canceled"
 		return a, true
-	case !reachable && s.now-max(q.since, s.r.leaderlessSince()) >= s.cfg.Patience:
-		a.Outcome, a.Failure = q.outcome(FailedOffline), s.r.reporter.why()
+	case !reachable && pm.now-max(q.since, pm.r.leaderlessSince()) >= pm.cfg.Patience:
+		a.Outcome, a.Failure = q.outcome(FailedOffline), pm.r.reporter.why()
 		return a, true
-	case !reachable || s.now-q.lastAttempt < policyRetryInterval:
+	case !reachable || pm.now-q.lastAttempt < policyRetryInterval:
 		return a, false
 	}
-	q.lastAttempt = s.now
-	next := q.Update.ApplyTo(s.policy)
-	next.Revision, next.Change = s.policy.Revision+1, q.change
-	m := &wire.SetPolicy{HistoryID: s.historyID, Policy: next}
+	q.lastAttempt = pm.now
+	next := q.Update.ApplyTo(pm.policy)
+	next.Revision, next.Change = pm.policy.Revision+1, q.change
+	m := &wire.SetPolicy{HistoryID: pm.historyID, Policy: next}
 	q.sent, q.revision = true, next.Revision
-	if s.isLeader() {
-		s.onSetPolicy(s.cfg.Self, m)
+	if pm.isLeader() {
+		pm.onSetPolicy(pm.cfg.Self, m)
 	} else {
-		s.send(leader, m)
+		pm.send(leader, m)
 	}
 	return a, false
 }
@@ -142,40 +142,40 @@ func (q *Request) outcome(f Failure) Failure {
 }
 
 // onSetPolicy appends a policy change to the log, unless another control entry is pending. The requester retries.
-func (s *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
-	if l := &s.r.leader; !s.mayChange() || l.lastControl > s.delivered || !m.Policy.Valid() || m.Policy.Revision != s.policy.Revision+1 || m.Policy.Types != s.policy.Types {
+func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
+	if l := &pm.r.leader; !pm.mayChange() || l.lastControl > pm.delivered || !m.Policy.Valid() || m.Policy.Revision != pm.policy.Revision+1 || m.Policy.Types != pm.policy.Types {
 		return
 	}
-	s.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
+	pm.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
 }
 
 // mayChange reports whether this member is the leader and its history currently allows policy changes.
-func (s *policyManager) mayChange() bool {
-	l := &s.r.leader
-	return s.isLeader() && !l.Fresh && s.r.leader.ownTermCommitted() && !s.r.rounds.paused() && l.tail.mergeState.Phase == genesis.Active
+func (pm *policyManager) mayChange() bool {
+	l := &pm.r.leader
+	return pm.isLeader() && !l.Fresh && pm.r.leader.ownTermCommitted() && !pm.r.rounds.paused() && l.tail.mergeState.Phase == genesis.Active
 }
 
 // commit applies a committed policy change. A frozen history ignores changes, so that all its members merge under the
 // same policy.
-func (s *policyManager) commit(payload []byte) error {
+func (pm *policyManager) commit(payload []byte) error {
 	p, err := decodePolicy(payload)
 	if err != nil {
 		return err
 	}
-	if !takesEffect(&s.mergeState, &s.policy, &p) {
+	if !takesEffect(&pm.mergeState, &pm.policy, &p) {
 		return nil
 	}
-	before := s.policy.Types
-	s.policy = p
-	if err := s.onTypesCommitted(before); err != nil {
+	before := pm.policy.Types
+	pm.policy = p
+	if err := pm.onTypesCommitted(before); err != nil {
 		return err
 	}
 	if before != p.Types {
-		s.r.hellos.announce()
+		pm.r.hellos.announce()
 	}
-	s.r.membersChanged()
-	s.r.confChanger.policyChanged()
-	s.r.requests.policyChanged(p.Change)
+	pm.r.membersChanged()
+	pm.r.confChanger.policyChanged()
+	pm.r.requests.policyChanged(p.Change)
 	return nil
 }
 

@@ -157,7 +157,7 @@ func TestNoVoteForSmallerQuorum(t *testing.T) {
 		a.eng.Receive(c.now, b.peer, m)
 		a.flush()
 		if len(c.queue) > sent || a.eng.bootstrapper.ballot.Promised.Round != 0 {
-			t.Errorf("%T was answered", m)
+			t.Errorf("the member responded to %T", m)
 		}
 	}
 	a.eng.Receive(c.now, b.peer, &wire.Accept{Ballot: wire.Ballot{Round: 1, Who: 1}, Expect: 4, Value: value})

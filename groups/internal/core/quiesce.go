@@ -40,18 +40,18 @@ type idler interface{ idle() bool }
 
 // quiescence runs at the end of a Flush. It returns the state for the driver if the engine may quiesce, and nil
 // otherwise. busy means that the Flush produced other work.
-func (s *quiescer) quiescence(busy bool) *Quiescence {
-	if busy || s.r.stopped || s.fatal != nil || !s.settled() {
-		s.busyAt = s.now
+func (q *quiescer) quiescence(busy bool) *Quiescence {
+	if busy || q.r.stopped || q.fatal != nil || !q.settled() {
+		q.busyAt = q.now
 		return nil
 	}
-	if s.now-s.busyAt < max(quiesceDelay, 2*s.leaderHeartbeat()) {
+	if q.now-q.busyAt < max(quiesceDelay, 2*q.leaderHeartbeat()) {
 		return nil
 	}
-	every, election := int(s.leaderHeartbeat()/s.cfg.Tick), int(s.leaderTimeout()/s.cfg.Tick)
-	x := &Quiescence{IsLeader: s.isLeader(), Term: s.term, Leader: s.lead, HeartbeatTicks: every, limit: min(2*every, election), contact: s.r.election.contact}
-	for _, row := range s.table.All() {
-		if row.ID != s.self && (x.IsLeader || row.ID == s.lead) {
+	every, election := int(q.leaderHeartbeat()/q.cfg.Tick), int(q.leaderTimeout()/q.cfg.Tick)
+	x := &Quiescence{IsLeader: q.isLeader(), Term: q.term, Leader: q.lead, HeartbeatTicks: every, limit: min(2*every, election), contact: q.r.election.contact}
+	for _, row := range q.table.All() {
+		if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
 		}
 	}
@@ -77,27 +77,27 @@ func (o *Output) busy() bool {
 }
 
 // settled reports whether all components are idle and this member and its peers are up to date.
-func (s *quiescer) settled() bool {
-	if s.rn == nil || !s.r.session.Idle() || !s.r.reads.Idle() || !s.r.online() || !s.caughtUp() {
+func (q *quiescer) settled() bool {
+	if q.rn == nil || !q.r.session.Idle() || !q.r.reads.Idle() || !q.r.online() || !q.caughtUp() {
 		return false
 	}
 	for _, p := range [...]idler{
-		s.rn, &s.r.requests, &s.r.disk, &s.r.snapshots, &s.r.markers, &s.r.fetcher, &s.r.recoverer, &s.r.rounds, &s.r.election.schedule, &s.r.departure, &s.r.fencer,
-		&s.r.merger,
+		q.rn, &q.r.requests, &q.r.disk, &q.r.snapshots, &q.r.markers, &q.r.fetcher, &q.r.recoverer, &q.r.rounds, &q.r.election.schedule, &q.r.departure, &q.r.fencer,
+		&q.r.merger,
 	} {
 		if !p.idle() {
 			return false
 		}
 	}
-	for _, p := range s.peers {
-		if p.up && (p.hello == nil || p.hello.HistoryID != s.historyID || p.ackedVersion != s.r.hellos.version || s.table.Get(p.hello.Member) == nil) {
+	for _, p := range q.peers {
+		if p.up && (p.hello == nil || p.hello.HistoryID != q.historyID || p.ackedVersion != q.r.hellos.version || q.table.Get(p.hello.Member) == nil) {
 			return false
 		}
 	}
-	if s.isLeader() {
-		return s.r.leader.settled()
+	if q.isLeader() {
+		return q.r.leader.settled()
 	}
-	return s.bondedWith(s.leaderPeer()) && s.table.Get(s.self) != nil && s.r.election.silence() < 2*s.leaderHeartbeat()
+	return q.bondedWith(q.leaderPeer()) && q.table.Get(q.self) != nil && q.r.election.silence() < 2*q.leaderHeartbeat()
 }
 
 // Quiescence is the state with which the driver stands in for a quiescent engine. It is not safe for concurrent use.
@@ -118,22 +118,22 @@ type Quiescence struct {
 
 // Tick counts a tick. It returns true if a peer has been silent for too long. The driver must then wake the engine and
 // pass this tick to it.
-func (x *Quiescence) Tick() bool {
-	silent := x.contact.ticks // the leader's silence may predate the quiescence
-	if x.IsLeader {
-		silent = x.ticks - x.oldest()
+func (q *Quiescence) Tick() bool {
+	silent := q.contact.ticks // the leader's silence may predate the quiescence
+	if q.IsLeader {
+		silent = q.ticks - q.oldest()
 	}
-	if silent+1 > x.limit {
+	if silent+1 > q.limit {
 		return true
 	}
-	x.ticks++
-	x.contact.tick()
+	q.ticks++
+	q.contact.tick()
 	return false
 }
 
-func (x *Quiescence) oldest() int {
-	oldest := x.ticks
-	for _, at := range x.lastHeard {
+func (q *Quiescence) oldest() int {
+	oldest := q.ticks
+	for _, at := range q.lastHeard {
 		oldest = min(oldest, at)
 	}
 	return oldest
@@ -141,25 +141,25 @@ func (x *Quiescence) oldest() int {
 
 // HandlePulse handles a pulse. It returns true if the driver should respond with Pulsed, and false if the message must
 // go to the engine.
-func (x *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
-	if x.IsLeader || m.Term != x.Term || m.Member != x.Leader || from != x.Peers[0] {
+func (q *Quiescence) HandlePulse(from id.PeerID, m *wire.Pulse) bool {
+	if q.IsLeader || m.Term != q.Term || m.Member != q.Leader || from != q.Peers[0] {
 		return false
 	}
-	return x.MarkAlive(from)
+	return q.MarkAlive(from)
 }
 
 // HandlePulsed handles the response to a pulse. It returns false if the message must go to the engine.
-func (x *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
-	return x.IsLeader && m.Term == x.Term && x.MarkAlive(from)
+func (q *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
+	return q.IsLeader && m.Term == q.Term && q.MarkAlive(from)
 }
 
 // MarkAlive records a message of the current term from a peer. It returns false if the peer is not in Peers.
-func (x *Quiescence) MarkAlive(from id.PeerID) bool {
-	for i, who := range x.Peers {
+func (q *Quiescence) MarkAlive(from id.PeerID) bool {
+	for i, who := range q.Peers {
 		if who == from {
-			x.lastHeard[i] = x.ticks
-			if !x.IsLeader {
-				x.contact.record(x.Leader, x.Term, x.HeartbeatTicks)
+			q.lastHeard[i] = q.ticks
+			if !q.IsLeader {
+				q.contact.record(q.Leader, q.Term, q.HeartbeatTicks)
 			}
 			return true
 		}
@@ -177,53 +177,53 @@ func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 }
 
 // wake replays to raft the heartbeats and ticks that it missed during quiescence.
-func (s *quiescer) wake(x *Quiescence) {
-	s.r.election.contact = x.contact
+func (q *quiescer) wake(x *Quiescence) {
+	q.r.election.contact = x.contact
 	oldest := x.oldest()
 	for i, who := range x.Peers {
-		if p := s.peers[who]; p != nil && p.up && x.lastHeard[i] > 0 {
-			p.lastSeen = max(p.lastSeen, s.now-time.Duration(x.ticks-x.lastHeard[i])*s.cfg.Tick)
+		if p := q.peers[who]; p != nil && p.up && x.lastHeard[i] > 0 {
+			p.lastSeen = max(p.lastSeen, q.now-time.Duration(x.ticks-x.lastHeard[i])*q.cfg.Tick)
 			if !x.IsLeader {
-				s.lastLeaderContact = max(s.lastLeaderContact, p.lastSeen)
+				q.lastLeaderContact = max(q.lastLeaderContact, p.lastSeen)
 			}
-			s.stepHeartbeat(x.IsLeader, x.members[i])
+			q.stepHeartbeat(x.IsLeader, x.members[i])
 		}
 	}
 	for range x.ticks - oldest {
-		s.r.election.tickRaft()
+		q.r.election.tickRaft()
 	}
 	for i, at := range x.lastHeard {
 		if x.IsLeader && at > oldest {
-			s.stepHeartbeat(true, x.members[i])
+			q.stepHeartbeat(true, x.members[i])
 		}
 	}
 }
 
 // stepHeartbeat passes raft a synthetic heartbeat or heartbeat response.
-func (s *quiescer) stepHeartbeat(response bool, from uint64) {
-	typ, to, term := raftpb.MsgHeartbeat, s.self, s.term
+func (q *quiescer) stepHeartbeat(response bool, from uint64) {
+	typ, to, term := raftpb.MsgHeartbeat, q.self, q.term
 	if response {
 		typ = raftpb.MsgHeartbeatResp
 	}
-	s.rn.Step(&raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term})
+	q.rn.Step(&raftpb.Message{Type: &typ, From: &from, To: &to, Term: &term})
 }
 
 // onPulse handles a pulse while this member is not quiescent.
-func (s *quiescer) onPulse(from id.PeerID, m *wire.Pulse) {
-	if s.rn == nil {
+func (q *quiescer) onPulse(from id.PeerID, m *wire.Pulse) {
+	if q.rn == nil {
 		return
 	}
-	typ, to := raftpb.MsgHeartbeat, s.self
-	s.r.filter.onRaft(from, &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
+	typ, to := raftpb.MsgHeartbeat, q.self
+	q.r.filter.onRaft(from, &wire.Raft{HistoryID: q.historyID, Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
 }
 
 // onPulsed handles the response to a pulse while this member is not quiescent.
-func (s *quiescer) onPulsed(from id.PeerID, m *wire.Pulsed) {
-	if !s.isLeader() || m.Term != s.term {
+func (q *quiescer) onPulsed(from id.PeerID, m *wire.Pulsed) {
+	if !q.isLeader() || m.Term != q.term {
 		return
 	}
-	for _, row := range s.table.ByPeer(from) {
-		s.stepHeartbeat(true, row.ID)
+	for _, row := range q.table.ByPeer(from) {
+		q.stepHeartbeat(true, row.ID)
 	}
 }
 
@@ -255,18 +255,18 @@ func isAnswered(m *raftpb.Message) bool {
 }
 
 // heartbeatState returns the state that the driver may use until the next Flush.
-func (s *quiescer) heartbeatState() (b HeartbeatState) {
-	if s.rn == nil || s.lead == 0 || !s.isLeader() && s.catchUpIndex == 0 || s.fatal != nil || s.r.stopped || s.muted || s.r.rounds.paused() {
+func (q *quiescer) heartbeatState() (b HeartbeatState) {
+	if q.rn == nil || q.lead == 0 || !q.isLeader() && q.catchUpIndex == 0 || q.fatal != nil || q.r.stopped || q.muted || q.r.rounds.paused() {
 		return b
 	}
-	b = HeartbeatState{historyID: s.historyID, self: s.self, leader: s.lead, term: s.term}
-	if !s.isLeader() {
-		b.peer = s.leaderPeer()
-	} else if b.confirmed = s.r.reads.Rounds; s.r.reads.Running() && b.confirmed > 0 {
+	b = HeartbeatState{historyID: q.historyID, self: q.self, leader: q.lead, term: q.term}
+	if !q.isLeader() {
+		b.peer = q.leaderPeer()
+	} else if b.confirmed = q.r.reads.Rounds; q.r.reads.Running() && b.confirmed > 0 {
 		b.confirmed-- // only one round runs at a time
 	}
-	if s.isLeader() {
-		b.direct = s.r.confirmer.directState()
+	if q.isLeader() {
+		b.direct = q.r.confirmer.directState()
 	}
 	return b
 }

@@ -51,13 +51,13 @@ func TestRaftRespondsToFormerLeaders(t *testing.T) {
 		n.receive(3, raftpb.MsgHeartbeat, 7, nil)
 		n.settle(t)
 		n.receive(2, typ, 5, nil)
-		told := false
+		notified := false
 		for _, rd := range n.settle(t) {
 			for _, m := range rd.Messages {
-				told = told || m.GetTo() == 2 && m.GetTerm() == 7
+				notified = notified || m.GetTo() == 2 && m.GetTerm() == 7
 			}
 		}
-		if !told {
+		if !notified {
 			t.Errorf("%v of term 5 got no response from a member in term 7", typ)
 		}
 	}
@@ -69,22 +69,22 @@ func TestRaftRespondsToFormerLeaders(t *testing.T) {
 // defects: 7
 func TestRaftVotesOncePerTerm(t *testing.T) {
 	n := newNode(t, 1, 2, 3, 4, 5)
-	vote := func(from uint64, term uint64) (granted, answered bool) {
+	vote := func(from uint64, term uint64) (granted, responded bool) {
 		n.receive(from, raftpb.MsgVote, term, func(m *raftpb.Message) { m.Index, m.LogTerm = new(uint64(1)), new(uint64(1)) })
 		for _, rd := range n.settle(t) {
 			for _, m := range rd.Messages {
 				if m.GetTo() == from && m.GetType() == raftpb.MsgVoteResp {
-					granted, answered = !m.GetReject(), true
+					granted, responded = !m.GetReject(), true
 				}
 			}
 		}
-		return granted, answered
+		return granted, responded
 	}
 	if granted, _ := vote(2, 5); !granted {
 		t.Error("the first candidate did not get the vote")
 	}
-	if granted, answered := vote(3, 5); granted || !answered {
-		t.Errorf("second candidate of the term: granted %v, responded %v", granted, answered)
+	if granted, responded := vote(3, 5); granted || !responded {
+		t.Errorf("second candidate of the term: granted %v, responded %v", granted, responded)
 	}
 	// The vote is persisted, so the member does not vote again after a restart.
 	if state, _, err := n.store.InitialState(); err != nil || state.GetVote() != 2 || state.GetTerm() != 5 {

@@ -134,12 +134,12 @@ func TestRaftReadsBeforeOwnTerm(t *testing.T) {
 		n.ready(t)
 	}
 	n.ReadIndex([]byte("read"))
-	var answers []raft.ReadState
+	var reads []raft.ReadState
 	for _, rd := range n.settle(t) {
-		answers = append(answers, rd.ReadStates...)
+		reads = append(reads, rd.ReadStates...)
 	}
-	if len(answers) != 1 || answers[0].Index >= acknowledged {
-		t.Errorf("raft returned %v with index %d acknowledged; the engine's workaround may be obsolete", answers, acknowledged)
+	if len(reads) != 1 || reads[0].Index >= acknowledged {
+		t.Errorf("raft returned %v with index %d acknowledged; the engine's workaround may be obsolete", reads, acknowledged)
 	}
 }
 

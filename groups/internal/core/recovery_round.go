@@ -59,211 +59,211 @@ type pause struct {
 }
 
 // paused reports whether this member is paused by any recovery round.
-func (v *recoveryRounds) paused() bool {
-	return slices.ContainsFunc(v.pauses, func(p pause) bool { return v.now < p.until })
+func (rr *recoveryRounds) paused() bool {
+	return slices.ContainsFunc(rr.pauses, func(p pause) bool { return rr.now < p.until })
 }
 
 // pausedBy reports whether this member is paused by the given round.
-func (v *recoveryRounds) pausedBy(round uint64) bool {
-	return slices.ContainsFunc(v.pauses, func(p pause) bool { return p.round == round && v.now < p.until })
+func (rr *recoveryRounds) pausedBy(round uint64) bool {
+	return slices.ContainsFunc(rr.pauses, func(p pause) bool { return p.round == round && rr.now < p.until })
 }
 
-func (v *recoveryRounds) idle() bool { return v.own == nil && !v.paused() }
+func (rr *recoveryRounds) idle() bool { return rr.own == nil && !rr.paused() }
 
 // start asks the reachable members to pause writes and report their last entry.
-func (v *recoveryRounds) start(reason wire.Reason, survivors []id.PeerID, q *Request) {
+func (rr *recoveryRounds) start(reason wire.Reason, survivors []id.PeerID, q *Request) {
 	m := &recoveryRound{
-		round: v.newRoundID(), reason: reason, startedAt: v.now, asked: survivors, reports: make(map[id.PeerID]*wire.LogReport), request: q,
+		round: rr.newRoundID(), reason: reason, startedAt: rr.now, asked: survivors, reports: make(map[id.PeerID]*wire.LogReport), request: q,
 	}
 	m.dryRun = q != nil && q.Kind == RequestPlan
-	v.own = m
-	v.notBefore = v.now + roundInterval
+	rr.own = m
+	rr.notBefore = rr.now + roundInterval
 	for _, who := range survivors {
-		v.send(who, &wire.RecoveryRound{
-			HistoryID: v.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: v.delivered, Ended: v.r.recoverer.endedMembers(),
+		rr.send(who, &wire.RecoveryRound{
+			HistoryID: rr.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: rr.delivered, Ended: rr.r.recoverer.endedMembers(),
 		})
 	}
 	if !m.dryRun {
-		v.pause(m.round)
+		rr.pause(m.round)
 	}
-	v.finish()
+	rr.finish()
 }
 
 // pause pauses this member's writes for a round.
-func (v *recoveryRounds) pause(round uint64) {
-	v.pauses = slices.DeleteFunc(v.pauses, func(p pause) bool { return p.round == round || v.now >= p.until })
-	if len(v.pauses) >= maxRounds {
-		v.pauses = v.pauses[1:]
+func (rr *recoveryRounds) pause(round uint64) {
+	rr.pauses = slices.DeleteFunc(rr.pauses, func(p pause) bool { return p.round == round || rr.now >= p.until })
+	if len(rr.pauses) >= maxRounds {
+		rr.pauses = rr.pauses[1:]
 	}
-	v.pauses = append(v.pauses, pause{round, v.now + pauseTimeout})
-	v.statusChanged()
+	rr.pauses = append(rr.pauses, pause{round, rr.now + pauseTimeout})
+	rr.statusChanged()
 }
 
 // unpause removes the pause of a round that ended without a fork. Other rounds may keep the member paused.
-func (v *recoveryRounds) unpause(round uint64) {
-	v.pauses = slices.DeleteFunc(v.pauses, func(p pause) bool { return p.round == round })
-	v.statusChanged()
+func (rr *recoveryRounds) unpause(round uint64) {
+	rr.pauses = slices.DeleteFunc(rr.pauses, func(p pause) bool { return p.round == round })
+	rr.statusChanged()
 }
 
 // onRecoveryRound pauses this member and reports its log. It rejects the round if this member has more recent
 // information than the coordinator.
-func (v *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
-	if v.r.departure.active && m.Peek {
+func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound) {
+	if rr.r.departure.active && m.Peek {
 		return
 	}
 	for _, id := range m.Ended {
-		if v.table.Get(id) != nil && id != v.self {
-			v.deadMembers[id] = "has ended, as another member knows"
-			v.r.membersChanged()
+		if rr.table.Get(id) != nil && id != rr.self {
+			rr.deadMembers[id] = "has ended, as another member knows"
+			rr.r.membersChanged()
 		}
 	}
-	if !v.r.syncRaft() { // take the latest messages into account
+	if !rr.r.syncRaft() { // take the latest messages into account
 		return
 	}
-	s := v.logReport(m.Round)
-	hasLeader := v.lead != 0 && v.leaderPeer() != from // a leader that starts a round has stepped down
-	switch lost := v.view().Lost(); {
-	case v.r.departure.active:
+	s := rr.logReport(m.Round)
+	hasLeader := rr.lead != 0 && rr.leaderPeer() != from // a leader that starts a round has stepped down
+	switch lost := rr.view().Lost(); {
+	case rr.r.departure.active:
 		s.Refused = true
-	case !m.Peek && (hasLeader && v.following() || v.r.leases.promised() || v.hasPriority(from, m)):
+	case !m.Peek && (hasLeader && rr.following() || rr.r.leases.promised() || rr.hasPriority(from, m)):
 		s.Refused = true
 	case m.Peek:
-	case v.r.fetcher.restoring() && v.r.fetcher.index() > m.Known:
+	case rr.r.fetcher.restoring() && rr.r.fetcher.index() > m.Known:
 		s.Refused = true // it will soon have more to report
-	case v.joining() && !v.replaying(): // a member that is still joining cannot reject a round
+	case rr.joining() && !rr.replaying(): // a member that is still joining cannot reject a round
 	case m.Reason == wire.Proven:
 		// A proof is valid for all members, but it may concern outdated voters, which only a member with a higher
 		// commit index can notice. A member that knows no more than the coordinator must not reject the round, because
 		// it may never obtain the proof itself. Neither must a member that has no quorum without the coordinator, whose
 		// log may be committed further than it knows.
-		current := !v.replaying() // this member knows the current voters
-		s.Refused = !(current && lost) && (hasLeader || v.commitIndex > m.Known && !(current && v.indispensable(from)))
+		current := !rr.replaying() // this member knows the current voters
+		s.Refused = !(current && lost) && (hasLeader || rr.commitIndex > m.Known && !(current && rr.indispensable(from)))
 	case m.Reason == wire.Availability:
-		s.Refused = v.policy.Available == 0 || hasLeader
+		s.Refused = rr.policy.Available == 0 || hasLeader
 	default:
-		s.Refused = v.r.online()
+		s.Refused = rr.r.online()
 	}
 	if !s.Refused && !m.Peek {
-		if x := v.own; x != nil && !x.dryRun {
-			v.abort("another member is recovering the group")
+		if x := rr.own; x != nil && !x.dryRun {
+			rr.abort("another member is recovering the group")
 		}
-		v.pause(m.Round)
+		rr.pause(m.Round)
 	}
-	v.send(from, s)
+	rr.send(from, s)
 }
 
 // indispensable reports whether every quorum of the known voters includes the peer's current member. If so, that member
 // has every acknowledged entry.
-func (v *recoveryRounds) indispensable(who id.PeerID) bool {
-	h := v.peers[who].hello
-	if h == nil || h.HistoryID != v.historyID {
+func (rr *recoveryRounds) indispensable(who id.PeerID) bool {
+	h := rr.peers[who].hello
+	if h == nil || h.HistoryID != rr.historyID {
 		return false
 	}
-	row, voters := v.table.Get(h.Member), v.table.Voters()
+	row, voters := rr.table.Get(h.Member), rr.table.Voters()
 	return row != nil && row.Voter && row.Peer == who && voters-1 < voters/2+1
 }
 
 // hasPriority reports whether this member's own round takes priority over another member's round, so that only one of
 // them forks. The coordinator that has delivered more entries wins, and then the lower peer ID.
-func (v *recoveryRounds) hasPriority(from id.PeerID, m *wire.RecoveryRound) bool {
-	x := v.own
+func (rr *recoveryRounds) hasPriority(from id.PeerID, m *wire.RecoveryRound) bool {
+	x := rr.own
 	if x == nil || x.dryRun || !slices.Contains(x.asked, from) {
 		return false
 	}
-	return v.delivered > m.Known || v.delivered == m.Known && v.cfg.Self.Compare(from) < 0
+	return rr.delivered > m.Known || rr.delivered == m.Known && rr.cfg.Self.Compare(from) < 0
 }
 
 // onRecoveryAbort resumes writes after a round has ended without a fork.
-func (v *recoveryRounds) onRecoveryAbort(m *wire.RecoveryAbort) {
-	v.unpause(m.Round)
+func (rr *recoveryRounds) onRecoveryAbort(m *wire.RecoveryAbort) {
+	rr.unpause(m.Round)
 }
 
 // onLogReport records a member's report for this member's round.
-func (v *recoveryRounds) onLogReport(from id.PeerID, m *wire.LogReport) {
-	x := v.own
+func (rr *recoveryRounds) onLogReport(from id.PeerID, m *wire.LogReport) {
+	x := rr.own
 	if x == nil || m.Round != x.round || !slices.Contains(x.asked, from) {
 		return
 	}
 	x.reports[from] = m
 	if m.Refused && !x.dryRun {
 		// Abort immediately. A paused member ignores leaders, and the sender may know of one.
-		v.abort("member " + v.cfg.PeerName(from) + " has not lost its quorum or is recovering the group itself")
+		rr.abort("member " + rr.cfg.PeerName(from) + " has not lost its quorum or is recovering the group itself")
 		return
 	}
-	v.finish()
+	rr.finish()
 }
 
 // tick aborts a round whose reports have timed out.
-func (v *recoveryRounds) tick() {
-	m := v.own
-	if m == nil || v.now-m.startedAt < roundTimeout {
+func (rr *recoveryRounds) tick() {
+	m := rr.own
+	if m == nil || rr.now-m.startedAt < roundTimeout {
 		return
 	}
 	if m.dryRun {
-		v.abort("")
+		rr.abort("")
 		return
 	}
-	v.abort("not every survivor responded")
+	rr.abort("not every survivor responded")
 }
 
 // abort ends a round without a fork. The participants resume immediately, because a leader may need their votes.
-func (v *recoveryRounds) abort(failure string) {
-	m := v.own
-	v.own = nil
+func (rr *recoveryRounds) abort(failure string) {
+	m := rr.own
+	rr.own = nil
 	if !m.dryRun {
-		v.unpause(m.round)
+		rr.unpause(m.round)
 		for _, who := range m.asked {
-			v.send(who, &wire.RecoveryAbort{HistoryID: v.historyID, Round: m.round})
+			rr.send(who, &wire.RecoveryAbort{HistoryID: rr.historyID, Round: m.round})
 		}
 	}
 	if m.request != nil {
 		a := Response{Request: m.request, Failure: failure}
 		if m.dryRun {
-			a.Plan = v.planOf(m)
+			a.Plan = rr.planOf(m)
 		}
-		v.addResponse(a)
+		rr.addResponse(a)
 	}
 }
 
 // finish forks the history, or asks the best survivor to do so, once all reports have arrived.
-func (v *recoveryRounds) finish() {
-	m := v.own
+func (rr *recoveryRounds) finish() {
+	m := rr.own
 	if len(m.reports) < len(m.asked) {
 		return
 	}
 	if m.dryRun {
-		v.abort("")
+		rr.abort("")
 		return
 	}
-	plan := v.planOf(m)
-	v.own = nil
+	plan := rr.planOf(m)
+	rr.own = nil
 	if m.request != nil {
-		v.addResponse(Response{Request: m.request})
+		rr.addResponse(Response{Request: m.request})
 	}
-	if plan.Founder == v.cfg.Self {
-		v.r.forker.fork(m.reason, m.round, !plan.Lossless)
+	if plan.Founder == rr.cfg.Self {
+		rr.r.forker.fork(m.reason, m.round, !plan.Lossless)
 		return
 	}
-	v.send(plan.Founder, &wire.Fork{HistoryID: v.historyID, Round: m.round, Reason: m.reason, Lossy: !plan.Lossless})
+	rr.send(plan.Founder, &wire.Fork{HistoryID: rr.historyID, Round: m.round, Reason: m.reason, Lossy: !plan.Lossless})
 }
 
 // failRequest fails the round that a user requested, because the engine is stopping.
-func (v *recoveryRounds) failRequest(why string) {
-	if m := v.own; m != nil && m.request != nil {
-		v.addResponse(Response{Request: m.request, Failure: why})
-		v.own = nil
+func (rr *recoveryRounds) failRequest(why string) {
+	if m := rr.own; m != nil && m.request != nil {
+		rr.addResponse(Response{Request: m.request, Failure: why})
+		rr.own = nil
 	}
 }
 
 // planOf computes the recovery plan from the reports of a round.
-func (v *recoveryRounds) planOf(m *recoveryRound) *Plan {
-	reports := []Survivor{survivor(v.cfg.Self, v.logReport(m.round))}
+func (rr *recoveryRounds) planOf(m *recoveryRound) *Plan {
+	reports := []Survivor{survivor(rr.cfg.Self, rr.logReport(m.round))}
 	for _, who := range m.asked {
 		if s := m.reports[who]; s != nil {
 			reports = append(reports, survivor(who, s))
 		}
 	}
-	return v.plan(reports, len(m.reports) == len(m.asked))
+	return rr.plan(reports, len(m.reports) == len(m.asked))
 }
 
 func survivor(who id.PeerID, s *wire.LogReport) Survivor {
@@ -271,9 +271,9 @@ func survivor(who id.PeerID, s *wire.LogReport) Survivor {
 }
 
 // plan computes the recovery plan. all means that every member that was asked has reported.
-func (v *recoveryRounds) plan(reports []Survivor, all bool) *Plan {
-	votes, _, err := v.r.recoverer.pendingChanges()
-	p := recovery.Decide(v.view(), votes, reports, all && err == nil)
-	p.HistoryID, p.Needed = v.historyID, p.Needed && !v.r.online()
+func (rr *recoveryRounds) plan(reports []Survivor, all bool) *Plan {
+	votes, _, err := rr.r.recoverer.pendingChanges()
+	p := recovery.Decide(rr.view(), votes, reports, all && err == nil)
+	p.HistoryID, p.Needed = rr.historyID, p.Needed && !rr.r.online()
 	return &p
 }

@@ -75,25 +75,25 @@ func TestAbortedRoundResumesWrites(t *testing.T) {
 func TestBetterInformedMemberRejectsRound(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
-		more    int // how many more entries the coordinator has delivered
-		proof   bool
-		replays bool // the participant has one committed entry left to replay
-		unseen  bool // the participant has not reached its own addition in the log
-		own     bool // the participant is coordinating its own round
-		first   bool // the participant has the lower peer ID
-		refused bool
+		more     int // how many more entries the coordinator has delivered
+		proof    bool
+		replays  bool // the participant has one committed entry left to replay
+		unseen   bool // the participant has not reached its own addition in the log
+		own      bool // the participant is coordinating its own round
+		first    bool // the participant has the lower peer ID
+		rejected bool
 	}{
-		"knows more":                     {more: -1, refused: true},
+		"knows more":                     {more: -1, rejected: true},
 		"knows as much":                  {},
 		"knows less":                     {more: 1},
 		"knows more, and sees the proof": {more: -1, proof: true},
-		"replays more, and sees an outdated proof":           {proof: true, replays: true, refused: true},
-		"replays more, and has not reached its own addition": {proof: true, replays: true, unseen: true, refused: true},
+		"replays more, and sees an outdated proof":           {proof: true, replays: true, rejected: true},
+		"replays more, and has not reached its own addition": {proof: true, replays: true, unseen: true, rejected: true},
 		"is about to join":                                 {proof: true, unseen: true},
 		"replays less":                                     {more: 1, proof: true, replays: true},
-		"has a round too, and knows more":                  {more: -1, proof: true, own: true, refused: true},
+		"has a round too, and knows more":                  {more: -1, proof: true, own: true, rejected: true},
 		"has a round too, and knows less":                  {more: 1, proof: true, own: true, first: true},
-		"has a round too, knows as much, has the lower ID": {proof: true, own: true, first: true, refused: true},
+		"has a round too, knows as much, has the lower ID": {proof: true, own: true, first: true, rejected: true},
 		"has a round too, knows as much, has a higher ID":  {proof: true, own: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,13 +139,13 @@ func TestBetterInformedMemberRejectsRound(t *testing.T) {
 			const round = 7
 			r.Receive(c.now, other.peer, &wire.RecoveryRound{HistoryID: r.historyID, Round: round, Reason: wire.Proven, Known: r.delivered + uint64(x.more)})
 			one.flush()
-			if response == nil || response.Refused != x.refused {
+			if response == nil || response.Refused != x.rejected {
 				t.Fatalf("unexpected report %+v", response)
 			}
-			if still := r.rounds.pausedBy(round); still == x.refused {
+			if still := r.rounds.pausedBy(round); still == x.rejected {
 				t.Errorf("paused by the other round = %v", still)
 			}
-			if rounds := r.rounds.own != nil; rounds != (x.own && x.refused) {
+			if rounds := r.rounds.own != nil; rounds != (x.own && x.rejected) {
 				t.Errorf("own round in progress = %v", rounds)
 			}
 		})
@@ -176,16 +176,16 @@ func TestFollowersStartNoRound(t *testing.T) {
 	if rounds > 0 || f.eng.rounds.paused() {
 		t.Fatalf("%d rounds, paused: %v", rounds, f.eng.rounds.paused())
 	}
-	refused := false
+	rejected := false
 	c.onMessage = func(m wire.Message) {
 		if s, is := m.(*wire.LogReport); is {
-			refused = s.Refused
+			rejected = s.Refused
 		}
 	}
 	f.eng.Receive(c.now, c.followers()[1].peer, &wire.RecoveryRound{HistoryID: f.eng.historyID, Round: 1, Reason: wire.Proven})
 	f.flush()
-	if !refused || f.eng.rounds.paused() || l.status.Role != RoleLeader {
-		t.Fatalf("rejected: %v, paused: %v", refused, f.eng.rounds.paused())
+	if !rejected || f.eng.rounds.paused() || l.status.Role != RoleLeader {
+		t.Fatalf("rejected: %v, paused: %v", rejected, f.eng.rounds.paused())
 	}
 }
 

@@ -79,7 +79,7 @@ type requestQueue struct {
 	ready   bool       // at least one of them can be completed now
 }
 
-func (a *requestQueue) idle() bool { return len(a.pending) == 0 }
+func (rq *requestQueue) idle() bool { return len(rq.pending) == 0 }
 
 // HandleRequest implements Engine.
 func (r *Replica) HandleRequest(now time.Duration, q *Request) {
@@ -135,30 +135,30 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 }
 
 // startRecovery starts the recovery round for a RequestPlan or RequestRecover, or fails the request.
-func (a *requestQueue) startRecovery(q *Request, fail func(string)) {
-	if a.r.rounds.own != nil {
+func (rq *requestQueue) startRecovery(q *Request, fail func(string)) {
+	if rq.r.rounds.own != nil {
 		fail("a recovery is already in progress")
 		return
 	}
-	if !a.r.syncRaft() {
+	if !rq.r.syncRaft() {
 		fail("this member has just left its history")
 		return
 	}
-	survivors := a.r.recoverer.survivors()
+	survivors := rq.r.recoverer.survivors()
 	if q.Kind == RequestRecover {
-		switch ok, _ := a.view().Majority(); {
-		case q.Plan == nil || q.Plan.HistoryID != a.historyID:
+		switch ok, _ := rq.view().Majority(); {
+		case q.Plan == nil || q.Plan.HistoryID != rq.historyID:
 			fail("the plan is for another history")
 			return
-		case ok || a.r.online():
+		case ok || rq.r.online():
 			fail("the group has a quorum")
 			return
-		case !samePeers(q.Plan.Survivors, survivors, a.cfg.Self):
+		case !samePeers(q.Plan.Survivors, survivors, rq.cfg.Self):
 			fail("the survivors have changed since the plan was made")
 			return
 		}
 	}
-	a.r.rounds.start(wire.Ordered, survivors, q)
+	rq.r.rounds.start(wire.Ordered, survivors, q)
 }
 
 // samePeers reports whether the survivors in plan are exactly the given peers plus self.
@@ -182,81 +182,81 @@ func samePeers(plan []Survivor, peers []id.PeerID, self id.PeerID) bool {
 func (e *env) addResponse(a Response) { e.out.Responses = append(e.out.Responses, a) }
 
 // tick advances pending leadership transfers, merges and policy changes.
-func (a *requestQueue) tick() {
-	kept := a.pending[:0]
-	for _, q := range a.pending {
-		if response, done := a.process(q); done {
-			a.addResponse(response)
+func (rq *requestQueue) tick() {
+	kept := rq.pending[:0]
+	for _, q := range rq.pending {
+		if response, done := rq.process(q); done {
+			rq.addResponse(response)
 		} else {
 			kept = append(kept, q)
 		}
 	}
-	clear(a.pending[len(kept):])
-	a.pending = kept
+	clear(rq.pending[len(kept):])
+	rq.pending = kept
 }
 
 // policyChanged records that a policy change was committed.
-func (a *requestQueue) policyChanged(change uint64) {
-	for _, q := range a.pending {
+func (rq *requestQueue) policyChanged(change uint64) {
+	for _, q := range rq.pending {
 		if q.Kind == RequestPolicy && q.change == change {
-			q.committed, a.ready = true, true
+			q.committed, rq.ready = true, true
 		}
 	}
 }
 
 // process takes the next step of a pending request.
-func (a *requestQueue) process(q *Request) (response Response, done bool) {
+func (rq *requestQueue) process(q *Request) (response Response, done bool) {
 	switch q.Kind {
 	case RequestPolicy:
-		return a.r.policies.process(q)
+		return rq.r.policies.process(q)
 	case RequestMerge:
-		return a.r.conflicts.process(q)
+		return rq.r.conflicts.process(q)
 	}
-	done, failure := a.processTransfer(q)
+	done, failure := rq.processTransfer(q)
 	return Response{Request: q, Failure: failure}, done
 }
 
 // processTransfer takes the next step of a leadership transfer.
-func (a *requestQueue) processTransfer(q *Request) (done bool, failure string) {
-	if a.rn == nil {
+func (rq *requestQueue) processTransfer(q *Request) (done bool, failure string) {
+	if rq.rn == nil {
 		return true, "this member has left its history"
 	}
 	var to *member.Row
-	for _, row := range a.table.ByPeer(q.Peer) {
-		if a.provenDead(row) == "" {
+	for _, row := range rq.table.ByPeer(q.Peer) {
+		if rq.provenDead(row) == "" {
 			to = row
 		}
 	}
 	switch {
 	case to == nil:
 		return true, "the peer is not a member"
-	case a.lead == to.ID:
+	case rq.lead == to.ID:
 		return true, ""
 	case !to.Voter:
 		return true, "the peer does not vote, so it cannot lead"
-	case a.now-q.since >= transferTimeout:
-		if why := a.r.reporter.why(); a.lead == 0 {
+	case rq.now-q.since >= transferTimeout:
+		if why := rq.r.reporter.why(); rq.lead == 0 {
 			return true, why
 		}
 		return true, "leadership transfer timed out: the peer is lagging or unreachable from the leader"
-	case a.now-q.lastAttempt < transferRetryInterval:
+	case rq.now-q.lastAttempt < transferRetryInterval:
 		return false, ""
 	}
-	q.lastAttempt = a.now
-	if a.isLeader() {
-		a.r.leader.transferTo(to.ID)
-	} else if leader, ok := a.reachableLeader(); ok {
-		a.send(leader, &wire.Transfer{HistoryID: a.historyID, Member: to.ID})
+	q.lastAttempt = rq.now
+	if rq.isLeader() {
+		rq.r.leader.transferTo(to.ID)
+	} else if leader, ok := rq.reachableLeader(); ok {
+		rq.send(leader, &wire.Transfer{HistoryID: rq.historyID, Member: to.ID})
 	}
 	return false, ""
 }
 
 // failAll fails all pending requests.
-func (a *requestQueue) failAll() {
+func (rq *requestQueue) failAll() {
 	const reason = "the group is closed on this node"
-	for _, q := range a.pending {
-		a.addResponse(Response{Request: q, Failure: reason, Outcome: q.outcome(FailedClosed)})
+	for _, q := range rq.pending {
+		rq.addResponse(Response{Request: q, Failure: reason, Outcome: q.outcome(FailedClosed)})
 	}
-	a.pending = nil
-	a.r.rounds.failRequest(reason)
+	rq.pending = nil
+	rq.r.rounds.failRequest(reason)
 }

@@ -18,10 +18,10 @@ func TestSilentLeader(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for _, x := range []struct {
-		name        string
-		rtt         time.Duration
-		late, since time.Duration // duration of an earlier silence, and the time since then
-		least, most time.Duration // bounds on the time until there is a new leader
+		name               string
+		rtt                time.Duration
+		late, since        time.Duration // duration of an earlier silence, and the time since then
+		minDelay, maxDelay time.Duration // bounds on the time until there is a new leader
 	}{
 		{"fast link", ms, 0, 0, 1200 * ms, 1300 * ms},
 		{"100 ms", 100 * ms, 0, 0, 1600 * ms, 1700 * ms},
@@ -52,10 +52,10 @@ func TestSilentLeader(t *testing.T) {
 			t.Fatalf("%s: the leader was replaced during its temporary silence", x.name)
 		}
 		beat()
-		begin := c.now
+		start := c.now
 		leader.dead = true
-		if !c.runUntil(x.most, func() bool { return c.leader() != nil }) || c.now-begin < x.least {
-			t.Errorf("%s: after %v, new leader = %v; want a new leader after %v to %v", x.name, c.now-begin, c.leader() != nil, x.least, x.most)
+		if !c.runUntil(x.maxDelay, func() bool { return c.leader() != nil }) || c.now-start < x.minDelay {
+			t.Errorf("%s: after %v, new leader = %v; want a new leader after %v to %v", x.name, c.now-start, c.leader() != nil, x.minDelay, x.maxDelay)
 		}
 	}
 }
@@ -65,10 +65,10 @@ func TestSilentLeader(t *testing.T) {
 func TestLeaderWithoutQuorumIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
-		name     string
-		crashed  int
-		cut      int // number of followers that are partitioned from the leader
-		replaced bool
+		name        string
+		crashed     int
+		partitioned int // number of followers that are partitioned from the leader
+		replaced    bool
 	}{
 		{"from two, another is down", 1, 2, true},
 		{"from three", 0, 3, true},
@@ -83,13 +83,13 @@ func TestLeaderWithoutQuorumIsReplaced(t *testing.T) {
 			c.crash(f, true)
 		}
 		c.advance(2 * time.Second)
-		for _, f := range fs[x.crashed : x.crashed+x.cut] {
+		for _, f := range fs[x.crashed : x.crashed+x.partitioned] {
 			c.unbond(leader, f, false)
 		}
-		begin := c.now
+		start := c.now
 		replaced := c.runUntil(1600*time.Millisecond, func() bool { return c.leader() != leader && c.leader() != nil })
 		if replaced != x.replaced {
-			t.Errorf("partitioned %s: replaced after %v: %v, want %v", x.name, c.now-begin, replaced, x.replaced)
+			t.Errorf("partitioned %s: replaced after %v: %v, want %v", x.name, c.now-start, replaced, x.replaced)
 		}
 	}
 }
@@ -107,9 +107,9 @@ func TestElectionAfterAPartition(t *testing.T) {
 		}
 		c.advance(8 * time.Second)
 		c.bondAll()
-		begin := c.now
+		start := c.now
 		if !c.runUntil(1300*time.Millisecond, func() bool { return c.converged(3) }) {
-			t.Errorf("round %d: no leader %v after the partition", round, c.now-begin)
+			t.Errorf("round %d: no leader %v after the partition", round, c.now-start)
 		}
 	}
 }
@@ -136,9 +136,9 @@ func TestCandidateLacksEntries(t *testing.T) {
 		if !c.runUntil(5*time.Second, func() bool { return asked }) {
 			t.Fatalf("round %d: no voter campaigned", round)
 		}
-		begin := c.now
+		start := c.now
 		if !c.runUntil(time.Second, func() bool { return c.leader() == ahead && ahead.status.Online }) {
-			t.Errorf("round %d: no leader %v after the first candidate", round, c.now-begin)
+			t.Errorf("round %d: no leader %v after the first candidate", round, c.now-start)
 		}
 	}
 }

@@ -84,19 +84,19 @@ func decodeReference(b []byte) (root Root, forced, ok bool) {
 }
 
 // tick reports lost snapshots to raft, which sends a member nothing else while a snapshot is pending.
-func (v *snapshotSender) tick() {
-	pending := v.pending()
+func (s *snapshotSender) tick() {
+	pending := s.pending()
 	for _, index := range pending {
-		v.r.snapshots.markUsed(index)
+		s.r.snapshots.markUsed(index)
 	}
-	for _, m := range append(v.expire(pending), v.outdated()...) {
-		v.rn.SnapshotFailed(m)
+	for _, m := range append(s.expire(pending), s.outdated()...) {
+		s.rn.SnapshotFailed(m)
 	}
 }
 
 // pending returns the raft index of the pending snapshot of each member.
-func (v *snapshotSender) pending() (pending map[uint64]uint64) {
-	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+func (s *snapshotSender) pending() (pending map[uint64]uint64) {
+	s.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.State == tracker.StateSnapshot {
 			if pending == nil {
 				pending = make(map[uint64]uint64)
@@ -108,24 +108,24 @@ func (v *snapshotSender) pending() (pending map[uint64]uint64) {
 }
 
 // expire updates sent from raft's pending snapshots and returns the members whose snapshots have timed out.
-func (v *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
-	for m := range v.sent {
+func (s *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
+	for m := range s.sent {
 		if pending[m] == 0 {
-			delete(v.sent, m)
+			delete(s.sent, m)
 		}
 	}
 	for m, index := range pending {
-		x := v.sent[m]
+		x := s.sent[m]
 		if x == nil || x.index != index {
-			if v.sent == nil {
-				v.sent = make(map[uint64]*sentSnapshot)
+			if s.sent == nil {
+				s.sent = make(map[uint64]*sentSnapshot)
 			}
-			x = &sentSnapshot{index: index, progressAt: v.now}
-			v.sent[m] = x
+			x = &sentSnapshot{index: index, progressAt: s.now}
+			s.sent[m] = x
 		}
-		if idle := v.now - x.progressAt; idle > snapshotProgressTimeout || !x.reported && idle > snapshotReportTimeout {
+		if idle := s.now - x.progressAt; idle > snapshotProgressTimeout || !x.reported && idle > snapshotReportTimeout {
 			lost = append(lost, m)
-			delete(v.sent, m)
+			delete(s.sent, m)
 		}
 	}
 	slices.Sort(lost)
@@ -134,8 +134,8 @@ func (v *snapshotSender) expire(pending map[uint64]uint64) (lost []uint64) {
 
 // outdated returns the members that have installed their snapshot but need another, because the log has been compacted
 // past it. Raft would otherwise keep waiting.
-func (v *snapshotSender) outdated() (out []uint64) {
-	v.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+func (s *snapshotSender) outdated() (out []uint64) {
+	s.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.State == tracker.StateSnapshot && p.Match >= p.PendingSnapshot {
 			out = append(out, m)
 		}
@@ -144,39 +144,39 @@ func (v *snapshotSender) outdated() (out []uint64) {
 }
 
 // onFetching handles a progress report from the receiver of a snapshot.
-func (v *snapshotSender) onFetching(from id.PeerID, m *wire.Fetching) {
-	if !v.isLeader() {
+func (s *snapshotSender) onFetching(from id.PeerID, m *wire.Fetching) {
+	if !s.isLeader() {
 		return
 	}
-	row := v.table.Get(m.Member)
+	row := s.table.Get(m.Member)
 	if row == nil || row.Peer != from {
 		return
 	}
 	if !m.Failed {
-		v.r.snapshots.markFetched(m.Index)
+		s.r.snapshots.markFetched(m.Index)
 	}
-	known := v.recordProgress(m)
-	if m.Failed && (known || v.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
-		v.rn.SnapshotFailed(m.Member)
+	known := s.recordProgress(m)
+	if m.Failed && (known || s.pending()[m.Member] == m.Index) { // the fetch may fail before tick has added it to sent
+		s.rn.SnapshotFailed(m.Member)
 	}
 }
 
 // recordProgress records a member's report on its pending snapshot or on an earlier snapshot that it is still fetching.
 // It returns false if no such snapshot is known to be in flight.
-func (v *snapshotSender) recordProgress(m *wire.Fetching) bool {
-	x := v.sent[m.Member]
+func (s *snapshotSender) recordProgress(m *wire.Fetching) bool {
+	x := s.sent[m.Member]
 	switch {
 	case x == nil || x.index < m.Index:
 		return false
 	case m.Failed:
-		delete(v.sent, m.Member)
+		delete(s.sent, m.Member)
 	default:
 		x.total = m.Total
 		if !x.reported || m.Done > x.done {
-			x.reported, x.done, x.progressAt = true, m.Done, v.now
+			x.reported, x.done, x.progressAt = true, m.Done, s.now
 		}
 	}
 	return true
 }
 
-func (v *snapshotSender) idle() bool { return len(v.sent) == 0 }
+func (s *snapshotSender) idle() bool { return len(s.sent) == 0 }

@@ -12,25 +12,24 @@ import (
 
 // A member that needs compacted entries receives a snapshot, in these steps:
 //
-//	1. Raft asks the leader for a snapshot (raftStorage). If none is suitable, the leader appends a
-//	   marker to the log (markers.proposeDue).
-//	2. At the marker, every member writes a snapshot of its state machine (markers.take). A snapshot
-//	   consists of chunks and a manifest with the chunk hashes and the engine's state. Its root is the
-//	   hash of the manifest. The driver reports completion with SnapshotWritten.
-//	3. The leader appends the root of its snapshot to the log (markers.proposeDue). A member with a
-//	   different root reports a divergence and does not serve its snapshot (snapshots.agree). Either
-//	   its state differs, or its state machine does not serialize deterministically.
-//	4. The leader sends a MsgSnap with the position, the configuration and the root (raftStorage), and
-//	   tracks the transfer (snapshotSender).
-//	5. The receiver withholds the message from raft (fetcher.onSnapshot) while its driver fetches the
-//	   chunks from any members (Output.Fetch, Fetched). It then passes the message to raft
-//	   (fetcher.step), and installs the state when raft persists the snapshot (fetcher.install).
-//	6. The receiver finds the agreed root in the log after the marker and verifies it
-//	   (fetcher.verifyRoot).
+//  1. Raft asks the leader for a snapshot (raftStorage). If none is suitable, the leader appends a marker to the log
+//     (markers.proposeDue).
+//  2. At the marker, every member writes a snapshot of its state machine (markers.take). A snapshot consists of chunks
+//     and a manifest with the chunk hashes and the engine's state. Its root is the hash of the manifest. The driver
+//     reports completion with SnapshotWritten.
+//  3. The leader appends the root of its snapshot to the log (markers.proposeDue). A member with a different root
+//     reports a divergence and does not serve its snapshot (snapshots.agree). Either its state differs, or its state
+//     machine does not serialize deterministically.
+//  4. The leader sends a MsgSnap with the position, the configuration and the root (raftStorage), and tracks the
+//     transfer (snapshotSender).
+//  5. The receiver withholds the message from raft (fetcher.onSnapshot) while its driver fetches the chunks from any
+//     members (Output.Fetch, Fetched). It then passes the message to raft (fetcher.step), and installs the state when
+//     raft persists the snapshot (fetcher.install).
+//  6. The receiver finds the agreed root in the log after the marker and verifies it (fetcher.verifyRoot).
 //
 // Example: d joins a, b and c, which have compacted their logs; b is the leader (testdata/example_snapshots.txt).
 //
-//	b          log       add d, then a marker at, say, index 21, because d will need a snapshot
+//	b          log       add d, then a marker (here at index 21), because d will need a snapshot
 //	a, b, c    each writes a snapshot at index 21
 //	b          log       the root of b's snapshot; a and c compare it with theirs
 //	b -> d     MsgSnap   index 21, the configuration and the root

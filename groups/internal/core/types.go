@@ -45,14 +45,14 @@ func (e *env) canApply(activeType string) error {
 // compatible reports whether a joining peer can decode the active type, which it may not know yet, and can bond with
 // all members. A bond requires that one side's command type covers the other's. Members that reject each other could
 // otherwise both be needed for a quorum.
-func (s *policyManager) compatible(who id.PeerID) bool {
-	own, activeType := s.peers[who].commandType, s.policy.Types.Last()
-	if own != "" && activeType != "" && s.cfg.Covers(own, activeType) != nil {
+func (pm *policyManager) compatible(who id.PeerID) bool {
+	own, activeType := pm.peers[who].commandType, pm.policy.Types.Last()
+	if own != "" && activeType != "" && pm.cfg.Covers(own, activeType) != nil {
 		return false
 	}
-	for _, row := range s.table.All() {
-		p := s.peers[row.Peer]
-		if own != "" && p != nil && p.commandType != "" && s.cfg.Covers(own, p.commandType) != nil && s.cfg.Covers(p.commandType, own) != nil {
+	for _, row := range pm.table.All() {
+		p := pm.peers[row.Peer]
+		if own != "" && p != nil && p.commandType != "" && pm.cfg.Covers(own, p.commandType) != nil && pm.cfg.Covers(p.commandType, own) != nil {
 			return false
 		}
 	}
@@ -61,58 +61,58 @@ func (s *policyManager) compatible(who id.PeerID) bool {
 
 // proposeType makes the leader activate a new command type if one is due. It reports whether commands must wait for a
 // pending change.
-func (s *policyManager) proposeType() (wait bool) {
-	types := s.policy.Types
-	if s.cfg.Type == "" || types.Last() == s.cfg.Type {
+func (pm *policyManager) proposeType() (wait bool) {
+	types := pm.policy.Types
+	if pm.cfg.Type == "" || types.Last() == pm.cfg.Type {
 		return false
 	}
-	if !s.mayChange() || s.r.leader.lastControl > s.delivered {
+	if !pm.mayChange() || pm.r.leader.lastControl > pm.delivered {
 		return true
 	}
-	next := s.nextType()
+	next := pm.nextType()
 	if next == "" || types.Has(next) {
 		return false
 	}
-	p := s.policy
+	p := pm.policy
 	p.Types = types.Add(next)
 	p.Revision++
-	s.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &p))
+	pm.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &p))
 	return true
 }
 
 // nextType returns the type that can be activated now, or an empty string. The first type of a history must be readable
 // by all connected peers. Later types must be readable by disconnected members as well.
-func (s *policyManager) nextType() string {
-	activeType, types := s.policy.Types.Last(), []string{s.cfg.Type}
-	for _, who := range s.bondedIf(func(p *peer) bool { return !s.r.conflicts.conflictsWith(p.hello) }) {
-		types = append(types, s.peers[who].commandType)
+func (pm *policyManager) nextType() string {
+	activeType, types := pm.policy.Types.Last(), []string{pm.cfg.Type}
+	for _, who := range pm.bondedIf(func(p *peer) bool { return !pm.r.conflicts.conflictsWith(p.hello) }) {
+		types = append(types, pm.peers[who].commandType)
 	}
 	if activeType != "" {
-		for _, row := range s.table.All() {
-			switch p := s.peers[row.Peer]; {
-			case row.Peer == s.cfg.Self || p != nil && p.up:
+		for _, row := range pm.table.All() {
+			switch p := pm.peers[row.Peer]; {
+			case row.Peer == pm.cfg.Self || p != nil && p.up:
 			case p == nil || p.commandType == "":
 				return ""
 			default:
 				types = append(types, p.commandType)
 			}
 		}
-		if s.canApply(activeType) != nil || !s.allCanRead(types, s.cfg.Type) {
+		if pm.canApply(activeType) != nil || !pm.allCanRead(types, pm.cfg.Type) {
 			return ""
 		}
-		return s.cfg.Type
+		return pm.cfg.Type
 	}
 	for _, t := range types {
-		if s.allCanRead(types, t) {
+		if pm.allCanRead(types, t) {
 			return t
 		}
 	}
-	return s.cfg.Type
+	return pm.cfg.Type
 }
 
-func (s *policyManager) allCanRead(readers []string, t string) bool {
+func (pm *policyManager) allCanRead(readers []string, t string) bool {
 	for _, reader := range readers {
-		if reader != t && s.cfg.Covers(reader, t) != nil {
+		if reader != t && pm.cfg.Covers(reader, t) != nil {
 			return false
 		}
 	}
@@ -120,17 +120,17 @@ func (s *policyManager) allCanRead(readers []string, t string) bool {
 }
 
 // onTypesCommitted handles a committed change of the types.
-func (s *policyManager) onTypesCommitted(before wire.Types) error {
-	now := s.policy.Types
+func (pm *policyManager) onTypesCommitted(before wire.Types) error {
+	now := pm.policy.Types
 	if now == before {
 		return nil
 	}
-	if before == "" && s.untyped {
-		if s.typedAt = s.delivered + 1; now.Last() != s.cfg.Type && s.cfg.Type != "" {
+	if before == "" && pm.untyped {
+		if pm.typedAt = pm.delivered + 1; now.Last() != pm.cfg.Type && pm.cfg.Type != "" {
 			return errUntyped
 		}
 	}
-	return s.canApply(now.Last())
+	return pm.canApply(now.Last())
 }
 
 // mergeBlocker describes what must happen before this history can merge into a history with the given active type. It

@@ -76,7 +76,7 @@ func TestRecoverStore(t *testing.T) {
 		len(after.Lineage) != 1 || after.Lineage[0].How != groups.ForkedByOrder || !after.Lineage[0].Lossy {
 		t.Errorf("afterwards: %+v", after)
 	}
-	if err := groups.RecoverStore(t.Context(), tm.stores[2], after); err == nil || !strings.Contains(err.Error(), "majority by itself") {
+	if err := groups.RecoverStore(t.Context(), tm.stores[2], after); err == nil || !strings.Contains(err.Error(), "quorum by itself") {
 		t.Errorf("recovery of a group of one: %v", err)
 	}
 
