@@ -56,7 +56,8 @@ func (r *Replica) tickSession() {
 		r.checkSession()
 	}
 	leader, ok := r.reachableLeader()
-	r.session.Tick(leader, ok && !r.awaitingMembers() && r.monitor.blocked.since == 0, max(r.leaderlessSince(), r.monitor.blocked.since))
+	r.session.Tick(leader, ok && !r.awaitingMembers() && r.monitor.blocked.since == 0,
+		max(r.leaderlessSince(), r.monitor.blocked.since))
 }
 
 // checkSession starts a new session if the log has lost track of the current session.

@@ -81,7 +81,8 @@ func (c *compactor) tick() {
 			if m == c.self || row == nil {
 				return
 			}
-			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.lastSeen < 5*time.Second) && x.hello != nil && x.hello.Nonce == row.Nonce {
+			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.lastSeen < 5*time.Second) && x.hello != nil &&
+				x.hello.Nonce == row.Nonce {
 				s.minMatch = min(s.minMatch, p.Match)
 			}
 		})

@@ -46,7 +46,8 @@ const (
 
 func newConfChanger(p component) confChanger {
 	return confChanger{
-		component: p, planDue: true, leaving: make(map[uint64]bool), expelled: make(map[id.PeerID]time.Duration), probation: make(map[id.PeerID]time.Duration),
+		component: p, planDue: true, leaving: make(map[uint64]bool), expelled: make(map[id.PeerID]time.Duration),
+		probation: make(map[id.PeerID]time.Duration),
 	}
 }
 

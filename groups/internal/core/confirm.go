@@ -100,7 +100,8 @@ func (c *readConfirmer) sendDeferred() (deadline time.Duration) {
 
 // recordResponse records the order in which members respond to a full round.
 func (c *readConfirmer) recordResponse(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeatResp && c.deadline == 0 && c.r.reads.Running() && contextValue(m.Context) == c.r.reads.Rounds &&
+	if m.GetType() == raftpb.MsgHeartbeatResp && c.deadline == 0 && c.r.reads.Running() &&
+		contextValue(m.Context) == c.r.reads.Rounds &&
 		!slices.Contains(c.fastest, m.GetFrom()) {
 		if len(c.fastest) == 0 {
 			c.latency = c.now - c.fullRoundStart

@@ -49,7 +49,8 @@ func (c *readConfirmer) directState() directState {
 	if c.cfg.Bugs.DirectWithoutOffset {
 		offset = 0
 	}
-	if len(c.fastest) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() || !c.canAsk(c.fastest[0]) ||
+	if len(c.fastest) == 0 || len(c.conf.Voters) > maxVoters || len(c.conf.VotersOutgoing) > 0 || !c.isVoter() ||
+		!c.canAsk(c.fastest[0]) ||
 		c.awaitingMembers() || !c.r.leader.ownTermCommitted() && !c.cfg.Bugs.UngatedDirect {
 		return directState{}
 	}
@@ -79,7 +80,8 @@ func (b *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (r
 func (b *HeartbeatState) Confirms(request, response *wire.Raft) bool {
 	q, a := request.Msg, response.Msg
 	return b.leader == b.self && b.term == q.GetTerm() && b.historyID == request.HistoryID &&
-		response.HistoryID == request.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() && a.GetTo() == q.GetFrom() &&
+		response.HistoryID == request.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() &&
+		a.GetTo() == q.GetFrom() &&
 		bytes.Equal(a.Context, q.Context)
 }
 

@@ -188,7 +188,8 @@ func (e *election) campaignIfSoleVoter() {
 		e.resumed = false
 		return
 	}
-	if e.isVoter() && len(e.conf.Voters) == 1 && len(e.conf.VotersOutgoing) == 0 && e.delivered >= e.commitIndex && !e.r.leases.promised() {
+	if e.isVoter() && len(e.conf.Voters) == 1 && len(e.conf.VotersOutgoing) == 0 && e.delivered >= e.commitIndex &&
+		!e.r.leases.promised() {
 		e.resumed = false
 		e.rn.Campaign()
 	}

@@ -50,7 +50,8 @@ func (f *fencer) tick() {
 // retries. A new leader first waits for fenceDelay, so that members can resend commands that the previous leader
 // accepted but did not commit.
 func (f *fencer) propose() {
-	if l := &f.r.leader; f.isLeader() && !l.Fresh && l.tail.mergeState.Phase == genesis.Active && f.r.leader.ownTermCommitted() && f.now-l.since >= fenceDelay && !f.awaitingMembers() {
+	if l := &f.r.leader; f.isLeader() && !l.Fresh && l.tail.mergeState.Phase == genesis.Active &&
+		f.r.leader.ownTermCommitted() && f.now-l.since >= fenceDelay && !f.awaitingMembers() {
 		f.r.leader.proposeControl(controlFence, nil)
 	}
 }

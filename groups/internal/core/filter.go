@@ -136,7 +136,8 @@ func (f *raftFilter) abortOnLostEntries(m *raftpb.Message) {
 	if err != nil || f.rn == nil || f.fatal != nil || !f.cfg.Durable || m.GetTerm() < f.term {
 		return
 	}
-	f.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(), last, logstore.ErrCorrupt))
+	f.abort(fmt.Errorf("core: this member acknowledged entries up to %d, but its log ends at %d: %w", m.GetCommit(),
+		last, logstore.ErrCorrupt))
 }
 
 // entriesOK reports whether an append is well-formed.

@@ -41,7 +41,8 @@ func (r *Replica) PeerUp(now time.Duration, who id.PeerID, commands string) {
 		r.peers[who] = p
 	}
 	r.lastBond++
-	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands, condition: p.condition, preference: p.preference}
+	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands,
+		condition: p.condition, preference: p.preference}
 	r.membersChanged()
 	if r.stopped {
 		return
@@ -105,7 +106,8 @@ func (h *hellos) sendHello(who id.PeerID, ask bool) {
 	m := &wire.Hello{
 		Seq: h.version, Ask: ask || p.ackedVersion != h.version,
 		HistoryID: h.historyID, Nonce: h.cfg.BootNonce, Member: h.self, Preference: uint8(h.cfg.Preference),
-		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(), Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
+		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(),
+		Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.endedHistories,
 		Condition: h.condition(),
 	}

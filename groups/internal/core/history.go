@@ -175,9 +175,11 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	was := r.membership
 	r.membership = membership{
 		env:      &r.env,
-		ancestry: *to, mergeState: was.mergeState, policy: was.policy, untyped: was.untyped, typedAt: was.typedAt, table: member.NewTable(to.Founders, was.table.Sessions),
+		ancestry: *to, mergeState: was.mergeState, policy: was.policy, untyped: was.untyped, typedAt: was.typedAt,
+		table:     member.NewTable(to.Founders, was.table.Sessions),
 		userIndex: was.userIndex, time: was.time, delivered: was.delivered, applied: was.applied,
-		term: state.GetTerm(), commitIndex: state.GetCommit(), commonIndex: was.commonIndex, lastLeaderContact: was.lastLeaderContact, resumed: was.resumed,
+		term: state.GetTerm(), commitIndex: state.GetCommit(), commonIndex: was.commonIndex,
+		lastLeaderContact: was.lastLeaderContact, resumed: was.resumed,
 	}
 	r.resetComponents()
 	r.forker.pendingEvent, r.markers.latest = event, state.GetCommit()

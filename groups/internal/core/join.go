@@ -119,7 +119,8 @@ func (j *joiner) next() joinStep {
 	wait, since := j.bootstrapDelay(), max(j.unjoinedSince, j.lastBlocked)
 	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
 	// unless this member knows that a history exists.
-	if (j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) && (j.removed && j.listedPeerMissing() || j.now < since+2*wait) || j.now < since+wait+time.Duration(rank)*rankDelay {
+	if (j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) &&
+		(j.removed && j.listedPeerMissing() || j.now < since+2*wait) || j.now < since+wait+time.Duration(rank)*rankDelay {
 		return stepWait
 	}
 	return stepBootstrap
@@ -183,7 +184,8 @@ func (j *joiner) best() (best *wire.Hello) {
 	joinable, _ := j.r.conflicts.joinable()
 	for _, who := range j.bonded() {
 		h := j.peers[who].hello
-		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) || !j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
+		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) ||
+			!j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
 			!joinable(h) {
 			continue
 		}

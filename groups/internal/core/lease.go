@@ -95,7 +95,8 @@ func (ls *leases) promised() bool { return ls.now < ls.promise.until && !ls.cfg.
 
 // onLease grants the leader's request, unless this member has just voted for another candidate.
 func (ls *leases) onLease(from id.PeerID, m *wire.Lease) {
-	if !ls.r.syncRaft() || !ls.following() || from != ls.leaderPeer() || m.Term != ls.term || ls.r.rounds.paused() || ls.r.election.doubtsLeader() {
+	if !ls.r.syncRaft() || !ls.following() || from != ls.leaderPeer() || m.Term != ls.term || ls.r.rounds.paused() ||
+		ls.r.election.doubtsLeader() {
 		return
 	}
 	p := &ls.promise
@@ -136,7 +137,8 @@ func (ls *leases) forbidden(m *raftpb.Message) bool {
 // renew requests a new lease from all voters if a renewal is due.
 func (ls *leases) renew() {
 	h := &ls.held
-	if ls.cfg.LeaseClock == nil || h.transferring || len(ls.conf.Voters) < 2 || h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval {
+	if ls.cfg.LeaseClock == nil || h.transferring || len(ls.conf.Voters) < 2 ||
+		h.lastRequest > 0 && ls.now-h.lastRequest < leaseRenewInterval {
 		return
 	}
 	h.lastRequest, h.lastRequestClock = ls.now, ls.cfg.LeaseClock()
@@ -164,7 +166,8 @@ func (ls *leases) onLeased(from id.PeerID, m *wire.Leased) {
 // current returns the leader's lease, or the zero value if it has none.
 func (ls *leases) current() Lease {
 	h := &ls.held
-	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.fatal != nil || ls.r.stopped || ls.muted || ls.r.rounds.paused() || ls.awaitingMembers() || !ls.r.leader.ownTermCommitted() {
+	if len(h.granted) == 0 || !ls.isLeader() || h.transferring || ls.fatal != nil || ls.r.stopped || ls.muted ||
+		ls.r.rounds.paused() || ls.awaitingMembers() || !ls.r.leader.ownTermCommitted() {
 		return Lease{}
 	}
 	at := min(h.quorumTime(ls.self, ls.conf.Voters), h.quorumTime(ls.self, ls.conf.VotersOutgoing))

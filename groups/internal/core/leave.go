@@ -127,7 +127,8 @@ func (d *departure) activate(keep, mustConfirm bool) bool {
 	if d.active {
 		return false
 	}
-	*d = departure{component: d.component, absent: d.absent, active: true, keepMembership: keep, mustConfirm: mustConfirm, since: d.now, progressAt: d.now, lastAttempt: d.now - leaveRetryInterval}
+	*d = departure{component: d.component, absent: d.absent, active: true, keepMembership: keep,
+		mustConfirm: mustConfirm, since: d.now, progressAt: d.now, lastAttempt: d.now - leaveRetryInterval}
 	d.statusChanged()
 	return true
 }
@@ -349,7 +350,8 @@ func (d *departure) isSpare(row *member.Row) bool {
 		return false
 	}
 	h := p.hello
-	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 && !(h.Joining && p.ackedVersion == d.r.hellos.version)
+	return h.Member == row.ID && !h.Leaving && h.Condition&(wire.Closing|wire.Stalled) == 0 &&
+		!(h.Joining && p.ackedVersion == d.r.hellos.version)
 }
 
 // transferLeadership transfers leadership to the best other voter. If there is none, it triggers a membership plan,

@@ -291,7 +291,8 @@ type controlState struct {
 
 // newScanner returns a scanner positioned after the last delivered entry.
 func (r *membership) newScanner() logScanner {
-	return logScanner{controlState: controlState{r.mergeState.Clone(), r.policy}, sessions: r.table.Sessions.Clone(), userIndex: r.userIndex, time: r.time}
+	return logScanner{controlState: controlState{r.mergeState.Clone(), r.policy}, sessions: r.table.Sessions.Clone(),
+		userIndex: r.userIndex, time: r.time}
 }
 
 // scan processes a normal entry. If visit is not nil, it is called for each call that takes effect.
@@ -308,7 +309,8 @@ func (sc *logScanner) scan(e *raftpb.Entry, visit func(session, number uint64, i
 			return
 		}
 		if visit != nil {
-			visit(session, number, Item{First: sc.userIndex + 1, Count: count, Payload: payload, Time: sc.time, Types: sc.policy.Types})
+			visit(session, number, Item{First: sc.userIndex + 1, Count: count, Payload: payload, Time: sc.time,
+				Types: sc.policy.Types})
 		}
 		sc.userIndex += Index(count)
 	})

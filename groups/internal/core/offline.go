@@ -59,8 +59,9 @@ func OpenOffline(log logstore.Log, saved []SavedSnapshot, seed uint64, apply fun
 	const tick = 100 * time.Millisecond
 	r, err := New(Config{
 		BootNonce: seed, Seed: seed, Durable: true, Saved: saved, Snapshots: len(saved) > 0,
-		Tick: tick, Heartbeat: 5 * tick, ElectionTimeout: 20 * tick, MaxVoters: 1, MaxInflight: 1, MaxEntryBytes: 1, MaxPendingCalls: 1,
-		ChunkBytes: 1, KeepEntries: 1, MaxLogEntries: 1, MaxLogBytes: 1,
+		Tick: tick, Heartbeat: 5 * tick, ElectionTimeout: 20 * tick, MaxVoters: 1, MaxInflight: 1, MaxEntryBytes: 1,
+		MaxPendingCalls: 1,
+		ChunkBytes:      1, KeepEntries: 1, MaxLogEntries: 1, MaxLogBytes: 1,
 	}, l)
 	if err != nil {
 		return nil, err

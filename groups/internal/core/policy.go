@@ -143,7 +143,8 @@ func (q *Request) outcome(f Failure) Failure {
 
 // onSetPolicy appends a policy change to the log, unless another control entry is pending. The requester retries.
 func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
-	if l := &pm.r.leader; !pm.mayChange() || l.lastControl > pm.delivered || !m.Policy.Valid() || m.Policy.Revision != pm.policy.Revision+1 || m.Policy.Types != pm.policy.Types {
+	if l := &pm.r.leader; !pm.mayChange() || l.lastControl > pm.delivered || !m.Policy.Valid() ||
+		m.Policy.Revision != pm.policy.Revision+1 || m.Policy.Types != pm.policy.Types {
 		return
 	}
 	pm.r.leader.proposeControl(controlPolicy, wire.AppendPolicy(nil, &m.Policy))
@@ -152,7 +153,8 @@ func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
 // mayChange reports whether this member is the leader and its history currently allows policy changes.
 func (pm *policyManager) mayChange() bool {
 	l := &pm.r.leader
-	return pm.isLeader() && !l.Fresh && pm.r.leader.ownTermCommitted() && !pm.r.rounds.paused() && l.tail.mergeState.Phase == genesis.Active
+	return pm.isLeader() && !l.Fresh && pm.r.leader.ownTermCommitted() && !pm.r.rounds.paused() &&
+		l.tail.mergeState.Phase == genesis.Active
 }
 
 // commit applies a committed policy change. A frozen history ignores changes, so that all its members merge under the

@@ -49,7 +49,8 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 		return nil
 	}
 	every, election := int(q.leaderHeartbeat()/q.cfg.Tick), int(q.leaderTimeout()/q.cfg.Tick)
-	x := &Quiescence{IsLeader: q.isLeader(), Term: q.term, Leader: q.lead, HeartbeatTicks: every, limit: min(2*every, election), contact: q.r.election.contact}
+	x := &Quiescence{IsLeader: q.isLeader(), Term: q.term, Leader: q.lead, HeartbeatTicks: every,
+		limit: min(2*every, election), contact: q.r.election.contact}
 	for _, row := range q.table.All() {
 		if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
@@ -82,7 +83,8 @@ func (q *quiescer) settled() bool {
 		return false
 	}
 	for _, p := range [...]idler{
-		q.rn, &q.r.requests, &q.r.disk, &q.r.snapshots, &q.r.markers, &q.r.fetcher, &q.r.recoverer, &q.r.rounds, &q.r.election.schedule, &q.r.departure, &q.r.fencer,
+		q.rn, &q.r.requests, &q.r.disk, &q.r.snapshots, &q.r.markers, &q.r.fetcher, &q.r.recoverer, &q.r.rounds,
+		&q.r.election.schedule, &q.r.departure, &q.r.fencer,
 		&q.r.merger,
 	} {
 		if !p.idle() {
@@ -90,7 +92,8 @@ func (q *quiescer) settled() bool {
 		}
 	}
 	for _, p := range q.peers {
-		if p.up && (p.hello == nil || p.hello.HistoryID != q.historyID || p.ackedVersion != q.r.hellos.version || q.table.Get(p.hello.Member) == nil) {
+		if p.up && (p.hello == nil || p.hello.HistoryID != q.historyID || p.ackedVersion != q.r.hellos.version ||
+			q.table.Get(p.hello.Member) == nil) {
 			return false
 		}
 	}
@@ -214,7 +217,8 @@ func (q *quiescer) onPulse(from id.PeerID, m *wire.Pulse) {
 		return
 	}
 	typ, to := raftpb.MsgHeartbeat, q.self
-	q.r.filter.onRaft(from, &wire.Raft{HistoryID: q.historyID, Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
+	q.r.filter.onRaft(from, &wire.Raft{HistoryID: q.historyID,
+		Msg: &raftpb.Message{Type: &typ, From: &m.Member, To: &to, Term: &m.Term}})
 }
 
 // onPulsed handles the response to a pulse while this member is not quiescent.
@@ -256,7 +260,8 @@ func isAnswered(m *raftpb.Message) bool {
 
 // heartbeatState returns the state that the driver may use until the next Flush.
 func (q *quiescer) heartbeatState() (b HeartbeatState) {
-	if q.rn == nil || q.lead == 0 || !q.isLeader() && q.catchUpIndex == 0 || q.fatal != nil || q.r.stopped || q.muted || q.r.rounds.paused() {
+	if q.rn == nil || q.lead == 0 || !q.isLeader() && q.catchUpIndex == 0 || q.fatal != nil || q.r.stopped || q.muted ||
+		q.r.rounds.paused() {
 		return b
 	}
 	b = HeartbeatState{historyID: q.historyID, self: q.self, leader: q.lead, term: q.term}

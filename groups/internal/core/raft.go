@@ -169,7 +169,8 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 
 // sendRaft sends a raft message to its recipient.
 func (r *Replica) sendRaft(m *raftpb.Message) {
-	if !wire.Exchanged(m.GetType()) || isAnswered(m) || r.rounds.paused() || m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised()) {
+	if !wire.Exchanged(m.GetType()) || isAnswered(m) || r.rounds.paused() ||
+		m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised()) {
 		return
 	}
 	to, ok := r.peerOf(m.GetTo())
@@ -220,7 +221,8 @@ func (r *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
 // supersedes reports whether m makes an earlier message redundant. That holds for an empty append that only carried a
 // commit index, and for an acknowledgment of the same or a lower index.
 func supersedes(m, earlier *raftpb.Message) bool {
-	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() || earlier.GetTerm() != m.GetTerm() {
+	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() ||
+		earlier.GetTerm() != m.GetTerm() {
 		return false
 	}
 	if m.GetType() == raftpb.MsgApp {

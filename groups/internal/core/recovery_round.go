@@ -73,14 +73,16 @@ func (rr *recoveryRounds) idle() bool { return rr.own == nil && !rr.paused() }
 // start asks the reachable members to pause writes and report their last entry.
 func (rr *recoveryRounds) start(reason wire.Reason, survivors []id.PeerID, q *Request) {
 	m := &recoveryRound{
-		round: rr.newRoundID(), reason: reason, startedAt: rr.now, asked: survivors, reports: make(map[id.PeerID]*wire.LogReport), request: q,
+		round: rr.newRoundID(), reason: reason, startedAt: rr.now, asked: survivors,
+		reports: make(map[id.PeerID]*wire.LogReport), request: q,
 	}
 	m.dryRun = q != nil && q.Kind == RequestPlan
 	rr.own = m
 	rr.notBefore = rr.now + roundInterval
 	for _, who := range survivors {
 		rr.send(who, &wire.RecoveryRound{
-			HistoryID: rr.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: rr.delivered, Ended: rr.r.recoverer.endedMembers(),
+			HistoryID: rr.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: rr.delivered,
+			Ended: rr.r.recoverer.endedMembers(),
 		})
 	}
 	if !m.dryRun {

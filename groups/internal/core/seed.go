@@ -59,7 +59,9 @@ type seed struct {
 
 // ready reports whether the seed has been written, and requests it from the driver if not.
 func (s *seeder) ready() bool {
-	if s.state != nil && (s.state.Ancestry.Founders[0] == s.selfMember() && s.state.Policy == s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected()) || s.state.Ancestry.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID) {
+	if s.state != nil && (s.state.Ancestry.Founders[0] == s.selfMember() &&
+		s.state.Policy == s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected()) ||
+		s.state.Ancestry.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID) {
 		return true
 	}
 	if s.marker != 0 && s.state == nil || s.now < s.notBefore {
@@ -67,9 +69,11 @@ func (s *seeder) ready() bool {
 	}
 	s.drop()
 	s.marker = s.r.snapshots.newID()
-	ancestry := wire.Ancestry{HistoryID: s.newHistoryID(), Founders: []wire.Member{s.selfMember()}, Policy: s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected())}
+	ancestry := wire.Ancestry{HistoryID: s.newHistoryID(), Founders: []wire.Member{s.selfMember()},
+		Policy: s.r.bootstrapper.initialPolicy(s.r.bootstrapper.expected())}
 	state := &State{
-		Ancestry: ancestry, Policy: ancestry.Policy, Index: seedIndex, Term: firstTerm, Conf: firstConf(ancestry.Founders), Table: member.NewTable(ancestry.Founders, member.NewSessions(0)),
+		Ancestry: ancestry, Policy: ancestry.Policy, Index: seedIndex, Term: firstTerm,
+		Conf: firstConf(ancestry.Founders), Table: member.NewTable(ancestry.Founders, member.NewSessions(0)),
 	}
 	// Store the seed under a unique index, because this member may later fetch another member's seed at seedIndex.
 	s.out.Seed = &Marker{ID: s.marker, Index: ^s.marker, Chunk: s.cfg.ChunkBytes, State: state.Encode()}
@@ -85,7 +89,8 @@ func SeedState(state []byte, source id.ID, user Index, at clock.Time) ([]byte, e
 	}
 	s.UserIndex, s.Time = user, at
 	s.Ancestry.Parents = []wire.Parent{{
-		HistoryID: wire.HistoryID(source[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm, Commands: user, Reason: wire.Restored,
+		HistoryID: wire.HistoryID(source[:len(wire.HistoryID{})]), Raft: seedIndex, Last: seedIndex, Term: firstTerm,
+		Commands: user, Reason: wire.Restored,
 	}}
 	return s.Encode(), nil
 }
@@ -123,7 +128,8 @@ func (s *seeder) drop() {
 // restore adopts the seed of a previous run if this member has voted for its history. It returns the other snapshots.
 func (s *seeder) restore(saved []SavedSnapshot) (others []SavedSnapshot) {
 	for _, sn := range saved {
-		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID && o.Founders[0].ID == s.self && s.cfg.Snapshots {
+		if o := &sn.State.Ancestry; o.Seeded() && o.HistoryID == s.r.bootstrapper.ballot.Value.HistoryID &&
+			o.Founders[0].ID == s.self && s.cfg.Snapshots {
 			s.seed = seed{marker: sn.Marker, state: sn.State, root: sn.Root}
 		} else {
 			others = append(others, sn)
@@ -152,9 +158,11 @@ func (s *seeder) start(o wire.Ancestry) {
 	s.applied, s.commitIndex, s.term = firstIndex, index, term // the driver has not restored the snapshot yet
 	s.r.markers.startAt(index)
 	s.r.snapshots.restore(snapshot{
-		id: x.marker, index: index, term: term, userIndex: x.state.UserIndex, conf: x.state.Conf, root: x.root, written: true, lastUsed: s.now,
+		id: x.marker, index: index, term: term, userIndex: x.state.UserIndex, conf: x.state.Conf, root: x.root,
+		written: true, lastUsed: s.now,
 	})
-	s.r.deliver(Apply{Install: &Install{Saved: x.marker, UserIndex: x.state.UserIndex, Time: x.state.Time}, RaftIndex: s.r.offset + index, Term: term})
+	s.r.deliver(Apply{Install: &Install{Saved: x.marker, UserIndex: x.state.UserIndex, Time: x.state.Time},
+		RaftIndex: s.r.offset + index, Term: term})
 	s.r.startRaft(x.state.Conf)
 }
 

@@ -45,7 +45,8 @@ func (s *State) Encode() []byte {
 // DecodeState decodes the result of Encode. A version 1 state has no policy; see fillPolicy.
 func DecodeState(b []byte) (*State, error) {
 	s := &State{Table: member.NewTable(nil, member.NewSessions(0))}
-	if err := wirefmt.Decode(b, s); err != nil || !validInitialVoters(&s.Ancestry) || s.Index == 0 || s.Term == 0 || len(s.Conf.Voters) == 0 {
+	if err := wirefmt.Decode(b, s); err != nil || !validInitialVoters(&s.Ancestry) || s.Index == 0 || s.Term == 0 ||
+		len(s.Conf.Voters) == 0 {
 		return nil, errState
 	}
 	return s, nil
@@ -95,14 +96,16 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 // stateAt returns the state after all delivered entries, labeled with the position of an entry that does not change it.
 func (r *membership) stateAt(index, term uint64) *State {
 	return &State{
-		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf, UserIndex: r.userIndex, Time: r.time, Table: r.table,
+		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf,
+		UserIndex: r.userIndex, Time: r.time, Table: r.table,
 	}
 }
 
 // inherited returns the state as it is inherited by the fork with the given ancestry.
 func (s *State) inherited(by wire.Ancestry) *State {
 	return &State{
-		Ancestry: by, MergeState: s.MergeState, Policy: s.Policy, Index: s.Index, Term: s.Term, Conf: firstConf(by.Founders), UserIndex: s.UserIndex, Time: s.Time,
+		Ancestry: by, MergeState: s.MergeState, Policy: s.Policy, Index: s.Index, Term: s.Term,
+		Conf: firstConf(by.Founders), UserIndex: s.UserIndex, Time: s.Time,
 		Table: member.NewTable(by.Founders, s.Table.Sessions),
 	}
 }

@@ -52,7 +52,8 @@ func (pm *policyManager) compatible(who id.PeerID) bool {
 	}
 	for _, row := range pm.table.All() {
 		p := pm.peers[row.Peer]
-		if own != "" && p != nil && p.commandType != "" && pm.cfg.Covers(own, p.commandType) != nil && pm.cfg.Covers(p.commandType, own) != nil {
+		if own != "" && p != nil && p.commandType != "" && pm.cfg.Covers(own, p.commandType) != nil &&
+			pm.cfg.Covers(p.commandType, own) != nil {
 			return false
 		}
 	}
