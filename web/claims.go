@@ -28,9 +28,9 @@ type claim struct {
 	// release returns the job to its queue or releases the lock.
 	release func(context.Context) error
 
-	id         string
-	collection *cachedCollection
-	timer      *time.Timer
+	id         string            // random; known only to the client
+	collection *cachedCollection // kept open while the claim exists
+	timer      *time.Timer       // expires the claim after its lease and grace
 }
 
 const (

@@ -26,12 +26,12 @@ type names struct {
 	Names []string `json:"names"`
 }
 
-// advertised returns the sorted, distinct names that of extracts from all peer entries, including the local entry.
-func (s *server) advertised(of func(discovery.PeerInfo) []string) []string {
+// advertised returns the sorted, distinct names that namesIn extracts from all peer entries, including the local entry.
+func (s *server) advertised(namesIn func(discovery.PeerInfo) []string) []string {
 	catalog := s.net.Discovery().Catalog()
-	all := append([]string{}, of(catalog.Local())...)
+	all := append([]string{}, namesIn(catalog.Local())...)
 	for p := range catalog.Peers() {
-		all = append(all, of(p)...)
+		all = append(all, namesIn(p)...)
 	}
 	slices.Sort(all)
 	return slices.Compact(all)

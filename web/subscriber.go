@@ -52,7 +52,8 @@ type subscription struct {
 
 	// catchUp brings the client up to date. It is called once with fresh set when the subscription starts, and again
 	// whenever the feed has dropped unread events.
-	catchUp func(f *subscription, lost uint64, fresh bool) error
+	catchUp func(sub *subscription, lost uint64, fresh bool) error
+	// cleanup releases the feed of a single key. It is nil for other subscriptions.
 	cleanup func()
 }
 
@@ -105,7 +106,7 @@ func serveEvents(out http.ResponseWriter, c *call) error {
 func (s *subscriber) subscribeAll() error {
 	names := queryParam(s.call, "of", []string(nil))
 	if len(names) == 0 || len(names) > maxSubscriptions {
-		return invalidf("of", "got %d of parameters, want 1 to %d, such as of=maps/visits", len(names), maxSubscriptions)
+		return invalidf("of", `got %d "of" parameters, want 1 to %d, such as of=maps/visits`, len(names), maxSubscriptions)
 	}
 	after := s.http.Header.Get("Last-Event-ID")
 	if after == "" {

@@ -78,7 +78,7 @@ function detail(model, g) {
 				panel("About", facts([
 					["Leader", g.leader ? nodeLink(model, g.leader) : "none"],
 					["Commands", [number(g.applied), " ", chart(resource), ` ${rate(g.rate)} / s`]],
-					["Fault tolerance", g.online && (faultTolerance(g) > 0 ? count(faultTolerance(g), "more voter") : "none: losing one more voter loses the quorum")],
+					["Fault tolerance", g.online && (faultTolerance(g) > 0 ? count(faultTolerance(g), "voter") : "none: losing one more voter loses the quorum")],
 					[g.online ? "Online for" : "Offline for", since(model, g.since)],
 					["Collection", g.collection && link(viewOf(g), `${g.collection.kind} ${g.collection.name}`)],
 					["Term", number(g.term)],
