@@ -102,12 +102,11 @@ func ExampleTTL() {
 	defer net.Close()
 	sessions := must(collections.NewMap[string, string](net, "sessions", fastBootstrap))
 	defer sessions.Close()
-	put := must(sessions.Put(ctx, "token", "ann", collections.TTL(10*time.Millisecond)))
-	for c := range sessions.Watch(ctx, put.Version) {
-		fmt.Println(c.Kind, c.Key, c.Old)
-		break
-	}
-	// Output: expired token ann
+	must(sessions.Put(ctx, "ann", "logged in", collections.TTL(time.Hour)))
+	must(sessions.Put(ctx, "bob", "logged in", collections.TTL(10*time.Millisecond)))
+	time.Sleep(100 * time.Millisecond)
+	fmt.Println(sessions.Has("ann"), sessions.Has("bob"))
+	// Output: true false
 }
 
 func ExampleMapReader_Watch() {
