@@ -114,7 +114,7 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 	started := func(state io.Reader, index core.Index, at clock.Time) (err error) {
 		h := &backup.Header{
 			ID: id.Random(), Group: stored.Group, Name: stored.Name, History: stored.History, Index: index, State: state != nil, Commands: stored.Schema,
-			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.Standard(), Timed: true, From: []backup.Ancestor{},
+			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.UTC(), Timed: true, From: []backup.Ancestor{},
 		}
 		for _, a := range stored.Lineage {
 			if a.How != MergedInto {
@@ -136,11 +136,11 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 		}
 		if it.Types != types {
 			types = it.Types
-			if err := out.Call(backup.Call{First: it.First, Term: term, Time: it.Time.Standard(), Payload: []byte(types)}); err != nil {
+			if err := out.WriteCall(backup.Call{First: it.First, Term: term, Time: it.Time.UTC(), Payload: []byte(types)}); err != nil {
 				return err
 			}
 		}
-		return out.Call(backup.Call{First: it.First, Term: term, Count: it.Count, Time: it.Time.Standard(), Payload: it.Payload})
+		return out.WriteCall(backup.Call{First: it.First, Term: term, Count: it.Count, Time: it.Time.UTC(), Payload: it.Payload})
 	}
 	if _, err := host.ReadOffline(log, started, call); err != nil {
 		return 0, err

@@ -73,7 +73,7 @@ func BenchmarkExecute(b *testing.B) {
 	for i, member := range members {
 		for _, proposers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/%d", member, proposers), func(b *testing.B) {
-				benchload.Drive(b, proposers, 1, func() error {
+				benchload.Run(b, proposers, 1, func() error {
 					_, err := gs[i].Execute(context.Background(), payload{})
 					return err
 				})
@@ -89,7 +89,7 @@ func BenchmarkExecuteMany(b *testing.B) {
 	for i, member := range members {
 		for _, proposers := range []int{1, 16} {
 			b.Run(fmt.Sprintf("%s/%d", member, proposers), func(b *testing.B) {
-				benchload.Drive(b, proposers, len(batch), func() error {
+				benchload.Run(b, proposers, len(batch), func() error {
 					_, err := gs[i].ExecuteMany(context.Background(), batch...)
 					return err
 				})
@@ -108,7 +108,7 @@ func BenchmarkQuery(b *testing.B) {
 		for i, member := range members {
 			for _, readers := range []int{1, 16, 256} {
 				b.Run(fmt.Sprintf("%v/%s/%d", c, member, readers), func(b *testing.B) {
-					benchload.Drive(b, readers, 1, func() error {
+					benchload.Run(b, readers, 1, func() error {
 						_, err := gs[i].Query(context.Background(), struct{}{}, c)
 						return err
 					})
@@ -124,7 +124,7 @@ func BenchmarkLeaseRead(b *testing.B) {
 	for i, member := range members {
 		for _, readers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/%d", member, readers), func(b *testing.B) {
-				benchload.Drive(b, readers, 1, func() error {
+				benchload.Run(b, readers, 1, func() error {
 					_, err := gs[i].Query(context.Background(), struct{}{}, groups.Strong)
 					return err
 				})

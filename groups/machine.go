@@ -60,7 +60,7 @@ const MaxLineage = 64
 // Deprecated: Use [MaxLineage].
 const LineageMost = MaxLineage
 
-var _ = [1]struct{}{}[MaxLineage-wire.ParentsMost] // fails to compile if the two limits differ
+var _ = [1]struct{}{}[MaxLineage-wire.MaxParents] // fails to compile if the two limits differ
 
 // ApplyContext describes the position of a command in the group's history. It is the same on all members.
 type ApplyContext struct {

@@ -81,8 +81,8 @@ func (c Consensus) withDefaults() Consensus {
 }
 
 const (
-	maxDuration = wire.AvailableMost // limits every duration, so that sums cannot overflow
-	maxMembers  = wire.MembersMost   // limits every member count
+	maxDuration = wire.MaxAvailable // limits every duration, so that sums cannot overflow
+	maxMembers  = wire.MaxMembers   // limits every member count
 )
 
 // durationField describes a duration field of Consensus for validation. rule is the minimum as it appears in errors.

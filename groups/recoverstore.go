@@ -166,12 +166,12 @@ func (s *StoredGroup) fill(o *core.Offline, l logstore.Log) {
 		s.Members = append(s.Members, Member{Peer: m.Peer, Preference: Preference(m.Preference), Voter: m.Voter, Durable: m.Durable})
 	}
 	if p := x.Plan; p != nil {
-		s.Plan = Plan{Needed: p.Needed, History: s.History, Founder: p.Founder, Lossless: p.Lossless}
+		s.Plan = Plan{Needed: p.Needed, History: s.History, Founder: p.Forker, Lossless: p.Lossless}
 		for _, v := range p.Survivors {
 			s.Plan.Survivors = append(s.Plan.Survivors, survivor(v))
 		}
 		for _, m := range p.Missing {
-			s.Plan.Missing = append(s.Plan.Missing, Missing{Peer: m.Peer, Why: m.Why, Dead: m.Dead})
+			s.Plan.Missing = append(s.Plan.Missing, Missing{Peer: m.Peer, Why: m.Reason, Dead: m.Dead})
 		}
 	}
 }

@@ -105,7 +105,7 @@ func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 	}
 	out := Plan{
 		names:  g.host.Names(),
-		Needed: p.Needed, History: host.HistoryName(p.HistoryID), Missing: missing(g.host, p.Missing), Founder: p.Founder, Lossless: p.Lossless,
+		Needed: p.Needed, History: host.HistoryName(p.HistoryID), Missing: missing(g.host, p.Missing), Founder: p.Forker, Lossless: p.Lossless,
 		plan: p,
 	}
 	for _, s := range p.Survivors {
@@ -150,9 +150,9 @@ func missing(g *host.Group, all []core.Missing) []Missing {
 	}
 	for _, m := range all {
 		if why, ok := refused[m.Peer]; ok && !m.Dead {
-			m.Why = why
+			m.Reason = why
 		}
-		out = append(out, Missing{Peer: m.Peer, Why: m.Why, Dead: m.Dead, Seen: g.Time(m.Seen)})
+		out = append(out, Missing{Peer: m.Peer, Why: m.Reason, Dead: m.Dead, Seen: g.Time(m.LastContact)})
 	}
 	return out
 }

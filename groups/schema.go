@@ -31,7 +31,7 @@ func schemaOf[C any](c codec.Codec[C], signature id.ID) schema {
 // describe returns the type description that members exchange, or "" if it is too large. A type without a description
 // cannot be changed.
 func describe[C any](c codec.Codec[C]) string {
-	if text := codec.Description(c); len(text) < wire.TypeMost/2 {
+	if text := codec.Description(c); len(text) < wire.MaxTypesSize/2 {
 		return text
 	}
 	return ""

@@ -129,7 +129,7 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 			}
 			continue
 		}
-		a.Apply([]core.Item{{First: call.First, Count: call.Count, Payload: call.Payload, Time: clock.Of(call.Time), Types: types}}, call.Term)
+		a.Apply([]core.Item{{First: call.First, Count: call.Count, Payload: call.Payload, Time: clock.FromTime(call.Time), Types: types}}, call.Term)
 		if call.Time.After(latest) {
 			latest = call.Time
 		}

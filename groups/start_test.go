@@ -218,7 +218,7 @@ func withCall(t testing.TB, b []byte) []byte {
 	if _, err := io.Copy(w, r); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(w.Call(backup.Call{First: r.Header.Index + 1, Term: 1, Count: 1, Payload: []byte{14}}), w.Close()); err != nil {
+	if err := errors.Join(w.WriteCall(backup.Call{First: r.Header.Index + 1, Term: 1, Count: 1, Payload: []byte{14}}), w.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()

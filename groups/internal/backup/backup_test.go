@@ -43,7 +43,7 @@ func writeAs(t testing.TB, h *Header, state []byte, calls ...Call) []byte {
 		}
 	}
 	for _, c := range calls {
-		if err := w.Call(c); err != nil {
+		if err := w.WriteCall(c); err != nil {
 			t.Fatal(err)
 		}
 	}

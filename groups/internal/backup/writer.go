@@ -81,7 +81,7 @@ func (w *Writer) endState() {
 }
 
 // Call adds the call that follows what the backup has.
-func (w *Writer) Call(c Call) error {
+func (w *Writer) WriteCall(c Call) error {
 	w.endState()
 	if c.First != w.last+1 || c.Count < 0 || len(c.Payload) > contentMax-64 {
 		return fmt.Errorf("backup: %d commands at index %d, after %d", c.Count, c.First, w.last)

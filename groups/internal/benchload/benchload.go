@@ -41,7 +41,7 @@ func (l *Latencies) Report(b *testing.B) {
 }
 
 // Drive runs b.N calls of op in the given number of goroutines, each counting as so many commands.
-func Drive(b *testing.B, workers, commands int, op func() error) {
+func Run(b *testing.B, workers, commands int, op func() error) {
 	b.Helper()
 	lat := NewLatencies()
 	var next atomic.Int64

@@ -23,7 +23,7 @@ func TestLevels(t *testing.T) {
 		if b.level != wire.Level || s1.bond(n0).level != wire.Level {
 			t.Fatalf("levels %d and %d, want %d", b.level, s1.bond(n0).level, wire.Level)
 		}
-		hello := &wire.Hello{Seq: 1, Condition: wire.Told | wire.Closing}
+		hello := &wire.Hello{Seq: 1, Condition: wire.ConditionPresent | wire.Closing}
 		b.Send(hello)
 		b.level = 0
 		b.Send(hello)

@@ -99,7 +99,7 @@ func StampOf(data []byte) (t clock.Time, runs []byte) {
 		return 0, data
 	}
 	v, n := binary.Uvarint(data[2:])
-	if n <= 0 || v == 0 || v > uint64(clock.Most/clock.Resolution) {
+	if n <= 0 || v == 0 || v > uint64(clock.MaxTime/clock.Resolution) {
 		return 0, data
 	}
 	return clock.Time(v) * clock.Resolution, data[2+n:]

@@ -78,7 +78,7 @@ func TestStamps(t *testing.T) {
 		q.Logged(c.at, runs, part, func(*Waiting, Index) {})
 		got, rest := StampOf(data)
 		if got != c.want || !bytes.HasSuffix(data, rest) || rest[0] != 7 {
-			t.Errorf("entry %d: stamp %v, %x; want %v", i, got.Standard(), data, c.want.Standard())
+			t.Errorf("entry %d: stamp %v, %x; want %v", i, got.UTC(), data, c.want.UTC())
 		}
 		calls := 0
 		if err := EachItem(data, func(uint64, int) {}, func(uint64, int, []byte) { calls++ }); err != nil || calls != 1 {

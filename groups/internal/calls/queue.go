@@ -165,7 +165,7 @@ func (q *Queue) Logged(at clock.Time, runs, calls int, tell func(*Waiting, Index
 func (q *Queue) book(x *Waiting, tell func(*Waiting, Index)) {
 	at := q.Last + 1
 	for i := range x.Items {
-		if n := x.First + uint64(i); !q.Calls.Take(x.Session, n) {
+		if n := x.First + uint64(i); !q.Calls.Accept(x.Session, n) {
 			TakeAnyway(q.Calls, x.Session, n) // only with a flaw
 		}
 		if t := x.Items[i].Trace; t != nil {
@@ -188,6 +188,6 @@ func (q *Queue) Empty() bool { return len(q.runs) == 0 }
 // TakeAnyway takes a call in whatever came before it, unless it is there already.
 func TakeAnyway(s *member.Sessions, session, number uint64) {
 	for n := s.Calls(session) + 1; n <= number; n++ {
-		s.Take(session, n)
+		s.Accept(session, n)
 	}
 }

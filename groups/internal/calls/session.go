@@ -187,7 +187,7 @@ func (s *Session) SpellOut() {
 	s.goBack(0)
 	for i := range s.calls {
 		item := &s.calls[i].item
-		whole := s.types.Whole(item.Payload)
+		whole := s.types.SelfDescribing(item.Payload)
 		more := len(whole) - len(item.Payload)
 		if item.Payload = whole; s.calls[i].call == nil {
 			s.detached.Bytes += more

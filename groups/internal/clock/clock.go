@@ -12,13 +12,13 @@ import "time"
 type Time int64
 
 // Most is the maximum of valid times. It leaves room for calculations without overflow.
-const Most Time = 1 << 62
+const MaxTime Time = 1 << 62
 
 // Resolution is the resolution of times in a group's log.
 const Resolution = Time(time.Millisecond)
 
 // Standard converts to time.Time in UTC. Zero becomes the zero time.
-func (t Time) Standard() time.Time {
+func (t Time) UTC() time.Time {
 	if t == 0 {
 		return time.Time{}
 	}
@@ -26,25 +26,25 @@ func (t Time) Standard() time.Time {
 }
 
 // Of converts a time.Time. The zero time becomes zero, and times out of range the nearest valid one.
-func Of(t time.Time) Time {
+func FromTime(t time.Time) Time {
 	if t.IsZero() {
 		return 0
 	}
-	return min(max(Time(t.Unix()), 0), Most/Time(time.Second)-1)*Time(time.Second) + Time(t.Nanosecond())
+	return min(max(Time(t.Unix()), 0), MaxTime/Time(time.Second)-1)*Time(time.Second) + Time(t.Nanosecond())
 }
 
 // Reading holds the readings of a node's clocks at the same moment.
 type Reading struct {
-	Steady time.Duration // monotonic, from an arbitrary start; includes time in which the system was suspended
-	Wall   Time          // zero if the node has no wall clock
+	Monotonic time.Duration // monotonic, from an arbitrary start; includes time in which the system was suspended
+	Wall      Time          // zero if the node has no wall clock
 }
 
 // Parameters of the clock correction.
 const (
-	Slowness   = 1000                  // a leader corrects its time towards its wall clock by at most one part in 1000
-	steerEvery = 10 * time.Millisecond // minimum interval between two corrections
-	steerMost  = 10 * time.Second      // maximum interval that one correction accounts for
-	Step       = steerMost / Slowness  // maximum size of one correction
+	SlewDivisor   = 1000                    // a leader corrects its time towards its wall clock by at most one part in 1000
+	steerEvery    = 10 * time.Millisecond   // minimum interval between two corrections
+	steerMost     = 10 * time.Second        // maximum interval that one correction accounts for
+	MaxCorrection = steerMost / SlewDivisor // maximum size of one correction
 
 	catchUp   = 2                // a member's clock that is ahead of the leader's runs at half speed until it is right
 	aheadMost = 10 * time.Second // a clock that is further ahead is set back at once
@@ -61,17 +61,17 @@ type Clock struct {
 
 // Runs reports whether the clock was set by a member that knew the time, or by leading. Otherwise it shows
 // the latest time in the log.
-func (c Clock) Runs() bool { return c.runs }
+func (c Clock) Running() bool { return c.runs }
 
 // Now returns the time. It does not go back by less than ten seconds: a clock that is ahead of the leader's
 // is slowed until it is right.
 func (c Clock) Now(steady time.Duration) Time {
-	return c.Leaders(steady) + Time(max(c.ahead-c.passed(steady)/catchUp, 0))
+	return c.LeaderTime(steady) + Time(max(c.ahead-c.passed(steady)/catchUp, 0))
 }
 
 // Leaders returns the leader's time without that smoothing. It is behind by the delay of the leader's
 // messages.
-func (c Clock) Leaders(steady time.Duration) Time { return c.time + Time(c.passed(steady)) }
+func (c Clock) LeaderTime(steady time.Duration) Time { return c.time + Time(c.passed(steady)) }
 
 // passed returns the time since the clock was set.
 func (c Clock) passed(steady time.Duration) time.Duration {
@@ -93,7 +93,7 @@ func (c *Clock) set(steady time.Duration, t Time) {
 }
 
 // Logged records the time of a log entry.
-func (c *Clock) Logged(t Time) {
+func (c *Clock) ObserveEntry(t Time) {
 	if !c.runs {
 		c.time = max(c.time, t)
 	}
@@ -103,11 +103,11 @@ func (c *Clock) Logged(t Time) {
 func (c Clock) Term() uint64 { return c.term }
 
 // Leave notes that the member has left the history of the group. Terms of another one mean nothing there.
-func (c *Clock) Leave() { c.term = 0 }
+func (c *Clock) LeaveHistory() { c.term = 0 }
 
 // Hear sets the clock to a time that the leader of a term has sent.
-func (c *Clock) Hear(steady time.Duration, t Time, term uint64) {
-	if t > 0 && t <= Most {
+func (c *Clock) ObserveLeader(steady time.Duration, t Time, term uint64) {
+	if t > 0 && t <= MaxTime {
 		c.set(steady, t)
 		c.term = term
 	}
@@ -120,9 +120,9 @@ func (c *Clock) Hear(steady time.Duration, t Time, term uint64) {
 // So a new leader, which hears the voters, does not fall behind because its own messages were delayed, as after its
 // process was stopped. The time in the log never passes too fast by that: one of the voters has heard the latest leader that
 // has committed anything, and no member is ahead of the leader that it has heard.
-func (c *Clock) Learn(steady time.Duration, t Time, term uint64) {
-	if !c.runs || term > c.term || term == c.term && term != 0 && t > c.Leaders(steady) {
-		c.Hear(steady, t, term)
+func (c *Clock) ObservePeer(steady time.Duration, t Time, term uint64) {
+	if !c.runs || term > c.term || term == c.term && term != 0 && t > c.LeaderTime(steady) {
+		c.ObserveLeader(steady, t, term)
 	}
 }
 
@@ -130,19 +130,19 @@ func (c *Clock) Learn(steady time.Duration, t Time, term uint64) {
 // result is zero if the node has no wall clock and does not know the group's time.
 func (c *Clock) Lead(r Reading, last Time, term uint64) Time {
 	c.term = term
-	was := c.Leaders(r.Steady)
-	now, passed := max(was, last), c.passed(r.Steady)
+	was := c.LeaderTime(r.Monotonic)
+	now, passed := max(was, last), c.passed(r.Monotonic)
 	switch {
 	case !c.runs:
-		if now = max(now, min(r.Wall, Most)); now == 0 {
+		if now = max(now, min(r.Wall, MaxTime)); now == 0 {
 			return 0
 		}
 	case passed >= steerEvery && r.Wall != 0:
-		most := Time(min(passed, steerMost) / Slowness)
+		most := Time(min(passed, steerMost) / SlewDivisor)
 		now = max(now+min(max(r.Wall-now, -most), most), last)
 	case now == was:
 		return now
 	}
-	c.set(r.Steady, now)
+	c.set(r.Monotonic, now)
 	return now
 }

@@ -20,7 +20,7 @@ func TestLead(t *testing.T) {
 	t.Parallel()
 	heard := func(t Time, at time.Duration) Clock {
 		var c Clock
-		c.Hear(at, t, 1)
+		c.ObserveLeader(at, t, 1)
 		return c
 	}
 	for _, c := range []struct {
@@ -35,12 +35,12 @@ func TestLead(t *testing.T) {
 		{"without a wall clock, after others", Clock{}, Reading{time.Hour, 0}, day, day},
 		{"all started again", Clock{}, Reading{time.Hour, 2 * day}, day, 2 * day},
 		{"all started again, wall clock behind", Clock{}, Reading{time.Hour, day}, 2 * day, 2 * day},
-		{"wall clock beyond belief", Clock{}, Reading{time.Hour, 1<<63 - 1}, 0, Most},
+		{"wall clock beyond belief", Clock{}, Reading{time.Hour, 1<<63 - 1}, 0, MaxTime},
 		{"took over", heard(day, time.Hour), Reading{time.Hour + time.Second, day + sec}, day, day + sec},
 		{"took over, wall clock ahead", heard(day, time.Hour), Reading{time.Hour + time.Second, 2 * day}, day, day + sec + sec/1000},
 		{"took over, wall clock behind", heard(day, time.Hour), Reading{time.Hour + time.Second, 1}, day, day + sec - sec/1000},
 		{"took over, wall clock almost right", heard(day, time.Hour), Reading{time.Hour + time.Second, day + sec + 5}, day, day + sec + 5},
-		{"after a long rest", heard(day, time.Hour), Reading{25 * time.Hour, 9 * day}, day, 2*day + Time(Step)},
+		{"after a long rest", heard(day, time.Hour), Reading{25 * time.Hour, 9 * day}, day, 2*day + Time(MaxCorrection)},
 		{"at the same moment", heard(day, time.Hour), Reading{time.Hour, 2 * day}, day, day},
 		{"the log is later than what was heard", heard(day, time.Hour), Reading{time.Hour, day}, day + 3, day + 3},
 		{"wall clock behind, and the log late", heard(day, time.Hour), Reading{time.Hour + time.Second, 1}, day + sec, day + sec},
@@ -49,10 +49,10 @@ func TestLead(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			if got := c.clock.Lead(c.at, c.last, 2); got != c.want {
-				t.Errorf("%v, want %v", got.Standard(), c.want.Standard())
+				t.Errorf("%v, want %v", got.UTC(), c.want.UTC())
 			}
-			if got := c.clock.Leaders(c.at.Steady); got != c.want {
-				t.Errorf("the clock shows %v then, want %v", got.Standard(), c.want.Standard())
+			if got := c.clock.LeaderTime(c.at.Monotonic); got != c.want {
+				t.Errorf("the clock shows %v then, want %v", got.UTC(), c.want.UTC())
 			}
 		})
 	}
@@ -65,32 +65,32 @@ func TestHear(t *testing.T) {
 	show := func(what string, at time.Duration, want Time) {
 		t.Helper()
 		if got := c.Now(at); got != want {
-			t.Errorf("%s: %v, want %v", what, got.Standard(), want.Standard())
+			t.Errorf("%s: %v, want %v", what, got.UTC(), want.UTC())
 		}
 	}
 	show("new", time.Hour, 0)
-	if !Time(0).Standard().IsZero() || !day.Standard().Equal(time.Unix(24*3600, 0)) {
+	if !Time(0).UTC().IsZero() || !day.UTC().Equal(time.Unix(24*3600, 0)) {
 		t.Error("moments are converted wrongly")
 	}
-	c.Logged(day)
-	c.Logged(day - 1)
+	c.ObserveEntry(day)
+	c.ObserveEntry(day - 1)
 	show("replayed", time.Hour, day)
-	c.Learn(time.Hour, 2*day, 0)
+	c.ObservePeer(time.Hour, 2*day, 0)
 	show("told by a voter", time.Hour+1, 2*day+1)
-	c.Learn(time.Hour, 9*day, 0)
-	c.Logged(9 * day)
+	c.ObservePeer(time.Hour, 9*day, 0)
+	c.ObserveEntry(9 * day)
 	show("told by another voter", time.Hour+1, 2*day+1)
-	c.Hear(time.Hour, 2*day+5*sec, 1)
+	c.ObserveLeader(time.Hour, 2*day+5*sec, 1)
 	show("told by the leader", time.Hour, 2*day+5*sec)
-	c.Hear(time.Hour, 2*day+3*sec, 1)
+	c.ObserveLeader(time.Hour, 2*day+3*sec, 1)
 	show("told late by the leader", time.Hour, 2*day+5*sec)
 	show("a second later", time.Hour+time.Second, 2*day+5*sec+sec/2)
 	show("four seconds later", time.Hour+4*time.Second, 2*day+7*sec)
 	show("ten seconds later", time.Hour+10*time.Second, 2*day+13*sec)
-	c.Hear(time.Hour, day, 1)
+	c.ObserveLeader(time.Hour, day, 1)
 	show("in another history", time.Hour, day)
-	for _, odd := range []Time{0, -1, Most + 1} {
-		c.Hear(time.Hour, odd, 1)
+	for _, odd := range []Time{0, -1, MaxTime + 1} {
+		c.ObserveLeader(time.Hour, odd, 1)
 		show("told nonsense", time.Hour, day)
 	}
 }
@@ -100,18 +100,18 @@ func TestLeadsAfterAStop(t *testing.T) {
 	t.Parallel()
 	var stopped, voter, behind Clock
 	now := time.Hour + 5*time.Second
-	stopped.Hear(now, day, 3) // was sent five seconds ago
-	voter.Hear(time.Hour, day, 3)
-	behind.Hear(now, day+9*sec, 2) // of an earlier leader
+	stopped.ObserveLeader(now, day, 3) // was sent five seconds ago
+	voter.ObserveLeader(time.Hour, day, 3)
+	behind.ObserveLeader(now, day+9*sec, 2) // of an earlier leader
 	for _, c := range []Clock{behind, voter} {
-		stopped.Learn(now, c.Leaders(now), c.Term())
+		stopped.ObservePeer(now, c.LeaderTime(now), c.Term())
 	}
-	if got := stopped.Lead(Reading{Steady: now}, day, 4); got != day+5*sec {
-		t.Errorf("the leader begins at %v", got.Standard())
+	if got := stopped.Lead(Reading{Monotonic: now}, day, 4); got != day+5*sec {
+		t.Errorf("the leader begins at %v", got.UTC())
 	}
-	stopped.Learn(now, voter.Leaders(now)+sec, voter.Term()) // a vote that comes late
-	if got := stopped.Lead(Reading{Steady: now}, day, 4); got != day+5*sec {
-		t.Errorf("the leader continues at %v", got.Standard())
+	stopped.ObservePeer(now, voter.LeaderTime(now)+sec, voter.Term()) // a vote that comes late
+	if got := stopped.Lead(Reading{Monotonic: now}, day, 4); got != day+5*sec {
+		t.Errorf("the leader continues at %v", got.UTC())
 	}
 }
 
@@ -144,7 +144,7 @@ type stamped struct {
 }
 
 func (m *model) reading(x *modelMember) Reading {
-	return Reading{Steady: m.real - x.boot, Wall: 1000*day + Time(m.real) + x.skew}
+	return Reading{Monotonic: m.real - x.boot, Wall: 1000*day + Time(m.real) + x.skew}
 }
 
 func (m *model) last() Time {
@@ -166,10 +166,10 @@ func (m *model) wait() {
 }
 
 func (x *modelMember) hear(m *model, l letter) {
-	before := x.Now(m.reading(x).Steady)
-	runs := x.Runs()
-	x.Hear(m.reading(x).Steady, l.time, l.term)
-	if now := x.Now(m.reading(x).Steady); runs && now < before && before-now <= Time(aheadMost) {
+	before := x.Now(m.reading(x).Monotonic)
+	runs := x.Running()
+	x.ObserveLeader(m.reading(x).Monotonic, l.time, l.term)
+	if now := x.Now(m.reading(x).Monotonic); runs && now < before && before-now <= Time(aheadMost) {
 		m.Fatalf("a member's time went back by %v", time.Duration(before-now))
 	}
 }
@@ -196,8 +196,8 @@ func (m *model) elect() {
 	l.mail = nil
 	m.term++
 	for i, x := range m.members {
-		if i != m.leader && x.Runs() {
-			l.Learn(m.reading(l).Steady, x.Leaders(m.reading(x).Steady), x.Term())
+		if i != m.leader && x.Running() {
+			l.ObservePeer(m.reading(l).Monotonic, x.LeaderTime(m.reading(x).Monotonic), x.Term())
 		}
 	}
 	m.stamp()
@@ -209,7 +209,7 @@ func (m *model) restart(i int) {
 		boot: m.real - time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(m.T, "uptime")),
 		skew: Time(rapid.Int64Range(-int64(time.Hour), int64(time.Hour)).Draw(m.T, "skew")),
 	}
-	m.members[i].Logged(m.last())
+	m.members[i].ObserveEntry(m.last())
 }
 
 // While a member is up, time in the log passes like real time, whichever member leads. It never goes back, even if all
@@ -251,7 +251,7 @@ func TestTimePassesLikeRealTime(t *testing.T) {
 					if passed < 0 {
 						t.Fatalf("time went back by %v", -passed)
 					}
-					if i >= since && passed > real+real/Slowness+Step {
+					if i >= since && passed > real+real/SlewDivisor+MaxCorrection {
 						t.Fatalf("%v passed in %v", passed, real)
 					}
 				}

@@ -45,7 +45,7 @@ func (b *bootstrapper) reset() { *b = bootstrapper{component: b.component, lastR
 
 // startBallot starts a ballot unless one is in progress.
 func (b *bootstrapper) startBallot() {
-	if b.campaign != nil && b.now-b.campaign.Began < ballotTimeout || b.now < b.nextCampaign || b.cfg.HasSeed && !b.r.seeder.ready() {
+	if b.campaign != nil && b.now-b.campaign.Started < ballotTimeout || b.now < b.nextCampaign || b.cfg.HasSeed && !b.r.seeder.ready() {
 		return
 	}
 	b.lastRound = max(b.lastRound, b.ballot.Promised.Round) + 1
@@ -54,7 +54,7 @@ func (b *bootstrapper) startBallot() {
 	b.campaign = genesis.NewCampaign(ballot, expect, b.now)
 	b.nextCampaign = b.now + ballotTimeout + time.Duration(b.rng.Int64N(int64(ballotTimeout)))
 	m, try := &wire.Prepare{Ballot: ballot, Expect: expect, Seeded: b.cfg.HasSeed}, b.campaign
-	mine := b.ballot.Prepare(m, b.selfMember())
+	mine := b.ballot.HandlePrepare(m, b.selfMember())
 	// Send the ballot only once it is durable, so that its number is not reused after a restart.
 	b.persistBallot(try, func() {
 		if b.campaign == try {
@@ -126,7 +126,7 @@ func (b *bootstrapper) onPrepare(from id.PeerID, m *wire.Prepare) {
 	if b.r.departure.active || !b.mayVote(m.Expect) || b.cfg.HasSeed && !m.Seeded {
 		return
 	}
-	promise := b.ballot.Prepare(m, b.selfMember())
+	promise := b.ballot.HandlePrepare(m, b.selfMember())
 	if promise.Refused {
 		b.send(from, promise)
 		return
@@ -143,7 +143,7 @@ func (b *bootstrapper) onPromise(from id.PeerID, m *wire.Promise) {
 		b.onRejected(m.Ballot, m.Promised)
 		return
 	}
-	e := b.campaign.Promise(from, m, func(voters []wire.Member) wire.Ancestry {
+	e := b.campaign.HandlePromise(from, m, func(voters []wire.Member) wire.Ancestry {
 		if b.cfg.HasSeed {
 			return b.r.seeder.state.Ancestry
 		}
@@ -152,7 +152,7 @@ func (b *bootstrapper) onPromise(from id.PeerID, m *wire.Promise) {
 	if e == nil {
 		return
 	}
-	mine, try := b.ballot.Accept(e), b.campaign
+	mine, try := b.ballot.HandleAccept(e), b.campaign
 	b.sendToVoters(try, e)
 	b.recordVote()
 	b.persistBallot(try, func() {
@@ -178,7 +178,7 @@ func (b *bootstrapper) onAccept(from id.PeerID, m *wire.Accept) {
 	if b.r.departure.active || !b.mayVote(m.Expect) || !validAncestry(&m.Value) {
 		return
 	}
-	vote := b.ballot.Accept(m)
+	vote := b.ballot.HandleAccept(m)
 	if vote.Refused {
 		b.send(from, vote)
 		return
@@ -196,7 +196,7 @@ func (b *bootstrapper) onAccepted(from id.PeerID, m *wire.Accepted) {
 		b.onRejected(m.Ballot, m.Promised)
 		return
 	}
-	if !b.campaign.Accepted(from, m) {
+	if !b.campaign.HandleAccepted(from, m) {
 		return
 	}
 	ancestry := b.campaign.Value

@@ -230,7 +230,7 @@ func (c *confChanger) plan() {
 	c.notifyRemoved()
 	states := c.r.monitor.states(0)
 	op, ok := member.Plan(states, c.policy.MaxVoters)
-	c.stable = !ok && member.Calm(states, c.policy.MaxVoters)
+	c.stable = !ok && member.Stable(states, c.policy.MaxVoters)
 	if c.cfg.Bugs.UnsafeRemoval {
 		op, ok = unsafeRemovalPlan(states, op, ok)
 	}

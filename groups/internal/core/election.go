@@ -151,7 +151,7 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 // one heartbeat interval, in case there is a leader after all.
 func (e *election) tickElectable() {
 	before := e.electable
-	e.electable = e.lead != 0 || e.view().Able()
+	e.electable = e.lead != 0 || e.view().CanElect()
 	if e.electable && !before && e.lead == 0 && e.schedule.idle() {
 		e.scheduleCampaigns(0, int(e.leaderHeartbeat()/e.turnLength())+1)
 	}

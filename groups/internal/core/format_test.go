@@ -81,7 +81,7 @@ func TestStateBytes(t *testing.T) {
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 301, Peer: id.PeerID{8}, Nonce: 401}})
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 302, Peer: id.PeerID{9}, Nonce: 402}})
 	table.Apply(member.Op{Kind: member.Remove, Member: wire.Member{ID: 302}})
-	table.Sessions.Take(400, 1)
+	table.Sessions.Accept(400, 1)
 	s := State{
 		Ancestry: wire.Ancestry{
 			HistoryID: wire.HistoryID{1, 2}, Policy: policy, Forced: 1, Founders: []wire.Member{founder},

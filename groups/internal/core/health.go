@@ -90,7 +90,7 @@ func (hm *healthMonitor) states(since time.Duration) []member.State {
 		out = append(out, s)
 	}
 	if !hm.cfg.Bugs.AllVote {
-		member.FavorDisks(out)
+		member.PreferDurable(out)
 	}
 	return out
 }
@@ -177,7 +177,7 @@ func (hm *healthMonitor) tickLogs() {
 			hm.statusChanged()
 		}
 	})
-	if hm.r.disk.stalled() && hm.now-hm.yieldedAt >= 2*hm.cfg.ElectionTimeout && member.SparesLeader(hm.states(0)) {
+	if hm.r.disk.stalled() && hm.now-hm.yieldedAt >= 2*hm.cfg.ElectionTimeout && member.HasQuorumWithoutLeader(hm.states(0)) {
 		hm.yieldedAt = hm.now
 		hm.r.departure.transferLeadership()
 	}

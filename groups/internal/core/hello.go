@@ -129,9 +129,9 @@ func (h *hellos) sendHello(who id.PeerID, ask bool) {
 
 // condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
-	c := wire.Told
+	c := wire.ConditionPresent
 	if h.cfg.VoteInMemory {
-		c |= wire.Votes
+		c |= wire.WantsVote
 	}
 	if h.r.departure.isShuttingDown() {
 		c |= wire.Closing
@@ -206,7 +206,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 			h.r.confChanger.sendRemoved(from, m.Member)
 		}
 		h.learnCommitted(m)
-		h.clock.Learn(h.clocks.Steady, m.Time, 0)
+		h.clock.ObservePeer(h.clocks.Monotonic, m.Time, 0)
 	case !m.HistoryID.IsZero():
 		h.r.merger.onRivalSeen()
 	}

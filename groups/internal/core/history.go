@@ -112,7 +112,7 @@ func (r *Replica) leaveHistory() {
 		r.joiner.initialPolicy = r.policy
 		r.joiner.initialPolicy.Types, r.joiner.initialPolicy.Revision, r.joiner.initialPolicy.Change = "", 0, 0
 	}
-	r.clock.Leave()
+	r.clock.LeaveHistory()
 	r.session.Part()
 	r.session.SpellOut()
 	r.snapshots.leaveHistory()

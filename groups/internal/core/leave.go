@@ -335,7 +335,7 @@ func (d *departure) awaitsSpare() bool {
 		if p := d.peers[leader]; ok && (p == nil || p.condition == 0) || !ok && d.now-d.r.leaderChangedAt >= d.cfg.ElectionTimeout {
 			return false
 		}
-		if n := len(d.conf.Voters); n > member.Target(n, d.policy.MaxVoters) {
+		if n := len(d.conf.Voters); n > member.TargetVoters(n, d.policy.MaxVoters) {
 			return d.anyVoterStaying() // a spare was promoted, and this member is about to be demoted
 		}
 	}

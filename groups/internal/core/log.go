@@ -82,7 +82,7 @@ func (r *Replica) deliver(run Apply) {
 func (r *Replica) commitItems(data []byte, out *Apply) error {
 	if at, _ := calls.StampOf(data); at > r.time {
 		r.time = at
-		r.clock.Logged(at)
+		r.clock.ObserveEntry(at)
 	}
 	var session uint64
 	return calls.EachItem(data,
@@ -97,7 +97,7 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 			if r.mergeState.Phase != genesis.Active {
 				return
 			}
-			if have := r.table.Sessions.Calls(session); !r.table.Sessions.Take(session, number) {
+			if have := r.table.Sessions.Calls(session); !r.table.Sessions.Accept(session, number) {
 				if !r.cfg.Bugs.ApplyDuplicates && (number <= have || !r.cfg.Bugs.AcceptGaps) {
 					return // duplicate or out of order
 				}
@@ -318,7 +318,7 @@ func (sc *logScanner) scan(e *raftpb.Entry, visit func(session, number uint64, i
 
 func (sc *logScanner) accept(session, number uint64) bool {
 	if sc.lastSeq == nil {
-		return sc.sessions.Take(session, number)
+		return sc.sessions.Accept(session, number)
 	}
 	if number <= sc.lastSeq[session] {
 		return false

@@ -45,7 +45,7 @@ type outgoingMerge struct {
 
 // loggedCall is a call that was read from the log.
 type loggedCall struct {
-	wire.Again
+	wire.ReproposedCall
 	index Index // user index of its first command
 }
 
@@ -110,7 +110,7 @@ func (m *mergeTracker) sendAcks(ancestry *wire.Ancestry, state *genesis.MergeSta
 		x := m.incoming[from]
 		if ask := x.request; ask != nil && !busy {
 			x.request = nil
-			if v, _ := genesis.Answer(state, m.historyID, ask); v != nil {
+			if v, _ := genesis.HandleAbsorb(state, m.historyID, ask); v != nil {
 				v.Parents = ancestry.Parents
 				m.send(x.peer, v)
 			}
@@ -154,7 +154,7 @@ func (m *mergeTracker) chunk(act genesis.Action) *wire.Repropose {
 		if len(msg.Items) > 0 && (len(msg.Items) >= maxReproposeCalls || size+len(c.Payload) > maxReproposeBytes) {
 			break
 		}
-		msg.Items = append(msg.Items, c.Again)
+		msg.Items = append(msg.Items, c.ReproposedCall)
 		size += len(c.Payload)
 	}
 	return msg
@@ -164,6 +164,6 @@ func (m *mergeTracker) chunk(act genesis.Action) *wire.Repropose {
 func (m *mergeTracker) onReproposed(state *genesis.MergeState, msg *wire.Reproposed) {
 	if m.prepared(msg.Attempt) {
 		all := uint64(len(m.outgoing.calls))
-		m.merger.Sent(m.now, state, msg.Of, msg.Attempt, min(msg.At, all), msg.At >= all)
+		m.merger.HandleReproposed(m.now, state, msg.Of, msg.Attempt, min(msg.At, all), msg.At >= all)
 	}
 }

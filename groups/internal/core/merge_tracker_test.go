@@ -35,8 +35,8 @@ func expect[T any](t *testing.T, what string, got, want T) {
 	}
 }
 
-func reproposedCall(session, number uint64, payload string) wire.Again {
-	return wire.Again{Session: session, Number: number, Item: wire.Item{Count: 1, Payload: []byte(payload)}}
+func reproposedCall(session, number uint64, payload string) wire.ReproposedCall {
+	return wire.ReproposedCall{Session: session, Number: number, Item: wire.Item{Count: 1, Payload: []byte(payload)}}
 }
 
 // Calls from another history are queued once, in session order, and acknowledged when all of them are committed.
@@ -46,10 +46,10 @@ func TestIncomingMerge(t *testing.T) {
 	e := newEnv(peer)
 	m := &mergeTracker{env: e}
 	sessions := member.NewSessions(0)
-	sessions.Take(7, 1) // already committed
+	sessions.Accept(7, 1) // already committed
 	q := &calls.Queue{Env: newCallsEnv(e)}
 	q.Reset(calls.End{Calls: sessions.Clone()})
-	msg := &wire.Repropose{From: wire.HistoryID{9}, Attempt: 3, At: 10, Items: []wire.Again{
+	msg := &wire.Repropose{From: wire.HistoryID{9}, Attempt: 3, At: 10, Items: []wire.ReproposedCall{
 		reproposedCall(7, 1, "a"), reproposedCall(7, 2, "b"), reproposedCall(7, 3, "c"), reproposedCall(8, 1, "d"), reproposedCall(8, 3, "gap"),
 	}}
 	m.enqueue(peer, msg, q)
@@ -73,7 +73,7 @@ func TestIncomingMerge(t *testing.T) {
 		if sendAcks() != 0 {
 			t.Errorf("acknowledged before %v", c)
 		}
-		sessions.Take(c[0], c[1])
+		sessions.Accept(c[0], c[1])
 	}
 	if sendAcks() != 1 || m.hasIncomingCalls() || e.out.Send[0].Message.(*wire.Reproposed).At != 15 {
 		t.Errorf("sent messages: %+v", e.out.Send)
@@ -92,7 +92,7 @@ func TestOutgoingMerge(t *testing.T) {
 	}
 	var calls []loggedCall
 	for n := range 2*maxReproposeCalls + 1 {
-		calls = append(calls, loggedCall{Again: reproposedCall(1, uint64(n+1), "x")})
+		calls = append(calls, loggedCall{ReproposedCall: reproposedCall(1, uint64(n+1), "x")})
 	}
 	calls[0].Payload = make([]byte, maxReproposeBytes)
 	m.prepare(4, calls)

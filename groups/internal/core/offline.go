@@ -174,7 +174,7 @@ func (o *Offline) describe() error {
 	s.Plan = r.rounds.plan([]Survivor{survivor(me.Peer, st)}, true)
 	for i := range s.Plan.Missing {
 		if m := &s.Plan.Missing[i]; !m.Dead {
-			m.Why = "not asked while this node is stopped"
+			m.Reason = "not asked while this node is stopped"
 		}
 	}
 	if !s.Plan.Needed {

@@ -169,7 +169,7 @@ func (r *Replica) Applied(now time.Duration, raftIndex uint64) {
 
 // sendRaft sends a raft message to its recipient.
 func (r *Replica) sendRaft(m *raftpb.Message) {
-	if !wire.Exchanged(m.GetType()) || isAnswered(m) || r.rounds.paused() ||
+	if !wire.IsPeerMessage(m.GetType()) || isAnswered(m) || r.rounds.paused() ||
 		m.GetType() == raftpb.MsgPreVote && (r.election.suppressCampaign() || r.leases.promised()) {
 		return
 	}

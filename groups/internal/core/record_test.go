@@ -15,9 +15,9 @@ import (
 
 func drawPolicy(t *rapid.T) Policy {
 	return Policy{
-		Expect: rapid.IntRange(1, wire.MembersMost).Draw(t, "expect"), MaxVoters: rapid.IntRange(1, wire.MembersMost).Draw(t, "voters"),
+		Expect: rapid.IntRange(1, wire.MaxMembers).Draw(t, "expect"), MaxVoters: rapid.IntRange(1, wire.MaxMembers).Draw(t, "voters"),
 		Merge:     MergePolicy(rapid.Uint8Range(0, uint8(MergeResolve)).Draw(t, "merge")),
-		Available: time.Duration(rapid.Int64Range(0, int64(wire.AvailableMost)).Draw(t, "available")),
+		Available: time.Duration(rapid.Int64Range(0, int64(wire.MaxAvailable)).Draw(t, "available")),
 		Revision:  rapid.Uint64().Draw(t, "revision"), Change: rapid.Uint64().Draw(t, "change"),
 	}
 }

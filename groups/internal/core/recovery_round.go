@@ -124,7 +124,7 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	}
 	s := rr.logReport(m.Round)
 	hasLeader := rr.lead != 0 && rr.leaderPeer() != from // a leader that starts a round has stepped down
-	switch lost := rr.view().Lost(); {
+	switch lost := rr.view().QuorumLost(); {
 	case rr.r.departure.active:
 		s.Refused = true
 	case !m.Peek && (hasLeader && rr.following() || rr.r.leases.promised() || rr.hasPriority(from, m)):
@@ -242,11 +242,11 @@ func (rr *recoveryRounds) finish() {
 	if m.request != nil {
 		rr.addResponse(Response{Request: m.request})
 	}
-	if plan.Founder == rr.cfg.Self {
+	if plan.Forker == rr.cfg.Self {
 		rr.r.forker.fork(m.reason, m.round, !plan.Lossless)
 		return
 	}
-	rr.send(plan.Founder, &wire.Fork{HistoryID: rr.historyID, Round: m.round, Reason: m.reason, Lossy: !plan.Lossless})
+	rr.send(plan.Forker, &wire.Fork{HistoryID: rr.historyID, Round: m.round, Reason: m.reason, Lossy: !plan.Lossless})
 }
 
 // failRequest fails the round that a user requested, because the engine is stopping.

@@ -146,7 +146,7 @@ func (rq *requestQueue) startRecovery(q *Request, fail func(string)) {
 	}
 	survivors := rq.r.recoverer.survivors()
 	if q.Kind == RequestRecover {
-		switch ok, _ := rq.view().Majority(); {
+		switch ok, _ := rq.view().HasQuorum(); {
 		case q.Plan == nil || q.Plan.HistoryID != rq.historyID:
 			fail("the plan is for another history")
 			return

@@ -354,7 +354,7 @@ func (s *script) status() string {
 		if st.Reason != "" {
 			reason := st.Reason
 			for i, m := range st.Missing {
-				reason += []string{"; missing: ", ", "}[min(i, 1)] + m.Peer.Short() + " (" + m.Why + ")"
+				reason += []string{"; missing: ", ", "}[min(i, 1)] + m.Peer.Short() + " (" + m.Reason + ")"
 			}
 			if st.Outlook != "" {
 				reason += "; " + st.Outlook

@@ -173,7 +173,7 @@ func (r *membership) awaitingMembers() bool {
 		return false
 	}
 	have, need := r.seedProgress()
-	return have < need || r.table.Voters() < member.Target(need, r.policy.MaxVoters)
+	return have < need || r.table.Voters() < member.TargetVoters(need, r.policy.MaxVoters)
 }
 
 // seedProgress returns the number of potential voters that have joined and the size of a bootstrap quorum. It uses the

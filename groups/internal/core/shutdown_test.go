@@ -22,7 +22,7 @@ func TestShutdownWaitsForSpare(t *testing.T) {
 			}
 		}
 		if old {
-			n.eng.peers[c.leader().peer].condition = wire.For(0, &wire.Hello{Condition: wire.Told}).(*wire.Hello).Condition
+			n.eng.peers[c.leader().peer].condition = wire.ForLevel(0, &wire.Hello{Condition: wire.ConditionPresent}).(*wire.Hello).Condition
 		}
 		n.eng.Shutdown(c.now)
 		n.flush()

@@ -72,7 +72,7 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 		return
 	}
 	if version == stateFormat1 {
-		wire.Ancestry1(c, &s.Ancestry)
+		wire.AncestryV1(c, &s.Ancestry)
 		s.MergeState.Fields(c)
 	} else {
 		s.Ancestry.Fields(c)
@@ -86,7 +86,7 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 	wire.Conf(c, &s.Conf)
 	wirefmt.Uint(c, &s.UserIndex)
 	if version == stateVersion {
-		if wirefmt.Int(c, &s.Time, clock.Most); s.Time == 0 {
+		if wirefmt.Int(c, &s.Time, clock.MaxTime); s.Time == 0 {
 			c.Fail("no time")
 		}
 	}
@@ -114,7 +114,7 @@ func (s *State) inherited(by wire.Ancestry) *State {
 func (r *membership) restoreState(s *State) {
 	r.ancestry, r.mergeState, r.policy = s.Ancestry, s.MergeState, s.Policy
 	r.table, r.conf, r.userIndex, r.time, r.delivered = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
-	r.clock.Logged(s.Time)
+	r.clock.ObserveEntry(s.Time)
 	if err := r.canApply(r.policy.Types.Last()); err != nil {
 		r.abort(err)
 	}

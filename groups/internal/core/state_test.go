@@ -41,7 +41,7 @@ func TestStateEncoding(t *testing.T) {
 					apply(table, member.Op{Kind: member.Promote, Member: m})
 				}
 				for n := range calls {
-					table.Sessions.Take(m.Nonce|1, uint64(n+1))
+					table.Sessions.Accept(m.Nonce|1, uint64(n+1))
 				}
 				if remove {
 					apply(table, member.Op{Kind: member.Remove, Member: m})
@@ -51,7 +51,7 @@ func TestStateEncoding(t *testing.T) {
 		}
 		s := &State{
 			Ancestry: wire.Ancestry{HistoryID: wire.HistoryID{1, 2}, Founders: []wire.Member{founder}, Policy: drawPolicy(t)}, Policy: drawPolicy(t), MergeState: drawMergeState(t), Index: rapid.Uint64Range(1, 1<<62).Draw(t, "index"),
-			Term: rapid.Uint64Range(1, 1<<62).Draw(t, "term"), Conf: conf, UserIndex: rapid.Uint64().Draw(t, "user"), Time: clock.Time(rapid.Int64Range(0, int64(clock.Most)).Draw(t, "time")), Table: tables[0],
+			Term: rapid.Uint64Range(1, 1<<62).Draw(t, "term"), Conf: conf, UserIndex: rapid.Uint64().Draw(t, "user"), Time: clock.Time(rapid.Int64Range(0, int64(clock.MaxTime)).Draw(t, "time")), Table: tables[0],
 		}
 		twin := *s
 		twin.Table = tables[1]

@@ -18,7 +18,7 @@ import (
 func (r *Replica) SetClocks(at clock.Reading) { r.clocks = at }
 
 // LearnTime implements Engine.
-func (r *Replica) LearnTime(t clock.Time) { r.clock.Learn(r.clocks.Steady, t, 0) }
+func (r *Replica) LearnTime(t clock.Time) { r.clock.ObservePeer(r.clocks.Monotonic, t, 0) }
 
 // advanceClock moves the leader's group time toward its wall clock.
 func (l *leaderState) advanceClock() {
@@ -29,10 +29,10 @@ func (l *leaderState) advanceClock() {
 
 // timeNow returns the group time to send to peers, or zero if this member does not know it.
 func (e *env) timeNow() clock.Time {
-	if !e.clock.Runs() {
+	if !e.clock.Running() {
 		return 0
 	}
-	return e.clock.Leaders(e.clocks.Steady)
+	return e.clock.LeaderTime(e.clocks.Monotonic)
 }
 
 // withTime wraps a raft message for sending, and adds the group time if its type carries one.
@@ -63,8 +63,8 @@ func carriesTime(t raftpb.MessageType) (leads, votes bool) {
 func (r *membership) observeTime(m *wire.Raft) {
 	switch leads, votes := carriesTime(m.Msg.GetType()); {
 	case leads && m.Msg.GetTerm() >= r.term && !r.isLeader():
-		r.clock.Hear(r.clocks.Steady, m.Time, m.Msg.GetTerm())
+		r.clock.ObserveLeader(r.clocks.Monotonic, m.Time, m.Msg.GetTerm())
 	case votes:
-		r.clock.Learn(r.clocks.Steady, m.Time, m.TimeTerm)
+		r.clock.ObservePeer(r.clocks.Monotonic, m.Time, m.TimeTerm)
 	}
 }

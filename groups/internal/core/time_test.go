@@ -49,12 +49,12 @@ func TestVotesDoNotSetTimeBack(t *testing.T) {
 		c := newCluster()
 		c.formGroup("a", "b", "c")
 		for _, n := range c.nodes {
-			n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * day})
+			n.eng.SetClocks(clock.Reading{Monotonic: time.Hour, Wall: 20000 * day})
 		}
 		c.advance(time.Second) // let all members learn the time
 		fs := c.followers()
 		current := fs[1-stopped]
-		current.eng.SetClocks(clock.Reading{Steady: time.Hour + 5*time.Second})
+		current.eng.SetClocks(clock.Reading{Monotonic: time.Hour + 5*time.Second})
 		want := current.eng.timeNow()
 		c.crash(c.leader(), true)
 		if !c.runUntil(10*time.Second, func() bool { return c.leader() != nil && c.leader().status.Online }) {
@@ -78,7 +78,7 @@ func TestTimeFromDeposedLeaderIsIgnored(t *testing.T) {
 	c := newCluster()
 	c.formGroup("a", "b", "c")
 	for _, n := range c.nodes {
-		n.eng.SetClocks(clock.Reading{Steady: time.Hour, Wall: 20000 * clock.Time(24*time.Hour)})
+		n.eng.SetClocks(clock.Reading{Monotonic: time.Hour, Wall: 20000 * clock.Time(24*time.Hour)})
 	}
 	c.advance(time.Second)
 	was, f := c.leader(), c.followers()[0]

@@ -164,5 +164,5 @@ func (r *membership) selfContained(at uint64, it *Item) []byte {
 	if first := r.policy.Types.First(); first != "" && (it.Types == "" || at < r.typedAt) {
 		return append(wire.Types("").Head(first), it.Payload...)
 	}
-	return r.policy.Types.Whole(it.Payload)
+	return r.policy.Types.SelfDescribing(it.Payload)
 }

@@ -25,12 +25,12 @@ func (r *membership) view() recovery.View {
 // viewOf returns the local view of one member.
 func (r *membership) viewOf(row *member.Row) recovery.Member {
 	m := recovery.Member{ID: row.ID, Peer: row.Peer, Voter: row.Voter, Durable: row.Durable, Dead: r.provenDead(row)}
-	m.Here = row.ID == r.self
-	m.Known = m.Here
+	m.Reachable = row.ID == r.self
+	m.Confirmed = m.Reachable
 	if p := r.peers[row.Peer]; p != nil {
-		m.Seen = p.lastSeen
-		m.Here = m.Here || p.up && m.Dead == ""
-		m.Known = m.Known || m.Here && p.hello != nil // a hello for another member ID would have proven it dead
+		m.LastContact = p.lastSeen
+		m.Reachable = m.Reachable || p.up && m.Dead == ""
+		m.Confirmed = m.Confirmed || m.Reachable && p.hello != nil // a hello for another member ID would have proven it dead
 	}
 	return m
 }
@@ -87,7 +87,7 @@ func (r *membership) isVolatile(row *member.Row) bool {
 	case row.ID == r.self:
 		return !r.cfg.VoteInMemory
 	default:
-		return p != nil && (p.hello != nil || p.condition != 0) && p.condition&wire.Votes == 0
+		return p != nil && (p.hello != nil || p.condition != 0) && p.condition&wire.WantsVote == 0
 	}
 }
 

@@ -56,12 +56,12 @@ func TestMemberView(t *testing.T) {
 			x.change(m)
 		}
 		view := m.view()
-		if me := view[0]; !me.Here || !me.Known || me.Dead != "" {
+		if me := view[0]; !me.Reachable || !me.Confirmed || me.Dead != "" {
 			t.Errorf("%s: this member sees itself as %+v", name, me)
 		}
 		got := view[1]
 		healthy, out := r.monitor.health(m.table.Get(22))
-		if got.Here != x.here || got.Known != x.known || (got.Dead != "") != x.dead || healthy != x.healthy || out != x.out {
+		if got.Reachable != x.here || got.Confirmed != x.known || (got.Dead != "") != x.dead || healthy != x.healthy || out != x.out {
 			t.Errorf("%s: %+v, healthy %v, to be removed %v", name, got, healthy, out)
 		}
 	}

@@ -31,7 +31,7 @@ type Ballot struct {
 }
 
 // Prepare answers a request to take part in a ballot; self is as which the member would begin.
-func (b *Ballot) Prepare(m *wire.Prepare, self wire.Member) *wire.Promise {
+func (b *Ballot) HandlePrepare(m *wire.Prepare, self wire.Member) *wire.Promise {
 	if m.Ballot.Less(b.Promised) {
 		return &wire.Promise{Ballot: m.Ballot, Refused: true, Promised: b.Promised}
 	}
@@ -40,7 +40,7 @@ func (b *Ballot) Prepare(m *wire.Prepare, self wire.Member) *wire.Promise {
 }
 
 // Accept answers a request for a vote.
-func (b *Ballot) Accept(m *wire.Accept) *wire.Accepted {
+func (b *Ballot) HandleAccept(m *wire.Accept) *wire.Accepted {
 	if m.Ballot.Less(b.Promised) {
 		return &wire.Accepted{Ballot: m.Ballot, Refused: true, Promised: b.Promised}
 	}
@@ -50,10 +50,10 @@ func (b *Ballot) Accept(m *wire.Accept) *wire.Accepted {
 
 // Campaign is one member's try to have a history founded.
 type Campaign struct {
-	Ballot wire.Ballot
-	Expect int // members that it counts on
-	Began  time.Duration
-	Value  wire.Ancestry // once enough have promised
+	Ballot  wire.Ballot
+	Expect  int // members that it counts on
+	Started time.Duration
+	Value   wire.Ancestry // once enough have promised
 
 	quorum   int
 	promises map[id.PeerID]*wire.Promise
@@ -66,7 +66,7 @@ func (b *Ballot) Release() { b.Voted, b.Value = wire.Ballot{}, wire.Ancestry{} }
 // NewCampaign begins a try. Its ballot must be one that its member never used before.
 func NewCampaign(ballot wire.Ballot, expect int, now time.Duration) *Campaign {
 	return &Campaign{
-		Ballot: ballot, Expect: expect, Began: now, quorum: Quorum(expect),
+		Ballot: ballot, Expect: expect, Started: now, quorum: Quorum(expect),
 		promises: make(map[id.PeerID]*wire.Promise), votes: make(map[id.PeerID]bool),
 	}
 }
@@ -76,7 +76,7 @@ func (c *Campaign) Alone() bool { return c.quorum == 1 }
 
 // Promise takes in a promise. It returns the request for votes once enough have promised: for what the highest of their
 // votes was for, or for the ancestry that fresh makes for those who promised.
-func (c *Campaign) Promise(from id.PeerID, m *wire.Promise, fresh func(voters []wire.Member) wire.Ancestry) *wire.Accept {
+func (c *Campaign) HandlePromise(from id.PeerID, m *wire.Promise, fresh func(voters []wire.Member) wire.Ancestry) *wire.Accept {
 	if m.Ballot != c.Ballot || m.Refused || !c.Value.HistoryID.IsZero() || m.Voter.ID == 0 || m.Voter.Peer != from {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (c *Campaign) Promise(from id.PeerID, m *wire.Promise, fresh func(voters []
 }
 
 // Accepted takes in a vote. It reports whether the ancestry is chosen.
-func (c *Campaign) Accepted(from id.PeerID, m *wire.Accepted) bool {
+func (c *Campaign) HandleAccepted(from id.PeerID, m *wire.Accepted) bool {
 	if m.Ballot != c.Ballot || m.Refused || c.Value.HistoryID.IsZero() {
 		return false
 	}

@@ -58,12 +58,12 @@ func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 			all[i].campaign = c
 			for j := range expect {
 				send(j, func(v *voter) {
-					p := v.ballot.Prepare(&wire.Prepare{Ballot: c.Ballot}, v.self)
+					p := v.ballot.HandlePrepare(&wire.Prepare{Ballot: c.Ballot}, v.self)
 					send(i, func(me *voter) {
 						if me.campaign != c {
 							return
 						}
-						e := c.Promise(v.peer, p, func(voters []wire.Member) wire.Ancestry {
+						e := c.HandlePromise(v.peer, p, func(voters []wire.Member) wire.Ancestry {
 							return wire.Ancestry{HistoryID: ID{byte(round), byte(round >> 8), byte(i)}, Founders: voters}
 						})
 						if e == nil {
@@ -71,9 +71,9 @@ func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 						}
 						for j := range expect {
 							send(j, func(v *voter) {
-								answer := v.ballot.Accept(e)
+								answer := v.ballot.HandleAccept(e)
 								send(i, func(me *voter) {
-									if me.campaign == c && c.Accepted(v.peer, answer) {
+									if me.campaign == c && c.HandleAccepted(v.peer, answer) {
 										founded[c.Value.HistoryID] = true
 									}
 								})
@@ -134,13 +134,13 @@ func TestVoteIsAPromise(t *testing.T) {
 	early, late := wire.Ballot{Round: 1, Who: 9}, wire.Ballot{Round: 2, Who: 1}
 	value := wire.Ancestry{HistoryID: wire.HistoryID{2}, Founders: []wire.Member{{ID: 1}}}
 	var b Ballot
-	if v := b.Accept(&wire.Accept{Ballot: late, Value: value}); v.Refused {
+	if v := b.HandleAccept(&wire.Accept{Ballot: late, Value: value}); v.Refused {
 		t.Fatal("a first vote was refused")
 	}
-	if v := b.Accept(&wire.Accept{Ballot: early, Value: wire.Ancestry{HistoryID: wire.HistoryID{1}}}); !v.Refused || v.Promised != late {
+	if v := b.HandleAccept(&wire.Accept{Ballot: early, Value: wire.Ancestry{HistoryID: wire.HistoryID{1}}}); !v.Refused || v.Promised != late {
 		t.Errorf("an earlier ballot got a vote after a later one: %+v", v)
 	}
-	if p := b.Prepare(&wire.Prepare{Ballot: early}, wire.Member{ID: 1}); !p.Refused || p.Promised != late {
+	if p := b.HandlePrepare(&wire.Prepare{Ballot: early}, wire.Member{ID: 1}); !p.Refused || p.Promised != late {
 		t.Errorf("an earlier ballot got a promise after a vote in a later one: %+v", p)
 	}
 	if b.Value.HistoryID != value.HistoryID {

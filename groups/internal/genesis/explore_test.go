@@ -38,7 +38,7 @@ type history struct {
 func (h *history) key() Key { return Key{Commands: uint64(len(h.log)), ID: h.id} }
 
 func (h *history) take(c command) {
-	if h.mergeState.Phase == Active && h.sessions.Take(c.session, c.number) {
+	if h.mergeState.Phase == Active && h.sessions.Accept(c.session, c.number) {
 		h.log = append(h.log, c)
 	}
 }
@@ -169,8 +169,8 @@ func (w *world) act(h *history, a Action) {
 		w.propose(h, Entry{Kind: Thaw, Attempt: a.Attempt})
 	case DoDissolve:
 		w.propose(h, Entry{Kind: Dissolve, Attempt: a.Attempt})
-	case AskAbsorb, AskBook:
-		x := &wire.Absorb{HistoryID: o.id, From: h.id, Attempt: a.Attempt, Done: a.Step == AskBook, Commands: uint64(len(h.log))}
+	case RequestAbsorb, RequestBooking:
+		x := &wire.Absorb{HistoryID: o.id, From: h.id, Attempt: a.Attempt, Done: a.Step == RequestBooking, Commands: uint64(len(h.log))}
 		w.send(func() { w.asked(h, o, x) })
 	case SendPending:
 		at := min(a.At, uint64(len(h.log)))
@@ -192,14 +192,14 @@ func (w *world) act(h *history, a Action) {
 				if w.bugs.ignoreAttempt {
 					attempt = h.mergeState.Attempt
 				}
-				h.merger.Sent(w.now, &h.mergeState, o.id, attempt, at+n, last)
+				h.merger.HandleReproposed(w.now, &h.mergeState, o.id, attempt, at+n, last)
 			})
 		})
 	}
 }
 
 func (w *world) asked(h, o *history, x *wire.Absorb) {
-	v, e := Answer(&o.mergeState, o.id, x)
+	v, e := HandleAbsorb(&o.mergeState, o.id, x)
 	if e != nil {
 		if o.pending {
 			return
@@ -214,10 +214,10 @@ func (w *world) asked(h, o *history, x *wire.Absorb) {
 		if w.bugs.ignoreAttempt {
 			c := *v
 			c.Attempt = h.mergeState.Attempt
-			h.merger.Verdict(w.now, &h.mergeState, h.id, &c)
+			h.merger.HandleVerdict(w.now, &h.mergeState, h.id, &c)
 			return
 		}
-		h.merger.Verdict(w.now, &h.mergeState, h.id, v)
+		h.merger.HandleVerdict(w.now, &h.mergeState, h.id, v)
 	})
 }
 

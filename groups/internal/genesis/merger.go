@@ -37,13 +37,13 @@ type View struct {
 type Step uint8
 
 const (
-	Nothing     Step = iota
-	DoFreeze         // propose a Freeze for Target
-	DoThaw           // propose a Thaw
-	DoDissolve       // propose a Dissolve
-	AskAbsorb        // ask Target to absorb this history
-	AskBook          // ask Target to book it
-	SendPending      // propose the calls from At on to Target
+	DoNothing      Step = iota
+	DoFreeze            // propose a Freeze for Target
+	DoThaw              // propose a Thaw
+	DoDissolve          // propose a Dissolve
+	RequestAbsorb       // ask Target to absorb this history
+	RequestBooking      // ask Target to book it
+	SendPending         // propose the calls from At on to Target
 )
 
 // Action is a step with what it needs.
@@ -125,11 +125,11 @@ func (m *Merger) Next(v *View) Action {
 	m.asked, m.sent = true, v.Now
 	switch m.stage {
 	case asking:
-		act.Step = AskAbsorb
+		act.Step = RequestAbsorb
 	case sending:
 		act.Step, act.At = SendPending, m.at
 	case booking:
-		act.Step = AskBook
+		act.Step = RequestBooking
 	}
 	return act
 }
@@ -166,8 +166,8 @@ func (m *Merger) current(of ID, attempt uint64, l *MergeState) bool {
 	return l.Phase == Frozen && of == l.Into && attempt == l.Attempt && attempt == m.attempt && of == m.target && !m.thaw
 }
 
-// Verdict takes in an answer to AskAbsorb or AskBook.
-func (m *Merger) Verdict(now time.Duration, l *MergeState, own ID, x *wire.Verdict) {
+// Verdict takes in an answer to RequestAbsorb or RequestBooking.
+func (m *Merger) HandleVerdict(now time.Duration, l *MergeState, own ID, x *wire.Verdict) {
 	if !m.current(x.Of, x.Attempt, l) {
 		return
 	}
@@ -193,7 +193,7 @@ func (m *Merger) Verdict(now time.Duration, l *MergeState, own ID, x *wire.Verdi
 }
 
 // Sent takes in that the target has committed the calls before at; last says that there are no more.
-func (m *Merger) Sent(now time.Duration, l *MergeState, of ID, attempt, at uint64, last bool) {
+func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attempt, at uint64, last bool) {
 	if !m.current(of, attempt, l) || m.stage != sending || at < m.at {
 		return
 	}
@@ -208,12 +208,12 @@ func (m *Merger) Sent(now time.Duration, l *MergeState, of ID, attempt, at uint6
 	}
 }
 
-// GiveUp ends the attempt under way.
-func (m *Merger) GiveUp() { m.thaw = true }
+// Abort ends the attempt under way.
+func (m *Merger) Abort() { m.thaw = true }
 
 // Answer returns what a history says to one that asks to be absorbed, given its log as of what is committed: a verdict,
 // or an entry that must be committed first, or neither, for a request that is out of date.
-func Answer(l *MergeState, own ID, x *wire.Absorb) (*wire.Verdict, *Entry) {
+func HandleAbsorb(l *MergeState, own ID, x *wire.Absorb) (*wire.Verdict, *Entry) {
 	v := &wire.Verdict{HistoryID: x.From, Of: own, Attempt: x.Attempt}
 	switch {
 	case l.Phase == Dissolved:

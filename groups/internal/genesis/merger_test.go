@@ -20,17 +20,17 @@ func TestMergerRepeats(t *testing.T) {
 			switch act := m.Next(&View{Now: now, MergeState: state}); act.Step {
 			case want:
 				n++
-			case Nothing:
+			case DoNothing:
 			default:
 				t.Fatalf("step %d, want %d", act.Step, want)
 			}
 		}
 		return n
 	}
-	if n := sent(AskAbsorb); n != 4 {
+	if n := sent(RequestAbsorb); n != 4 {
 		t.Errorf("asked %d times in a second, want 4", n)
 	}
-	m.Verdict(now, state, own, &wire.Verdict{Of: into, Attempt: 1, Verdict: wire.Granted})
+	m.HandleVerdict(now, state, own, &wire.Verdict{Of: into, Attempt: 1, Verdict: wire.Granted})
 	if n := sent(SendPending); n != 1 {
 		t.Errorf("calls sent %d times in a second, want 1", n)
 	}

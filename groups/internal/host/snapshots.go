@@ -98,7 +98,7 @@ func (l *loop) snapshotEvent(ev *transfer.Event) {
 		e.FetchProgress(now, ev.ID, ev.Done, ev.Total)
 	case transfer.Seeded:
 		if ev.Now != nil {
-			e.LearnTime(clock.Of(ev.Now()))
+			e.LearnTime(clock.FromTime(ev.Now()))
 		}
 		e.SeedWritten(now, ev.ID, ev.State, ev.Root)
 		l.seedEnded(ev.Err)
@@ -132,7 +132,7 @@ func (l *loop) snapshotWritten(err error) {
 	}
 	l.state.change(func(s *State) { s.Unwritten = u })
 	text := strings.TrimPrefix(err.Error(), "groups: ")
-	m := &wire.SnapshotError{Text: text[:min(len(text), wire.SnapshotErrorMost)]}
+	m := &wire.SnapshotError{Text: text[:min(len(text), wire.MaxSnapshotError)]}
 	for _, b := range l.bonds {
 		b.Send(m)
 	}

@@ -246,7 +246,7 @@ func (g *Group) describe() status.Group {
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleText(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: why.Text, Code: why.Code,
 		Since:  g.Time(s.Since),
-		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.Target(s.Policy.Expect, s.Policy.MaxVoters),
+		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.TargetVoters(s.Policy.Expect, s.Policy.MaxVoters),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
 		Lineage: []status.Ancestor{},
 		Type:    names.Line(s.Policy.Types.Last(), typeTold), NextType: names.Line(next, typeTold),
@@ -328,14 +328,14 @@ func (g *Group) RoleText(s *State) string {
 			Volatile: !m.Durable && !(own && g.cfg.Engine.VoteInMemory), Healthy: own || m.Reachable, Away: !own && !m.Reachable, CaughtUp: true,
 		}
 	}
-	member.FavorDisks(all)
+	member.PreferDurable(all)
 	for _, m := range all {
 		observes = observes || m.ID == uint64(s.Member) && m.Observer
 	}
 	switch {
 	case observes:
 		return "observer"
-	case s.Online && member.Complete(all, s.Policy.MaxVoters):
+	case s.Online && member.HasTargetVoters(all, s.Policy.MaxVoters):
 		return "spare"
 	default:
 		return s.Role.String()

@@ -17,13 +17,13 @@ type groupClock struct {
 // reading returns what the node's clocks show.
 func (c *groupClock) reading() clock.Reading {
 	now, wall := c.steady.Read()
-	return clock.Reading{Steady: now, Wall: clock.Time(max(wall.UnixNano(), 0))}
+	return clock.Reading{Monotonic: now, Wall: clock.Time(max(wall.UnixNano(), 0))}
 }
 
 // follow takes over what the engine knows. A member that has lost touch, to begin again as a new one, goes by what it
 // knew.
 func (c *groupClock) follow(now clock.Clock) {
-	if was := c.at.Load(); was == nil || *was != now && (now.Runs() || !was.Runs()) {
+	if was := c.at.Load(); was == nil || *was != now && (now.Running() || !was.Running()) {
 		next := now // only what is kept needs memory of its own
 		c.at.Store(&next)
 	}
@@ -35,7 +35,7 @@ func (c *groupClock) now() (t clock.Time, known bool) {
 	if at == nil {
 		return 0, false
 	}
-	if !at.Runs() {
+	if !at.Running() {
 		return at.Now(0), false
 	}
 	now, _ := c.steady.Read()
@@ -46,14 +46,14 @@ func (c *groupClock) now() (t clock.Time, known bool) {
 // known.
 func (c *groupClock) ahead() (seconds float64, known bool) {
 	at, now := c.at.Load(), c.reading()
-	if at == nil || !at.Runs() || now.Wall == 0 {
+	if at == nil || !at.Running() || now.Wall == 0 {
 		return 0, false
 	}
-	return time.Duration(at.Now(now.Steady) - now.Wall).Seconds(), true
+	return time.Duration(at.Now(now.Monotonic) - now.Wall).Seconds(), true
 }
 
 // Now returns the group's time as this member knows it, zero if it does not.
 func (g *Group) Now() time.Time {
 	t, _ := g.clock.now()
-	return t.Standard()
+	return t.UTC()
 }

@@ -52,10 +52,10 @@ func (g *Group) Begin(ctx context.Context, what string, commands int) *Span {
 // End ends the span. kind is one of few texts for the error; empty: there was none.
 func (s *Span) End(kind string, err error) {
 	s.group.traced.Add(-1)
-	s.Ended.Set()
+	s.Completed.Set()
 	tracing.AddEvents(s.span,
 		tracing.Event{Name: "sent to the leader", At: s.Sent.Time()},
-		tracing.Event{Name: "sent again", At: s.Again.Time()},
+		tracing.Event{Name: "sent again", At: s.Resent.Time()},
 		tracing.Event{Name: "proposed", At: s.Proposed.Time()},
 		tracing.Event{Name: "committed", At: s.Committed.Time()},
 		tracing.Event{Name: "confirmed by the leader", At: s.Confirmed.Time()},
@@ -91,7 +91,7 @@ func sent(m wire.Message) {
 		if t := f.Items[i].Trace; t != nil && t.Sent.Time().IsZero() {
 			t.Sent.Set()
 		} else if t != nil {
-			t.Again.Set()
+			t.Resent.Set()
 		}
 	}
 }
@@ -148,7 +148,7 @@ func (l *loop) followTraces() {
 		}
 		switch received := t.Received.Time(); {
 		case received.IsZero(): // an own call, which may come to be proposed here
-			if t.Committed.Time().IsZero() && t.Ended.Time().IsZero() {
+			if t.Committed.Time().IsZero() && t.Completed.Time().IsZero() {
 				under = append(under, t)
 			}
 		case t.Index != 0 && t.Index <= committed:

@@ -160,9 +160,9 @@ func (g *Group) quorumReason(s *State, refused []bond.PeerRefusal) reason.Reason
 				"a later version of the program may have replaced this group: start the same version on all nodes")
 			continue
 		}
-		fmt.Fprintf(&b, "%s, %s", g.svc.node.Names.Describe(m.Peer), m.Why)
-		if m.Seen > 0 {
-			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(g.svc.now()-m.Seen))
+		fmt.Fprintf(&b, "%s, %s", g.svc.node.Names.Describe(m.Peer), m.Reason)
+		if m.LastContact > 0 {
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(g.svc.now()-m.LastContact))
 		}
 	}
 	if next.Text != "" {

@@ -16,7 +16,7 @@ func TestObserverThatVotes(t *testing.T) {
 	newcomer.Voter, newcomer.Leader = true, true
 	saviour.Leader, saviour.Healthy = false, true
 	all := []State{saviour, newcomer}
-	if Calm(all, 5) {
+	if Stable(all, 5) {
 		t.Error("an observer that votes is taken for how it should be")
 	}
 	if op, ok := Plan(all, 5); !ok || op.Kind != Demote || op.Member.ID != 1 {

@@ -18,10 +18,10 @@ type State struct {
 	Dead     bool   // will not come back under this id, or was silent too long
 }
 
-// FavorDisks takes volatile members for observers, which get no vote, if the members with a durable log can do without
+// PreferDurable takes volatile members for observers, which get no vote, if the members with a durable log can do without
 // them. A member in memory is lost with its process, so a few that end at once could take the majority with them for
 // good; those on disk come back.
-func FavorDisks(all []State) {
+func PreferDurable(all []State) {
 	total, healthy := 0, 0
 	for _, m := range all {
 		ready := m.Leader || m.Healthy && m.CaughtUp
@@ -45,7 +45,7 @@ func FavorDisks(all []State) {
 
 // Target returns how many of n members should vote: one of one, two of two, so that what is acknowledged is on both, and
 // otherwise the largest odd number, since an even one tolerates no more failures than the odd one below it.
-func Target(n, most int) int {
+func TargetVoters(n, most int) int {
 	if n > most {
 		n = most
 	}
@@ -75,7 +75,7 @@ func Plan(all []State, maxVoters int) (Op, bool) {
 			return op(Remove, m), true
 		}
 	}
-	target, standing, closing := Target(staying(all), maxVoters), 0, 0
+	target, standing, closing := TargetVoters(staying(all), maxVoters), 0, 0
 	for _, m := range all {
 		if m.Voter && !m.Observer && !m.Leaving && !m.Dead {
 			standing++
@@ -118,7 +118,7 @@ func Plan(all []State, maxVoters int) (Op, bool) {
 
 // Calm reports whether the members are as they should be, so that nothing is to be done before something happens: all
 // are healthy and stay, and as many vote as should.
-func Calm(all []State, maxVoters int) bool {
+func Stable(all []State, maxVoters int) bool {
 	voters := 0
 	for _, m := range all {
 		if m.Dead || m.Leaving || m.Closing || !m.Healthy && !m.Leader || m.Voter && m.Observer {
@@ -128,18 +128,18 @@ func Calm(all []State, maxVoters int) bool {
 			voters++
 		}
 	}
-	return voters == Target(staying(all), maxVoters)
+	return voters == TargetVoters(staying(all), maxVoters)
 }
 
 // Complete reports whether as many members vote as should.
-func Complete(all []State, maxVoters int) bool {
+func HasTargetVoters(all []State, maxVoters int) bool {
 	voters := 0
 	for _, m := range all {
 		if m.Voter && !m.Observer {
 			voters++
 		}
 	}
-	return voters >= Target(staying(all), maxVoters)
+	return voters >= TargetVoters(staying(all), maxVoters)
 }
 
 func op(k OpKind, m State) Op {
@@ -148,8 +148,8 @@ func op(k OpKind, m State) Op {
 	return o
 }
 
-// SparesLeader reports whether the other voters are a healthy majority without the leader.
-func SparesLeader(all []State) bool {
+// HasQuorumWithoutLeader reports whether the other voters are a healthy majority without the leader.
+func HasQuorumWithoutLeader(all []State) bool {
 	total, healthy := 0, 0
 	for _, m := range all {
 		if m.Voter {

@@ -16,12 +16,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestTarget(t *testing.T) {
 	t.Parallel()
 	for n, want := range []int{0, 1, 2, 3, 3, 5, 5, 5, 5} {
-		if got := Target(n, 5); got != want {
+		if got := TargetVoters(n, 5); got != want {
 			t.Errorf("of %d members %d vote, want %d", n, got, want)
 		}
 	}
 	for most, want := range map[int]int{1: 1, 2: 2, 3: 3, 4: 3, 6: 5, 7: 7} {
-		if got := Target(9, most); got != want {
+		if got := TargetVoters(9, most); got != want {
 			t.Errorf("of 9 members, %d at most, %d vote, want %d", most, got, want)
 		}
 	}
@@ -62,7 +62,7 @@ func parse(t *testing.T, text string) (all []State) {
 		}
 		all = append(all, s)
 	}
-	FavorDisks(all)
+	PreferDurable(all)
 	return all
 }
 
@@ -301,7 +301,7 @@ func TestPlanIsSafeAndEnds(t *testing.T) {
 		seen := all
 		for step := 0; ; step++ {
 			seen = slices.Clone(all)
-			FavorDisks(seen)
+			PreferDurable(seen)
 			op, ok := Plan(seen, most)
 			if !ok && handOver(all, seen) {
 				continue
@@ -330,10 +330,10 @@ func TestPlanIsSafeAndEnds(t *testing.T) {
 				t.Fatalf("%+v is still there: %+v", m, all)
 			}
 		}
-		if want := Target(staying(seen), most); got != want {
+		if want := TargetVoters(staying(seen), most); got != want {
 			t.Fatalf("%d vote, want %d: %+v", got, want, seen)
 		}
-		if !Calm(seen, most) {
+		if !Stable(seen, most) {
 			t.Fatalf("nothing is to be done, and the members are not taken for well: %+v", seen)
 		}
 	})
@@ -345,7 +345,7 @@ func TestSparesLeader(t *testing.T) {
 	for members, want := range map[string]bool{
 		"A* B C": true, "A* B C?": false, "A* B": false, "A*": false, "A* B c": false, "A* B C D E?": true, "A* B C D? E?": false,
 	} {
-		if got := SparesLeader(parse(t, members)); got != want {
+		if got := HasQuorumWithoutLeader(parse(t, members)); got != want {
 			t.Errorf("%s: %v, want %v", members, got, want)
 		}
 	}

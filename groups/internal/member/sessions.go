@@ -35,7 +35,7 @@ func (s *Sessions) Calls(id uint64) uint64 {
 }
 
 // Take takes a call in if it is the next one of its session.
-func (s *Sessions) Take(id, number uint64) bool {
+func (s *Sessions) Accept(id, number uint64) bool {
 	e := s.by[id]
 	if e == nil {
 		if number != 1 {

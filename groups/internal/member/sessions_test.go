@@ -17,7 +17,7 @@ func TestSessions(t *testing.T) {
 		{3, 1, true}, // 2 was silent for longest
 		{2, 2, false}, {2, 1, true}, {1, 4, false},
 	} {
-		if ok := s.Take(step.id, step.number); ok != step.ok {
+		if ok := s.Accept(step.id, step.number); ok != step.ok {
 			t.Fatalf("%+v: %v", step, ok)
 		}
 	}
@@ -25,7 +25,7 @@ func TestSessions(t *testing.T) {
 		t.Errorf("%d sessions: %v", s.Len(), maps.Collect(s.All))
 	}
 	c := s.Clone()
-	c.Take(4, 1)
+	c.Accept(4, 1)
 	if s.Calls(3) != 1 || c.Calls(3) != 0 || c.Calls(4) != 1 {
 		t.Errorf("a copy is not one: %v, %v", maps.Collect(s.All), maps.Collect(c.All))
 	}

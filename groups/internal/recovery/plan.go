@@ -10,7 +10,7 @@ type Plan struct {
 	HistoryID wire.HistoryID
 	Survivors []Survivor // members that have reported, the one that plans too
 	Missing   []Missing  // voters that are not here
-	Founder   id.PeerID  // the survivor that begins the new history, with its log
+	Forker    id.PeerID  // the survivor that begins the new history, with its log
 	Lossless  bool       // no command that was acknowledged can be missing afterwards
 	Needed    bool       // there is no majority, and the member that plans is offline
 }
@@ -47,7 +47,7 @@ type Change struct {
 // Decide plans a recovery. pending is the changes of voters in the log of the member that plans, oldest first. all says
 // that these are known, and that every member that was asked has reported.
 func Decide(v View, pending []Change, reports []Survivor, all bool) Plan {
-	ok, missing := v.Majority()
+	ok, missing := v.HasQuorum()
 	p := Plan{Survivors: reports, Missing: missing, Needed: !ok}
 	voters, here := make(map[uint64]bool), make(map[uint64]bool)
 	for _, m := range v {
@@ -60,7 +60,7 @@ func Decide(v View, pending []Change, reports []Survivor, all bool) Plan {
 		s := &reports[i]
 		s.Voter, here[s.Member] = voters[s.Member], true
 		if best == nil || s.beyond(best) {
-			best, p.Founder = s, s.Peer
+			best, p.Forker = s, s.Peer
 		}
 	}
 	p.Lossless = all && !outvoted(voters, here, pending)

@@ -17,15 +17,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 //	? not reachable   ! dead   ~ connected, and has not said who it is
 func parse(t *testing.T, text string) (v View) {
 	for _, f := range strings.Fields(text) {
-		m := Member{ID: uint64(f[0] | 0x20), Peer: id.PeerID{f[0] | 0x20}, Voter: f[0] < 'a', Here: true, Known: true}
+		m := Member{ID: uint64(f[0] | 0x20), Peer: id.PeerID{f[0] | 0x20}, Voter: f[0] < 'a', Reachable: true, Confirmed: true}
 		for _, c := range f[1:] {
 			switch c {
 			case '?':
-				m.Here, m.Known = false, false
+				m.Reachable, m.Confirmed = false, false
 			case '!':
-				m.Here, m.Known, m.Dead = false, false, "restarted without its log"
+				m.Reachable, m.Confirmed, m.Dead = false, false, "restarted without its log"
 			case '~':
-				m.Known = false
+				m.Confirmed = false
 			default:
 				t.Fatalf("%q in %q", c, text)
 			}
@@ -60,21 +60,21 @@ func TestView(t *testing.T) {
 		{"A B C? D! E!", false, "c d! e!", false, false},
 	} {
 		v := parse(t, x.members)
-		ok, missing := v.Majority()
+		ok, missing := v.HasQuorum()
 		var names []string
 		for _, m := range missing {
 			name := string(m.Peer[:1])
 			if m.Dead {
 				name += "!"
 			}
-			if (m.Why == NotReachable) == m.Dead {
-				t.Errorf("%s: %s is missing, because: %s", x.members, name, m.Why)
+			if (m.Reason == NotReachable) == m.Dead {
+				t.Errorf("%s: %s is missing, because: %s", x.members, name, m.Reason)
 			}
 			names = append(names, name)
 		}
-		if got := strings.Join(names, " "); ok != x.majority || got != x.missing || v.Lost() != x.lost || v.Complete() != x.complete {
+		if got := strings.Join(names, " "); ok != x.majority || got != x.missing || v.QuorumLost() != x.lost || v.Complete() != x.complete {
 			t.Errorf("%s: majority %v, missing %q, lost %v, complete %v; want %v, %q, %v, %v",
-				x.members, ok, got, v.Lost(), v.Complete(), x.majority, x.missing, x.lost, x.complete)
+				x.members, ok, got, v.QuorumLost(), v.Complete(), x.majority, x.missing, x.lost, x.complete)
 		}
 	}
 }
@@ -122,14 +122,14 @@ func TestDecide(t *testing.T) {
 		}
 		v, from := parse(t, x.members), reports(t, x.reports)
 		p := Decide(v, pending, from, true)
-		if p.Founder != (id.PeerID{x.founder[0]}) || p.Lossless != x.lossless {
+		if p.Forker != (id.PeerID{x.founder[0]}) || p.Lossless != x.lossless {
 			t.Errorf("%s, pending %q, reports %q: %s continues, lossless %v; want %s, %v",
-				x.members, x.pending, x.reports, p.Founder[:1], p.Lossless, x.founder, x.lossless)
+				x.members, x.pending, x.reports, p.Forker[:1], p.Lossless, x.founder, x.lossless)
 		}
 		if Decide(v, pending, from, false).Lossless {
 			t.Errorf("%s, reports %q: lossless though a member has not reported", x.members, x.reports)
 		}
-		if ok, _ := v.Majority(); p.Needed == ok || len(p.Survivors) != len(from) {
+		if ok, _ := v.HasQuorum(); p.Needed == ok || len(p.Survivors) != len(from) {
 			t.Errorf("%s: needed %v with a majority %v, %d survivors", x.members, p.Needed, ok, len(p.Survivors))
 		}
 		for _, s := range p.Survivors {

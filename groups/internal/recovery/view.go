@@ -16,10 +16,10 @@ type Member struct {
 	Voter   bool
 	Durable bool // has a durable log
 
-	Here  bool          // it is the node that looks, or is connected to it and not dead
-	Known bool          // the same, and it has said itself that it is this member
-	Dead  string        // why it will never act again under its ID; empty while that is not proven
-	Seen  time.Duration // clock of the last contact, zero if there was none
+	Reachable   bool          // it is the node that looks, or is connected to it and not dead
+	Confirmed   bool          // the same, and it has said itself that it is this member
+	Dead        string        // why it will never act again under its ID; empty while that is not proven
+	LastContact time.Duration // clock of the last contact, zero if there was none
 }
 
 // View is all members of the history.
@@ -27,18 +27,18 @@ type View []Member
 
 // Missing is a voter that is not here.
 type Missing struct {
-	Peer    id.PeerID
-	Why     string
-	Dead    bool          // it will not come back as the member it was
-	Seen    time.Duration // clock of the last contact, zero if there was none
-	Durable bool          // it has a durable log
+	Peer        id.PeerID
+	Reason      string
+	Dead        bool          // it will not come back as the member it was
+	LastContact time.Duration // clock of the last contact, zero if there was none
+	Durable     bool          // it has a durable log
 }
 
 // NotReachable is why a voter is missing that may come back.
 const NotReachable = "not reachable"
 
 // Majority reports whether more than half of the voters are here, and returns those that are not.
-func (v View) Majority() (ok bool, missing []Missing) {
+func (v View) HasQuorum() (ok bool, missing []Missing) {
 	voters := 0
 	for i := range v {
 		m := &v[i]
@@ -46,12 +46,12 @@ func (v View) Majority() (ok bool, missing []Missing) {
 			continue
 		}
 		voters++
-		if m.Here {
+		if m.Reachable {
 			continue
 		}
-		x := Missing{Peer: m.Peer, Why: NotReachable, Seen: m.Seen, Durable: m.Durable}
+		x := Missing{Peer: m.Peer, Reason: NotReachable, LastContact: m.LastContact, Durable: m.Durable}
 		if m.Dead != "" {
-			x.Why, x.Dead = m.Dead, true
+			x.Reason, x.Dead = m.Dead, true
 		}
 		missing = append(missing, x)
 	}
@@ -59,12 +59,12 @@ func (v View) Majority() (ok bool, missing []Missing) {
 }
 
 // Able reports whether more than half of the voters are here and known, so that they can elect a leader.
-func (v View) Able() bool {
+func (v View) CanElect() bool {
 	voters, known := 0, 0
 	for i := range v {
 		if v[i].Voter {
 			voters++
-			if v[i].Known {
+			if v[i].Confirmed {
 				known++
 			}
 		}
@@ -74,7 +74,7 @@ func (v View) Able() bool {
 
 // Lost reports whether so many voters are dead that these voters will never have a majority again. Other members may
 // know of later voters, so all must be asked.
-func (v View) Lost() bool {
+func (v View) QuorumLost() bool {
 	voters, dead := 0, 0
 	for i := range v {
 		if v[i].Voter {
@@ -90,7 +90,7 @@ func (v View) Lost() bool {
 // Complete reports whether every member is here and known, except for those that are dead.
 func (v View) Complete() bool {
 	for i := range v {
-		if !v[i].Known && v[i].Dead == "" {
+		if !v[i].Confirmed && v[i].Dead == "" {
 			return false
 		}
 	}

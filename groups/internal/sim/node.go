@@ -174,7 +174,7 @@ func (n *Node) clock() time.Duration {
 // clocks is what its other clocks show: one that counts from some moment before the node started, and the machine's
 // wall clock, which shows anything.
 func (n *Node) clocks() clock.Reading {
-	return clock.Reading{Steady: n.uptime + n.w.now, Wall: wallStart + clock.Time(n.w.now+n.w.Skews[n.Index])}
+	return clock.Reading{Monotonic: n.uptime + n.w.now, Wall: wallStart + clock.Time(n.w.now+n.w.Skews[n.Index])}
 }
 
 // wallStart is the wall-clock time at which worlds begin.

@@ -11,7 +11,7 @@ import (
 )
 
 // Time returns the group's time as the node knows it.
-func (n *Node) Time() clock.Time { return n.out.Clock.Now(n.clocks().Steady) }
+func (n *Node) Time() clock.Time { return n.out.Clock.Now(n.clocks().Monotonic) }
 
 // timekeeper checks the times in the log of one history against the time of the world.
 type timekeeper struct {
@@ -34,21 +34,21 @@ func keepTime(t *testing.T, w *World) *timekeeper {
 }
 
 // elapsed is the most by which the group's time may have advanced since the begin of the world.
-func elapsed(real time.Duration) clock.Time { return clock.Time(real + real/clock.Slowness) }
+func elapsed(real time.Duration) clock.Time { return clock.Time(real + real/clock.SlewDivisor) }
 
 func (k *timekeeper) applied(n *Node, e Entry) {
 	if have, ok := k.latest[e.Index]; ok {
 		if have != e.Time {
-			k.t.Errorf("command %d has the time %v on %v, and %v elsewhere", e.Index, e.Time.Standard(), n, have.Standard())
+			k.t.Errorf("command %d has the time %v on %v, and %v elsewhere", e.Index, e.Time.UTC(), n, have.UTC())
 		}
 		return
 	}
 	k.latest[e.Index] = e.Time
 	if before := k.latest[e.Index-1]; e.Time < before || e.Time == 0 {
-		k.t.Errorf("command %d is at %v, after one at %v", e.Index, e.Time.Standard(), before.Standard())
+		k.t.Errorf("command %d is at %v, after one at %v", e.Index, e.Time.UTC(), before.UTC())
 	}
 	// It was proposed before now, and each one before it no earlier than it was made.
-	slack := clock.Time(clock.Step) + clock.Resolution
+	slack := clock.Time(clock.MaxCorrection) + clock.Resolution
 	if ahead := e.Time - elapsed(k.w.now) - k.least; k.least != 0 && ahead > slack {
 		k.t.Errorf("at %v time is %v further than it can be, by the command %d on %v", k.w.now, time.Duration(ahead), e.Index, n)
 	}
@@ -82,7 +82,7 @@ func (k *timekeeper) look() {
 		}
 		now := n.Time()
 		if now < k.shown[n] {
-			k.t.Errorf("%v shows %v after %v", n, now.Standard(), k.shown[n].Standard())
+			k.t.Errorf("%v shows %v after %v", n, now.UTC(), k.shown[n].UTC())
 		}
 		k.shown[n] = now
 		if leader != nil && n.Status != nil && n.Status.Online && n.Status.Leader == leader.Peer {

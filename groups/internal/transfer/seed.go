@@ -73,7 +73,7 @@ func (s *Snapshots) writeSeed(ctx context.Context, x *snapshot, m *core.Marker) 
 		return nil, nil, err
 	}
 	defer s.release(from.View)
-	if state, err = core.SeedState(m.State, from.ID, from.Index, clock.Of(from.Time)); err != nil {
+	if state, err = core.SeedState(m.State, from.ID, from.Index, clock.FromTime(from.Time)); err != nil {
 		return nil, nil, err
 	}
 	_, err = s.write(ctx, x, &core.Marker{ID: m.ID, Index: m.Index, Chunk: m.Chunk, State: state}, from.View)

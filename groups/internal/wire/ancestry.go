@@ -39,8 +39,8 @@ const (
 // Seeded reports whether a history begins with a state that its founder was given.
 func (o *Ancestry) Seeded() bool { return len(o.Parents) > 0 && o.Parents[0].Reason == Restored }
 
-// ParentsMost bounds the parents in an Ancestry; the farthest are dropped.
-const ParentsMost = 64
+// MaxParents bounds the parents in an Ancestry; the farthest are dropped.
+const MaxParents = 64
 
 // Fork returns the ancestry of a history that the founder forks off from o.
 func (o *Ancestry) Fork(g HistoryID, founder Member, p Parent) Ancestry {
@@ -50,14 +50,14 @@ func (o *Ancestry) Fork(g HistoryID, founder Member, p Parent) Ancestry {
 	}
 	p.HistoryID = o.HistoryID
 	child.Parents = append([]Parent{p}, o.Parents...)
-	if len(child.Parents) > ParentsMost {
-		child.Parents = child.Parents[:ParentsMost]
+	if len(child.Parents) > MaxParents {
+		child.Parents = child.Parents[:MaxParents]
 	}
 	return child
 }
 
 // Common returns the raft index up to which two histories have the same log, zero if they have nothing in common.
-func Common(a, b *Ancestry) uint64 {
+func CommonPrefix(a, b *Ancestry) uint64 {
 	common := uint64(0)
 	const end = ^uint64(0)
 	reach := end // how far the log of a is that of the history at hand
@@ -101,7 +101,7 @@ func (o *Ancestry) founding(c *wirefmt.Cursor) {
 }
 
 func parents(c *wirefmt.Cursor, list *[]Parent) {
-	wirefmt.List(c, list, ParentsMost, parentMin, (*Parent).Fields)
+	wirefmt.List(c, list, MaxParents, parentMin, (*Parent).Fields)
 }
 
 // Fields implements [wirefmt.Message].

@@ -36,7 +36,7 @@ func fresh(kind byte) Message {
 	case kindHello:
 		return new(Hello)
 	case kindHelloCondition:
-		return &Hello{Condition: Told}
+		return &Hello{Condition: ConditionPresent}
 	case kindJoin:
 		return new(Join)
 	case kindAdmitted:
@@ -127,7 +127,7 @@ func (m *Hello) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.Member)
 	preference(c, &m.Preference)
 	members(c, &m.Expect)
-	duration(c, &m.Heartbeat, HeartbeatMost)
+	duration(c, &m.Heartbeat, MaxHeartbeat)
 	c.Bool(&m.Leaving)
 	c.Bool(&m.Joining)
 	c.Array(m.Leader[:])
@@ -236,18 +236,18 @@ func (m *Member) Fields(c *wirefmt.Cursor) {
 }
 
 func preference(c *wirefmt.Cursor, v *uint8) {
-	if wirefmt.Byte(c, v); *v > PreferenceMost {
+	if wirefmt.Byte(c, v); *v > MaxPreference {
 		c.Fail("preference %d", *v)
 	}
 }
 
 // members is a number of members.
-func members(c *wirefmt.Cursor, v *int) { wirefmt.Int(c, v, MembersMost) }
+func members(c *wirefmt.Cursor, v *int) { wirefmt.Int(c, v, MaxMembers) }
 
 func duration(c *wirefmt.Cursor, v *time.Duration, most time.Duration) { wirefmt.Int(c, v, most) }
 
 // moment is a time of the group.
-func moment(c *wirefmt.Cursor, v *clock.Time) { wirefmt.Int(c, v, clock.Most) }
+func moment(c *wirefmt.Cursor, v *clock.Time) { wirefmt.Int(c, v, clock.MaxTime) }
 
 func uints(c *wirefmt.Cursor, list *[]uint64) {
 	wirefmt.List(c, list, math.MaxInt, 1, func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) })

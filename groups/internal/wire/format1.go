@@ -7,12 +7,12 @@ import (
 )
 
 // Ancestry1 is [Ancestry.Fields] in format 1, see package core: there is no [Policy].
-func Ancestry1(c *wirefmt.Cursor, o *Ancestry) {
+func AncestryV1(c *wirefmt.Cursor, o *Ancestry) {
 	o.founding(c)
 	parents(c, &o.Parents)
 }
 
 // Histories1 is [Histories] in format 1: there is no Surfaced.
-func Histories1(c *wirefmt.Cursor, list *[]Gone) {
+func GoneListV1(c *wirefmt.Cursor, list *[]Gone) {
 	wirefmt.List(c, list, math.MaxInt, goneMin-1, (*Gone).ending)
 }

@@ -8,16 +8,16 @@ const Level = 2
 type Condition uint64
 
 const (
-	Told             Condition = 1 << iota // set in each condition
+	ConditionPresent Condition = 1 << iota // set in each condition
 	Closing                                // the sender's process ends, and its membership stays
 	Stalled                                // the sender's disk confirms no writes
-	Votes                                  // the sender wants a vote, although it has no durable log
+	WantsVote                              // the sender wants a vote, although it has no durable log
 	DetectsConflicts                       // the sender's release sets Protected and reads MergeOrder
 	Protected                              // the sender's history is on disk and was bootstrapped by a quorum
 )
 
 // For returns a message as a program of the given level reads it.
-func For(level int, m Message) Message {
+func ForLevel(level int, m Message) Message {
 	if h, is := m.(*Hello); is && level < 1 && h.Condition != 0 {
 		old := *h
 		old.Condition = 0

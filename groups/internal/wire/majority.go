@@ -7,8 +7,8 @@ import (
 
 const kindNoMajority byte = 26
 
-// AbsentMost bounds the voters that a NoMajority names.
-const AbsentMost = 16
+// MaxAbsent bounds the voters that a NoMajority names.
+const MaxAbsent = 16
 
 const absentMin = 32 + 1 + 1 + 1
 
@@ -16,19 +16,19 @@ const absentMin = 32 + 1 + 1 + 1
 type NoMajority struct {
 	Voters uint64 // of the history
 	Here   uint64 // of them, as the sender sees it
-	Next   Outlook
+	Next   NextStep
 	Absent []Absent
 }
 
 // Outlook is how a history without a majority of its voters continues.
-type Outlook uint8
+type NextStep uint8
 
 const (
-	AwaitsVoters Outlook = iota // that are missing
-	AwaitsLog                   // that the sender has yet to go through
-	Recovers                    // without them, now
-	AwaitsOthers                // the missing cannot come back; it continues without them when all other members are here
-	Continues                   // without them, after a while
+	AwaitingVoters  NextStep = iota // that are missing
+	ReplayingLog                    // that the sender has yet to go through
+	Recovering                      // without them, now
+	AwaitingMembers                 // the missing cannot come back; it continues without them when all other members are here
+	AwaitingTimeout                 // without them, after a while
 	outlooks
 )
 
@@ -49,7 +49,7 @@ func (m *NoMajority) Fields(c *wirefmt.Cursor) {
 	if wirefmt.Byte(c, &m.Next); m.Next >= outlooks {
 		c.Fail("outlook %d", m.Next)
 	}
-	wirefmt.List(c, &m.Absent, AbsentMost, absentMin, (*Absent).Fields)
+	wirefmt.List(c, &m.Absent, MaxAbsent, absentMin, (*Absent).Fields)
 }
 
 // Fields implements [wirefmt.Message].

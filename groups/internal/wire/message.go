@@ -65,8 +65,8 @@ const (
 	kindSetPolicy
 )
 
-// PreferenceMost is the highest value of a preference: the members' wish to lead, as core.Preference counts it.
-const PreferenceMost = 2
+// MaxPreference is the highest value of a preference: the members' wish to lead, as core.Preference counts it.
+const MaxPreference = 2
 
 // Member is one row of the member table.
 type Member struct {

@@ -9,7 +9,7 @@ import (
 // Parts of messages stand in records and snapshots, too. These describe such a part to a cursor.
 
 // Histories is a list of histories that are over.
-func Histories(c *wirefmt.Cursor, list *[]Gone) { gone(c, list) }
+func GoneList(c *wirefmt.Cursor, list *[]Gone) { gone(c, list) }
 
 // Conf is a configuration of voters and learners. Equal configurations have equal encodings.
 func Conf(c *wirefmt.Cursor, s **raftpb.ConfState) {

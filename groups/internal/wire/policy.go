@@ -30,15 +30,15 @@ const (
 
 // Limits of a policy.
 const (
-	MembersMost   = 1 << 20 // of Expect and MaxVoters
-	AvailableMost = 24 * time.Hour
-	HeartbeatMost = 24 * time.Hour // of a Hello
+	MaxMembers   = 1 << 20 // of Expect and MaxVoters
+	MaxAvailable = 24 * time.Hour
+	MaxHeartbeat = 24 * time.Hour // of a Hello
 )
 
 // Valid reports whether a history can have the policy.
 func (p *Policy) Valid() bool {
-	return p.Expect >= 1 && p.Expect <= MembersMost && p.MaxVoters >= 1 && p.MaxVoters <= MembersMost && p.Merge <= MergeResolve &&
-		p.Available >= 0 && p.Available <= AvailableMost && p.Types.valid()
+	return p.Expect >= 1 && p.Expect <= MaxMembers && p.MaxVoters >= 1 && p.MaxVoters <= MaxMembers && p.Merge <= MergeResolve &&
+		p.Available >= 0 && p.Available <= MaxAvailable && p.Types.valid()
 }
 
 // SetPolicy asks the leader to put a new policy into the log. It has an effect only if its revision follows on the one in
@@ -68,7 +68,7 @@ func (p *Policy) Fields(c *wirefmt.Cursor) {
 	members(c, &p.Expect)
 	members(c, &p.MaxVoters)
 	wirefmt.Byte(c, &merge)
-	duration(c, &p.Available, AvailableMost)
+	duration(c, &p.Available, MaxAvailable)
 	wirefmt.Uint(c, &p.Revision)
 	wirefmt.Uint(c, &p.Change)
 	if merge&withTypes != 0 {

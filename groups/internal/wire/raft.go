@@ -22,7 +22,7 @@ const (
 
 // Exchanged says which types of raft messages members exchange. Everything else is local to a node, or is not used
 // here: proposals and reads travel in messages of our own.
-func Exchanged(t raftpb.MessageType) bool {
+func IsPeerMessage(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
 		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow, raftpb.MsgSnap:
@@ -60,7 +60,7 @@ func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
 	wirefmt.Byte(c, &typ)
 	wirefmt.Byte(c, &h.flags)
 	h.typ = raftpb.MessageType(typ)
-	if !Exchanged(h.typ) || h.flags >= flagTime<<1 || (h.typ == raftpb.MsgSnap) != (h.flags&flagSnapshot != 0) {
+	if !IsPeerMessage(h.typ) || h.flags >= flagTime<<1 || (h.typ == raftpb.MsgSnap) != (h.flags&flagSnapshot != 0) {
 		c.Fail("a raft message of type %d with the flags %x", typ, h.flags)
 		return
 	}

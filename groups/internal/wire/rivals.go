@@ -86,7 +86,7 @@ type Verdict struct {
 }
 
 // Again is one call of another history.
-type Again struct {
+type ReproposedCall struct {
 	Session uint64
 	Number  uint64
 	Item
@@ -98,7 +98,7 @@ type Repropose struct {
 	From      HistoryID
 	Attempt   uint64
 	At        uint64 // how many calls came before
-	Items     []Again
+	Items     []ReproposedCall
 }
 
 // Reproposed says that the calls of a Repropose are committed.
@@ -261,11 +261,11 @@ func (m *Repropose) Fields(c *wirefmt.Cursor) {
 	c.Array(m.From[:])
 	wirefmt.Uint(c, &m.Attempt)
 	wirefmt.Uint(c, &m.At)
-	wirefmt.List(c, &m.Items, math.MaxInt, 4, (*Again).Fields)
+	wirefmt.List(c, &m.Items, math.MaxInt, 4, (*ReproposedCall).Fields)
 }
 
 // Fields implements [wirefmt.Message].
-func (x *Again) Fields(c *wirefmt.Cursor) {
+func (x *ReproposedCall) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.Session)
 	wirefmt.Uint(c, &x.Number)
 	if x.Session == 0 || x.Number == 0 {

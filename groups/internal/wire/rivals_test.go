@@ -29,7 +29,7 @@ var rivals = []Message{
 	&Founded{Value: someAncestry},
 	&Absorb{HistoryID: HistoryID{1}, From: HistoryID{2}, Attempt: 3, Forced: 4, Commands: 5, Done: true},
 	&Verdict{HistoryID: HistoryID{1}, Of: HistoryID{2}, Attempt: 3, Verdict: Moved, Forced: 4, Commands: 5, Into: HistoryID{6}, Surfaced: true, Parents: someAncestry.Parents},
-	&Repropose{HistoryID: HistoryID{1}, From: HistoryID{2}, Attempt: 3, At: 4, Items: []Again{{Session: 5, Number: 6, Item: Item{Count: 7, Payload: []byte("y")}}}},
+	&Repropose{HistoryID: HistoryID{1}, From: HistoryID{2}, Attempt: 3, At: 4, Items: []ReproposedCall{{Session: 5, Number: 6, Item: Item{Count: 7, Payload: []byte("y")}}}},
 	&Reproposed{HistoryID: HistoryID{1}, Of: HistoryID{2}, Attempt: 3, At: 4},
 	&RecoveryRound{HistoryID: HistoryID{1}, Round: 2, Reason: Availability, Peek: true, Known: 4, Ended: []uint64{5, 6}},
 	&RecoveryAbort{HistoryID: HistoryID{1}, Round: 2},
@@ -94,10 +94,10 @@ func TestCommon(t *testing.T) {
 		{&root, &child, 10}, {&child, &sibling, 10}, {&grandchild, &sibling, 10}, {&grandchild, &root, 10},
 		{&grandchild, &child, 40}, {&sibling, &root, 15}, {&root, &Ancestry{HistoryID: HistoryID{9}}, 0},
 	} {
-		if got := Common(c.a, c.b); got != c.want {
+		if got := CommonPrefix(c.a, c.b); got != c.want {
 			t.Errorf("%v and %v have %d in common, want %d", c.a.HistoryID[0], c.b.HistoryID[0], got, c.want)
 		}
-		if got := Common(c.b, c.a); got != c.want {
+		if got := CommonPrefix(c.b, c.a); got != c.want {
 			t.Errorf("%v and %v have %d in common, want %d", c.b.HistoryID[0], c.a.HistoryID[0], got, c.want)
 		}
 	}

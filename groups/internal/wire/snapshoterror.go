@@ -4,8 +4,8 @@ import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const kindSnapshotError byte = 21
 
-// SnapshotErrorMost bounds the text of a SnapshotError, in bytes.
-const SnapshotErrorMost = 256
+// MaxSnapshotError bounds the text of a SnapshotError, in bytes.
+const MaxSnapshotError = 256
 
 // SnapshotError says why the sender could not write out its state, which a member needs. Drivers send it, engines do not.
 type SnapshotError struct{ Text string }
@@ -13,4 +13,4 @@ type SnapshotError struct{ Text string }
 func (*SnapshotError) kind() byte { return kindSnapshotError }
 
 // Fields implements [wirefmt.Message].
-func (m *SnapshotError) Fields(c *wirefmt.Cursor) { c.Text(&m.Text, SnapshotErrorMost) }
+func (m *SnapshotError) Fields(c *wirefmt.Cursor) { c.Text(&m.Text, MaxSnapshotError) }

@@ -24,9 +24,9 @@ type Trace struct {
 
 	// At the caller's member, which may be the leader.
 	Sent              tracing.Mark // to the leader
-	Again             tracing.Mark // likewise, since the leader has changed or lacked it
+	Resent            tracing.Mark // likewise, since the leader has changed or lacked it
 	Committed         tracing.Mark
-	Ended             tracing.Mark // for its caller
+	Completed         tracing.Mark // for its caller
 	Applying, Applied tracing.Mark // the commands that were applied at once with those of the call
 }
 

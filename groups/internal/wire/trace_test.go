@@ -18,10 +18,10 @@ func TestForwardTraced(t *testing.T) {
 	traced.Items = []Item{plain.Items[0], {Count: 2, Payload: []byte("b"), Trace: of}}
 	traced.Traced = true
 	want := Append(nil, &plain)
-	if got := Append(nil, For(1, &traced)); !bytes.Equal(got, want) {
+	if got := Append(nil, ForLevel(1, &traced)); !bytes.Equal(got, want) {
 		t.Errorf("for an earlier program it is %x, want %x", got, want)
 	}
-	body := Append(nil, For(2, &traced))
+	body := Append(nil, ForLevel(2, &traced))
 	m, err := Decode(body)
 	if err != nil {
 		t.Fatal(err)

@@ -19,12 +19,12 @@ type Types string
 
 // Bounds of a list.
 const (
-	TypesMost = 16
-	TypeMost  = 64 << 10 // bytes of a list
+	MaxTypes     = 16
+	MaxTypesSize = 64 << 10 // bytes of a list
 )
 
-// TypeHeadMost is how many bytes of a payload name its type, at most.
-const TypeHeadMost = markSize + binary.MaxVarintLen32 + TypeMost
+// MaxTypeHeadSize is how many bytes of a payload name its type, at most.
+const MaxTypeHeadSize = markSize + binary.MaxVarintLen32 + MaxTypesSize
 
 const markSize = 4
 
@@ -45,11 +45,11 @@ func (t Types) valid() bool {
 			return false
 		}
 	}
-	return count <= TypesMost && len(t) <= TypeMost
+	return count <= MaxTypes && len(t) <= MaxTypesSize
 }
 
 func types(c *wirefmt.Cursor, t *Types) {
-	if c.Text((*string)(t), TypeMost); !t.valid() {
+	if c.Text((*string)(t), MaxTypesSize); !t.valid() {
 		c.Fail("a list of types that is none")
 	}
 }
@@ -146,7 +146,7 @@ func (t Types) TypeOf(head []byte) (description string, ok bool) {
 }
 
 // Whole returns a payload that can be read with any list, given one that is read with this one.
-func (t Types) Whole(payload []byte) []byte {
+func (t Types) SelfDescribing(payload []byte) []byte {
 	head, commands := CutHead(payload)
 	if t == "" || len(head) != markSize {
 		return payload

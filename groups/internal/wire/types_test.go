@@ -27,7 +27,7 @@ func TestTypesOfPayloads(t *testing.T) {
 			t.Errorf("%s has a head of %d bytes", x.written, len(head))
 		}
 		payload := append(head, 1, 2, 3)
-		for in, p := range map[Types][]byte{list: payload, "": list.Whole(payload), Types("").Add("other"): list.Whole(payload)} {
+		for in, p := range map[Types][]byte{list: payload, "": list.SelfDescribing(payload), Types("").Add("other"): list.SelfDescribing(payload)} {
 			head, commands := CutHead(p)
 			if got, ok := in.TypeOf(head); !ok || got != x.written || !bytes.Equal(commands, []byte{1, 2, 3}) {
 				t.Errorf("%s came back as %q, %v with %v", x.written, got, ok, commands)
@@ -48,21 +48,21 @@ func TestTypesOfPayloads(t *testing.T) {
 func TestTypesAreBounded(t *testing.T) {
 	t.Parallel()
 	var list Types
-	for i := range 3 * TypesMost {
+	for i := range 3 * MaxTypes {
 		list = list.Add(fmt.Sprint("type ", i))
 		p := Policy{Expect: 1, MaxVoters: 1, Merge: MergeResolve, Revision: 3, Types: list}
 		if back, rest, err := DecodePolicy(AppendPolicy(nil, &p)); err != nil || back != p || len(rest) > 0 || !p.Valid() {
 			t.Fatalf("%+v came back as %+v, %v", p, back, err)
 		}
 	}
-	if list.Has("type 0") || !list.Has(fmt.Sprint("type ", 2*TypesMost)) || list.Last() != fmt.Sprint("type ", 3*TypesMost-1) {
+	if list.Has("type 0") || !list.Has(fmt.Sprint("type ", 2*MaxTypes)) || list.Last() != fmt.Sprint("type ", 3*MaxTypes-1) {
 		t.Errorf("%q", list)
 	}
-	long := strings.Repeat("x", TypeMost/2)
+	long := strings.Repeat("x", MaxTypesSize/2)
 	if list = list.Add(long).Add(long + "y"); !list.valid() || list.Last() != long+"y" {
 		t.Error("the list is too long")
 	}
-	for _, bad := range []Types{"\x05abc", "\xff", Types(strings.Repeat("\x01a", TypesMost+1))} {
+	for _, bad := range []Types{"\x05abc", "\xff", Types(strings.Repeat("\x01a", MaxTypes+1))} {
 		if p := (Policy{Expect: 1, MaxVoters: 1, Types: bad}); p.Valid() {
 			t.Errorf("%q is valid", bad)
 		}
@@ -90,12 +90,12 @@ func FuzzTypes(f *testing.F) {
 				t.Fatalf("%q has the commands %q and no head", payload, commands)
 			}
 		} else if written, ok := list.TypeOf(head); ok {
-			whole, left := CutHead(list.Whole(payload))
+			whole, left := CutHead(list.SelfDescribing(payload))
 			if got, ok := Types("").TypeOf(whole); list != "" && (!ok || got != written || !bytes.Equal(left, commands)) {
 				t.Fatalf("%q with %q: of type %q, %v, and as a whole %q", payload, list, written, ok, got)
 			}
 		}
-		if len(description) > TypeMost/2 {
+		if len(description) > MaxTypesSize/2 {
 			return
 		}
 		next := list.Add(description)

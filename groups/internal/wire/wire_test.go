@@ -47,7 +47,7 @@ func drawItems(t *rapid.T) (items []Item) {
 func drawRaft(t *rapid.T) *raftpb.Message {
 	var types []raftpb.MessageType
 	for v := range raftpb.MessageType_name {
-		if x := raftpb.MessageType(v); Exchanged(x) && x != raftpb.MsgSnap {
+		if x := raftpb.MessageType(v); IsPeerMessage(x) && x != raftpb.MsgSnap {
 			types = append(types, x)
 		}
 	}
@@ -74,7 +74,7 @@ func drawRaft(t *rapid.T) *raftpb.Message {
 }
 
 func drawTime(t *rapid.T) clock.Time {
-	return clock.Time(rapid.Int64Range(0, int64(clock.Most)).Draw(t, "time"))
+	return clock.Time(rapid.Int64Range(0, int64(clock.MaxTime)).Draw(t, "time"))
 }
 
 func drawTypes(t *rapid.T) (list Types) {
@@ -89,7 +89,7 @@ func drawMessage(t *rapid.T) Message {
 	g, number := drawHistoryID(t), rapid.Uint64()
 	n := func(what string) uint64 { return number.Draw(t, what) }
 	yes := func(what string) bool { return rapid.Bool().Draw(t, what) }
-	preference := rapid.Uint8Range(0, PreferenceMost).Draw(t, "preference")
+	preference := rapid.Uint8Range(0, MaxPreference).Draw(t, "preference")
 	switch rapid.IntRange(0, 16).Draw(t, "kind") {
 	case 0:
 		return &Hello{Seq: n("seq"), Heard: n("heard"), Ask: yes("ask"), HistoryID: g, Nonce: n("nonce"), Member: n("member"), Preference: preference,
@@ -127,13 +127,13 @@ func drawMessage(t *rapid.T) Message {
 		return &Pulsed{Term: n("term")}
 	case 12:
 		if yes("no majority") {
-			m := &NoMajority{Voters: n("voters"), Here: n("here"), Next: Outlook(rapid.Uint8Range(0, uint8(outlooks)-1).Draw(t, "next"))}
-			for range rapid.IntRange(0, AbsentMost).Draw(t, "absent") {
+			m := &NoMajority{Voters: n("voters"), Here: n("here"), Next: NextStep(rapid.Uint8Range(0, uint8(outlooks)-1).Draw(t, "next"))}
+			for range rapid.IntRange(0, MaxAbsent).Draw(t, "absent") {
 				m.Absent = append(m.Absent, Absent{Peer: drawPeer(t), Silent: n("silent"), Dead: yes("dead"), Durable: yes("durable")})
 			}
 			return m
 		}
-		return &SnapshotError{Text: string(rapid.SliceOfN(rapid.Byte(), 0, SnapshotErrorMost).Draw(t, "text"))}
+		return &SnapshotError{Text: string(rapid.SliceOfN(rapid.Byte(), 0, MaxSnapshotError).Draw(t, "text"))}
 	case 13:
 		return &Lease{HistoryID: g, Term: n("term"), At: n("at")}
 	case 14:
@@ -195,7 +195,7 @@ func TestGoldenBytes(t *testing.T) {
 		"07" + "01020000000000000000000000000000" + "07" + "08" + "05" + "03" + "01" + "02" + "02026162" + "0100": &Forward{HistoryID: g, Member: 7, Session: 8, First: 5, Attempt: 3, Ack: true,
 			Items: []Item{{Count: 2, Payload: []byte("ab")}, {Count: 1}}},
 		"15" + "02" + "6869": &SnapshotError{Text: "hi"},
-		"1a" + "02" + "01" + "03" + "01" + strings.Repeat("07", 32) + "0a" + "00" + "01": &NoMajority{Voters: 2, Here: 1, Next: AwaitsOthers,
+		"1a" + "02" + "01" + "03" + "01" + strings.Repeat("07", 32) + "0a" + "00" + "01": &NoMajority{Voters: 2, Here: 1, Next: AwaitingMembers,
 			Absent: []Absent{{Peer: id.PeerID(bytes.Repeat([]byte{7}, 32)), Silent: 10, Durable: true}}},
 		"08" + "01020000000000000000000000000000" + "05" + "02" + "09": &Ack{HistoryID: g, First: 5, Calls: 2, Index: 9},
 		"09" + "01020000000000000000000000000000" + "05" + "03":        &Expect{HistoryID: g, Next: 5, Attempt: 3},
@@ -244,9 +244,9 @@ func TestRefused(t *testing.T) {
 		"an entry flag without entries":     raft(byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0, 0),
 		"an entry of another type":          raft(byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0, 1, byte(raftpb.EntryConfChange), 1, 0),
 		"entries at the end of numbers":     raft(append(append([]byte{byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0}, huge...), 0, 1, 0, 1, 0)...),
-		"more absent voters than may be":    Append(nil, &NoMajority{Absent: make([]Absent, AbsentMost+1)}),
+		"more absent voters than may be":    Append(nil, &NoMajority{Absent: make([]Absent, MaxAbsent+1)}),
 		"an outlook that means nothing":     Append(nil, &NoMajority{Next: outlooks}),
-		"a snapshot error that is too long": Append(nil, &SnapshotError{Text: string(make([]byte, SnapshotErrorMost+1))}),
+		"a snapshot error that is too long": Append(nil, &SnapshotError{Text: string(make([]byte, MaxSnapshotError+1))}),
 		"more entries than bytes":           raft(append([]byte{byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0}, huge...)...),
 	} {
 		if m, err := Decode(b); !errors.Is(err, ErrMalformed) {

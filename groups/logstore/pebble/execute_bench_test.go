@@ -60,7 +60,7 @@ func BenchmarkDurableExecute(b *testing.B) {
 	for i, member := range []string{"leader", "follower"} {
 		for _, proposers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/%d", member, proposers), func(b *testing.B) {
-				benchload.Drive(b, proposers, 1, func() error {
+				benchload.Run(b, proposers, 1, func() error {
 					_, err := gs[i].Execute(context.Background(), payload{})
 					return err
 				})
@@ -75,7 +75,7 @@ func BenchmarkDurableExecuteMany(b *testing.B) {
 	batch := make([]payload, 100)
 	for _, proposers := range []int{1, 16} {
 		b.Run(fmt.Sprint("leader/", proposers), func(b *testing.B) {
-			benchload.Drive(b, proposers, len(batch), func() error {
+			benchload.Run(b, proposers, len(batch), func() error {
 				_, err := gs[0].ExecuteMany(context.Background(), batch...)
 				return err
 			})
