@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // exportHeader is the first line of an export, and exportTrailer is the last line.
@@ -123,7 +124,7 @@ func (c *collection) importLines(ctx context.Context, r io.Reader) (Outcome[int]
 	}
 	ops, err := c.parseExport(r)
 	if err != nil {
-		return Outcome[int]{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.kind.name, c.name, ErrNotApplied, err)
+		return Outcome[int]{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.kind.name, c.name, ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 	}
 	out, err := c.writeBatches(ctx, ops)
 	if c.kind.prioritized && err == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // job is the untyped part of a [Job]: a queue entry that this process has claimed. A worker settles a job by completing
@@ -195,7 +196,7 @@ func (j *job) settle(ctx context.Context, op replica.Op) error {
 		select {
 		case <-settlement.done:
 		case <-ctx.Done():
-			return fmt.Errorf("collections: %w: %w", ErrOutcomeUnknown, context.Cause(ctx))
+			return fmt.Errorf("collections: %w: %w", ErrOutcomeUnknown, sentinel.Nested(context.Cause(ctx), ErrOutcomeUnknown))
 		}
 	}
 	if settlement.err != nil && !errors.Is(settlement.err, ErrLost) { // allow a retry

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // Lease is the right to hold a [Lock] until the lease is released or expires. Its methods are safe for concurrent use.
@@ -160,7 +161,7 @@ func (e *Lease) renew(ctx context.Context) bool {
 	cmd.If = []replica.Check{{Value: &row}}
 	a, _, err := e.lock.apply(ctx, cmd)
 	if err != nil {
-		return errors.Is(err, ErrClosed)
+		return sentinel.IsExactly(err, ErrClosed)
 	}
 	if a.Problem != replica.None {
 		return true
@@ -183,7 +184,8 @@ func (e *Lease) Release(ctx context.Context) error {
 		select {
 		case <-release.done:
 		case <-ctx.Done():
-			return fmt.Errorf("collections: lock %q: %w: %w", e.lock.name, ErrOutcomeUnknown, context.Cause(ctx))
+			cause := sentinel.Nested(context.Cause(ctx), ErrOutcomeUnknown)
+			return fmt.Errorf("collections: lock %q: %w: %w", e.lock.name, ErrOutcomeUnknown, cause)
 		}
 	}
 	e.mu.Lock()

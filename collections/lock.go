@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/monotime"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // defaultLeaseTime is the default of [LeaseTime].
@@ -173,7 +174,7 @@ func (l *Lock) acquire(ctx context.Context, wait bool) (*Lease, error) {
 		}
 		if err := l.awaitTurn(ctx, &cmd, heldUntil); err != nil {
 			l.abandonTurn(turn)
-			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, err)
+			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // updateBatcher batches the Update calls of one handle on contended rows. All calls that are waiting for a row are
@@ -107,7 +108,7 @@ func (c *collection) batchUpdate(ctx context.Context, key replica.Text, change f
 			if x.sent.Load() {
 				outcome = ErrOutcomeUnknown
 			}
-			return false, 0, fmt.Errorf("collections: %w: %w", outcome, context.Cause(ctx))
+			return false, 0, fmt.Errorf("collections: %w: %w", outcome, sentinel.Nested(context.Cause(ctx), outcome))
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // retryBackoff is the backoff before [PriorityQueue.Work] retries a job after a failed attempt.
@@ -130,7 +131,7 @@ func (j *job) renew(ctx context.Context, lose func()) {
 			continue
 		}
 		err := j.Extend(ctx, j.lease)
-		if inFlight, settled := j.settleStatus(); !inFlight && !settled && (errors.Is(err, ErrLost) || errors.Is(err, ErrClosed)) {
+		if inFlight, settled := j.settleStatus(); !inFlight && !settled && (errors.Is(err, ErrLost) || sentinel.IsExactly(err, ErrClosed)) {
 			lose()
 			return
 		}

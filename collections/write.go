@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // This file implements the single-row and batch writes that all kinds share.
@@ -22,7 +23,7 @@ func notApplied(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("collections: %w: %w", ErrNotApplied, err)
+	return fmt.Errorf("collections: %w: %w", ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 }
 
 // reject is like notApplied, and also aborts the handle's transaction.

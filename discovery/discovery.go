@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -15,11 +14,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // ErrClosed reports that discovery is closed.
-var ErrClosed = errors.New("discovery: closed")
+var ErrClosed = sentinel.New(sentinel.Closed, "discovery: closed")
 
 // Discovery finds a node's peers and maintains its catalog. All methods are safe for concurrent use.
 type Discovery struct {

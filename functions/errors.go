@@ -11,21 +11,23 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 var (
 	// ErrNotBegun reports that the function was not called. The call had no effect and can be repeated.
-	ErrNotBegun = errors.New("functions: not begun")
+	// errors.Is also matches it with groups.ErrNotApplied.
+	ErrNotBegun = sentinel.New(sentinel.NotApplied, "functions: not begun")
 
 	// ErrOutcomeUnknown reports that a handler received the call and its answer was lost. The function may
-	// have run, or may still be running.
-	ErrOutcomeUnknown = errors.New("functions: outcome unknown")
+	// have run, or may still be running. errors.Is also matches it with groups.ErrOutcomeUnknown.
+	ErrOutcomeUnknown = sentinel.New(sentinel.OutcomeUnknown, "functions: outcome unknown")
 
 	// ErrTooLarge reports a request that is longer than [MaxBytes] when encoded. The error wraps [ErrNotBegun], too.
 	ErrTooLarge = errors.New("functions: too large")
 
 	// ErrClosed reports that the handle or the network is closed.
-	ErrClosed = errors.New("functions: closed")
+	ErrClosed = sentinel.New(sentinel.Closed, "functions: closed")
 )
 
 // Code is the kind of an error that a function returns. The codes are those of gRPC and Connect
@@ -156,13 +158,16 @@ func (e *callError) Error() string {
 	return fmt.Sprintf("functions: call %q: %s: %s", e.function, outcome, cause)
 }
 
-func (e *callError) Unwrap() []error { return []error{e.outcome, e.cause} }
-
-// Is makes a handler's refusal of the caller's types an [ErrTypeMismatch], and the engine's ErrClosed an [ErrClosed].
-func (e *callError) Is(target error) bool {
-	if target == ErrClosed {
-		return errors.Is(e.cause, engine.ErrClosed)
+func (e *callError) Unwrap() []error {
+	errs := []error{e.outcome, sentinel.Nested(e.cause, e.outcome)}
+	if errors.Is(e.cause, engine.ErrClosed) {
+		errs = append(errs, ErrClosed)
 	}
+	return errs
+}
+
+// Is matches [ErrTypeMismatch] if the handler rejected the caller's types.
+func (e *callError) Is(target error) bool {
 	r, ok := errors.AsType[*engine.Refusal](e.cause)
 	return ok && r.Code == link.CodeFunctionSchemaMismatch && target == ErrTypeMismatch
 }
@@ -184,7 +189,7 @@ func (o *options) explain(name string, err error) error {
 				e.Err = d.decode(own.Details)
 			}
 		}
-		return e
+		return sentinel.Nested(e, nil) // the function ran, whatever its error wraps
 	case errors.Is(err, engine.ErrUnknown): // first: the caller may have been closed after that
 		return &callError{function: name, outcome: ErrOutcomeUnknown, cause: err}
 	case errors.Is(err, engine.ErrClosed):
@@ -196,7 +201,7 @@ func (o *options) explain(name string, err error) error {
 
 // openError converts an error of opening a caller or a handler.
 func openError(err error) error {
-	if errors.Is(err, engine.ErrClosed) || errors.Is(err, node.ErrClosed) {
+	if errors.Is(err, engine.ErrClosed) || sentinel.IsExactly(err, node.ErrClosed) {
 		return ErrClosed
 	}
 	return err

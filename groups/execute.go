@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // Execute submits a command, waits until a quorum has committed it and this member has applied it, and returns the
@@ -125,7 +126,7 @@ func (g *Group[C, Q, R]) strongQuery(ctx context.Context, op string, q Q, span *
 
 // queryWaitError returns the error for a query that stopped waiting for the state machine because of cause.
 func (g *Group[C, Q, R]) queryWaitError(op string, cause error) error {
-	if end := g.host.End(); end != nil && errors.Is(cause, ErrClosed) {
+	if end := g.host.End(); end != nil && sentinel.IsExactly(cause, ErrClosed) {
 		cause = end
 	}
 	return g.annotateError(notApplied(op, cause))

@@ -2,12 +2,12 @@ package groups
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // PeerID is the identity of a node. See [id.PeerID].
@@ -39,7 +39,7 @@ func (w *When) waitError(what string, err error, s *host.State) error {
 	if s != nil && s.Online && len(s.Slow) > 0 {
 		return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Slow(s))
 	}
-	if errors.Is(err, ErrClosed) || s == nil || s.Ended != nil || s.Online {
+	if sentinel.IsExactly(err, ErrClosed) || s == nil || s.Ended != nil || s.Online {
 		return fmt.Errorf("groups: wait until %s: %w", what, err)
 	}
 	return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Why(s))
@@ -65,7 +65,7 @@ func (w *When) Offline(ctx context.Context) error {
 // and be restarted.
 func (w *When) Failed(ctx context.Context) error {
 	s, err := w.host.WaitState(ctx, w.done, func(*host.State) bool { return false })
-	if s.Ended != nil && !errors.Is(s.Ended, ErrClosed) {
+	if s.Ended != nil && !sentinel.IsExactly(s.Ended, ErrClosed) {
 		return nil
 	}
 	return w.waitError("the group fails", err, s)

@@ -6,13 +6,14 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
 // Errors of producers and consumers. An item whose Send or TrySend failed was sent to no consumer.
 var (
 	// ErrClosed reports that the producer, the consumer or the network is closed.
-	ErrClosed = errors.New("streams: closed")
+	ErrClosed = sentinel.New(sentinel.Closed, "streams: closed")
 	// ErrOffline reports that the producer's online condition is not met: by default, that there is no consumer.
 	ErrOffline = errors.New("streams: offline")
 	// ErrFull reports that the producer's input queue is full: under [Block], because a consumer is slow.
@@ -52,7 +53,7 @@ func public(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, engine.ErrClosed), errors.Is(err, node.ErrClosed):
+	case errors.Is(err, engine.ErrClosed), sentinel.IsExactly(err, node.ErrClosed):
 		return ErrClosed
 	case errors.Is(err, engine.ErrOffline):
 		return ErrOffline

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
@@ -117,7 +118,7 @@ func (p *JSONProducer) send(ctx context.Context, encode func(*jsonType) ([]byte,
 			return public(err)
 		}
 		// When the program opens or closes a producer of its own, the item goes to the next outlet.
-		if err := o.send(ctx, in, encode); !errors.Is(err, engine.ErrClosed) && !errors.Is(err, ErrClosed) {
+		if err := o.send(ctx, in, encode); !errors.Is(err, engine.ErrClosed) && !sentinel.IsExactly(err, ErrClosed) {
 			return public(err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
@@ -31,7 +32,7 @@ func (s *stream[T]) sending(ctx context.Context) (context.Context, *tracing.Pare
 		if err != nil {
 			kind := "not sent"
 			switch {
-			case errors.Is(err, ErrClosed):
+			case sentinel.IsExactly(err, ErrClosed):
 				kind = "closed"
 			case errors.Is(err, ErrTooLarge), errors.Is(err, ErrEncode):
 				kind = "bad item"

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
@@ -100,7 +101,7 @@ func toProblem(err error) *problem {
 		return &problem{Code: codeName(e.Code), Message: e.Message, Effect: effectApplied}
 	}
 	p := &problem{Code: codeName(functions.Unknown), Message: err.Error(), Effect: effectNone}
-	if errors.Is(err, groups.ErrOutcomeUnknown) || errors.Is(err, functions.ErrOutcomeUnknown) {
+	if errors.Is(err, groups.ErrOutcomeUnknown) {
 		p.Effect = effectUnknown
 	}
 	if e, ok := errors.AsType[*codec.FieldError](err); ok {
@@ -115,7 +116,7 @@ func toProblem(err error) *problem {
 		return p.withStatus(http.StatusInsufficientStorage)
 	}
 	for _, c := range errorCodes {
-		if errors.Is(err, c.err) {
+		if sentinel.IsExactly(err, c.err) {
 			p.Code = codeName(c.code)
 			break
 		}
@@ -124,6 +125,7 @@ func toProblem(err error) *problem {
 }
 
 // errorCodes maps sentinel errors to codes. The first match applies, so more specific errors come first.
+// Errors are matched exactly, because a closed log store is a failure of the group and not a shutdown.
 var errorCodes = []struct {
 	err  error
 	code functions.Code

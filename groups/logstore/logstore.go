@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // Reasons why a store, or a log in it, cannot be used. Stores wrap them.
@@ -30,7 +31,7 @@ var (
 	ErrOpen = errors.New("logstore: the log is open already")
 
 	// ErrClosed reports that the store or the log was closed.
-	ErrClosed = errors.New("logstore: closed")
+	ErrClosed = sentinel.New(sentinel.Closed, "logstore: closed")
 )
 
 // Store keeps the logs of all groups of a node. It is safe for concurrent use.

@@ -31,6 +31,8 @@ var layers = []layer{
 	{0, "internal/testutil/alloc", "a check for tests that knows nothing of mosaik"},
 	{0, "internal/testutil/parallel", "a setting of tests that knows nothing of mosaik"},
 	{0, "internal/memory", "the heap and the memory limit of the process, whatever fills them"},
+	{0, "internal/sentinel", "errors that match across packages"},
+	{1, "internal/fileutil", "atomic writes and reloading of files; needs only platform and input"},
 	{0, "internal/platform", "differences between operating systems, which know nothing of mosaik"},
 	{0, "internal/testutil/proctest", "child processes of tests, whatever they run"},
 	{0, "internal/testutil/tier", "how much a test run does, whatever it tests"},

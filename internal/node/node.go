@@ -23,13 +23,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/logqueue"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 // ErrClosed reports that the node is closed.
-var ErrClosed = errors.New("mosaik: network closed")
+var ErrClosed = sentinel.New(sentinel.Closed, "mosaik: network closed")
 
 // ErrLastCopy reports that a service held the last copy of something that others still wanted. Package groups returns it;
 // it is here for test networks, which end all nodes at once.

@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -117,7 +118,7 @@ func (g *Group) failureCode(err error) status.Code {
 		return status.CodeSchemaMismatch
 	case system, errors.Is(err, logstore.ErrCorrupt):
 		return status.CodeStoreFailed
-	case errors.Is(err, ErrClosed):
+	case sentinel.IsExactly(err, ErrClosed):
 		return status.CodeClosed
 	case g.stateMachineFailed.Load():
 		return status.CodeStateMachineFailed
