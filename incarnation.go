@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -33,14 +32,6 @@ func (f incarnationFile) Load() (transport.Incarnation, error) {
 }
 
 func (f incarnationFile) Save(i transport.Incarnation) error {
-	t, err := os.CreateTemp(filepath.Dir(string(f)), ".incarnation-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(t.Name()) // fails once it is renamed
-	_, err = fmt.Fprintln(t, int64(i))
-	if err := errors.Join(err, t.Sync(), t.Close()); err != nil {
-		return err
-	}
-	return platform.RenameSynced(t.Name(), string(f))
+	file := fileutil.AtomicFile{Path: string(f), TempPattern: ".incarnation-*"}
+	return file.WriteBytes(fmt.Appendln(nil, int64(i)))
 }

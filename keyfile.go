@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
-	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 // keyBlock is the type of the PEM block in a key file, as other programs write and read it too.
@@ -96,37 +96,14 @@ func makeKey(path string) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".key-*") // readable by the owner alone
-	if err != nil {
-		return notMade(path, err)
+	file := fileutil.AtomicFile{Path: path, TempPattern: ".key-*", NoReplace: true}
+	if err := file.WriteBytes(pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der})); err != nil {
+		// If the file exists, another process created it or only the directory sync failed. The next start would use it.
+		if _, statErr := os.Lstat(path); statErr != nil {
+			return notMade(path, err)
+		}
 	}
-	defer platform.Remove(f.Name())
-	err = pem.Encode(f, &pem.Block{Type: keyBlock, Bytes: der})
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return notMade(path, err)
-	}
-	if err := nameOnce(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) {
-		return notMade(path, err)
-	}
-	_ = platform.SyncDir(filepath.Dir(path)) // the file exists, and the next start would use it despite an error
 	return nil
-}
-
-// nameOnce gives a temporary file its final name, unless there is a file of that name.
-func nameOnce(temporary, path string) error {
-	err := os.Link(temporary, path)
-	if err == nil || errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	// The file system has no hard links, as exFAT and many network shares. An empty file reserves the name.
-	reserved, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	if err = errors.Join(reserved.Close(), platform.Rename(temporary, path)); err != nil {
-		os.Remove(path)
-	}
-	return err
 }
 
 // notMade says why a key file was not made. The name of the temporary file is left out.

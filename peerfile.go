@@ -8,8 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 // peerFileMost bounds what is read of a file: more than a node writes.
@@ -37,19 +37,6 @@ func (f peerFile) LoadPeers(network id.ID) ([]byte, error) {
 
 // SavePeers implements agent.AddressBook.
 func (f peerFile) SavePeers(network id.ID, data []byte) error {
-	return replaceFile(f.path(network), data)
-}
-
-// replaceFile writes a file that only its owner may read, whole or not at all. Only one process at a time may do so.
-func replaceFile(path string, data []byte) error {
-	fresh := path + ".new"
-	file, err := os.OpenFile(fresh, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(data)
-	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	return platform.RenameSynced(fresh, path)
+	path := f.path(network)
+	return fileutil.AtomicFile{Path: path, TempPath: path + ".new"}.WriteBytes(data)
 }

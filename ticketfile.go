@@ -1,7 +1,6 @@
 package mosaik
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,16 +10,17 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
+	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
 const (
 	ticketFileEvery = time.Second // how often ticket files are read again
-	ticketFileMost  = 1 << 20     // bytes
 	renewPart       = 5           // a ticket should be renewed in the last fifth of its time
 )
 
@@ -50,9 +50,7 @@ type ticketFiles struct {
 }
 
 type ticketFile struct {
-	path   string
-	text   []byte     // as last read
-	err    error      // why the text gave no ticket
+	source fileutil.Reloader[tickets.Ticket]
 	latest heldTicket // of the file
 	former heldTicket // the one before
 	renew  time.Time  // from when on the status asks for another one; zero: never
@@ -69,7 +67,9 @@ func startTicketFiles(n *node.Node) (*ticketFiles, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	f := &ticketFiles{node: n, stop: stop, done: make(chan struct{})}
 	for _, path := range n.TicketFiles {
-		f.all = append(f.all, &ticketFile{path: path})
+		f.all = append(f.all, &ticketFile{
+			source: fileutil.Reloader[tickets.Ticket]{Path: path, Parse: fileutil.ParseSingle(jwt.ParseTicket), Quiet: true},
+		})
 	}
 	f.look()
 	go f.watch(ctx)
@@ -95,38 +95,37 @@ func (f *ticketFiles) look() {
 	for _, file := range f.all {
 		note := ""
 		if err := f.refresh(file); err != nil {
-			note = fmt.Sprintf("ticket file %s: %v", file.path, err)
+			note = fmt.Sprintf("ticket file %s: %v", file.source.Path, err)
 		}
 		f.mu.Lock()
 		news := note != "" && note != file.note
 		file.note = note
 		f.mu.Unlock()
 		if news {
-			f.node.Logger.Warn("no new ticket for this node", "file", file.path, "reason", note)
+			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note)
 		}
 	}
 }
 
 // refresh puts the token of a file on the node if it is another one than before.
 func (f *ticketFiles) refresh(file *ticketFile) error {
-	text, err := input.ReadFile(file.path, ticketFileMost)
+	now := time.Now()
+	t, err := file.source.Load(now)
 	if cause, ok := errors.AsType[*os.PathError](err); ok { // the path is in the note
 		return fmt.Errorf("%w; it is for a ticket of node %s", cause.Err, f.node.ID())
 	} else if err != nil {
-		return err
+		err = errors.Unwrap(err) // remove the path
+	} else if t.ID() != file.latest.id {
+		err = f.replace(file, t)
 	}
-	if !bytes.Equal(text, file.text) || file.err != nil {
-		file.text, file.err = text, f.replace(file, text)
-	}
-	now := time.Now()
 	if expired(file.former.expires, now) {
 		if err := f.setFormer(file, heldTicket{}); err != nil {
 			return err
 		}
 	}
 	switch end := file.latest.expires.Format(time.RFC3339); {
-	case file.err != nil:
-		return file.err
+	case err != nil:
+		return err
 	case expired(file.latest.expires, now):
 		return fmt.Errorf("the ticket expired at %s: put a new one into the file", end)
 	case expired(file.renew, now):
@@ -136,16 +135,12 @@ func (f *ticketFiles) refresh(file *ticketFile) error {
 }
 
 // replace puts another token on the node, and takes the one before the latest off it.
-func (f *ticketFiles) replace(file *ticketFile, text []byte) error {
-	t, err := jwt.ParseTicket(text)
-	if err != nil {
-		return err
-	}
+func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 	token, err := jwt.Read(t)
 	if err == nil {
 		err = token.UsableBy(f.node.ID())
 	}
-	if err != nil || t.ID() == file.latest.id {
+	if err != nil {
 		return err
 	}
 	if now := time.Now(); file.latest.valid(now) { // and stays until the new one is, too

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
 func storeBackupCommand() *cobra.Command {
@@ -53,25 +53,15 @@ func createFileAtomic(path string, write func(io.Writer) error) error {
 		return fmt.Errorf("%s already exists", path)
 	}
 	part := path + ".part"
-	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, os.ErrExist) {
+	err := fileutil.AtomicFile{Path: path, TempPath: part, Exclusive: true}.Write(func(w io.Writer) error {
+		out := bufio.NewWriterSize(w, 1<<20)
+		if err := write(out); err != nil {
+			return err
+		}
+		return out.Flush()
+	})
+	if e, ok := errors.AsType[*os.PathError](err); ok && e.Path == part && errors.Is(e, os.ErrExist) {
 		return fmt.Errorf("%s exists: another backup is in progress; if that backup was interrupted, remove the file", part)
-	}
-	if err != nil {
-		return err
-	}
-	out := bufio.NewWriterSize(f, 1<<20)
-	if err = write(out); err == nil {
-		err = out.Flush()
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = platform.RenameSynced(part, path)
-	}
-	if err != nil {
-		os.Remove(part)
 	}
 	return err
 }

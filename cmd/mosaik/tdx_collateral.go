@@ -10,15 +10,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/platform"
 	"github.com/mosaik-go/mosaik/tickets/tdx"
 )
 
@@ -87,18 +86,16 @@ published, and the standard list follows months later.`,
 func replaceCollateral(path string, data []byte, now time.Time) error {
 	// Verifiers ignore dot files in a collateral directory.
 	tmp := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
-	if err := os.WriteFile(tmp, data, 0o644); err != nil {
-		return err
+	validate := func(tmp string) error {
+		v, err := tdx.NewVerifier(tdx.Collateral(tmp))
+		if err != nil {
+			return err
+		}
+		return v.(interface{ CheckCollateral(time.Time) error }).CheckCollateral(now)
 	}
-	v, err := tdx.NewVerifier(tdx.Collateral(tmp))
-	if err == nil {
-		err = v.(interface{ CheckCollateral(time.Time) error }).CheckCollateral(now)
-	}
-	if err == nil {
-		err = platform.RenameSynced(tmp, path)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("%s was not changed: %w", path, err), os.Remove(tmp))
+	file := fileutil.AtomicFile{Path: path, TempPath: tmp, Perm: 0o644, Validate: validate}
+	if err := file.WriteBytes(data); err != nil {
+		return fmt.Errorf("%s was not changed: %w", path, err)
 	}
 	return nil
 }

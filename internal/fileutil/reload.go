@@ -1,5 +1,4 @@
-// Package reread holds what files contain, and reads them again when they change: keys, revoked tickets, collateral.
-package reread
+package fileutil
 
 import (
 	"errors"
@@ -17,93 +16,102 @@ import (
 )
 
 const (
-	// Most is the greatest number of bytes of a file, and of all files of a folder together.
-	Most = 1 << 20
-	// After is the time after which files are read again.
-	After = 100 * time.Millisecond
+	// MaxReloadBytes is the maximum size of a reloaded file, and the maximum total size of the files of a directory.
+	MaxReloadBytes = 1 << 20
+	// ReloadInterval is the minimum time between two reads.
+	ReloadInterval = 100 * time.Millisecond
 )
 
-// File holds the content of a file, or of a folder if Folder is set. It is safe for concurrent use.
-type File[T any] struct {
-	Path    string
-	Folder  bool     // Path can be a folder: its files whose names have one of the endings, in upper or lower case, are read
-	Endings []string // nil: .json
-	Parse   func([]Page) (T, error)
+// Reloader caches the parsed content of a file or directory and reloads it when it changes. It has no goroutine: its
+// methods read the files when the cache is older than [ReloadInterval]. It is safe for concurrent use. The exported
+// fields must not change after the first call.
+type Reloader[T any] struct {
+	Path string
+	// AllowDir allows Path to be a directory. Its files are read if they have one of the Extensions and are not hidden.
+	AllowDir bool
+	// Extensions lists file name extensions in lower case. They match in either case. Nil means ".json".
+	Extensions []string
+	// Parse is called with all files, sorted by name, whenever any of them has changed.
+	Parse func([]File) (T, error)
 
 	// EmptyGrace is how long the previous content remains in use after the file has become empty, because a writer may
-	// have truncated it.
+	// have truncated it. Zero means that an empty file takes effect immediately.
 	EmptyGrace time.Duration
 
-	mu       sync.Mutex // guards all that follows
-	read     time.Time  // when the file was last read
-	text     []Page     // its content then; nil if reading failed
-	valid    []Page     // what content was made of
-	content  T
-	err      error     // why the latest text is not valid
-	changed  bool      // the latest read found another text than the one before
-	revision uint64    // number of contents that two successive reads found
-	warned   bool      // err was logged
-	emptied  time.Time // when the file became empty; zero if it is not
+	// Quiet disables the warning in the default logger, for callers that report errors themselves.
+	Quiet bool
+
+	mu         sync.Mutex // guards the following fields
+	readAt     time.Time  // time of the last read; zero before the first
+	lastRead   []File     // result of the last read; nil if it failed
+	lastValid  []File     // the files from which content was parsed
+	content    T
+	err        error     // error of the last read or parse
+	changed    bool      // lastRead differs from the read before it
+	revision   uint64    // number of changes that a second read has confirmed
+	warned     bool      // err has been logged
+	emptySince time.Time // when the file became empty; zero if it is not empty
 }
 
-// Page is the text of one file.
-type Page struct {
+// File is the name and content of a file.
+type File struct {
 	Name, Text string
-	inFolder   bool
-	unread     string // why the file could not be read; empty if it could
+	inDir      bool
+	readErr    string // why the file could not be read; empty on success
 }
 
-// Wrap adds the name of the file to an error of a parser. It adds nothing if the file is not in a folder, because [File]
-// puts its path in front of all errors. A parser that returns the result is called again, with the previous text of that file.
-func (p Page) Wrap(err error) error {
-	if !p.inFolder {
+// Wrap attributes a parse error to this file. If Parse returns the result, it is called again with the previous content
+// of the file. Wrap returns err unchanged if the file was not read from a directory, because [Reloader] prefixes all
+// errors with its path.
+func (p File) Wrap(err error) error {
+	if !p.inDir {
 		return err
 	}
-	return &pageError{p, err}
+	return &fileError{p, err}
 }
 
-// pageError is what is wrong with one file of a folder.
-type pageError struct {
-	page Page
+// fileError is an error in one file of a directory.
+type fileError struct {
+	file File
 	err  error
 }
 
-func (e *pageError) Error() string { return e.page.Name + ": " + e.err.Error() }
-func (e *pageError) Unwrap() error { return e.err }
+func (e *fileError) Error() string { return e.file.Name + ": " + e.err.Error() }
+func (e *fileError) Unwrap() error { return e.err }
 
-// One returns a parser for a single file.
-func One[T any](parse func([]byte) (T, error)) func([]Page) (T, error) {
-	return func(pages []Page) (T, error) { return parse([]byte(pages[0].Text)) }
+// ParseSingle adapts a parser of a single file to [Reloader.Parse].
+func ParseSingle[T any](parse func([]byte) (T, error)) func([]File) (T, error) {
+	return func(files []File) (T, error) { return parse([]byte(files[0].Text)) }
 }
 
-// Load returns the content of the file. If the file is missing or not valid, for example while it is being written, Load
-// returns the previous content and the error. In a folder that holds for each file by itself: one that is not valid does not
-// keep changes of the others from being applied, which may revoke something.
-func (f *File[T]) Load(now time.Time) (T, error) {
-	content, _, err := f.look(now)
+// Load returns the parsed content. If the file is missing or invalid, for example while it is being written, Load
+// returns the previous content and the error. In a directory this applies to each file separately, so an invalid file
+// does not delay changes to other files, such as a revocation.
+func (f *Reloader[T]) Load(now time.Time) (T, error) {
+	content, _, err := f.refresh(now)
 	return content, err
 }
 
-// Settled returns a number that changes after each change of the content. It waits until two successive reads find the
-// same text: a file that is being written may lack keys for a moment, and must not disconnect their peers.
-func (f *File[T]) Settled(now time.Time) uint64 {
-	_, revision, _ := f.look(now)
+// Revision returns a number that changes after each change of the content, once two successive reads agree. The delay
+// keeps a partly written key file from disconnecting the peers whose keys are still missing.
+func (f *Reloader[T]) Revision(now time.Time) uint64 {
+	_, revision, _ := f.refresh(now)
 	return revision
 }
 
-// look reads the file if that is due. An error that two successive reads find is logged.
-func (f *File[T]) look(now time.Time) (T, uint64, error) {
+// refresh reads the files if a read is due. It logs an error once two successive reads have failed.
+func (f *Reloader[T]) refresh(now time.Time) (T, uint64, error) {
 	f.mu.Lock()
-	content, revision, err, warn := f.lookLocked(now)
+	content, revision, err, warn := f.refreshLocked(now)
 	f.mu.Unlock()
-	if warn {
-		slog.Warn("a file for the validation of tickets cannot be read; its previous content remains in use", "file", f.Path, "error", err)
+	if warn && !f.Quiet {
+		slog.Warn("cannot read a file used for ticket validation; its previous content remains in use", "file", f.Path, "error", err)
 	}
 	return content, revision, err
 }
 
-func (f *File[T]) lookLocked(now time.Time) (content T, revision uint64, err error, warn bool) {
-	if since := now.Sub(f.read); f.read.IsZero() || since < 0 || since >= After {
+func (f *Reloader[T]) refreshLocked(now time.Time) (content T, revision uint64, err error, warn bool) {
+	if elapsed := now.Sub(f.readAt); f.readAt.IsZero() || elapsed < 0 || elapsed >= ReloadInterval {
 		before := f.err
 		f.readLocked(now)
 		switch {
@@ -116,112 +124,112 @@ func (f *File[T]) lookLocked(now time.Time) (content T, revision uint64, err err
 	return f.content, f.revision, f.err, warn
 }
 
-func (f *File[T]) readLocked(now time.Time) {
-	first := f.read.IsZero()
-	f.read = now
-	text, err := f.pages()
-	if f.truncatedLocked(err == nil && !first && len(text) == 1 && text[0].Text == "", now) {
+func (f *Reloader[T]) readLocked(now time.Time) {
+	first := f.readAt.IsZero()
+	f.readAt = now
+	files, err := f.readFiles()
+	if f.truncatedLocked(err == nil && !first && len(files) == 1 && files[0].Text == "", now) {
 		err = fmt.Errorf("%s: it is empty, which takes effect after %v", f.Path, f.EmptyGrace)
 	}
 	if err != nil {
-		f.text, f.err = nil, err
+		f.lastRead, f.err = nil, err
 		return
 	}
-	if f.text != nil && slices.Equal(text, f.text) {
+	if f.lastRead != nil && slices.Equal(files, f.lastRead) {
 		if f.changed {
 			f.changed = false
 			f.revision++
 		}
 		return
 	}
-	f.text, f.err, f.changed = text, nil, !first
-	if err := f.parseLocked(slices.Clone(text)); err != nil {
+	f.lastRead, f.err, f.changed = files, nil, !first
+	if err := f.parseLocked(slices.Clone(files)); err != nil {
 		f.err = fmt.Errorf("%s: %w", f.Path, err)
 	}
 }
 
 // truncatedLocked records whether the file is empty, and reports whether it has been empty for less than EmptyGrace.
-func (f *File[T]) truncatedLocked(empty bool, now time.Time) bool {
+func (f *Reloader[T]) truncatedLocked(empty bool, now time.Time) bool {
 	if !empty || f.EmptyGrace == 0 {
-		f.emptied = time.Time{}
+		f.emptySince = time.Time{}
 		return false
 	}
-	if f.emptied.IsZero() {
-		f.emptied = now
+	if f.emptySince.IsZero() {
+		f.emptySince = now
 		if info, err := os.Stat(f.Path); err == nil && info.ModTime().Before(now) {
-			f.emptied = info.ModTime() // an idle node may not have read the file for a long time
+			f.emptySince = info.ModTime() // an idle node may not have read the file for a long time
 		}
 	}
-	return now.Sub(f.emptied) < f.EmptyGrace
+	return now.Sub(f.emptySince) < f.EmptyGrace
 }
 
-// parseLocked makes the content of the pages, and returns the first error. A page that is not valid is replaced by the previous
-// text of its file, or left out.
-func (f *File[T]) parseLocked(pages []Page) (first error) {
+// parseLocked parses files and returns the first error. It replaces each invalid file by its last valid content, or
+// omits the file if it has never been valid.
+func (f *Reloader[T]) parseLocked(files []File) (first error) {
 	for {
-		content, err := f.parse(pages)
+		content, err := f.parse(files)
 		if err == nil {
-			f.content, f.valid = content, pages
+			f.content, f.lastValid = content, files
 			return first
 		}
 		if first == nil {
 			first = err
 		}
-		bad, is := errors.AsType[*pageError](err)
-		if !is {
+		bad, ok := errors.AsType[*fileError](err)
+		if !ok {
 			return first
 		}
-		at := slices.Index(pages, bad.page)
-		was := slices.IndexFunc(f.valid, func(p Page) bool { return p.Name == bad.page.Name && p != bad.page })
-		if was >= 0 {
-			pages[at] = f.valid[was]
+		i := slices.Index(files, bad.file)
+		previous := slices.IndexFunc(f.lastValid, func(p File) bool { return p.Name == bad.file.Name && p != bad.file })
+		if previous >= 0 {
+			files[i] = f.lastValid[previous]
 		} else {
-			pages = slices.Delete(pages, at, at+1)
+			files = slices.Delete(files, i, i+1)
 		}
 	}
 }
 
-// parse is Parse for pages of which some may not have been read.
-func (f *File[T]) parse(pages []Page) (none T, err error) {
-	for _, p := range pages {
-		if p.unread != "" {
-			return none, p.Wrap(errors.New(p.unread))
+// parse calls Parse, unless one of the files could not be read.
+func (f *Reloader[T]) parse(files []File) (none T, err error) {
+	for _, p := range files {
+		if p.readErr != "" {
+			return none, p.Wrap(errors.New(p.readErr))
 		}
 	}
-	return f.Parse(pages)
+	return f.Parse(files)
 }
 
-// pages reads the file, or all files of the folder in the order of their names. The result is not nil.
-func (f *File[T]) pages() ([]Page, error) {
-	if info, err := os.Stat(f.Path); !f.Folder || err != nil || !info.IsDir() {
-		text, err := input.ReadFile(f.Path, Most)
-		return []Page{{Name: f.Path, Text: string(text)}}, err
+// readFiles reads the file, or the files of the directory sorted by name. On success the result is not nil.
+func (f *Reloader[T]) readFiles() ([]File, error) {
+	if info, err := os.Stat(f.Path); !f.AllowDir || err != nil || !info.IsDir() {
+		text, err := input.ReadFile(f.Path, MaxReloadBytes)
+		return []File{{Name: f.Path, Text: string(text)}}, err
 	}
-	entries, err := os.ReadDir(f.Path) // in the order of names
+	entries, err := os.ReadDir(f.Path) // sorted by name
 	if err != nil {
 		return nil, err
 	}
-	endings := f.Endings
-	if endings == nil {
-		endings = []string{".json"}
+	extensions := f.Extensions
+	if extensions == nil {
+		extensions = []string{".json"}
 	}
-	pages, left := []Page{}, Most
+	files, remaining := []File{}, MaxReloadBytes
 	for _, e := range entries {
-		if e.IsDir() || !slices.Contains(endings, strings.ToLower(filepath.Ext(e.Name()))) || strings.HasPrefix(e.Name(), ".") {
+		if e.IsDir() || !slices.Contains(extensions, strings.ToLower(filepath.Ext(e.Name()))) || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
-		text, err := input.ReadFile(filepath.Join(f.Path, e.Name()), Most)
+		text, err := input.ReadFile(filepath.Join(f.Path, e.Name()), MaxReloadBytes)
 		if errors.Is(err, fs.ErrNotExist) { // deleted after it was listed
 			continue
 		}
-		if left -= len(text); left < 0 {
-			return nil, fmt.Errorf("%s: its files have more than %d bytes together", f.Path, Most)
+		if remaining -= len(text); remaining < 0 {
+			return nil, fmt.Errorf("%s: its files have more than %d bytes together", f.Path, MaxReloadBytes)
 		}
-		page := Page{Name: e.Name(), Text: string(text), inFolder: true}
-		if failed, is := errors.AsType[*fs.PathError](err); is { // as all errors of ReadFile are
-			page.unread = failed.Err.Error()
+		file := File{Name: e.Name(), Text: string(text), inDir: true}
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok { // every error of ReadFile is a PathError
+			file.readErr = pathErr.Err.Error()
 		}
-		pages = append(pages, page)
+		files = append(files, file)
 	}
-	return pages, nil
+	return files, nil
 }

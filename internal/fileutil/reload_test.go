@@ -1,4 +1,4 @@
-package reread
+package fileutil
 
 import (
 	"errors"
@@ -23,18 +23,18 @@ func write(t *testing.T, path, text string) {
 
 func asText(b []byte) (string, error) { return string(b), nil }
 
-// A file that is being written changes the revision only when two successive reads find the same text.
-func TestRevisionOfFile(t *testing.T) {
+// A file that is being written changes the revision only when two successive reads agree.
+func TestRevisionChangesAfterTwoEqualReads(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "revoked")
 	now := time.Now()
-	f := &File[string]{Path: path, Parse: One(asText)}
+	f := &Reloader[string]{Path: path, Parse: ParseSingle(asText)}
 	step := func(text string, changes bool) {
 		t.Helper()
 		write(t, path, text)
-		before := f.Settled(now)
-		now = now.Add(After)
-		if changed := f.Settled(now) != before; changed != changes {
+		before := f.Revision(now)
+		now = now.Add(ReloadInterval)
+		if changed := f.Revision(now) != before; changed != changes {
 			t.Errorf("%q: the revision changed: %v, want %v", text, changed, changes)
 		}
 	}
@@ -46,14 +46,14 @@ func TestRevisionOfFile(t *testing.T) {
 	step("one\ntwo\nthree\n", false)
 }
 
-// The files of a folder are read together, and one that is not valid keeps its previous text.
-func TestFolder(t *testing.T) {
+// The files of a directory are parsed together, and an invalid file keeps its previous content.
+func TestReloadDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	now := time.Now()
-	f := &File[string]{Path: dir, Folder: true, Parse: func(pages []Page) (string, error) {
+	f := &Reloader[string]{Path: dir, AllowDir: true, Parse: func(files []File) (string, error) {
 		all := ""
-		for _, p := range pages {
+		for _, p := range files {
 			if p.Text == "bad" {
 				return "", p.Wrap(errors.New("it is bad"))
 			}
@@ -63,7 +63,7 @@ func TestFolder(t *testing.T) {
 	}}
 	want := func(content, reason string) {
 		t.Helper()
-		now = now.Add(After)
+		now = now.Add(ReloadInterval)
 		got, err := f.Load(now)
 		if got != content || reason == "" && err != nil || reason != "" && (err == nil || !strings.Contains(err.Error(), reason)) {
 			t.Errorf("got %q, %v, want %q, %q", got, err, content, reason)
@@ -77,9 +77,9 @@ func TestFolder(t *testing.T) {
 	want("a.json=1 b.json=2 ", "")
 	write(t, filepath.Join(dir, "b.json"), "bad")
 	want("a.json=1 b.json=2 ", dir+": b.json: it is bad")
-	alone := &File[string]{Path: filepath.Join(dir, "b.json"), Folder: true, Parse: f.Parse}
+	alone := &Reloader[string]{Path: filepath.Join(dir, "b.json"), AllowDir: true, Parse: f.Parse}
 	if _, err := alone.Load(now); err == nil || err.Error() != alone.Path+": it is bad" {
-		t.Errorf("a file that is not valid: %v", err)
+		t.Errorf("an invalid file: %v", err)
 	}
 	remove := func(name string) {
 		t.Helper()
@@ -92,20 +92,20 @@ func TestFolder(t *testing.T) {
 	remove("a.json")
 	want("D.JSON=4 b.json=2 ", "b.json: it is bad") // changes of other files apply
 	remove("c.json")
-	write(t, filepath.Join(dir, "b.json"), strings.Repeat("x", Most+1))
+	write(t, filepath.Join(dir, "b.json"), strings.Repeat("x", MaxReloadBytes+1))
 	write(t, filepath.Join(dir, "D.JSON"), "5")
 	want("D.JSON=5 b.json=2 ", "b.json: it has more than")
-	write(t, filepath.Join(dir, "b.json"), strings.Repeat("x", Most))
+	write(t, filepath.Join(dir, "b.json"), strings.Repeat("x", MaxReloadBytes))
 	want("D.JSON=5 b.json=2 ", "bytes together")
 	remove("b.json")
 	want("D.JSON=5 ", "")
 
-	one := &File[string]{Path: dir, Parse: One(asText)}
+	one := &Reloader[string]{Path: dir, Parse: ParseSingle(asText)}
 	if _, err := one.Load(now); err == nil {
-		t.Error("a folder was read as a file")
+		t.Error("a directory was read as a file")
 	}
-	missing := &File[string]{Path: filepath.Join(dir, "none"), Folder: true}
+	missing := &Reloader[string]{Path: filepath.Join(dir, "none"), AllowDir: true}
 	if _, err := missing.Load(now); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a missing folder: %v", err)
+		t.Errorf("a missing directory: %v", err)
 	}
 }

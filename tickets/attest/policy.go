@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // Policy sets a condition of the validator that [Require] returns.
@@ -21,7 +21,7 @@ type policy struct {
 
 	accepted  []Profile
 	folder    string
-	files     *reread.File[published]
+	files     *fileutil.Reloader[published]
 	publisher ed25519.PublicKey
 	machines  []string
 	anyACPI   bool
@@ -153,7 +153,7 @@ func (p *policy) open() error {
 	if p.folder == "" {
 		return nil
 	}
-	p.files = &reread.File[published]{Path: p.folder, Folder: true, Parse: p.parse}
+	p.files = &fileutil.Reloader[published]{Path: p.folder, AllowDir: true, Parse: p.parse}
 	if _, err := p.files.Load(time.Now()); err != nil {
 		return fmt.Errorf("attest: Profiles: %w", err)
 	}
@@ -170,7 +170,7 @@ func (p *policy) judge(one *Profile) error {
 }
 
 // parse reads the files of [Profiles].
-func (p *policy) parse(pages []reread.Page) (out published, err error) {
+func (p *policy) parse(pages []fileutil.File) (out published, err error) {
 	for _, page := range pages {
 		one, err := ParseProfile([]byte(page.Text))
 		if err != nil {

@@ -67,7 +67,7 @@ func (v *validator) Revision() (revision uint64) {
 	}
 	if v.files != nil {
 		const prime = 1099511628211 // of the FNV hash
-		revision = revision*prime + v.files.Settled(time.Now())
+		revision = revision*prime + v.files.Revision(time.Now())
 	}
 	return revision
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
 // emptyGrace is how long a key file can be empty before its keys are removed. A shell truncates the file when
@@ -40,7 +40,7 @@ func KeyFile(path string) Option {
 			s.fail("KeyFile", errors.New("there can be one"))
 		}
 		parser := &keyFileParser{path: path}
-		s.file = &reread.File[parsedKeys]{Path: path, EmptyGrace: emptyGrace, Parse: reread.One(parser.parse)}
+		s.file = &fileutil.Reloader[parsedKeys]{Path: path, EmptyGrace: emptyGrace, Parse: fileutil.ParseSingle(parser.parse)}
 		if _, err := s.file.Load(time.Now()); err != nil {
 			s.fail("KeyFile", err)
 		}

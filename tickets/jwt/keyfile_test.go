@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
 func keyFileWith(t *testing.T, name, text string) string {
@@ -66,11 +66,11 @@ func TestLastKeyRemoved(t *testing.T) {
 	} {
 		path := keyFileWith(t, "keys", pem)
 		v := newValidator(t, KeyFile(path), Audience("orders"))
-		before := v.file.Settled(noon)
+		before := v.file.Revision(noon)
 		overwrite(t, path, text)
 		t.Log(name)
-		refused(t, v, token, holder, noon.Add(reread.After), "the key file "+path+" has no keys")
-		if v.file.Settled(noon.Add(2*reread.After)) == before {
+		refused(t, v, token, holder, noon.Add(fileutil.ReloadInterval), "the key file "+path+" has no keys")
+		if v.file.Revision(noon.Add(2*fileutil.ReloadInterval)) == before {
 			t.Errorf("%s: the revision has not changed", name)
 		}
 		if got := strings.Join(v.Warnings(), "\n"); !strings.Contains(got, "has no keys") {
@@ -93,7 +93,7 @@ func TestEmptyKeyFile(t *testing.T) {
 	if err := os.Chtimes(path, noon, noon); err != nil {
 		t.Fatal(err)
 	}
-	for _, after := range []time.Duration{0, emptyGrace - reread.After} {
+	for _, after := range []time.Duration{0, emptyGrace - fileutil.ReloadInterval} {
 		if _, err := busy.validate(t.Context(), token, holder, noon.Add(after)); err != nil {
 			t.Errorf("after %v: %v", after, err)
 		}

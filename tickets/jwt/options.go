@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
 // Option configures an issuer or a validator. [Issuer], [Audience], [Subject] and [Claim] are for both, [TokenID],
@@ -37,7 +37,7 @@ type settings struct {
 	claims    map[string]json.RawMessage // by name, see canonical
 
 	keys        []Key
-	file        *reread.File[parsedKeys]
+	file        *fileutil.Reloader[parsedKeys]
 	binding     []string // claims that can bind a token to its peer, besides sub and cnf
 	revoked     []revocations
 	maxLifetime time.Duration

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/revocation"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // revocations is a list of revoked tokens and peers.
@@ -39,7 +39,7 @@ type revocations struct {
 func RevokedFile(path string) Option {
 	return func(s *settings) {
 		s.only(validating, "RevokedFile")
-		f := &reread.File[revocation.List]{Path: path, Parse: reread.One(revocation.Parse)}
+		f := &fileutil.Reloader[revocation.List]{Path: path, Parse: fileutil.ParseSingle(revocation.Parse)}
 		if _, err := f.Load(time.Now()); err != nil {
 			s.fail("RevokedFile", err)
 		}
@@ -48,7 +48,7 @@ func RevokedFile(path string) Option {
 				list, _ := f.Load(now)
 				return list.IDs[input.Text(entry)]
 			},
-			version: func(now time.Time) any { return f.Settled(now) },
+			version: func(now time.Time) any { return f.Revision(now) },
 			warning: func(now time.Time) string {
 				switch list, err := f.Load(now); {
 				case err != nil:

@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode/utf16"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/revocation"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 func asUTF16(s string) string {
@@ -73,14 +73,14 @@ func TestRevokedFileUnreadable(t *testing.T) {
 	now := time.Now()
 	step := func(revoked, valid []byte) {
 		t.Helper()
-		now = now.Add(reread.After)
+		now = now.Add(fileutil.ReloadInterval)
 		refused(t, v, revoked, holder, now, "the token is revoked")
 		if _, err := v.validate(t.Context(), valid, holder, now); err != nil {
 			t.Error(err)
 		}
 	}
 	step(one, two)
-	write(strings.Repeat("two\n", reread.Most/4+1))
+	write(strings.Repeat("two\n", fileutil.MaxReloadBytes/4+1))
 	step(one, two)
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)

@@ -96,7 +96,7 @@ func (v *validator) Revision() uint64 {
 	var all maphash.Hash
 	all.SetSeed(seed)
 	if v.file != nil {
-		maphash.WriteComparable(&all, v.file.Settled(now))
+		maphash.WriteComparable(&all, v.file.Revision(now))
 	}
 	for _, r := range v.revoked {
 		maphash.WriteComparable(&all, r.version(now))

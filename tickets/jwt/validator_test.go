@@ -13,8 +13,8 @@ import (
 	"unicode"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/tickets"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 type claims = map[string]any
@@ -262,7 +262,7 @@ func TestKeyFile(t *testing.T) {
 	now := time.Now()
 	step := func(accepted []byte, other []byte, reason string) {
 		t.Helper()
-		now = now.Add(reread.After)
+		now = now.Add(fileutil.ReloadInterval)
 		v.settings.leeway = now.Sub(noon).Abs() + 24*time.Hour // the tokens are of noon
 		if _, err := v.validate(t.Context(), accepted, holder, now); err != nil {
 			t.Error(err)

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/tickets/internal/expiry"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // service is the address of AMD's key distribution service. Errors name it; this package never contacts it.
@@ -104,9 +104,9 @@ func (c *collateral) addList(list *x509.RevocationList) error {
 
 // parseCollateral returns a parser that adds files to the built-in certificates. It demands a revocation list for each
 // product with a minimum, and refuses a list that is older than the one in use.
-func (s *settings) parseCollateral(base collateral) func([]reread.Page) (collateral, error) {
+func (s *settings) parseCollateral(base collateral) func([]fileutil.File) (collateral, error) {
 	var inUse map[string]*x509.RevocationList
-	return func(pages []reread.Page) (collateral, error) {
+	return func(pages []fileutil.File) (collateral, error) {
 		c := base
 		c.lists, c.keys = make(map[string]*x509.RevocationList), make(map[keyID][]*vcek)
 		for _, page := range pages {

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/testutil/alloc"
 	"github.com/mosaik-go/mosaik/tickets/attest"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // frugal fails the test if a parser allocates too much for its input.
@@ -87,7 +87,7 @@ func FuzzCollateral(f *testing.F) {
 		var c collateral
 		var err error
 		// The input counts twice: a list has 866 bytes, and crypto/rsa allocates about 60 KB to check its signature.
-		frugal(t, slices.Concat(text, text), func() { c, err = s.parseCollateral(base)([]reread.Page{{Text: string(text)}}) })
+		frugal(t, slices.Concat(text, text), func() { c, err = s.parseCollateral(base)([]fileutil.File{{Text: string(text)}}) })
 		if err == nil && !bytes.Contains(list, c.lists["Milan"].RawTBSRevocationList) {
 			t.Error("a list that AMD has not signed is accepted")
 		}

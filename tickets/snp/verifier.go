@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/expiry"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // Kind is the kind of the evidence. Its quote is a report, followed by the VCEK as DER if the host has passed it on.
@@ -90,8 +90,8 @@ func Roots(certificates ...*x509.Certificate) Option {
 // verifier implements attest.Verifier. Only the content of the collateral changes.
 type verifier struct {
 	*settings
-	base     collateral               // the built-in certificates
-	files    *reread.File[collateral] // nil with ChainOnly
+	base     collateral                     // the built-in certificates
+	files    *fileutil.Reloader[collateral] // nil with ChainOnly
 	reminder expiry.Reminder
 }
 
@@ -144,7 +144,7 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 		}
 	}
 	if s.path != "" {
-		v.files = &reread.File[collateral]{Path: s.path, Folder: true, Endings: endings, Parse: s.parseCollateral(v.base)}
+		v.files = &fileutil.Reloader[collateral]{Path: s.path, AllowDir: true, Extensions: endings, Parse: s.parseCollateral(v.base)}
 		if _, err := v.files.Load(time.Now()); err != nil {
 			return nil, fmt.Errorf("snp: Collateral: %w", err)
 		}
@@ -178,7 +178,7 @@ func (v *verifier) Revision() uint64 {
 	if v.files == nil {
 		return 0
 	}
-	return v.files.Settled(time.Now())
+	return v.files.Revision(time.Now())
 }
 
 // Verify implements [attest.Verifier].

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/tickets/attest"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 var ours = [64]byte{1, 2, 3}
@@ -244,7 +244,7 @@ func TestCollateralChanges(t *testing.T) {
 		step := func(name, want string) {
 			t.Helper()
 			for range 2 {
-				time.Sleep(reread.After)
+				time.Sleep(fileutil.ReloadInterval)
 				check.Revision()
 			}
 			_, err := verify(check, v.report(ours), time.Now())

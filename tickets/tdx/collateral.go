@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/tickets/attest"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // collateral is what Intel publishes about one model of processor, with checked signatures.
@@ -84,9 +84,9 @@ type level struct {
 type component struct{ SVN int }
 
 // parseCollateral returns a parser that checks all signatures. It refuses a file that is older than one it has read.
-func (s *settings) parseCollateral() func([]reread.Page) ([]collateral, error) {
+func (s *settings) parseCollateral() func([]fileutil.File) ([]collateral, error) {
 	newest := make(map[string]int)
-	return func(pages []reread.Page) (all []collateral, err error) {
+	return func(pages []fileutil.File) (all []collateral, err error) {
 		if len(pages) == 0 {
 			return nil, errors.New("there is no collateral")
 		}

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/expiry"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 // Kind is the kind of the evidence.
@@ -104,7 +104,7 @@ func Roots(certificates ...*x509.Certificate) Option {
 // verifier implements attest.Verifier. Only the content of the collateral changes.
 type verifier struct {
 	*settings
-	files    *reread.File[[]collateral] // nil with ChainOnly
+	files    *fileutil.Reloader[[]collateral] // nil with ChainOnly
 	reminder expiry.Reminder
 }
 
@@ -145,7 +145,7 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	}
 	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "TDX", Path: s.path}}
 	if s.path != "" {
-		v.files = &reread.File[[]collateral]{Path: s.path, Folder: true, Parse: s.parseCollateral()}
+		v.files = &fileutil.Reloader[[]collateral]{Path: s.path, AllowDir: true, Parse: s.parseCollateral()}
 		if _, err := v.files.Load(time.Now()); err != nil {
 			return nil, fmt.Errorf("tdx: Collateral: %w", err)
 		}
@@ -168,7 +168,7 @@ func (v *verifier) Revision() uint64 {
 	if v.files == nil {
 		return 0
 	}
-	return v.files.Settled(time.Now())
+	return v.files.Revision(time.Now())
 }
 
 // CheckCollateral returns an error if a part of the collateral is not valid at the time now. "mosaik tdx collateral" calls it.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/tickets/attest"
-	"github.com/mosaik-go/mosaik/tickets/internal/reread"
 )
 
 var ours = [64]byte{1, 2, 3}
@@ -209,21 +209,21 @@ func TestCollateralChanges(t *testing.T) {
 	v.tcb.TCBEvaluationDataNumber++
 	v.tcb.TCBLevels[0].TCBStatus = outOfDate
 	save(t, path, v.publish())
-	now := v.now.Add(reread.After)
+	now := v.now.Add(fileutil.ReloadInterval)
 	verify(t, "after", check, quote, now, "is OutOfDate")
 	for end := time.Now().Add(10 * time.Second); check.Revision() == first && time.Now().Before(end); {
-		time.Sleep(reread.After)
+		time.Sleep(fileutil.ReloadInterval)
 	}
 	if check.Revision() == first {
 		t.Error("the revision does not show the change")
 	}
 	save(t, path, before)
-	now = now.Add(2 * reread.After)
+	now = now.Add(2 * fileutil.ReloadInterval)
 	verify(t, "older", check, quote, now, "is OutOfDate")
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	verify(t, "removed", check, quote, now.Add(2*reread.After), "is OutOfDate")
+	verify(t, "removed", check, quote, now.Add(2*fileutil.ReloadInterval), "is OutOfDate")
 }
 
 // Each day there is one reminder for each model whose collateral expires soon.

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
@@ -162,22 +163,14 @@ func (r *Registry) Publish(addr id.PeerAddr, life int64) error {
 	if err != nil {
 		return fmt.Errorf("registry: publish: %w", err)
 	}
-	var f *os.File
-	err = inSpiteOfRemoval(func() (err error) {
-		if err = r.ready(); err == nil {
-			f, err = os.CreateTemp(r.dir, tempPrefix+"*")
+	file := fileutil.AtomicFile{Path: r.file(r.self), TempPattern: tempPrefix + "*", NoSync: true}
+	err = inSpiteOfRemoval(func() error {
+		if err := r.ready(); err != nil {
+			return err
 		}
-		return err
+		return file.WriteBytes(data)
 	})
 	if err != nil {
-		return fmt.Errorf("registry: publish: %w", err)
-	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = platform.Rename(f.Name(), r.file(r.self))
-	}
-	if err != nil {
-		os.Remove(f.Name())
 		return fmt.Errorf("registry: publish: %w", err)
 	}
 	return nil
