@@ -11,39 +11,40 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Limits of what another node says.
+// These limits apply to the status that another node sends.
 const (
-	maxText  = 2000 // bytes of each text
-	maxTexts = 1000 // texts in one list
-	// leastPart is the least size of a group, member, stream, channel or peer in JSON: that of its id. In memory an
-	// empty one takes a hundred times as much as in a list of JSON.
-	leastPart = 64
+	maxStringLen = 2000 // bytes per string
+	maxStrings   = 1000 // strings per list
+	// minElementSize is the minimum size in JSON of a group, member, stream, channel or peer, which is the size of its id.
+	// Without this limit, a list of empty objects would take a hundred times its size in memory.
+	minElementSize = 64
 )
 
-// UnmarshalJSON reads what another node says of itself. Text is made fit to be shown: on one line, without characters
-// that control a terminal, and not too long.
+// UnmarshalJSON decodes the status of another node, which is not trusted. It makes every string safe to display, by
+// putting it on one line, removing control characters and truncating it. It also drops duplicate groups, and returns an
+// error if the data has implausibly many list elements for its size.
 func (n *Node) UnmarshalJSON(data []byte) error {
-	if n := parts(data); n > len(data)/leastPart {
-		return fmt.Errorf("status: %d parts in %d bytes", n, len(data))
+	if n := countElements(data); n > len(data)/minElementSize {
+		return fmt.Errorf("status: %d list elements in %d bytes", n, len(data))
 	}
-	type plain Node // without this method
+	type plain Node // has no UnmarshalJSON method
 	var p plain
 	if err := json.Unmarshal(data, &p); err != nil {
 		return err
 	}
-	tidy(reflect.ValueOf(&p).Elem())
+	sanitize(reflect.ValueOf(&p).Elem())
 	seen := make(map[id.ID]bool, len(p.Groups))
 	p.Groups = slices.DeleteFunc(p.Groups, func(g Group) bool {
-		again := seen[g.ID]
+		duplicate := seen[g.ID]
 		seen[g.ID] = true
-		return again
+		return duplicate
 	})
 	*n = Node(p)
 	return nil
 }
 
-// parts returns how many elements other than text the lists in valid JSON have.
-func parts(data []byte) (n int) {
+// countElements returns the number of list elements in valid JSON, not counting strings.
+func countElements(data []byte) (n int) {
 	var open []byte
 	for i := 0; i < len(data); i++ {
 		switch c := data[i]; c {
@@ -68,25 +69,25 @@ func parts(data []byte) (n int) {
 	return n
 }
 
-// tidy cleans all text and makes empty lists of missing ones.
-func tidy(v reflect.Value) {
+// sanitize cleans all strings in v. It replaces missing lists with empty lists, except for lists of codes.
+func sanitize(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
-		v.SetString(names.Line(v.String(), maxText))
+		v.SetString(names.Line(v.String(), maxStringLen))
 	case reflect.Slice:
 		if v.IsNil() && v.Type() != reflect.TypeFor[[]Code]() {
 			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
 		}
-		if v.Type().Elem().Kind() == reflect.String && v.Len() > maxTexts {
-			v.SetLen(maxTexts)
+		if v.Type().Elem().Kind() == reflect.String && v.Len() > maxStrings {
+			v.SetLen(maxStrings)
 		}
 		for i := range v.Len() {
-			tidy(v.Index(i))
+			sanitize(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
-				tidy(v.Field(i))
+				sanitize(v.Field(i))
 			}
 		}
 	}

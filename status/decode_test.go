@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// An answer of a few megabytes must not take gigabytes once it is read.
+// A response of a few megabytes must not take gigabytes of memory when it is decoded.
 func TestDecodeTakesBoundedMemory(t *testing.T) {
 	const size = 1 << 20
 	for name, element := range map[string]string{"empty": `{}, `, "wrong": `0,`, "null": "null,\n", "text": `"",`} {
@@ -24,7 +24,7 @@ func TestDecodeTakesBoundedMemory(t *testing.T) {
 		var n Node
 		err := json.Unmarshal(body, &n)
 		runtime.ReadMemStats(&after)
-		if (err == nil) != (name == "text") || len(n.Notes) > maxTexts {
+		if (err == nil) != (name == "text") || len(n.Notes) > maxStrings {
 			t.Errorf("%s: %v, %d notes", name, err, len(n.Notes))
 		}
 		if took := after.TotalAlloc - before.TotalAlloc; took > 50<<20 {
@@ -33,8 +33,8 @@ func TestDecodeTakesBoundedMemory(t *testing.T) {
 	}
 }
 
-// The smallest parts that a node may tell are read.
-func TestDecodeSmallParts(t *testing.T) {
+// The smallest elements that a node can send are accepted, and duplicate groups are dropped.
+func TestDecodeAcceptsSmallElements(t *testing.T) {
 	t.Parallel()
 	in := Node{
 		Addrs: []string{`["`, `\`, ",,,,"}, Peers: []Peer{}, Notes: []string{},

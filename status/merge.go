@@ -10,39 +10,48 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// Network is what the nodes of a network say, put together.
+// Network combines the status of all nodes of a network. [Merge] leaves ID, Name, At and the notes to its caller.
 type Network struct {
-	ID        id.ID      `json:"id"`
-	Name      string     `json:"name,omitempty"` // as the one who asked calls it
-	At        time.Time  `json:"at"`             // by the clock of the one who asked
-	Nodes     []Peer     `json:"nodes"`
-	Groups    []Group    `json:"groups"`    // those with notes first; a group has several elements while it has several histories
-	Streams   []Stream   `json:"streams"`   // producers before consumers
-	Functions []Function `json:"functions"` // those that are served before callers
-	Notes     []string   `json:"notes"`     // of the one who asked
-	NoteCodes []Code     `json:"note_codes,omitempty"`
+	ID id.ID `json:"id"`
+	// Name is the name by which the requesting node knows the network.
+	Name string `json:"name,omitempty"`
+	// At is when the status was taken, by the clock of the requesting node.
+	At time.Time `json:"at"`
+	// Nodes is sorted by name.
+	Nodes []Peer `json:"nodes"`
+	// Groups has one element per history. Offline groups come first, then groups with notes. Replaced groups come
+	// last.
+	Groups []Group `json:"groups"`
+	// Streams is sorted by name, with producers before consumers.
+	Streams []Stream `json:"streams"`
+	// Functions is sorted by name, with handlers before callers.
+	Functions []Function `json:"functions"`
+	// Notes has the notes of the requesting node.
+	Notes []string `json:"notes"`
+	// NoteCodes has the code of each element of Notes, in the same order.
+	NoteCodes []Code `json:"note_codes,omitempty"`
 }
 
-// Merge puts together which nodes there are and what those that were asked have answered. Nodes have their Problem set if
-// they have not.
+// Merge combines a list of nodes with the status that some of them have reported. The caller sets Problem and
+// ProblemCode for the nodes that have not responded. Merge does not modify its arguments.
 //
-// A group is shown as its leader sees it or, without a leader, as the member does that has applied most. Each member
-// that has answered speaks for itself. Notes say what is wrong: each member that is offline, cannot be reached or has
-// not answered, fewer voters than expected, and a second leader.
+// A group is described as its leader sees it. Without a leader, the view of the most advanced member is used. The
+// details of each responding member come from its own report. Merge adds notes about members that are offline,
+// unreachable or unresponsive, about missing voters, about a second leader, and about multiple histories.
 func Merge(nodes []Peer, answers []Node) Network {
 	out := Network{Nodes: slices.Clone(nodes), Groups: []Group{}, Streams: []Stream{}, Functions: []Function{}, Notes: []string{}}
-	said := make(map[id.PeerID]*Node, len(answers))
+	byID := make(map[id.PeerID]*Node, len(answers))
 	for i := range answers {
-		said[answers[i].ID] = &answers[i]
+		byID[answers[i].ID] = &answers[i]
 	}
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
-		if a := said[n.ID]; a != nil {
+		if a := byID[n.ID]; a != nil {
 			n.Answered, n.Problem, n.ProblemCode = true, "", ""
 			n.Version, n.Known, n.Reach, n.Connections = a.Version, a.Known, a.Reach, a.Connections
 			n.Notes, n.NoteCodes = cloneNotes(a.Notes, a.NoteCodes)
 			for _, lost := range a.Peers {
-				if !lost.Lost.IsZero() && said[lost.ID] != nil { // otherwise that peer's Problem says enough
+				if !lost.Lost.IsZero() && byID[lost.ID] != nil { // Otherwise that peer's Problem covers it.
 					n.addNote(CodeUnreachable, "cannot reach "+lost.Label())
 				}
 			}
@@ -79,34 +88,34 @@ func compareBool(a, b bool) int {
 
 // view is a group as one member sees it.
 type view struct {
-	by *Node
+	node *Node
 	*Group
 }
 
-func mergeGroups(nodes []Peer, answers []Node) []Group {
+func mergeGroups(nodes []Peer, reports []Node) []Group {
 	groups := make(map[id.ID][]view)
-	for i := range answers {
-		for j := range answers[i].Groups {
-			g := &answers[i].Groups[j]
-			groups[g.ID] = append(groups[g.ID], view{&answers[i], g})
+	for i := range reports {
+		for j := range reports[i].Groups {
+			g := &reports[i].Groups[j]
+			groups[g.ID] = append(groups[g.ID], view{&reports[i], g})
 		}
 	}
 	out := []Group{}
 	for _, views := range groups {
-		// Who leads, or knows most, comes first.
+		// The leader comes first, or else the most advanced member.
 		slices.SortFunc(views, func(a, b view) int {
-			return cmp.Or(-compareBool(a.leads(), b.leads()), -cmp.Compare(a.Term, b.Term), -compareBool(a.Online, b.Online),
-				-cmp.Compare(a.Applied, b.Applied), a.by.ID.Compare(b.by.ID))
+			return cmp.Or(-compareBool(a.isLeader(), b.isLeader()), -cmp.Compare(a.Term, b.Term), -compareBool(a.Online, b.Online),
+				-cmp.Compare(a.Applied, b.Applied), a.node.ID.Compare(b.node.ID))
 		})
 		for len(views) > 0 {
 			history := views[0].History
-			// Members without a history join the first.
-			mine := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return v.History != history && v.History != "" })
+			// Members without a history are listed under the first history.
+			sameHistory := slices.DeleteFunc(slices.Clone(views), func(v view) bool { return v.History != history && v.History != "" })
 			views = slices.DeleteFunc(views, func(v view) bool { return v.History == history || v.History == "" })
-			out = append(out, mergeViews(nodes, mine))
+			out = append(out, mergeViews(nodes, sameHistory))
 		}
 	}
-	markRivals(out)
+	noteSplitBrain(out)
 	slices.SortFunc(out, func(a, b Group) int {
 		return cmp.Or(cmp.Compare(a.Urgency(), b.Urgency()), -compareBool(len(a.Notes) > 0, len(b.Notes) > 0),
 			cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID), cmp.Compare(a.History, b.History))
@@ -114,9 +123,9 @@ func mergeGroups(nodes []Peer, answers []Node) []Group {
 	return out
 }
 
-func (v view) leads() bool { return v.Role == "leader" }
+func (v view) isLeader() bool { return v.Role == "leader" }
 
-// mergeViews puts together what members of one history say. The first speaks for the group.
+// mergeViews combines the views of the members of one history. The first view describes the group as a whole.
 func mergeViews(nodes []Peer, views []view) Group {
 	first := views[0]
 	g := *first.Group
@@ -130,20 +139,20 @@ func mergeViews(nodes []Peer, views []view) Group {
 		if g.Collection.Kind == "" {
 			g.Collection = v.Collection
 		}
-		if v.Replaced && !g.Replaced { // what one member knows is final
+		if v.Replaced && !g.Replaced { // A replacement is final, so one member's report is enough.
 			g.Online, g.Replaced, g.Reason, g.Code = false, true, v.Reason, CodeReplaced
 		}
-		at := slices.IndexFunc(g.Members, func(m Member) bool { return m.ID == v.by.ID })
+		at := slices.IndexFunc(g.Members, func(m Member) bool { return m.ID == v.node.ID })
 		if at < 0 {
 			at = len(g.Members)
-			g.Members = append(g.Members, Member{ID: v.by.ID, Name: v.by.Name, Durable: v.Durable, Reachable: true})
+			g.Members = append(g.Members, Member{ID: v.node.ID, Name: v.node.Name, Durable: v.Durable, Reachable: true})
 		}
-		g.Members[at].speak(v, first.Applied)
+		g.Members[at].applyReport(v, first.Applied)
 	}
 	slices.SortFunc(g.Members, func(a, b Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 	if g.Replaced {
 		g.Notes, g.NoteCodes = []string{}, nil
-		return g // who is missing does not matter any more
+		return g // Missing members do not matter in a replaced group.
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -151,25 +160,25 @@ func mergeViews(nodes []Peer, views []view) Group {
 			g.addNote(code, note)
 		}
 	}
-	if lacks := g.VotersExpected - g.Voters; g.Online && lacks > 0 {
+	if missing := g.VotersExpected - g.Voters; g.Online && missing > 0 {
 		g.addNote(CodeVotersMissing, fmt.Sprintf("the group has %d of %d expected voters: start %s",
-			g.Voters, g.VotersExpected, humanize.Count(lacks, "more member")))
+			g.Voters, g.VotersExpected, humanize.Count(missing, "more member")))
 	}
 	for _, v := range views[1:] {
-		if v.leads() && first.leads() && v.Online {
-			g.addNote(CodeStaleLeader, fmt.Sprintf("%s still acts as the leader of the earlier term %d", v.by.Label(), v.Term))
+		if v.isLeader() && first.isLeader() && v.Online {
+			g.addNote(CodeStaleLeader, fmt.Sprintf("%s still acts as the leader of the earlier term %d", v.node.Label(), v.Term))
 		}
 		for i, note := range v.Notes {
 			if !slices.Contains(g.Notes, note) {
-				g.addNote(codeAt(v.NoteCodes, i), v.by.Label()+": "+note)
+				g.addNote(codeAt(v.NoteCodes, i), v.node.Label()+": "+note)
 			}
 		}
 	}
 	return g
 }
 
-// speak takes over what a member says of itself.
-func (m *Member) speak(v view, leader uint64) {
+// applyReport copies a member's own report. leader is the number of commands that the leader has applied.
+func (m *Member) applyReport(v view, leader uint64) {
 	m.Answered, m.Role, m.Online, m.Applied = true, v.Role, v.Online, v.Applied
 	m.Reason, m.Code = v.Reason, v.Code
 	if v.Failed != "" {
@@ -194,7 +203,7 @@ func (m *Member) note(groupOnline bool, nodes []Peer) (Code, string) {
 	case i < 0 && m.Reachable:
 		return CodeMemberUnlisted, m.Label() + " is connected, but is not listed in the network"
 	case i < 0:
-		return CodeMemberGone, m.Label() + " is not in the network" + seen(m.Seen)
+		return CodeMemberGone, m.Label() + " is not in the network" + lastSeenSuffix(m.Seen)
 	case nodes[i].Answered:
 		return CodeMemberNotJoined, m.Label() + " is a member, but has not joined the group since it started"
 	}
@@ -230,15 +239,15 @@ func codeAt(codes []Code, i int) Code {
 	return CodeUnknown
 }
 
-func seen(at time.Time) string {
+func lastSeenSuffix(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
 	return ", last seen at " + humanize.Moment(at)
 }
 
-// markRivals notes which groups have several histories.
-func markRivals(groups []Group) {
+// noteSplitBrain adds a note to each group that has several histories.
+func noteSplitBrain(groups []Group) {
 	histories := make(map[id.ID]int)
 	conflict := make(map[id.ID]bool)
 	for _, g := range groups {
@@ -246,7 +255,7 @@ func markRivals(groups []Group) {
 		conflict[g.ID] = conflict[g.ID] || len(g.Conflicts) > 0
 	}
 	for i := range groups {
-		if n := histories[groups[i].ID]; n > 1 && !conflict[groups[i].ID] { // members report a conflict themselves
+		if n := histories[groups[i].ID]; n > 1 && !conflict[groups[i].ID] { // Members report a conflict themselves.
 			groups[i].addNote(CodeSplitBrain, fmt.Sprintf(
 				"the group has %d histories, which merge when their members connect; this one is %s", n, groups[i].History))
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,32 +17,32 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var (
-	a, b, c = id.PeerID{0xa}, id.PeerID{0xb}, id.PeerID{0xc}
-	called  = map[id.PeerID]string{a: "alpha", b: "beta", c: "gamma"}
-	orders  = id.ID{1}
+	a, b, c   = id.PeerID{0xa}, id.PeerID{0xb}, id.PeerID{0xc}
+	nodeNames = map[id.PeerID]string{a: "alpha", b: "beta", c: "gamma"}
+	orders    = id.ID{1}
 )
 
-// says is a node that is in the group of orders and sees it with these members.
-func says(who id.PeerID, g Group, members ...id.PeerID) Node {
+// report returns the status of a node that sees the group "orders" with the given members.
+func report(who id.PeerID, g Group, members ...id.PeerID) Node {
 	g.ID, g.Name = orders, "orders"
 	for _, m := range members {
-		g.Members = append(g.Members, Member{ID: m, Name: called[m], Voter: true, Reachable: true})
+		g.Members = append(g.Members, Member{ID: m, Name: nodeNames[m], Voter: true, Reachable: true})
 	}
 	g.Voters = len(members)
-	return Node{ID: who, Name: called[who], Groups: []Group{g}}
+	return Node{ID: who, Name: nodeNames[who], Groups: []Group{g}}
 }
 
-func led(role string, by id.PeerID, applied uint64) Group {
+func onlineGroup(role string, by id.PeerID, applied uint64) Group {
 	return Group{Role: role, Online: true, Leader: by, History: "h1", Term: 3, Applied: applied}
 }
 
 // A group that has removed a lost voter has a note until it has the expected number again.
-func TestVotersAreMissing(t *testing.T) {
+func TestMergeNotesMissingVoters(t *testing.T) {
 	t.Parallel()
-	g := led("leader", a, 1)
+	g := onlineGroup("leader", a, 1)
 	for expected, want := range map[int]string{0: "", 1: "", 3: "the group has 1 of 3 expected voters: start 2 more members"} {
 		g.VotersExpected = expected
-		if got := strings.Join(Merge([]Peer{{ID: a}}, []Node{says(a, g, a)}).Groups[0].Notes, "; "); got != want {
+		if got := strings.Join(Merge([]Peer{{ID: a}}, []Node{report(a, g, a)}).Groups[0].Notes, "; "); got != want {
 			t.Errorf("with %d expected voters the notes are %q, want %q", expected, got, want)
 		}
 	}
@@ -54,43 +55,43 @@ func TestMergeGroups(t *testing.T) {
 	for name, x := range map[string]struct {
 		answers []Node
 		online  []bool   // of each group, in order
-		members []string // of the first: name, role, commands behind
-		notes   []string // of the first
+		members []string // of the first group: name, role, commands behind
+		notes   []string // of the first group
 	}{
-		"all well": {
-			[]Node{says(b, led("follower", a, 8), a, b, c), says(a, led("leader", a, 10), a, b, c), says(c, led("follower", a, 12), a, b, c)},
+		"healthy": {
+			[]Node{report(b, onlineGroup("follower", a, 8), a, b, c), report(a, onlineGroup("leader", a, 10), a, b, c), report(c, onlineGroup("follower", a, 12), a, b, c)},
 			[]bool{true}, []string{"alpha leader 0", "beta follower 2", "gamma follower 0"}, nil,
 		},
-		"one does not answer": {
-			[]Node{says(b, led("follower", a, 10), a, b, c), says(a, led("leader", a, 10), a, b, c)},
-			[]bool{true}, []string{"alpha leader 0", "beta follower 0", "gamma  0"}, []string{"gamma (0c00000000) is connected to other members, but has not answered here: it cannot be reached"},
+		"a member does not respond": {
+			[]Node{report(b, onlineGroup("follower", a, 10), a, b, c), report(a, onlineGroup("leader", a, 10), a, b, c)},
+			[]bool{true}, []string{"alpha leader 0", "beta follower 0", "gamma  0"}, []string{"gamma (0c00000000) is connected to other members, but does not respond to this node: it cannot be reached"},
 		},
-		"no majority": {
-			[]Node{says(b, offline, a, b, c)},
+		"quorum loss": {
+			[]Node{report(b, offline, a, b, c)},
 			[]bool{false}, []string{"alpha  0", "beta follower 0", "gamma  0"},
-			[]string{"alpha (0a00000000) is connected to other members, but has not answered here: ", "gamma (0c00000000) is connected to other members, but has not answered here: it cannot be reached"},
+			[]string{"alpha (0a00000000) is connected to other members, but does not respond to this node: ", "gamma (0c00000000) is connected to other members, but does not respond to this node: it cannot be reached"},
 		},
-		"one is cut off": {
-			[]Node{says(b, offline, a, b, c), says(a, led("leader", a, 10), a, b, c), says(c, led("follower", a, 10), a, b, c)},
+		"a member is partitioned": {
+			[]Node{report(b, offline, a, b, c), report(a, onlineGroup("leader", a, 10), a, b, c), report(c, onlineGroup("follower", a, 10), a, b, c)},
 			[]bool{true}, []string{"alpha leader 0", "beta follower 3", "gamma follower 0"},
 			[]string{"beta (0b00000000) is offline: no quorum: 1 of 3 voters reachable"},
 		},
-		"an old leader has not heard of the new one": {
-			[]Node{says(b, Group{Role: "leader", Online: true, Leader: b, History: "h1", Term: 2, Applied: 50}, a, b, c), says(a, led("leader", a, 10), a, b, c), says(c, led("follower", a, 10), a, b, c)},
+		"stale leader": {
+			[]Node{report(b, Group{Role: "leader", Online: true, Leader: b, History: "h1", Term: 2, Applied: 50}, a, b, c), report(a, onlineGroup("leader", a, 10), a, b, c), report(c, onlineGroup("follower", a, 10), a, b, c)},
 			[]bool{true}, []string{"alpha leader 0", "beta leader 0", "gamma follower 0"},
-			[]string{"beta (0b00000000) leads too, in the earlier term 2"},
+			[]string{"beta (0b00000000) still acts as the leader of the earlier term 2"},
 		},
-		"a newcomer waits": {
-			[]Node{says(b, Group{Role: "joining", Reason: "joining: waiting for the leader"}), says(a, led("leader", a, 10), a)},
+		"a member is joining": {
+			[]Node{report(b, Group{Role: "joining", Reason: "joining: waiting for the leader"}), report(a, onlineGroup("leader", a, 10), a)},
 			[]bool{true}, []string{"alpha leader 0", "beta joining 10"}, []string{"beta (0b00000000) is offline: joining: waiting for the leader"},
 		},
-		"a machine has failed": {
-			[]Node{says(b, Group{Role: "joining", History: "h1", Failed: "panic at command 7"}, a, b), says(a, led("leader", a, 10), a, b)},
+		"a state machine has failed": {
+			[]Node{report(b, Group{Role: "joining", History: "h1", Failed: "panic at command 7"}, a, b), report(a, onlineGroup("leader", a, 10), a, b)},
 			[]bool{true}, []string{"alpha leader 0", "beta failed 10"}, []string{"beta (0b00000000) is offline: panic at command 7"},
 		},
 		"two histories": {
-			[]Node{says(b, Group{Role: "leader", Online: true, Leader: b, History: "h2", Term: 1, Applied: 1}, b), says(a, led("leader", a, 10), a)},
-			[]bool{true, true}, []string{"alpha leader 0"}, []string{"the group has 2 histories, this is h1: they merge once they see each other"},
+			[]Node{report(b, Group{Role: "leader", Online: true, Leader: b, History: "h2", Term: 1, Applied: 1}, b), report(a, onlineGroup("leader", a, 10), a)},
+			[]bool{true, true}, []string{"alpha leader 0"}, []string{"the group has 2 histories, which merge when their members connect; this one is h1"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -111,6 +112,9 @@ func TestMergeGroups(t *testing.T) {
 			if !reflect.DeepEqual(members, x.members) {
 				t.Errorf("members\n%q, want\n%q", members, x.members)
 			}
+			if len(g.NoteCodes) != len(g.Notes) || slices.Contains(g.NoteCodes, "") {
+				t.Errorf("notes %q have the codes %q, want one code each", g.Notes, g.NoteCodes)
+			}
 			if len(g.Notes) != len(x.notes) || len(x.notes) > 0 && !reflect.DeepEqual(g.Notes, x.notes) {
 				t.Errorf("notes\n%q, want\n%q", g.Notes, x.notes)
 			}
@@ -118,7 +122,7 @@ func TestMergeGroups(t *testing.T) {
 	}
 }
 
-// Nodes that have answered are told from others, groups in trouble come first, and the input is not changed.
+// Merge marks the nodes that have responded, sorts groups with problems first, and does not modify its input.
 func TestMergeOrder(t *testing.T) {
 	t.Parallel()
 	lost := []Peer{{ID: b, Name: "beta", Lost: time.Unix(1, 0)}, {ID: c, Name: "gamma", Lost: time.Unix(1, 0)}}
@@ -151,5 +155,17 @@ func TestMergeOrder(t *testing.T) {
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%q, want\n%q", got, want)
+	}
+}
+
+// Codes stay aligned with their notes when a node sends too few or too many of them.
+func TestMergeAlignsCodes(t *testing.T) {
+	t.Parallel()
+	leader, follower := onlineGroup("leader", a, 1), onlineGroup("follower", a, 1)
+	leader.Notes, leader.VotersExpected = []string{"without a code"}, 3
+	follower.Notes, follower.NoteCodes = []string{"slow"}, []Code{CodeStateMachineSlow, CodeMerging}
+	got := Merge([]Peer{{ID: a}, {ID: b}}, []Node{report(a, leader, a, b), report(b, follower, a, b)}).Groups[0]
+	if want := []Code{CodeUnknown, CodeVotersMissing, CodeStateMachineSlow}; !slices.Equal(got.NoteCodes, want) {
+		t.Errorf("notes %q have the codes %q, want %q", got.Notes, got.NoteCodes, want)
 	}
 }

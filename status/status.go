@@ -1,9 +1,13 @@
-// Package status describes what runs on a node, and what runs in a network. [Node] is what one node knows of itself and
-// of others; mosaik's Network.Status returns it, and Network.StatusOf asks another node for its own. [Merge] makes one
-// view of what several nodes say, as the command mosaik status shows it.
+// Package status describes what runs on a node and in a network.
 //
-// All types have a JSON form that later versions only add to. Ids are hexadecimal text, times are RFC 3339. What does
-// not apply is left out, lists never are.
+// A [Node] is the status of one node. In package mosaik, Network.Status returns it for the local node, and
+// Network.StatusOf requests it from a peer. [Merge] combines the status of several nodes into a [Network], which is what
+// the command "mosaik status" prints.
+//
+// Every reason and note has a [Code]. The messages may change between releases, but the codes do not.
+//
+// All types have a JSON form to which later releases only add fields. Ids are hexadecimal strings and times follow
+// RFC 3339. Fields that do not apply are omitted. An empty list is encoded as [] unless its field is tagged omitempty.
 package status
 
 import (
@@ -17,124 +21,167 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Node is what a node knows.
+// Node is the status of one node, as that node reports it.
 type Node struct {
-	ID        id.PeerID  `json:"id"`
-	Name      string     `json:"name,omitempty"`
-	Network   id.ID      `json:"network"`
-	Version   string     `json:"version"`     // of the module mosaik that the program was built with
-	Started   time.Time  `json:"started"`     // by the node's clock, as are all its times
-	At        time.Time  `json:"at,omitzero"` // when all this was so; not set by earlier versions
-	Addrs     []string   `json:"addrs"`       // where others can reach it
-	Known     int        `json:"known"`       // peers that it sees
-	Peers     []Peer     `json:"peers"`       // in the answer to another node only those that it cannot reach
-	Groups    []Group    `json:"groups"`
-	Streams   []Stream   `json:"streams"`   // one for each producer and each consumer
-	Functions []Function `json:"functions"` // one for each that is served, and each caller
-	Notes     []string   `json:"notes"`     // what may keep others away
-	// Connections are those that the node has now, by peer id; not told by earlier versions.
-	Connections []Connection `json:"connections"`
-	// Omitted counts groups, streams and peers that did not fit into the answer to another node.
-	Omitted int `json:"omitted,omitempty"`
-	// Reach says in a sentence whether others can reach the node, how, and if not, why.
-	Reach     string `json:"reach,omitempty"`
+	ID      id.PeerID `json:"id"`
+	Name    string    `json:"name,omitempty"`
+	Network id.ID     `json:"network"`
+	// Version is the version of the mosaik module that the program was built with.
+	Version string `json:"version"`
+	// Started is when the node started. Like all times in a Node, it is measured by the node's own clock.
+	Started time.Time `json:"started"`
+	// At is when the status was taken. It is zero for earlier releases.
+	At time.Time `json:"at,omitzero"`
+	// Addrs lists the addresses at which other nodes can reach the node.
+	Addrs []string `json:"addrs"`
+	// Known is the number of peers in the node's catalog.
+	Known int `json:"known"`
+	// Peers lists the node's peers. A response to another node lists only the unreachable peers.
+	Peers  []Peer  `json:"peers"`
+	Groups []Group `json:"groups"`
+	// Streams has one element per producer and per consumer.
+	Streams []Stream `json:"streams"`
+	// Functions has one element per handler and per caller.
+	Functions []Function `json:"functions"`
+	// Notes describes conditions that may prevent other nodes from connecting.
+	Notes []string `json:"notes"`
+	// NoteCodes has the code of each element of Notes, in the same order.
 	NoteCodes []Code `json:"note_codes,omitempty"`
+	// Connections lists the open connections, sorted by peer id. It is empty for earlier releases.
+	Connections []Connection `json:"connections"`
+	// Omitted is the number of groups, streams, functions and peers that did not fit into a response.
+	Omitted int `json:"omitted,omitempty"`
+	// Reach is a sentence that describes how other nodes can reach the node, or why they cannot.
+	Reach string `json:"reach,omitempty"`
 }
 
-// Peer is a node as others see it.
+// Peer is a node as another node sees it. The fields from Answered on are set only in a [Network].
 type Peer struct {
-	ID        id.PeerID `json:"id"`
-	Name      string    `json:"name,omitempty"`
-	Addrs     []string  `json:"addrs"`
-	Tags      []string  `json:"tags"` // names, or ids of those without one
-	Started   time.Time `json:"started"`
-	Seen      time.Time `json:"seen"`                // latest sign of life
-	Lost      time.Time `json:"lost,omitzero"`       // since when it cannot be reached; not set while it can
-	Transport string    `json:"transport,omitempty"` // of the connection to it: tcp or quic; empty: there is none
-	RTT       float64   `json:"rtt_ms,omitempty"`    // round-trip time in milliseconds, if it was measured
-	Relay     id.PeerID `json:"relay,omitzero"`      // the peer through which the connection leads; not set: it is direct
+	ID    id.PeerID `json:"id"`
+	Name  string    `json:"name,omitempty"`
+	Addrs []string  `json:"addrs"`
+	// Tags lists the names of the peer's tags. A tag without a name appears as its id.
+	Tags    []string  `json:"tags"`
+	Started time.Time `json:"started"`
+	// Seen is the time of the last heartbeat.
+	Seen time.Time `json:"seen"`
+	// Lost is when the peer became unreachable. It is zero while the peer is reachable.
+	Lost time.Time `json:"lost,omitzero"`
+	// Transport is "tcp" or "quic", or empty if there is no connection to the peer.
+	Transport string `json:"transport,omitempty"`
+	// RTT is the round-trip time in milliseconds, or zero if it has not been measured.
+	RTT float64 `json:"rtt_ms,omitempty"`
+	// Relay is the peer that relays the connection. It is zero for a direct connection.
+	Relay id.PeerID `json:"relay,omitzero"`
 
-	// Of a [Network] only.
-
-	Answered bool     `json:"answered,omitempty"` // the node has told its status
-	Version  string   `json:"version,omitempty"`
-	Problem  string   `json:"problem,omitempty"` // why it has not answered
-	Known    int      `json:"known,omitempty"`   // peers that it sees
-	Notes    []string `json:"notes,omitempty"`
-	Reach    string   `json:"reach,omitempty"` // see [Node]
-
-	Connections []Connection `json:"connections,omitempty"` // of the node to others, see [Node]
-	ProblemCode Code         `json:"problem_code,omitempty"`
-	NoteCodes   []Code       `json:"note_codes,omitempty"`
+	// Answered is true if the node has reported its status.
+	Answered bool   `json:"answered,omitempty"`
+	Version  string `json:"version,omitempty"`
+	// Problem explains why the node has not reported its status.
+	Problem string `json:"problem,omitempty"`
+	// ProblemCode is the code of Problem.
+	ProblemCode Code `json:"problem_code,omitempty"`
+	// Known is the number of peers in the node's catalog.
+	Known int `json:"known,omitempty"`
+	// Notes has the node's own notes, followed by the notes that [Merge] adds.
+	Notes []string `json:"notes,omitempty"`
+	// NoteCodes has the code of each element of Notes, in the same order.
+	NoteCodes []Code `json:"note_codes,omitempty"`
+	// Reach is the node's [Node.Reach].
+	Reach string `json:"reach,omitempty"`
+	// Connections is the node's [Node.Connections].
+	Connections []Connection `json:"connections,omitempty"`
 }
 
 // Connection is a connection between two nodes, as one of them sees it.
 type Connection struct {
-	Peer      id.PeerID `json:"peer"`
-	Transport string    `json:"transport"`        // tcp or quic
-	RTT       float64   `json:"rtt_ms,omitempty"` // round-trip time in milliseconds, if it was measured
-	Relay     id.PeerID `json:"relay,omitzero"`   // the peer through which the connection leads; not set: it is direct
-	Since     time.Time `json:"since"`
+	Peer id.PeerID `json:"peer"`
+	// Transport is "tcp" or "quic".
+	Transport string `json:"transport"`
+	// RTT is the round-trip time in milliseconds, or zero if it has not been measured.
+	RTT float64 `json:"rtt_ms,omitempty"`
+	// Relay is the peer that relays the connection. It is zero for a direct connection.
+	Relay id.PeerID `json:"relay,omitzero"`
+	Since time.Time `json:"since"`
 }
 
-// Group is a group as one of its members sees it or, in a [Network], as all of them together do.
+// Group is a group as one member reports it. In a [Network], it combines the reports of all members.
 type Group struct {
-	ID      id.ID  `json:"id"`
-	Name    string `json:"name,omitempty"`
-	History string `json:"history,omitempty"` // short name of the history; groups of one id and different histories merge unless they are in conflict
+	ID   id.ID  `json:"id"`
+	Name string `json:"name,omitempty"`
+	// History is the short name of the history, or empty if the member has none yet. Different histories of one group
+	// merge unless they are in conflict.
+	History string `json:"history,omitempty"`
 	// Conflicts lists connected histories of the group that were bootstrapped separately and merge only on request.
 	Conflicts []string `json:"conflicts,omitempty"`
-	Role      string   `json:"role,omitempty"`   // of the member that says this: joining, learner (about to vote), spare, observer, follower, candidate or leader
-	Online    bool     `json:"online"`           // it takes commands
-	Reason    string   `json:"reason,omitempty"` // why it does not
-	// Replaced says that a group with another machine has taken over the state: this one takes no commands any more.
-	Replaced bool      `json:"replaced,omitempty"`
-	Since    time.Time `json:"since,omitzero"` // when online last changed
-	Leader   id.PeerID `json:"leader,omitzero"`
-	Term     uint64    `json:"term"`
-	Applied  uint64    `json:"applied"` // commands
-	Voters   int       `json:"voters"`
-	Members  []Member  `json:"members"`
-	Notes    []string  `json:"notes"`            // what else is in progress or wrong
-	Failed   string    `json:"failed,omitempty"` // why the group is over on this node
-
-	// VotersExpected is how many voters the group should have: as many as vote when it has the members of its
-	// ExpectMembers. Earlier versions do not set it.
+	// Role is the role of the reporting member: joining, learner (about to vote), spare, observer, follower, candidate
+	// or leader. It is empty in a [Network].
+	Role string `json:"role,omitempty"`
+	// Online is true if the group accepts commands.
+	Online bool `json:"online"`
+	// Reason explains why the group is offline.
+	Reason string `json:"reason,omitempty"`
+	// Code identifies the root cause of Reason and of Failed. It is empty if Reason is empty.
+	Code Code `json:"code,omitempty"`
+	// Replaced is true if a group with another state machine has taken over the state. A replaced group never accepts
+	// commands again.
+	Replaced bool `json:"replaced,omitempty"`
+	// Since is when Online last changed.
+	Since  time.Time `json:"since,omitzero"`
+	Leader id.PeerID `json:"leader,omitzero"`
+	Term   uint64    `json:"term"`
+	// Applied is the number of applied commands.
+	Applied uint64   `json:"applied"`
+	Voters  int      `json:"voters"`
+	Members []Member `json:"members"`
+	// Notes describes operations in progress and other problems.
+	Notes []string `json:"notes"`
+	// NoteCodes has the code of each element of Notes, in the same order.
+	NoteCodes []Code `json:"note_codes,omitempty"`
+	// Failed is the error with which the group has stopped on this node.
+	Failed string `json:"failed,omitempty"`
+	// VotersExpected is the number of voters that the group has when all of its ExpectMembers are present. It is zero
+	// for earlier releases.
 	VotersExpected int `json:"voters_expected,omitempty"`
-
-	// Type is that of the commands that the group takes, as package codec describes it, and NextType that of the newest
-	// program that a member runs, while the group does not take all of its commands: see [Member.Outdated]. Long ones
-	// are cut.
-	Type     string `json:"type,omitempty"`
+	// Type is the type of the commands that the group accepts, as package codec describes it. A long description is
+	// truncated.
+	Type string `json:"type,omitempty"`
+	// NextType is the command type of the newest program among the members, while the group does not accept all
+	// commands of that type. See [Member.Outdated]. A long description is truncated.
 	NextType string `json:"next_type,omitempty"`
-
-	Durable bool       `json:"durable,omitempty"` // the member that says this keeps its log on disk
-	Lineage []Ancestor `json:"lineage"`           // histories that this one goes back to, the latest first, at most 8
-
-	// Collection says which collection the group is. It is the zero value for other groups, and where only members of
-	// v0.2 or earlier have told.
+	// Durable is true if the reporting member keeps its log on disk.
+	Durable bool `json:"durable,omitempty"`
+	// Lineage lists up to 8 histories from which the current history descends, newest first.
+	Lineage []Ancestor `json:"lineage"`
+	// Collection identifies the collection that the group implements. It is zero for other groups, and if all
+	// reporting members run v0.2 or earlier.
 	Collection Collection `json:"collection,omitzero"`
-	Code       Code       `json:"code,omitempty"`
-	NoteCodes  []Code     `json:"note_codes,omitempty"`
 }
 
-// Collection is a data structure of package collections.
+// Collection describes a data structure of package collections.
 type Collection struct {
-	Kind string `json:"kind"` // map, set, vec, cell, once, queue or lock
+	// Kind is map, set, vec, cell, once, queue or lock.
+	Kind string `json:"kind"`
 	Name string `json:"name"`
-
-	Secret  bool `json:"secret,omitempty"`  // it takes a secret to open it
-	Tickets bool `json:"tickets,omitempty"` // and tickets, or only those
-
-	Elements int `json:"elements,omitempty"` // in the copy of the member that says this; told only if anyone can open it
+	// Secret is true if a secret is required to open the collection.
+	Secret bool `json:"secret,omitempty"`
+	// Tickets is true if a ticket is required to open the collection.
+	Tickets bool `json:"tickets,omitempty"`
+	// Elements is the number of elements in the reporting member's replica. It is reported only if the collection
+	// requires neither a secret nor a ticket.
+	Elements int `json:"elements,omitempty"`
 }
 
-// Ancestor is a history that became part of a group's present one.
+// Ancestor is a history that became part of a group's current history.
 type Ancestor struct {
-	History  string `json:"history"`         // short name
-	Commands uint64 `json:"commands"`        // how many it had when it was merged, or left
-	How      string `json:"how"`             // in words
-	Lossy    bool   `json:"lossy,omitempty"` // commands that were acknowledged in it may be missing
+	// History is the short name of the history.
+	History string `json:"history"`
+	// Commands is the number of commands that the history had when it was merged or forked.
+	Commands uint64 `json:"commands"`
+	// How describes in words how the history became part of the current history.
+	How string `json:"how"`
+	// Lossy is true if commands that were acknowledged in the history may be missing.
+	Lossy bool `json:"lossy,omitempty"`
 }
 
 // String describes the history.
@@ -146,68 +193,94 @@ func (a Ancestor) String() string {
 	return text
 }
 
-// Member is a member of a group.
+// Member is a member of a group. The fields from Answered on are reported by the member itself. In a [Node] they are
+// set only for the node's own member, and in a [Network] for every member that has responded.
 type Member struct {
-	ID         id.PeerID `json:"id"`
-	Name       string    `json:"name,omitempty"`
-	Voter      bool      `json:"voter"`
-	Durable    bool      `json:"durable"`              // keeps its log on disk
-	Reachable  bool      `json:"reachable"`            // from the member that says this; of a Network, from the leader
-	Seen       time.Time `json:"seen,omitzero"`        // by that member
-	Stalled    time.Time `json:"stalled,omitzero"`     // since when its disk has confirmed no writes though it is connected
-	Preference string    `json:"preference,omitempty"` // Reluctant or Observer; empty: normal
-	Outdated   bool      `json:"outdated,omitempty"`   // it keeps the group from taking commands of NextType: its program does not know them, or it is away
+	ID    id.PeerID `json:"id"`
+	Name  string    `json:"name,omitempty"`
+	Voter bool      `json:"voter"`
+	// Durable is true if the member keeps its log on disk.
+	Durable bool `json:"durable"`
+	// Reachable is true if the reporting member can reach this member. In a [Network], that is normally the leader.
+	Reachable bool `json:"reachable"`
+	// Seen is when the reporting member last heard from this member.
+	Seen time.Time `json:"seen,omitzero"`
+	// Stalled is when the disk of a connected member stopped completing writes. It is zero while the disk works.
+	Stalled time.Time `json:"stalled,omitzero"`
+	// Preference is "Reluctant" or "Observer", or empty for a normal member.
+	Preference string `json:"preference,omitempty"`
+	// Outdated is true if the member prevents the group from accepting commands of [Group.NextType], because its
+	// program does not know them or because it is disconnected.
+	Outdated bool `json:"outdated,omitempty"`
 
-	// What the member says of itself; set in a [Network], and of the member that describes the group.
-
+	// Answered is true if the member has reported its status.
 	Answered bool   `json:"answered"`
 	Role     string `json:"role,omitempty"`
 	Online   bool   `json:"online"`
-	Reason   string `json:"reason,omitempty"`
-	Applied  uint64 `json:"applied"`
-	Behind   uint64 `json:"behind"` // commands that the leader has applied and it has not; some are under way under load
-	Code     Code   `json:"code,omitempty"`
+	// Reason explains why the group is offline on this member.
+	Reason string `json:"reason,omitempty"`
+	// Code is the code of Reason.
+	Code    Code   `json:"code,omitempty"`
+	Applied uint64 `json:"applied"`
+	// Behind is the number of commands that the leader has applied and this member has not. A small lag is normal
+	// under load.
+	Behind uint64 `json:"behind"`
 }
 
-// Stream is a producer or a consumer of a stream on a node.
+// Stream is a producer or a consumer of a stream on one node.
 type Stream struct {
-	ID           id.ID     `json:"id"`
-	Name         string    `json:"name,omitempty"`
-	Node         id.PeerID `json:"node"`
-	Producer     bool      `json:"producer"` // false: a consumer
-	Online       bool      `json:"online"`
-	Reason       string    `json:"reason,omitempty"` // why it waits
-	Items        uint64    `json:"items"`            // sent by the program, or arrived
-	Dropped      uint64    `json:"dropped"`          // for consumers that lag; a consumer does not count them here
-	Channels     []Channel `json:"channels"`         // to the nodes at the other end
-	Refused      []string  `json:"refused"`          // which peers have no channel, and why
-	Code         Code      `json:"code,omitempty"`
-	RefusedCodes []Code    `json:"refused_codes,omitempty"`
+	ID   id.ID     `json:"id"`
+	Name string    `json:"name,omitempty"`
+	Node id.PeerID `json:"node"`
+	// Producer is true for a producer and false for a consumer.
+	Producer bool `json:"producer"`
+	Online   bool `json:"online"`
+	// Reason explains why the producer or consumer is blocked.
+	Reason string `json:"reason,omitempty"`
+	// Code is the code of Reason.
+	Code Code `json:"code,omitempty"`
+	// Items is the number of items that the program has sent, or that the consumer has received.
+	Items uint64 `json:"items"`
+	// Dropped is the number of items that were dropped because a consumer lagged. Only producers count them.
+	Dropped uint64 `json:"dropped"`
+	// Channels lists the channels to the nodes at the other end.
+	Channels []Channel `json:"channels"`
+	// Refused lists the peers that have no channel, each with the reason.
+	Refused []string `json:"refused"`
+	// RefusedCodes has the code of each element of Refused, in the same order.
+	RefusedCodes []Code `json:"refused_codes,omitempty"`
 }
 
-// Function is a function that a node serves, or calls.
+// Function is a function that a node serves or calls.
 type Function struct {
-	ID      id.ID     `json:"id"`
-	Name    string    `json:"name,omitempty"`
-	Node    id.PeerID `json:"node"`
-	Serves  bool      `json:"serves"` // false: the node calls it
-	Online  bool      `json:"online"`
-	Reason  string    `json:"reason,omitempty"` // why calls wait
-	Calls   uint64    `json:"calls"`            // that were answered, errors of the function included
-	Failed  uint64    `json:"failed"`           // by an error of the function; of a caller, without an answer
-	Refused uint64    `json:"refused"`          // that were turned away
-	Running int       `json:"running"`
-	Waiting int       `json:"waiting"`
-
-	// P50 and P99 are the milliseconds within which half, and 99 of 100, of the latest calls ended: of a caller with all
-	// attempts and waiting, else how long the function ran. Up to 256 calls count; zero without any.
+	ID   id.ID     `json:"id"`
+	Name string    `json:"name,omitempty"`
+	Node id.PeerID `json:"node"`
+	// Serves is true for a handler and false for a caller.
+	Serves bool `json:"serves"`
+	Online bool `json:"online"`
+	// Reason explains why calls are blocked.
+	Reason string `json:"reason,omitempty"`
+	// Code is the code of Reason.
+	Code Code `json:"code,omitempty"`
+	// Calls is the number of completed calls, including calls for which the function returned an error.
+	Calls uint64 `json:"calls"`
+	// Failed is the number of calls that returned an error (for a handler) or got no response (for a caller).
+	Failed uint64 `json:"failed"`
+	// Refused is the number of calls that the handler has rejected.
+	Refused uint64 `json:"refused"`
+	Running int    `json:"running"`
+	Waiting int    `json:"waiting"`
+	// P50 is the median latency of the last 256 calls in milliseconds, or zero if there were none. For a handler it is
+	// the running time of the function. For a caller it includes waiting and retries.
 	P50 float64 `json:"p50_ms,omitempty"`
+	// P99 is the 99th percentile of the same latencies.
 	P99 float64 `json:"p99_ms,omitempty"`
-
-	// Refusals says which callers this node does not allow, or which nodes do not serve the function for this caller,
-	// and why, a line for each.
-	Refusals     string `json:"refusals,omitempty"`
-	Code         Code   `json:"code,omitempty"`
+	// Refusals has one line, with the reason, for each caller that a handler rejects, or for each node that does not
+	// serve the function to a caller. [Node.UnmarshalJSON] joins the lines into one.
+	Refusals string `json:"refusals,omitempty"`
+	// RefusalCodes has the [Code] of each line of Refusals, separated by spaces. It is a string so that Function
+	// remains comparable.
 	RefusalCodes string `json:"refusal_codes,omitempty"`
 }
 
@@ -217,7 +290,9 @@ type Channel struct {
 	Name    string    `json:"name,omitempty"`
 	Items   uint64    `json:"items"`
 	Dropped uint64    `json:"dropped"`
-	Waiting int       `json:"waiting"` // items that wait on this side: at the producer for the consumer, at the consumer for its program
+	// Waiting is the number of items that are queued on this side: at the producer for the consumer, or at the
+	// consumer for its program.
+	Waiting int `json:"waiting"`
 }
 
 // String describes the node in a few lines.
@@ -247,7 +322,8 @@ func (n Node) String() string {
 	return b.String()
 }
 
-// Urgency orders groups by what an operator has to do: 0 for one that is offline, 1 online, 2 replaced.
+// Urgency ranks groups by their need for attention: it returns 0 if the group is offline, 1 if it is online, and 2 if it
+// was replaced.
 func (g *Group) Urgency() int {
 	switch {
 	case g.Replaced:
@@ -272,17 +348,17 @@ func (g *Group) state() string {
 	}
 }
 
-// Label returns the name of the node and the beginning of its id, as logs and errors show it.
+// Label returns the name of the node and its short id, as they appear in logs and errors.
 func (n *Node) Label() string { return names.Label(n.Name, n.ID.Short()) }
 
-// Label returns the name of the peer and the beginning of its id.
+// Label returns the name of the peer and its short id.
 func (p *Peer) Label() string { return names.Label(p.Name, p.ID.Short()) }
 
-// Label returns the name of the member and the beginning of its id.
+// Label returns the name of the member and its short id.
 func (m *Member) Label() string { return names.Label(m.Name, m.ID.Short()) }
 
-// Label returns the name of the group and the beginning of its id.
+// Label returns the name of the group and its short id.
 func (g *Group) Label() string { return names.Label(g.Name, g.ID.Short()) }
 
-// Label returns the name of the stream, or the beginning of its id.
+// Label returns the name of the stream, or its short id if it has no name.
 func (s *Stream) Label() string { return cmp.Or(s.Name, s.ID.Short()) }

@@ -33,7 +33,7 @@ func (s *server) liveWatcher() *monitor.Watcher {
 	return s.statusWatcher.live
 }
 
-var briefParam = param{"brief", boolParam, fmt.Sprintf("Include only the latest %d events in the status, instead of all that the server has stored.", monitor.EventsBrief)}
+var briefParam = param{"brief", boolParam, fmt.Sprintf("Include only the latest %d events in the status, instead of all that the server has stored.", monitor.BriefEvents)}
 
 func statusRoutes() []*route {
 	return []*route{

@@ -85,7 +85,7 @@ func TestDHTListsAnnouncements(t *testing.T) {
 		`member \([0-9a-f]{10}\) +127\.0\.0\.1:\d+ +8  member`,
 		`[0-9a-f]{10} +127\.0\.0\.1:\d+ +8  other network`,
 		`- +` + regexp.QuoteMeta(dead.String()) + ` +\d+  no answer`,
-		`What this machine announces is found by others, at 127\.0\.0\.1\.`,
+		`Other nodes find this host's announcements at 127\.0\.0\.1\.`,
 	} {
 		if !line(want).MatchString(out) {
 			t.Errorf("no line %q in\n%s", want, out)

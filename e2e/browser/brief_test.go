@@ -25,7 +25,7 @@ func TestBriefStatesAreMerged(t *testing.T) {
 			w.WriteHeader(http.StatusBadGateway)
 		case "/api/status":
 			var state map[string]any
-			text := strings.ReplaceAll(string(network.next()), "its process has ended", "it cannot be reached since 2030-01-02 15:04:05 UTC")
+			text := strings.ReplaceAll(string(network.next()), "its process has exited", "it has been unreachable since 2030-01-02 15:04:05 UTC")
 			if err := json.Unmarshal([]byte(text), &state); err != nil {
 				t.Error(err)
 			}

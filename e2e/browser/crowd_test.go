@@ -20,7 +20,7 @@ import (
 // from its first member to the others. Every node serves a function, and some nodes do not respond.
 type fakeNetwork struct {
 	mu    sync.Mutex // guards the following fields
-	core  monitor.Core
+	core  monitor.Analyzer
 	nodes []status.Node
 	at    time.Time
 }
@@ -75,7 +75,7 @@ func (m *fakeNetwork) next() []byte {
 		n := &m.nodes[i]
 		peer := status.Peer{ID: n.ID, Name: n.Name, Addrs: n.Addrs, Tags: []string{}, Started: n.Started, Seen: m.at, Transport: "quic", RTT: 0.3 + rand.Float64()}
 		if i%97 == 40 || i == int(m.at.Unix()/5)%len(m.nodes) {
-			peer.Problem = monitor.ProcessEnded
+			peer.Problem, peer.ProblemCode = monitor.ProcessExited.Text, monitor.ProcessExited.Code
 			r.Nodes = append(r.Nodes, peer)
 			continue
 		}
@@ -86,7 +86,7 @@ func (m *fakeNetwork) next() []byte {
 		report.Groups[0].Applied = second*uint64(100+i/3) + second%7*20
 		report.Streams[0].Items = second * 300
 		report.Functions[0].Calls = second*uint64(40+i%9) + second%5*8
-		r.Answers = append(r.Answers, monitor.Answer{Node: report, At: m.at})
+		r.Responses = append(r.Responses, monitor.Response{Node: report, At: m.at})
 	}
 	b, err := json.Marshal(m.core.Update(r))
 	if err != nil {

@@ -42,14 +42,14 @@ func TestPageShowsNewLeader(t *testing.T) {
 	page.wait("another leader, with the reason", fmt.Sprintf(`(() => {
 		const now = document.querySelector('tbody td:nth-child(2)').textContent;
 		return now.includes('ledger') && now !== %[1]q && [...document.querySelectorAll('.events li')].some((e) =>
-			e.textContent.includes(now + ' leads ledger now') && e.textContent.includes(%[1]q + ', which led before, does not answer'));
+			e.textContent.includes(now + ' is the new leader of ledger') && e.textContent.includes('the previous leader ' + %[1]q + ' does not respond'));
 	})()`, leader))
 	took, late := time.Since(killed), delays()
 	t.Logf("the page shows the new leader after %v, including %v of scheduling delay", took, late)
 	if took-late > maxFailoverTime {
 		t.Errorf("the failover took more than %v", maxFailoverTime)
 	}
-	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Start the program again')", leader+" does not answer"))
+	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Restart the program')", leader+" does not respond"))
 	for _, pageErr := range page.takeErrors() {
 		t.Error(pageErr)
 	}

@@ -43,17 +43,17 @@ func TestDoctor(t *testing.T) {
 		want    []string // substrings of the output, in order
 	}{
 		"no fault": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
-			[]string{"ok       registry", "ok       reach: lan", "ok       interface eth0", "ok       port 4001: free", "ok       peer THERE: node ", "ok       nodes: 1 node answered"}},
+			[]string{"ok       registry", "ok       reach: lan", "ok       interface eth0", "ok       port 4001: free", "ok       peer THERE: node ", "ok       nodes: 1 node responded"}},
 		"low file descriptor limit": {nil, "ulimit -n 300", nil,
-			[]string{"warning  file descriptors: a process may have 300\n", "-> raise the limit"}},
+			[]string{"warning  file descriptors: the limit per process is 300\n", "-> Raise the limit"}},
 		"registry accessible to other users": {nil, `mkdir -m 755 "$MOSAIK_REGISTRY"`, nil,
-			[]string{"problem  registry", "open to other users", "-> make the directory readable for its owner alone"}},
+			[]string{"problem  registry", "open to other users", "-> Restrict the directory to its owner"}},
 		"small MTU": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "eth0", "mtu", "1280") }, "", lanArgs[1:],
-			[]string{"warning  interface eth0", "1,280 bytes at most", "-> if the network carries larger ones: ip link set dev eth0 mtu 1500"}},
+			[]string{"warning  interface eth0", "MTU of 1,280 bytes", "-> If the network allows it, raise the MTU to at least 1328: ip link set dev eth0 mtu 1500"}},
 		"no network": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "eth0", "down") }, "", lanArgs[1:],
-			[]string{"problem  interfaces: none but loopback", "-> connect this machine"}},
+			[]string{"problem  interfaces: only loopback", "-> Connect this host"}},
 		"no loopback": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "lo", "down") }, "", nil,
-			[]string{"problem  interface lo: it is down", "-> as root: ip link set dev lo up"}},
+			[]string{"problem  interface lo: it is down", "-> Run as root: ip link set dev lo up"}},
 		"port in use": {func(t *testing.T, here, _ *host) {
 			err := here.net.Inside(here.i, func() error {
 				l, err := net.Listen("tcp", ":4001")
@@ -65,42 +65,42 @@ func TestDoctor(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-		}, "", lanArgs[1:], []string{"problem  port 4001: another program has it (TCP)", "-> stop that program"}},
+		}, "", lanArgs[1:], []string{"problem  port 4001: another program uses it (TCP)", "stop that program"}},
 		"reach host": {nil, "", []string{"well", "--peer", "THERE"},
-			[]string{"problem  reach: host", "-> set MOSAIK_REACH=lan", "ok       peer THERE"}},
+			[]string{"problem  reach: host", "-> Set MOSAIK_REACH=lan", "ok       peer THERE"}},
 		"unresolvable name": {nil, `echo "nameserver 127.0.0.1" >resolv.conf; mount --bind resolv.conf /etc/resolv.conf`,
 			[]string{"well", "--reach", "lan", "--peer", "db1.example"},
-			[]string{"problem  peer db1.example: look up db1.example", "-> check the spelling", "problem  nodes: none of network \"well\"", "-> solve the problems above"}},
+			[]string{"problem  peer db1.example: look up db1.example", "-> Check the spelling", "problem  nodes: no node of network \"well\"", "-> Solve the problems above"}},
 		"nothing listens": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE:4007"},
-			[]string{"problem  peer THERE:4007: nothing listens at THERE:4007", "-> start the node there"}},
+			[]string{"problem  peer THERE:4007: nothing listens at THERE:4007", "-> Start the node at that address"}},
 		"firewall blocks all traffic": {func(t *testing.T, here, there *host) {
 			if err := here.net.Cut(here.i, there.i); err != nil {
 				t.Fatal(err)
 			}
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
-			[]string{"problem  peer THERE: no answer from THERE:4001", "-> check that the machine is up"}},
+			[]string{"problem  peer THERE: no response from THERE:4001", "-> Check that the host"}},
 		"firewall blocks UDP": {func(_ *testing.T, _, there *host) {
 			there.mustRun("ip", "rule", "add", "prio", "10", "ipproto", "udp", "sport", "4001", "blackhole")
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
-			[]string{"warning  peer THERE: node ", "over TCP, and not over UDP", "-> open the UDP port", "ok       nodes: 1 node answered"}},
+			[]string{"warning  peer THERE: node ", "over TCP, and not over UDP", "-> Open the UDP port", "ok       nodes: 1 node responded"}},
 		"another secret": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE", "--secret", "guess"},
-			[]string{"ok       peer THERE", "another network secret", "-> set the same MOSAIK_SECRET"}},
+			[]string{"ok       peer THERE", "another network secret", "-> Set the same MOSAIK_SECRET"}},
 		"members do not discover each other": {func(_ *testing.T, here, _ *host) {
 			here.start("node", "apart", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")
 		}, "", []string{"apart", "--reach", "lan"},
-			[]string{"warning  finding peers by lan: no node on another machine answers", "MOSAIK_SECRET", "UDP port 5353", "multicast",
-				"problem  group map stock", "expected members", "-> start the members that are missing"}},
+			[]string{"warning  finding peers by lan: no node on another host responds", "MOSAIK_SECRET", "UDP port 5353", "multicast",
+				"problem  group map stock", "expected members", "-> Start the missing members"}},
 		"port used by another network": {func(_ *testing.T, here, _ *host) { here.start("node", "first", "--reach", "lan", "--log", "error") },
 			"", []string{"second", "--reach", "lan", "--wait", "100ms"},
-			[]string{"warning  port 4001: node ", "in another network", "-> give the node another port (--listen :4002)"}},
+			[]string{"warning  port 4001: node ", "in another network", "-> Give the node another port (--listen :4002)"}},
 		"no DHT": {nil, "export MOSAIK_DHT_ROUTERS=THERE:6881", []string{"well", "--reach", "internet", "--peer", "THERE"},
-			[]string{"ok       finding peers by lan: no node on another machine answers; the given", "warning  finding peers by dht: no DHT node responds", "-> let UDP out"}},
+			[]string{"ok       finding peers by lan: no node on another host responds; the configured", "warning  finding peers by dht: no DHT node responds", "-> Allow outbound UDP"}},
 		"clock skew": {func(t *testing.T, _, there *host) {
 			proctest.Start(t, there.command("skewed", "slow"), there.enter()).Next()
 		}, "", []string{"slow", "--reach", "lan", "--peer", "THERE"},
-			[]string{"problem  clocks: ", "5m behind this machine's", "-> run a time service on both"}},
+			[]string{"problem  clocks: ", "5m behind this host's", "-> Synchronize the clocks"}},
 		"short secret": {nil, "", []string{"alone", "--secret", "guess", "--wait", "100ms"},
-			[]string{"warning  secret: it has 5 characters", "-> take a random one", "problem  nodes: none of network \"alone\"", "-> check the name, and that a program of this user runs"}},
+			[]string{"warning  secret: it has 5 characters", "-> Use a random secret", "problem  nodes: no node of network \"alone\"", "-> Check the name, and that a program of this user runs"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -166,7 +166,7 @@ func TestDoctorLANFirewall(t *testing.T) {
 
 	doctor := start(here, "doctor")
 	doctor.Expect(`^problem +finding peers by lan: .* 10\.9\.0\.2:4001 does not respond`)
-	doctor.Expect("-> .*firewall")
+	doctor.Expect("-> .*[Ff]irewall")
 	doctor.Expect("nodes: 1 node on this host responded, and none on another host")
 	if code := doctor.ExitCode(); code != 1 {
 		t.Errorf("the exit code is %d, want 1", code)

@@ -28,7 +28,7 @@ func TestDHTConnectsByName(t *testing.T) {
 	l.awaitConnected(shortTimeout, server, a, b)
 	l.await(shortTimeout, "the homes connect directly", func() bool { return a.path(b) == "quic" })
 	first.mosaik("dht lab", 0, cloud.endpoint(), "server ("+server.id.Short()+")")
-	second.mosaik("doctor lab", 0, "3 nodes answered")
+	second.mosaik("doctor lab", 0, "3 nodes responded")
 }
 
 // The only dialable node cannot use the DHT. A node behind a NAT stores its relay address there (BEP 44), and a new node reads it.
@@ -149,7 +149,7 @@ func TestDHTNameHangs(t *testing.T) {
 			l.dht(dhtConfig{}).dropQueries(router)
 			home := l.home("home", routerConfig{})
 			l.awaitConnected(shortTimeout, l.server("server", wanLink{}).member(), home.member())
-			home.mosaik("doctor lab", 0, "2 nodes answered")
+			home.mosaik("doctor lab", 0, "2 nodes responded")
 		})
 	}
 }

@@ -28,7 +28,7 @@ func TestDiagnoseLANFirewall(t *testing.T) {
 
 	there.nft("flush ruleset")
 	l.awaitConnected(3*recoveryTimeout, local, remote) // The backoff has grown up to a minute.
-	if out := here.mosaik("doctor lab --reach lan", 0, "2 nodes answered"); strings.Contains(out, blocked) {
+	if out := here.mosaik("doctor lab --reach lan", 0, "2 nodes responded"); strings.Contains(out, blocked) {
 		t.Error("the problem is still reported")
 	}
 }
@@ -54,7 +54,7 @@ func TestDiagnoseNameServer(t *testing.T) {
 	l := newLab(t)
 	home := l.home("home", routerConfig{})
 	home.member()
-	home.mosaik("doctor lab", 1, "lookup dht.libtorrent.org", "check the name server")
+	home.mosaik("doctor lab", 1, "lookup dht.libtorrent.org", "Check the name server")
 }
 
 // A node has only IPv6 and no relay, and the host that runs the commands has only IPv4.

@@ -69,7 +69,7 @@ func TestNoUDP(t *testing.T) {
 	r.nft(`table inet office { chain forward { type filter hook forward priority -1
 		udp dport 53 accept; udp sport 53 accept; meta l4proto udp drop; }; }`)
 	server, desk := cloud.member(), r.addHost("desk")
-	desk.mosaik("doctor lab", 1, "no node of the DHT", "let UDP out")
+	desk.mosaik("doctor lab", 1, "no DHT node", "Allow outbound UDP")
 	desk.mosaik("doctor lab --peer "+cloud.addr, 0, cloud.endpoint()+" over TCP, and not over UDP")
 	l.awaitConnected(shortTimeout, server, desk.member(withPeers(cloud.addr)))
 }

@@ -6,67 +6,69 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Round is what is known of a network at one moment.
+// Round is the input for one state: what is known about a network at one point in time.
 type Round struct {
-	Network id.ID
-	Name    string // as the node that asks calls the network
-	At      time.Time
-	Asker   id.PeerID
-	Nodes   []status.Peer // those that do not answer have their Problem
-	Answers []Answer      // the latest of each node that answers
-	Notes   []string      // of the node that asks
-	Every   time.Duration // how often each node is asked
+	Network   id.ID
+	Name      string // the name by which the polling node knows the network
+	At        time.Time
+	Asker     id.PeerID
+	Nodes     []status.Peer // nodes that do not respond have Problem and ProblemCode set
+	Responses []Response    // the latest response of each responding node
+	Notes     []string      // the notes of the polling node
+	NoteCodes []status.Code // the code of each note
+	Every     time.Duration // the interval at which each node is polled
 }
 
-// Answer is what a node has said of itself.
-type Answer struct {
+// Response is the status that a node has reported.
+type Response struct {
 	Node status.Node
-	At   time.Time // when it arrived
+	At   time.Time // the time at which the response arrived
 }
 
-// What the Problem of a node may say, besides what became of a question.
-const (
-	NotAsked     = "it was not asked yet" // which is no fault
-	ProcessEnded = "its process has ended"
+// These are the problems of a node that do not come from a failed request.
+var (
+	NotPolled     = reason.New(status.CodeNotPolled, "it has not been polled yet")
+	ProcessExited = reason.New(status.CodeProcessExited, "its process has exited")
 )
 
-// Core makes states of rounds. It remembers what it needs for rates, for how long problems have lasted, and events. The
-// zero value is ready. It is for one goroutine.
-type Core struct {
-	meters   meters
-	members  map[id.PeerID]status.Peer // nodes of the round before; nil before the first
-	lives    map[id.PeerID]life
-	leaders  map[id.ID]*lead
-	found    map[string]*found
-	findings uint64  // so many were made
-	events   []Event // the oldest first
-	told     uint64  // number of the latest event
+// Analyzer turns rounds into states. Between rounds it keeps the counters for rates, the age of each problem, and the
+// event log. The zero value is ready to use. An Analyzer is not safe for concurrent use.
+type Analyzer struct {
+	rates      rateTracker
+	nodes      map[id.PeerID]status.Peer // the nodes of the previous round; nil before the first round
+	histories  map[id.PeerID]nodeHistory
+	leaders    map[id.ID]*leadership
+	tracked    map[string]*trackedFinding
+	findingSeq uint64  // the number of findings created so far
+	events     []Event // oldest first
+	eventSeq   uint64  // the sequence number of the latest event
 }
 
-// Update returns the state after a round. The round is not changed, and shares memory with the state.
-func (c *Core) Update(r Round) *State {
-	answers := make([]status.Node, len(r.Answers))
-	heard := make(map[id.PeerID]time.Time, len(r.Answers))
-	for i, a := range r.Answers {
-		answers[i], heard[a.Node.ID] = a.Node, a.At
+// Update returns the state after a round. It does not modify the round, and the state shares memory with it.
+func (c *Analyzer) Update(r Round) *State {
+	responses := make([]status.Node, len(r.Responses))
+	receivedAt := make(map[id.PeerID]time.Time, len(r.Responses))
+	for i, a := range r.Responses {
+		responses[i], receivedAt[a.Node.ID] = a.Node, a.At
 	}
-	merged := status.Merge(r.Nodes, answers)
+	merged := status.Merge(r.Nodes, responses)
 	s := &State{
 		ID: r.Network, Name: r.Name, At: r.At, Asker: r.Asker, Nodes: merged.Nodes, Notes: append([]string{}, r.Notes...),
-		Every: float64(r.Every) / float64(time.Millisecond),
+		NoteCodes: r.NoteCodes, Every: float64(r.Every) / float64(time.Millisecond),
 	}
-	c.meters.begin()
-	c.addGroups(s, merged.Groups, heard)
-	c.addStreams(s, merged.Streams, heard)
-	c.addFunctions(s, merged.Functions, heard)
-	c.meters.end()
+	c.rates.startRound()
+	c.addGroups(s, merged.Groups, receivedAt)
+	c.addStreams(s, merged.Streams, receivedAt)
+	c.addFunctions(s, merged.Functions, receivedAt)
+	c.rates.finishRound()
 
-	v := newView(s, answers)
-	c.watchNodes(v, heard)
-	c.watchLeaders(v, heard)
+	v := newView(s, responses)
+	c.trackNodes(v, receivedAt)
+	c.trackLeaders(v, receivedAt)
 	s.Problems = c.track(v, r.Every, v.findings())
 	s.Events = make([]Event, 0, len(c.events))
 	for i := range c.events {
@@ -75,15 +77,16 @@ func (c *Core) Update(r Round) *State {
 	return s
 }
 
-func (c *Core) addGroups(s *State, groups []status.Group, heard map[id.PeerID]time.Time) {
+func (c *Analyzer) addGroups(s *State, groups []status.Group, receivedAt map[id.PeerID]time.Time) {
 	s.Groups = make([]Group, 0, len(groups))
-	silent := make(map[id.PeerID]bool) // listed nodes that do not answer
+	unresponsive := make(map[id.PeerID]bool) // listed nodes that do not respond
 	for _, n := range s.Nodes {
-		silent[n.ID] = !n.Answered
+		unresponsive[n.ID] = !n.Answered
 	}
 	for _, g := range groups {
-		g.Members = slices.DeleteFunc(g.Members, func(m status.Member) bool { // Merge has copied them
-			return !m.Answered && !silent[m.ID] && !m.Voter && m.Preference == "Observer" // it has only looked at the group, as pages and commands do
+		g.Members = slices.DeleteFunc(g.Members, func(m status.Member) bool { // Merge has copied the slice.
+			// An observer that is absent only viewed the group, as the web page and commands do.
+			return !m.Answered && !unresponsive[m.ID] && !m.Voter && m.Preference == "Observer"
 		})
 		if g.Collection.Kind == "" {
 			g.Collection = collectionByName(&g)
@@ -93,7 +96,7 @@ func (c *Core) addGroups(s *State, groups []status.Group, heard map[id.PeerID]ti
 		leads := -1
 		for i, m := range g.Members {
 			if m.Answered {
-				rates[i] = c.meters.read(meter{node: m.ID, thing: g.ID, count: commands}, m.Applied, heard[m.ID])
+				rates[i] = c.rates.read(counterKey{node: m.ID, object: g.ID, kind: commands}, m.Applied, receivedAt[m.ID])
 			}
 			if m.ID == g.Leader && m.Answered {
 				leads = i
@@ -105,7 +108,7 @@ func (c *Core) addGroups(s *State, groups []status.Group, heard map[id.PeerID]ti
 			leader := g.Members[leads]
 			for i := range g.Members {
 				if m := &g.Members[i]; m.Answered {
-					m.Behind = behind(leader.Applied, m.Applied, out.Rate, heard[leader.ID].Sub(heard[m.ID]))
+					m.Behind = behind(leader.Applied, m.Applied, out.Rate, receivedAt[leader.ID].Sub(receivedAt[m.ID]))
 				}
 			}
 		}
@@ -113,18 +116,19 @@ func (c *Core) addGroups(s *State, groups []status.Group, heard map[id.PeerID]ti
 	}
 }
 
-// behind returns how many commands a member lags if it was asked so long before the leader, which applies so many a
-// second.
-func behind(leader, member uint64, rate float64, before time.Duration) uint64 {
-	lag := float64(leader) - rate*before.Seconds() - float64(member)
+// behind returns the lag of a member in commands. It corrects for the member having been polled earlier than the
+// leader, which applies rate commands per second.
+func behind(leader, member uint64, rate float64, earlier time.Duration) uint64 {
+	lag := float64(leader) - rate*earlier.Seconds() - float64(member)
 	if lag < 1 {
 		return 0
 	}
 	return uint64(lag)
 }
 
-// collectionByName returns which collection a group is if only members of v0.2 or earlier have said what they
-// run: by the name that package collections gives it. Other groups may have such names, but not the type of its commands.
+// collectionByName identifies a collection whose members all run v0.2 or earlier, and therefore do not report it. It
+// relies on the name that package collections gives the group. Other groups may have such a name, but not the same
+// command type.
 func collectionByName(g *status.Group) (c status.Collection) {
 	kind, name, ok := strings.Cut(g.Name, " ")
 	if ok && name != "" && slices.Contains(collectionKinds, kind) && strings.Contains(g.Type, "replica.Text") {
@@ -135,28 +139,28 @@ func collectionByName(g *status.Group) (c status.Collection) {
 
 var collectionKinds = []string{"map", "set", "vec", "cell", "once", "queue", "lock"}
 
-func (c *Core) addStreams(s *State, streams []status.Stream, heard map[id.PeerID]time.Time) {
+func (c *Analyzer) addStreams(s *State, streams []status.Stream, receivedAt map[id.PeerID]time.Time) {
 	s.Streams = make([]Stream, 0, len(streams))
 	for _, x := range streams {
 		end := producers
 		if !x.Producer {
 			end = consumers
 		}
-		at := heard[x.Node]
+		at := receivedAt[x.Node]
 		out := Stream{Stream: x, Channels: make([]Channel, 0, len(x.Channels))}
-		out.Rate = c.meters.read(meter{node: x.Node, thing: x.ID, count: end}, x.Items, at)
-		out.DropRate = c.meters.read(meter{node: x.Node, thing: x.ID, count: end | dropped}, x.Dropped, at)
+		out.Rate = c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end}, x.Items, at)
+		out.DropRate = c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end | dropped}, x.Dropped, at)
 		for _, ch := range x.Channels {
 			out.Channels = append(out.Channels, Channel{ch,
-				c.meters.read(meter{node: x.Node, thing: x.ID, count: end, peer: ch.Peer}, ch.Items, at),
-				c.meters.read(meter{node: x.Node, thing: x.ID, count: end | dropped, peer: ch.Peer}, ch.Dropped, at),
+				c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end, peer: ch.Peer}, ch.Items, at),
+				c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end | dropped, peer: ch.Peer}, ch.Dropped, at),
 			})
 		}
 		s.Streams = append(s.Streams, out)
 	}
 }
 
-func (c *Core) addFunctions(s *State, functions []status.Function, heard map[id.PeerID]time.Time) {
+func (c *Analyzer) addFunctions(s *State, functions []status.Function, receivedAt map[id.PeerID]time.Time) {
 	s.Functions = make([]Function, 0, len(functions))
 	for _, f := range functions {
 		end := callers
@@ -164,8 +168,8 @@ func (c *Core) addFunctions(s *State, functions []status.Function, heard map[id.
 			end = handlers
 		}
 		s.Functions = append(s.Functions, Function{f,
-			c.meters.read(meter{node: f.Node, thing: f.ID, count: end}, f.Calls, heard[f.Node]),
-			c.meters.read(meter{node: f.Node, thing: f.ID, count: end | dropped}, f.Failed, heard[f.Node]),
+			c.rates.read(counterKey{node: f.Node, object: f.ID, kind: end}, f.Calls, receivedAt[f.Node]),
+			c.rates.read(counterKey{node: f.Node, object: f.ID, kind: end | dropped}, f.Failed, receivedAt[f.Node]),
 		})
 	}
 }

@@ -9,31 +9,31 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// BenchmarkSecond does what a watcher does each second with 300 nodes, but for the connections: it reads the answers to 100
-// questions, makes a state of all, and encodes it.
+// BenchmarkSecond measures one second of a watcher's work with 300 nodes, without the connections: it decodes 100
+// responses, builds a state from all nodes, and encodes the state.
 func BenchmarkSecond(b *testing.B) {
-	const nodes, each = 300, 5 // in a group
+	const nodes, each = 300, 5 // nodes per group
 	var all [][]byte
-	var answers []Answer
-	r := Round{At: began}
+	var responses []Response
+	r := Round{At: testStart}
 	for i := range nodes {
 		var names []string
 		for j := range each {
 			names = append(names, fmt.Sprintf("host-%03d/shop", i/each*each+j))
 		}
-		n := newScene(names...).nodes[i%each]
+		n := newFixture(names...).nodes[i%each]
 		for j := range 20 {
-			n.Connections = append(n.Connections, status.Connection{Peer: peerID(fmt.Sprint(j)), Transport: "quic", RTT: 0.5, Since: began})
+			n.Connections = append(n.Connections, status.Connection{Peer: peerID(fmt.Sprint(j)), Transport: "quic", RTT: 0.5, Since: testStart})
 		}
 		body, err := json.Marshal(n.Node)
 		if err != nil {
 			b.Fatal(err)
 		}
 		all = append(all, body)
-		r.Nodes = append(r.Nodes, status.Peer{ID: n.ID, Name: n.Name, Started: n.Started, Seen: began})
-		answers = append(answers, Answer{n.Node, began})
+		r.Nodes = append(r.Nodes, status.Peer{ID: n.ID, Name: n.Name, Started: n.Started, Seen: testStart})
+		responses = append(responses, Response{n.Node, testStart})
 	}
-	var core Core
+	var core Analyzer
 	size := 0
 	for second := 0; b.Loop(); second++ {
 		r.At = r.At.Add(time.Second)
@@ -42,9 +42,9 @@ func BenchmarkSecond(b *testing.B) {
 			if err := json.Unmarshal(all[i], &n); err != nil {
 				b.Fatal(err)
 			}
-			answers[i] = Answer{n, r.At}
+			responses[i] = Response{n, r.At}
 		}
-		r.Answers = answers
+		r.Responses = responses
 		encoded, err := json.Marshal(core.Update(r))
 		if err != nil {
 			b.Fatal(err)

@@ -6,177 +6,179 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 const (
-	eventsMost = 500 // that are kept
+	maxEvents = 500 // the size of the event log
 
-	// EventsBrief is how many events a brief state has.
-	EventsBrief = 30
+	// BriefEvents is the number of events in a brief state.
+	BriefEvents = 30
 )
 
-func (c *Core) tell(now time.Time, e Event) {
-	c.told++
-	e.N, e.At, e.About = c.told, now, firsts(e.About)
-	if len(c.events) == eventsMost {
+func (c *Analyzer) logEvent(now time.Time, e Event) {
+	c.eventSeq++
+	e.N, e.At, e.About = c.eventSeq, now, truncateAbout(e.About)
+	if len(c.events) == maxEvents {
 		c.events = slices.Delete(c.events, 0, 1)
 	}
 	c.events = append(c.events, e)
 }
 
-// life is when a node came, and when it last answered. A node that was there first came when it was started.
-type life struct {
-	came, answered time.Time
-	said           *status.Node // its latest answer; nil: it has not answered
+// nodeHistory records when a node joined and when it last responded. For nodes of the first round, joined is their
+// start time.
+type nodeHistory struct {
+	joined, responded time.Time
+	response          *status.Node // the latest response; nil if the node has never responded
 }
 
-// watchNodes records who has come, left or was restarted.
-func (c *Core) watchNodes(v *view, heard map[id.PeerID]time.Time) {
-	before, first := c.members, c.members == nil
-	c.members = make(map[id.PeerID]status.Peer, len(v.Nodes))
-	v.lives = make(map[id.PeerID]life, len(v.Nodes))
-	var came, left, silent, again []*status.Peer
+// trackNodes records events for nodes that have joined, left or restarted.
+func (c *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
+	before, first := c.nodes, c.nodes == nil
+	c.nodes = make(map[id.PeerID]status.Peer, len(v.Nodes))
+	v.histories = make(map[id.PeerID]nodeHistory, len(v.Nodes))
+	var joined, left, unresponsive, restarted []*status.Peer
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		old, known := before[n.ID]
-		c.members[n.ID] = *n
-		l := c.lives[n.ID]
+		c.nodes[n.ID] = *n
+		l := c.histories[n.ID]
 		if !known {
-			l = life{came: v.at, answered: n.Seen}
+			l = nodeHistory{joined: v.at, responded: n.Seen}
 			if first {
-				l.came = n.Started
+				l.joined = n.Started
 			}
 		}
-		if at, ok := heard[n.ID]; ok {
-			l.answered = at
+		if at, ok := receivedAt[n.ID]; ok {
+			l.responded = at
 		}
-		v.lives[n.ID] = l
+		v.histories[n.ID] = l
 		switch {
 		case !known:
-			came = append(came, n)
+			joined = append(joined, n)
 		case n.Answered && n.Started.After(old.Started) && !old.Started.IsZero():
-			again = append(again, n)
+			restarted = append(restarted, n)
 		}
 	}
 	for p, n := range before {
 		if v.nodes[p] == nil && n.Answered {
 			left = append(left, &n)
 		} else if v.nodes[p] == nil {
-			silent = append(silent, &n)
+			unresponsive = append(unresponsive, &n)
 		}
 	}
-	for i := range v.answers {
-		a := v.answers[i] // a copy, so that a lost node does not keep the whole round in memory
-		if l, listed := v.lives[a.ID]; listed {
-			l.said = &a
-			v.lives[a.ID] = l
+	for i := range v.responses {
+		a := v.responses[i] // Copy the response, so that a lost node does not keep the whole round in memory.
+		if l, listed := v.histories[a.ID]; listed {
+			l.response = &a
+			v.histories[a.ID] = l
 		}
 	}
-	c.lives = v.lives
+	c.histories = v.histories
 	if first {
-		if len(came) > 0 {
-			c.tell(v.at, Event{Kind: "joined", Level: Info, Text: humanize.Count(len(came), "node") + " in the network when this page began to watch it"})
+		if len(joined) > 0 {
+			c.logEvent(v.at, Event{Kind: "joined", Level: diagnose.Info, Text: humanize.Count(len(joined), "node") + " in the network when monitoring started"})
 		}
 		return
 	}
-	c.tellNodes(v, "joined", came, "joined", "nodes joined", "")
-	c.tellNodes(v, "restarted", again, "was restarted", "nodes were restarted", "")
-	c.tellNodes(v, "left", left, "left", "nodes left", "closed in order")
-	c.tellNodes(v, "left", silent, "is not listed any more", "nodes are not listed any more", "it gave no sign of life")
+	c.logNodeEvents(v, "joined", joined, "joined", "nodes joined", "")
+	c.logNodeEvents(v, "restarted", restarted, "was restarted", "nodes were restarted", "")
+	c.logNodeEvents(v, "left", left, "left", "nodes left", "graceful shutdown")
+	c.logNodeEvents(v, "left", unresponsive, "expired from the catalog", "nodes expired from the catalog", "no heartbeats were received")
 }
 
-func (c *Core) tellNodes(v *view, kind string, nodes []*status.Peer, one, many, why string) {
+func (c *Analyzer) logNodeEvents(v *view, kind string, nodes []*status.Peer, one, many, why string) {
 	slices.SortFunc(nodes, func(a, b *status.Peer) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 	var all []finding
 	for _, n := range nodes {
-		who := v.node(n.ID, n.Name)
+		who := v.nodeName(n.ID, n.Name)
 		all = append(all, finding{
-			Problem: Problem{Kind: kind, Level: Info, About: []string{aboutNode(n.ID)}, Text: who + " " + one, Why: why}, who: who, many: many,
+			Problem: Problem{Kind: kind, Level: diagnose.Info, About: []string{aboutNode(n.ID)}, Text: who + " " + one, Why: why}, subject: who, plural: many,
 		})
 	}
 	for _, f := range fold(all) {
-		c.tell(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: why})
+		c.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: why})
 	}
 }
 
-// lead is who leads a group.
-type lead struct {
-	leader, before id.PeerID
-	name, was      string // of the two
-	since          time.Time
-	told           bool
+// leadership records the current and the previous leader of a group.
+type leadership struct {
+	leader, previous   id.PeerID
+	name, previousName string // the display names of the two leaders
+	since              time.Time
+	logged             bool
 }
 
-// leadPatience is for how long an event waits to learn what became of the earlier leader.
-const leadPatience = 1500 * time.Millisecond
+// leaderChangeDelay is the longest time that an event is held back to learn what happened to the previous leader.
+const leaderChangeDelay = 1500 * time.Millisecond
 
-// watchLeaders records which groups have another leader, and why.
-func (c *Core) watchLeaders(v *view, heard map[id.PeerID]time.Time) {
-	now := make(map[id.ID]*lead, len(c.leaders))
+// trackLeaders records an event, with the cause, for each group that has a new leader.
+func (c *Analyzer) trackLeaders(v *view, receivedAt map[id.PeerID]time.Time) {
+	now := make(map[id.ID]*leadership, len(c.leaders))
 	var changes []finding
 	for i := range v.Groups {
 		g := &v.Groups[i]
 		x := c.leaders[g.ID]
 		if now[g.ID] != nil || x == nil && g.Leader.IsZero() {
-			continue // another history of the group
+			continue // This is another history of the group, or the group has never had a leader.
 		}
 		if x == nil {
-			x = &lead{leader: g.Leader, told: true}
+			x = &leadership{leader: g.Leader, logged: true}
 		}
 		now[g.ID] = x
 		if g.Online && !g.Leader.IsZero() && g.Leader != x.leader {
-			x.before, x.was = x.leader, x.name
-			x.leader, x.since, x.told = g.Leader, v.at, false
+			x.previous, x.previousName = x.leader, x.name
+			x.leader, x.since, x.logged = g.Leader, v.at, false
 		}
 		if x.name == "" || v.nodes[x.leader] != nil {
-			x.name = v.node(x.leader, "")
+			x.name = v.nodeName(x.leader, "")
 		}
-		if x.told {
+		if x.logged {
 			continue
 		}
-		old := v.nodes[x.before]
-		unknown := old != nil && (old.Problem == NotAsked || old.Answered && heard[x.before].Before(x.since))
-		if unknown && v.at.Sub(x.since) < leadPatience {
-			continue // it is being asked
+		old := v.nodes[x.previous]
+		unknown := old != nil && (old.ProblemCode == status.CodeNotPolled || old.Answered && receivedAt[x.previous].Before(x.since))
+		if unknown && v.at.Sub(x.since) < leaderChangeDelay {
+			continue // The previous leader is being polled.
 		}
-		x.told = true
-		why := x.was + ", which led before, runs: it handed the lead over, or its heartbeats came too late"
+		x.logged = true
+		why := "the previous leader " + x.previousName + " is running: it transferred leadership, or its heartbeats were late"
 		if old == nil {
-			why = x.was + ", which led before, has left"
+			why = "the previous leader " + x.previousName + " has left"
 		} else if !old.Answered {
-			why = x.was + ", which led before, does not answer: " + old.Problem
+			why = "the previous leader " + x.previousName + " does not respond: " + old.Problem
 		}
 		changes = append(changes, finding{Problem: Problem{
-			Kind: "leader", Level: Info, About: []string{aboutGroup(g.ID), aboutNode(x.leader), aboutNode(x.before)},
-			Text: x.name + " leads " + v.group(g) + " now", Why: why,
-		}, who: v.group(g), many: "groups have a new leader"})
+			Kind: "leader", Level: diagnose.Info, About: []string{aboutGroup(g.ID), aboutNode(x.leader), aboutNode(x.previous)},
+			Text: x.name + " is the new leader of " + v.groupName(g), Why: why,
+		}, subject: v.groupName(g), plural: "groups have a new leader"})
 	}
 	for _, f := range fold(changes) {
-		c.tell(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why})
+		c.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why})
 	}
 	c.leaders = now
 }
 
-// Urgent returns nodes whose status is wanted at once, after a state was made: members of groups that have lost their
-// leader and may have another one soon, and earlier leaders whose fate is not known yet.
-func (c *Core) Urgent(s *State) (out []id.PeerID) {
-	const each = 5 // members of one group
-	silent := make(map[id.PeerID]bool)
+// Urgent returns the nodes that should be polled immediately after state s: voters of groups that have lost their
+// leader, and previous leaders that have not been polled since the change.
+func (c *Analyzer) Urgent(s *State) (out []id.PeerID) {
+	const maxPerGroup = 5 // members per group
+	unresponsive := make(map[id.PeerID]bool)
 	for _, n := range s.Nodes {
-		silent[n.ID] = !n.Answered
+		unresponsive[n.ID] = !n.Answered
 	}
 	for _, g := range s.Groups {
-		if x := c.leaders[g.ID]; x != nil && !x.told {
-			out = append(out, x.before)
+		if x := c.leaders[g.ID]; x != nil && !x.logged {
+			out = append(out, x.previous)
 		}
-		if g.Replaced || g.History == "" || g.Online && !silent[g.Leader] {
+		if g.Replaced || g.History == "" || g.Online && !unresponsive[g.Leader] {
 			continue
 		}
 		n := 0
 		for _, m := range g.Members {
-			if m.Voter && m.Answered && n < each {
+			if m.Voter && m.Answered && n < maxPerGroup {
 				out = append(out, m.ID)
 				n++
 			}

@@ -8,148 +8,153 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// finding is something that is wrong in one round.
+// finding is a fault that was observed in one round. It becomes a problem when it has lasted for its delay.
 type finding struct {
 	Problem
-	who      string        // what it is about, as texts call it
-	many     string        // Text without who, for several such findings: "nodes do not answer"
-	over     string        // says that it has ended; empty: nothing does
-	manyOver string        // over without who, for several
-	of       id.PeerID     // the node that over speaks of; not set: there is none
-	apart    string        // tells it from others of its kind; empty: the first thing that it is about does
-	patience time.Duration // for how long it must last until it is a problem
-	linger   time.Duration // for how long it must be gone until the problem is over
+	subject        string        // the display name of the affected node, group, stream or function
+	plural         string        // Text without the subject, for several folded findings: "nodes do not respond"
+	resolved       string        // the text of the event when the problem is resolved; empty for no event
+	resolvedPlural string        // resolved without the subject, for several folded findings
+	node           id.PeerID     // the node that must respond for the problem to count as resolved; zero if none
+	discriminator  string        // distinguishes findings of one kind; if empty, the first element of About does
+	delay          time.Duration // how long the finding must persist to become a problem
+	resolveDelay   time.Duration // how long the finding must be absent for the problem to be resolved
 }
 
 func (f *finding) key() string {
-	return f.Kind + " " + cmp.Or(f.apart, strings.Join(f.About[:min(1, len(f.About))], ""))
+	return f.Kind + " " + cmp.Or(f.discriminator, strings.Join(f.About[:min(1, len(f.About))], ""))
 }
 
-// found is a finding that has lasted for some time.
-type found struct {
+// trackedFinding is a finding that is remembered across rounds.
+type trackedFinding struct {
 	finding
-	nth  uint64 // of all findings
-	last time.Time
-	told bool // it is a problem
+	seq      uint64 // the order of creation
+	lastSeen time.Time
+	reported bool // the finding has become a problem
 }
 
 const (
-	problemsMost = 200 // that are shown
-	aboutMost    = 50  // things that one problem is about
-	foldAbove    = 3   // so many problems of one kind are shown one by one
+	maxProblems   = 200 // problems in a state
+	maxAbout      = 50  // elements of About in one problem
+	foldThreshold = 3   // more problems of one kind than this are folded into one
 )
 
-// track returns the problems of a round, and records which have begun and ended. What passes by itself is a problem only if
-// a second answer of the node has it, too: every is the time between them.
-func (c *Core) track(v *view, every time.Duration, all []finding) []Problem {
+// track returns the problems of a round, and records events for new and resolved problems. A finding with a delay
+// becomes a problem only after a second response confirms it. every is the interval between responses.
+func (c *Analyzer) track(v *view, every time.Duration, all []finding) []Problem {
 	now := v.at
-	if c.found == nil {
-		c.found = make(map[string]*found)
+	if c.tracked == nil {
+		c.tracked = make(map[string]*trackedFinding)
 	}
-	var begun []finding
+	var started []finding
 	for _, f := range all {
 		k := f.key()
-		x := c.found[k]
+		x := c.tracked[k]
 		if x == nil {
-			c.findings++
-			x = &found{nth: c.findings, last: now}
+			c.findingSeq++
+			x = &trackedFinding{seq: c.findingSeq, lastSeen: now}
 			x.Since = now
-			c.found[k] = x
+			c.tracked[k] = x
 		}
 		f.Since = x.Since
-		x.finding, x.last = f, now
-		if !x.told && (f.patience == 0 || now.Sub(x.Since) >= max(f.patience, every+stateEvery)) {
-			x.told = true
-			begun = append(begun, f)
+		x.finding, x.lastSeen = f, now
+		if !x.reported && (f.delay == 0 || now.Sub(x.Since) >= max(f.delay, every+normalStateInterval)) {
+			x.reported = true
+			started = append(started, f)
 		}
 	}
-	for _, f := range fold(begun) {
-		c.tell(now, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why, Todo: f.Todo})
+	for _, f := range fold(started) {
+		c.logEvent(now, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why, Todo: f.Todo})
 	}
-	var open, ended []finding
-	for _, x := range slices.SortedFunc(maps.Values(c.found), func(a, b *found) int { return cmp.Compare(a.nth, b.nth) }) {
-		if gone := now.Sub(x.last); gone == 0 || gone < x.linger {
-			if x.told {
+	var open, resolved []finding
+	for _, x := range slices.SortedFunc(maps.Values(c.tracked), func(a, b *trackedFinding) int { return cmp.Compare(a.seq, b.seq) }) {
+		if gone := now.Sub(x.lastSeen); gone == 0 || gone < x.resolveDelay {
+			if x.reported {
 				open = append(open, x.finding)
 			}
 			continue
 		}
-		delete(c.found, x.key())
-		of := v.nodes[x.of]
-		if x.told && x.over != "" && (x.of.IsZero() || of != nil && of.Answered) { // what a lost node did has not become well
-			x.Text, x.Why, x.many = x.over, "", cmp.Or(x.manyOver, "problems have ended")
-			ended = append(ended, x.finding)
+		delete(c.tracked, x.key())
+		node := v.nodes[x.node]
+		// Losing a node does not resolve its problems.
+		if x.reported && x.resolved != "" && (x.node.IsZero() || node != nil && node.Answered) {
+			x.Text, x.Why, x.plural = x.resolved, "", cmp.Or(x.resolvedPlural, "problems are resolved")
+			resolved = append(resolved, x.finding)
 		}
 	}
-	for _, f := range fold(ended) {
-		c.tell(now, Event{Kind: f.Kind, Level: Info, About: f.About, Text: f.Text})
+	for _, f := range fold(resolved) {
+		c.logEvent(now, Event{Kind: f.Kind, Level: diagnose.Info, About: f.About, Text: f.Text})
 	}
 	out := []Problem{}
 	for _, f := range fold(open) {
 		out = append(out, f.Problem)
 	}
 	slices.SortStableFunc(out, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(a.Level.rank(), b.Level.rank()), cmp.Compare(a.rank(), b.rank()))
+		return cmp.Or(cmp.Compare(levelRank(a.Level), levelRank(b.Level)), cmp.Compare(a.rank(), b.rank()))
 	})
-	return out[:min(len(out), problemsMost)]
+	return out[:min(len(out), maxProblems)]
 }
 
-func (l Level) rank() int { return slices.Index([]Level{Error, Warn, Info}, l) }
+// levelRank orders levels by decreasing severity.
+func levelRank(l diagnose.Level) int {
+	return slices.Index([]diagnose.Level{diagnose.Error, diagnose.Warn, diagnose.Info}, l)
+}
 
-// rank puts problems of nodes first: they are the cause of many others.
+// rank orders the problems of nodes first, because they cause many other problems.
 func (p *Problem) rank() int {
 	if len(p.About) == 0 {
 		return 0
 	}
-	return slices.Index([]string{"nodes", "groups", "functions", "streams"}, before(p.About[0], "/"))
+	return slices.Index([]string{"nodes", "groups", "functions", "streams"}, cutBefore(p.About[0], "/"))
 }
 
-// fold puts findings of one kind together where there are many.
+// fold combines the findings of a kind into one if there are more than foldThreshold.
 func fold(all []finding) (out []finding) {
-	of := make(map[string][]finding)
+	byKind := make(map[string][]finding)
 	for _, f := range all {
-		of[f.Kind] = append(of[f.Kind], f)
+		byKind[f.Kind] = append(byKind[f.Kind], f)
 	}
 	for _, f := range all {
-		same := of[f.Kind]
-		if len(same) <= foldAbove || f.many == "" {
+		same := byKind[f.Kind]
+		if len(same) <= foldThreshold || f.plural == "" {
 			out = append(out, f)
 			continue
 		}
 		if same[0].key() != f.key() {
-			continue // the first stands for all
+			continue // The first finding represents all of its kind.
 		}
-		one := f
+		folded := f
 		var who []string
-		one.About = nil
+		folded.About = nil
 		for _, x := range same {
-			who = append(who, x.who)
-			one.About = append(one.About, x.About...)
-			if x.Since.Before(one.Since) {
-				one.Since = x.Since
+			who = append(who, x.subject)
+			folded.About = append(folded.About, x.About...)
+			if x.Since.Before(folded.Since) {
+				folded.Since = x.Since
 			}
-			if x.Level.rank() < one.Level.rank() {
-				one.Level = x.Level
+			if levelRank(x.Level) < levelRank(folded.Level) {
+				folded.Level = x.Level
 			}
 		}
-		one.About = firsts(one.About)
-		one.Text = humanize.Number(len(same)) + " " + f.many + ": " + list(who)
-		one.Why = f.who + ": " + f.Why
-		out = append(out, one)
+		folded.About = truncateAbout(folded.About)
+		folded.Text = humanize.Number(len(same)) + " " + f.plural + ": " + joinNames(who)
+		folded.Why = f.subject + ": " + f.Why
+		out = append(out, folded)
 	}
 	return out
 }
 
-// firsts returns the first of all elements, each once.
-func firsts(all []string) []string {
+// truncateAbout returns the first maxAbout distinct elements.
+func truncateAbout(all []string) []string {
 	all = unique(all)
-	return slices.Clone(all[:min(len(all), aboutMost)])
+	return slices.Clone(all[:min(len(all), maxAbout)])
 }
 
-// unique returns each element once, in their order.
+// unique returns the distinct elements in their original order.
 func unique(all []string) []string {
 	out := []string{}
 	seen := make(map[string]bool)

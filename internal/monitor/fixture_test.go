@@ -8,37 +8,38 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
 var (
-	began  = time.Date(2030, 1, 2, 15, 0, 0, 0, time.UTC)
-	orders = id.ID{1}
+	testStart = time.Date(2030, 1, 2, 15, 0, 0, 0, time.UTC)
+	orders    = id.ID{1}
 )
 
 func peerID(name string) id.PeerID { return id.PeerID(id.Of(name)) }
 
-// scene is a network in which things happen, as a [Core] gets to see it.
-type scene struct {
-	core  Core
-	at    time.Time
-	every time.Duration // each node is asked
-	asker id.PeerID
-	nodes []*actor
-	state *State
-	seen  uint64 // latest event that a test has looked at
+// fixture is a simulated network that feeds an [Analyzer].
+type fixture struct {
+	analyzer Analyzer
+	at       time.Time
+	every    time.Duration // the poll interval
+	asker    id.PeerID
+	nodes    []*testNode
+	state    *State
+	seen     uint64 // the sequence number of the last event that events has returned
 }
 
-type actor struct {
+type testNode struct {
 	status.Node
-	silent string // why it does not answer
+	problem reason.Reason // why the node does not respond; zero if it responds
 }
 
-// newScene has nodes with these names, all in a group that the first one leads.
-func newScene(names ...string) *scene {
-	s := &scene{at: began, every: askEvery}
+// newFixture returns a network of the named nodes. All are voters of one group, which the first node leads.
+func newFixture(names ...string) *fixture {
+	s := &fixture{at: testStart, every: pollInterval}
 	for _, name := range names {
-		s.nodes = append(s.nodes, &actor{Node: status.Node{ID: peerID(name), Name: name, Started: began.Add(-time.Hour)}})
+		s.nodes = append(s.nodes, &testNode{Node: status.Node{ID: peerID(name), Name: name, Started: testStart.Add(-time.Hour)}})
 	}
 	for i, n := range s.nodes {
 		g := status.Group{ID: orders, Name: "orders", History: "h1", Role: "follower", Online: true, Leader: s.nodes[0].ID, Term: 1, Voters: len(names)}
@@ -53,16 +54,16 @@ func newScene(names ...string) *scene {
 	return s
 }
 
-func (s *scene) node(name string) *actor {
-	return s.nodes[slices.IndexFunc(s.nodes, func(n *actor) bool { return n.Name == name })]
+func (s *fixture) node(name string) *testNode {
+	return s.nodes[slices.IndexFunc(s.nodes, func(n *testNode) bool { return n.Name == name })]
 }
 
-// elect has a node lead the group in a new term.
-func (s *scene) elect(name string) {
+// elect makes the named node the leader of a new term.
+func (s *fixture) elect(name string) {
 	for _, n := range s.nodes {
-		if n.silent == "" {
+		if n.problem.IsZero() {
 			g := &n.Groups[0]
-			g.Leader, g.Role, g.Online, g.Reason = peerID(name), "follower", true, ""
+			g.Leader, g.Role, g.Online, g.Reason, g.Code = peerID(name), "follower", true, "", ""
 			g.Term++
 			if n.Name == name {
 				g.Role = "leader"
@@ -71,13 +72,13 @@ func (s *scene) elect(name string) {
 	}
 }
 
-// after has the core see the network some time later.
-func (s *scene) after(d time.Duration) *State {
+// after moves the clock by d and passes a round to the analyzer.
+func (s *fixture) after(d time.Duration) *State {
 	s.at = s.at.Add(d)
 	r := Round{Network: id.Of("market"), Name: "market", At: s.at, Asker: s.asker, Every: s.every}
 	for _, n := range s.nodes {
-		r.Nodes = append(r.Nodes, status.Peer{ID: n.ID, Name: n.Name, Started: n.Started, Problem: n.silent})
-		if n.silent == "" {
+		r.Nodes = append(r.Nodes, status.Peer{ID: n.ID, Name: n.Name, Started: n.Started, Problem: n.problem.Text, ProblemCode: n.problem.Code})
+		if n.problem.IsZero() {
 			answer := n.Node
 			answer.Groups = slices.Clone(n.Groups)
 			for i := range answer.Groups {
@@ -85,18 +86,18 @@ func (s *scene) after(d time.Duration) *State {
 				g.Members = slices.Clone(g.Members)
 				for j := range g.Members {
 					m := &g.Members[j]
-					m.Reachable = slices.ContainsFunc(s.nodes, func(n *actor) bool { return n.ID == m.ID && n.silent == "" })
+					m.Reachable = slices.ContainsFunc(s.nodes, func(n *testNode) bool { return n.ID == m.ID && n.problem.IsZero() })
 				}
 			}
-			r.Answers = append(r.Answers, Answer{answer, s.at})
+			r.Responses = append(r.Responses, Response{answer, s.at})
 		}
 	}
-	s.state = s.core.Update(r)
+	s.state = s.analyzer.Update(r)
 	return s.state
 }
 
-// events returns what has happened since the last call, the oldest first.
-func (s *scene) events() (out []string) {
+// events returns the events since the previous call, oldest first.
+func (s *fixture) events() (out []string) {
 	for _, e := range slices.Backward(s.state.Events) {
 		if e.N > s.seen {
 			s.seen = e.N
@@ -106,7 +107,7 @@ func (s *scene) events() (out []string) {
 	return out
 }
 
-func (s *scene) problems() (out []string) {
+func (s *fixture) problems() (out []string) {
 	for _, p := range s.state.Problems {
 		out = append(out, fmt.Sprintf("%s: %s; %s", p.Level, p.Text, p.Why))
 	}

@@ -2,10 +2,10 @@ package monitor
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -17,7 +17,7 @@ func (v *view) groupFindings() (out []finding) {
 		histories[key]++
 		conflict[key] = conflict[key] || len(v.Groups[i].Conflicts) > 0
 	}
-	said := make(map[string][]finding) // notes of members, by group
+	byGroup := make(map[string][]finding) // the findings for the members' notes, by group
 	groups := make(map[id.ID]*Group)
 	for i := range v.Groups {
 		g := &v.Groups[i]
@@ -33,59 +33,61 @@ func (v *view) groupFindings() (out []finding) {
 		if g.Online && g.Voters < g.VotersExpected {
 			out = append(out, v.fewVoters(g))
 		}
-		if n := histories[aboutGroup(g.ID)]; n > 1 && !conflict[aboutGroup(g.ID)] { // members report a conflict themselves
-			f := v.about(g, "histories", Warn)
-			f.Text = fmt.Sprintf("%s has %d separate histories", f.who, n)
-			f.Why = "the members were apart, and each side took commands or was founded again"
-			f.Todo = "Wait: they merge when their members see each other and each has a majority."
-			f.over, f.patience = f.who+" has one history again", briefly
+		// Members report a conflict themselves.
+		if n := histories[aboutGroup(g.ID)]; n > 1 && !conflict[aboutGroup(g.ID)] {
+			f := v.groupFinding(g, "histories", diagnose.Warn)
+			f.Text = fmt.Sprintf("%s has %d separate histories", f.subject, n)
+			v.setCause(&f, status.CodeSplitBrain, "the members were partitioned, and each side accepted commands or was bootstrapped again")
+			f.resolved, f.delay = f.subject+" has one history again", shortGrace
 			out = append(out, f)
-			histories[aboutGroup(g.ID)] = 0 // told
+			histories[aboutGroup(g.ID)] = 0 // Report the group only once.
 		}
 		for j := range g.Members {
-			out = append(out, v.member(g, &g.Members[j])...)
+			out = append(out, v.memberFindings(g, &g.Members[j])...)
 		}
 	}
-	for i := range v.answers {
-		a := &v.answers[i]
+	for i := range v.responses {
+		a := &v.responses[i]
 		for _, x := range a.Groups {
 			if x.Replaced {
 				continue
 			}
-			for _, note := range x.Notes {
+			for j, note := range x.Notes {
 				key := aboutGroup(x.ID)
-				said[key] = v.add(said[key], remarkOn(groupRemarks, note), note, a.ID, groups[x.ID])
+				byGroup[key] = v.addNote(byGroup[key], diagnose.CodeAt(x.NoteCodes, j), note, a.ID, groups[x.ID])
 			}
 		}
 	}
-	for i := range v.Groups { // in their order
+	for i := range v.Groups { // Keep the order of the groups.
 		key := aboutGroup(v.Groups[i].ID)
-		out = append(out, said[key]...)
-		delete(said, key)
+		out = append(out, byGroup[key]...)
+		delete(byGroup, key)
 	}
 	return out
 }
 
-// about returns a finding about a group without what is found.
-func (v *view) about(g *Group, kind string, level Level) finding {
-	f := finding{who: v.group(g)}
+// groupFinding returns a finding about a group, without its texts.
+func (v *view) groupFinding(g *Group, kind string, level diagnose.Level) finding {
+	f := finding{subject: v.groupName(g)}
 	f.Kind, f.Level, f.About = kind, level, []string{aboutGroup(g.ID)}
 	return f
 }
 
-// offline is for a group that takes no commands. One that begins, or elects, has some time for it.
+// offline returns the finding for an offline group. A group that is bootstrapping gets a grace period, and a transient
+// cause is only a warning.
 func (v *view) offline(g *Group) finding {
-	f := v.about(g, "group-offline", Error)
-	f.many = "groups take no commands"
-	f.Text, f.Why, f.Todo = f.who+" takes no commands", g.Reason, v.todoOf(reasons, g.Reason)
-	f.over, f.manyOver = f.who+" takes commands again", "groups take commands again"
-	f.apart = f.About[0] + g.History
+	f := v.groupFinding(g, "group-offline", diagnose.Error)
+	f.plural = "groups are offline"
+	f.Text = f.subject + " is offline"
+	v.setCause(&f, g.Code, g.Reason)
+	f.resolved, f.resolvedPlural = f.subject+" is online again", "groups are online again"
+	f.discriminator = f.About[0] + g.History
 	switch {
 	case g.History == "":
-		f.Text, f.over = f.who+" has not begun yet", f.who+" takes commands"
-		f.patience = starts
-	case strings.HasPrefix(f.Todo, "Wait"): // for an election, most of the time
-		f.Level = Warn
+		f.Text, f.resolved = f.subject+" has not been bootstrapped yet", f.subject+" is online"
+		f.delay = startupGrace
+	case diagnose.For(g.Code).Transient: // usually a leader election
+		f.Level = diagnose.Warn
 	}
 	for _, m := range g.Members {
 		if !m.Answered && !m.Reachable {
@@ -95,74 +97,80 @@ func (v *view) offline(g *Group) finding {
 	return f
 }
 
-// fewVoters is for a group that has removed a lost voter, or has begun without all of its members.
+// fewVoters returns the finding for a group that has removed a lost voter, or has started without all of its members.
 func (v *view) fewVoters(g *Group) finding {
-	f := v.about(g, "voters-missing", Warn)
-	f.many, f.patience, f.linger = "groups have fewer voters than expected", starts, briefly
-	f.Text = fmt.Sprintf("%s has %d of %d expected voters", f.who, g.Voters, g.VotersExpected)
-	f.Why = "the next failure of a voter can stop the group"
-	if n := v.spare(g); n > 0 {
-		f.Why = fmt.Sprintf("the group tolerates %s instead of %d", humanize.Count(n, "failure"), (g.VotersExpected-1)/2)
+	f := v.groupFinding(g, "voters-missing", diagnose.Warn)
+	f.plural, f.delay, f.resolveDelay = "groups have fewer voters than expected", startupGrace, shortGrace
+	f.Text = fmt.Sprintf("%s has %d of %d expected voters", f.subject, g.Voters, g.VotersExpected)
+	why := "the next failure of a voter can stop the group"
+	if n := v.faultTolerance(g); n > 0 {
+		why = fmt.Sprintf("the group tolerates %s instead of %d", humanize.Count(n, "failure"), (g.VotersExpected-1)/2)
 	}
-	f.Todo = fmt.Sprintf("Start %s: a member that was removed joins as a new one. If the group is to stay smaller, lower ExpectMembers with Group.Configure.",
-		humanize.Count(g.VotersExpected-g.Voters, "more member"))
+	v.setCause(&f, status.CodeVotersMissing, why+"; it needs "+humanize.Count(g.VotersExpected-g.Voters, "more member"))
 	return f
 }
 
-// lagMost is how many seconds a member may be behind the leader.
-const lagMost = 1
+// maxLagSeconds is how far a member may lag behind the leader before that is a problem.
+const maxLagSeconds = 1
 
-// member finds what is wrong with a member.
-func (v *view) member(g *Group, m *status.Member) (out []finding) {
-	who, group := v.node(m.ID, m.Name), v.group(g)
-	find := func(kind string, level Level, patience time.Duration, text, why, todo, over string) {
-		f := v.about(g, kind, level)
+// memberFindings returns the faults of one member.
+func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
+	who, group := v.nodeName(m.ID, m.Name), v.groupName(g)
+	// add appends a finding about the member. The pointer is valid until the next call.
+	add := func(kind string, level diagnose.Level, delay time.Duration, code status.Code, text, why string) *finding {
+		f := v.groupFinding(g, kind, level)
 		f.About = append(f.About, aboutNode(m.ID))
-		f.Text, f.Why, f.Todo, f.over, f.patience, f.linger = text, why, v.fill(todo), over, patience, briefly
-		f.who, f.of, f.apart = who+" in "+group, m.ID, f.About[0]+f.About[1]
-		f.many = map[string]string{
-			"member-failed": "members have stopped", "member-offline": "members are offline", "member-behind": "members lag", "disk-stalled": "disks confirm no writes",
-		}[kind]
+		f.Text, f.delay, f.resolveDelay = text, delay, shortGrace
+		f.subject, f.node, f.discriminator = who+" in "+group, m.ID, f.About[0]+f.About[1]
+		v.setCause(&f, code, why)
 		out = append(out, f)
+		return &out[len(out)-1]
 	}
 	node := v.nodes[m.ID]
 	switch {
 	case m.Answered && m.Role == "failed":
-		find("member-failed", Error, 0, who+" has stopped in "+group, m.Reason, v.todoOf(reasons, m.Reason), who+" takes part in "+group+" again")
+		f := add("member-failed", diagnose.Error, 0, m.Code, who+" has failed in "+group, m.Reason)
+		f.plural, f.resolved = "members have failed", who+" has rejoined "+group
 	case m.Answered && !m.Online && g.Online:
-		patience := briefly
+		delay := shortGrace
 		if m.Role == "joining" || m.Role == "learner" {
-			patience = starts
+			delay = startupGrace
 		}
-		find("member-offline", Warn, patience, who+" is offline in "+group, m.Reason, v.todoOf(reasons, m.Reason), who+" is online in "+group)
-	case m.Answered && m.Online && g.Online && float64(m.Behind) > lagMost*g.Rate && m.Behind > 0:
-		why := "the leader applies " + rateText(g.Rate) + " commands a second"
+		f := add("member-offline", diagnose.Warn, delay, m.Code, who+" is offline in "+group, m.Reason)
+		f.plural, f.resolved = "members are offline", who+" is online in "+group
+	case m.Answered && m.Online && g.Online && float64(m.Behind) > maxLagSeconds*g.Rate && m.Behind > 0:
+		why := "the leader applies " + formatRate(g.Rate) + " commands per second"
 		if g.Rate > 0 {
-			why += fmt.Sprintf(", so this is %s", humanize.Span(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second))))
+			why += ", so the lag is " + humanize.Span(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second)))
 		}
 		if rtt := v.roundTrip(g, m); rtt != "" {
 			why += "; " + rtt
 		}
-		find("member-behind", Warn, 2*briefly, fmt.Sprintf("%s is %s behind in %s", who, humanize.Count(m.Behind, "command"), group), why,
-			"Look at the processor, the disk and the network of its machine. Until it has caught up, reads on this node show old data.", who+" has caught up in "+group)
+		text := fmt.Sprintf("%s is %s behind in %s", who, humanize.Count(m.Behind, "command"), group)
+		f := add("member-behind", diagnose.Warn, 2*shortGrace, "", text, why)
+		f.Todo = "Check the CPU, disk and network of its host. Weak reads on this node are stale until it has caught up."
+		f.plural, f.resolved = "members lag", who+" has caught up in "+group
 	case !m.Answered && node != nil && node.Answered:
-		find("member-absent", Warn, starts, who+" has not joined "+group, "its program runs, and has not opened the group since it was started",
-			"Have the program join the group, or remove the member with Group.RemoveMember.", who+" takes part in "+group+" again")
+		f := add("member-absent", diagnose.Warn, startupGrace, status.CodeMemberNotJoined, who+" has not joined "+group,
+			"its program is running, but has not opened the group since it started")
+		f.resolved = who + " has rejoined " + group
 	case !m.Answered && node == nil && !m.Reachable:
-		why := "it is not in the network any more"
+		why := "it has left the network"
 		if !m.Seen.IsZero() {
 			why += ", and was last seen at " + humanize.Moment(m.Seen)
 		}
-		find("member-gone", Warn, 2*briefly, who+", a member of "+group+", is gone", why,
-			"Start it again with its key and data. If it is lost for good, start a node on another machine: the group replaces the member by itself, on disk after 5 minutes.", "")
+		add("member-gone", diagnose.Warn, 2*shortGrace, status.CodeMemberGone, who+", a member of "+group+", is gone", why)
 	}
 	if !m.Stalled.IsZero() && (m.Answered || m.Reachable) {
-		find("disk-stalled", Error, 0, "the disk of "+who+" confirms no writes", "since "+humanize.Moment(m.Stalled)+", in "+group, diskTodo, "the disk of "+who+" works again")
+		f := add("disk-stalled", diagnose.Error, 0, status.CodeDiskStalled, "the disk of "+who+" is stalled",
+			"since "+humanize.Moment(m.Stalled)+", in "+group)
+		f.plural, f.resolved = "disks are stalled", "the disk of "+who+" has recovered"
 	}
 	return out
 }
 
-// roundTrip says how far a member is from the leader, if that is far.
+// roundTrip describes the round-trip time between a member and the leader. It returns an empty string if that time is
+// short or unknown.
 func (v *view) roundTrip(g *Group, m *status.Member) string {
 	const far = 50 // milliseconds
 	if n := v.nodes[m.ID]; n != nil {

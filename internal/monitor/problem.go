@@ -9,24 +9,25 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Times after which something counts that passes by itself in a healthy network.
+// These are the grace periods for conditions that also occur, briefly, in a healthy network.
 const (
-	briefly = 3 * time.Second
-	starts  = 12 * time.Second // a program that joins its groups
+	shortGrace   = 3 * time.Second
+	startupGrace = 12 * time.Second // for a program that is joining its groups
 )
 
-// findings returns all that is wrong.
+// findings returns all faults of the current round.
 func (v *view) findings() []finding {
-	return slices.Concat(v.silentNodes(), v.nodeNotes(), v.apart(), v.groupFindings(), v.unproduced(), v.streamFindings(), v.functionFindings())
+	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(), v.partitions(), v.groupFindings(), v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
 }
 
-// silentNodes finds the nodes that do not answer, with what they did and what that means for groups.
-func (v *view) silentNodes() (out []finding) {
+// unresponsiveNodes returns a finding for each node that does not respond, with its roles and the effect on its groups.
+func (v *view) unresponsiveNodes() (out []finding) {
 	member := make(map[id.PeerID][]*Group)
 	for i := range v.Groups {
 		for _, m := range v.Groups[i].Members {
@@ -37,39 +38,40 @@ func (v *view) silentNodes() (out []finding) {
 	}
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
-		if n.Answered || n.Problem == NotAsked {
+		if n.Answered || n.ProblemCode == status.CodeNotPolled {
 			continue
 		}
 		if len(member[n.ID]) == 0 && v.replaced(n) {
 			continue
 		}
-		f := finding{who: v.node(n.ID, ""), many: "nodes do not answer"}
-		f.Kind, f.Level, f.About = "node-silent", Warn, []string{aboutNode(n.ID)}
-		f.Text, f.Why, f.Todo = f.who+" does not answer", n.Problem, v.silenceTodo(n.Problem)
-		if at := transport.Endpoints(n.Addrs); at != "" && !strings.Contains(n.Problem, ProcessEnded) {
+		f := finding{subject: v.nodeName(n.ID, ""), plural: "nodes do not respond"}
+		f.Kind, f.Level, f.About = "node-silent", diagnose.Warn, []string{aboutNode(n.ID)}
+		f.Text = f.subject + " does not respond"
+		v.setCause(&f, n.ProblemCode, n.Problem)
+		if at := transport.Endpoints(n.Addrs); at != "" && n.ProblemCode != status.CodeProcessExited {
 			f.Todo += " The node listens at " + at + "."
 		}
-		f.over, f.manyOver, f.of = f.who+" answers again", "nodes answer again", n.ID
-		var groups, thin []string
+		f.resolved, f.resolvedPlural, f.node = f.subject+" responds again", "nodes respond again", n.ID
+		var groups, atRisk []string
 		for _, g := range member[n.ID] {
-			groups = append(groups, v.group(g))
+			groups = append(groups, v.groupName(g))
 			f.About = append(f.About, aboutGroup(g.ID))
-			if g.Online && g.Voters >= 3 && v.spare(g) == 0 && votes(g, n.ID) {
-				thin = append(thin, v.group(g))
+			if g.Online && g.Voters >= 3 && v.faultTolerance(g) == 0 && isVoter(g, n.ID) {
+				atRisk = append(atRisk, v.groupName(g))
 			}
 		}
-		v.addWork(&f, v.lives[n.ID].said, groups)
-		if len(thin) > 0 {
-			f.Why += fmt.Sprintf(". Without it %s will stop if one more voter fails", list(thin))
+		v.addRoles(&f, v.histories[n.ID].response, groups)
+		if len(atRisk) > 0 {
+			f.Why += fmt.Sprintf(". Without it, %s will stop if one more voter fails", joinNames(atRisk))
 		}
 		out = append(out, f)
 	}
 	return out
 }
 
-// addWork adds to the finding of a lost node what it produced, served and was a member of, according to its last answer.
-// groups are those that still list it.
-func (v *view) addWork(f *finding, last *status.Node, groups []string) {
+// addRoles adds to the finding of a lost node what the node produced, served and was a member of, according to its last
+// response. groups names the groups that still list the node.
+func (v *view) addRoles(f *finding, last *status.Node, groups []string) {
 	var produced, served []string
 	if last != nil {
 		for _, s := range last.Streams {
@@ -84,76 +86,65 @@ func (v *view) addWork(f *finding, last *status.Node, groups []string) {
 		}
 		for _, g := range last.Groups {
 			if !g.Replaced {
-				groups = append(groups, v.group(&Group{Group: g}))
+				groups = append(groups, v.groupName(&Group{Group: g}))
 			}
 		}
 	}
 	f.About = unique(f.About)
-	say := func(did string, names []string) {
+	describe := func(did string, names []string) {
 		if len(names) > 0 {
-			f.Why += ". It " + did + " " + list(unique(names))
+			f.Why += ". It " + did + " " + joinNames(unique(names))
 		}
 	}
-	say("produced", produced)
-	say("served", served)
-	say("was a member of", groups)
+	describe("produced", produced)
+	describe("served", served)
+	describe("was a member of", groups)
 }
 
-// replaced reports whether a process with the name of a node has come since the node was lost, and so taken its place.
-// Processes of one program on one machine have the same name, and those that ran beside it replace nothing.
+// replaced reports whether a process with the same name has joined since node n was lost. Processes of one program on
+// one host share a name, so a process that ran alongside n does not replace it.
 func (v *view) replaced(n *status.Peer) bool {
 	return n.Name != "" && slices.ContainsFunc(v.Nodes, func(x status.Peer) bool {
-		return x.Answered && x.Name == n.Name && v.lives[x.ID].came.After(v.lives[n.ID].answered)
+		return x.Answered && x.Name == n.Name && v.histories[x.ID].joined.After(v.histories[n.ID].responded)
 	})
 }
 
-func (v *view) silenceTodo(problem string) string {
-	switch {
-	case strings.Contains(problem, ProcessEnded):
-		return "Start the program again. If the node is not needed any more, there is nothing to do: the others forget it after some minutes."
-	case strings.Contains(problem, "no status"):
-		return "Update the program on this node to see more of it."
-	default:
-		return v.fill("Check that the machine and the program run. " + doctorTodo)
-	}
-}
-
-// spare returns how many voters of a group can fail before it stops.
-func (v *view) spare(g *Group) int {
-	here := 0
+// faultTolerance returns how many more voters can fail before the group loses its quorum.
+func (v *view) faultTolerance(g *Group) int {
+	healthy := 0
 	for _, m := range g.Members {
 		if m.Voter && (m.Answered && m.Online || !m.Answered && m.Reachable) && m.Stalled.IsZero() {
-			here++
+			healthy++
 		}
 	}
-	return max(0, here-(g.Voters/2+1))
+	return max(0, healthy-(g.Voters/2+1))
 }
 
-func votes(g *Group, p id.PeerID) bool {
+func isVoter(g *Group, p id.PeerID) bool {
 	return slices.ContainsFunc(g.Members, func(m status.Member) bool { return m.ID == p && m.Voter })
 }
 
-// nodeNotes finds what nodes say is wrong with themselves, once for each kind.
+// nodeNotes returns the findings for the notes of nodes. Nodes with the same note share a finding.
 func (v *view) nodeNotes() (out []finding) {
-	for i := range v.answers {
-		a := &v.answers[i]
-		for _, note := range a.Notes {
-			out = v.add(out, remarkOn(nodeRemarks, note), note, a.ID, nil)
+	for i := range v.responses {
+		a := &v.responses[i]
+		for j, note := range a.Notes {
+			out = v.addNote(out, diagnose.CodeAt(a.NoteCodes, j), note, a.ID, nil)
 		}
 	}
 	return out
 }
 
-// apart finds the nodes that answer here, and that others cannot reach.
-func (v *view) apart() (out []finding) {
+// partitions returns a finding for each node that responds to this node but is unreachable for other nodes.
+func (v *view) partitions() (out []finding) {
 	type gap struct {
-		names, about []string // of those that cannot reach the node
-		since        time.Time
+		names, groupFinding []string // the nodes that cannot reach it
+		since               time.Time
 	}
 	gaps := make(map[id.PeerID]*gap)
-	for i := range v.answers {
-		a := &v.answers[i]
-		name, about := v.node(a.ID, ""), aboutNode(a.ID)
+	for i := range v.responses {
+		a := &v.responses[i]
+		name, about := v.nodeName(a.ID, ""), aboutNode(a.ID)
 		for _, p := range a.Peers {
 			if n := v.nodes[p.ID]; p.Lost.IsZero() || n == nil || !n.Answered {
 				continue
@@ -164,8 +155,8 @@ func (v *view) apart() (out []finding) {
 				gaps[p.ID] = g
 			}
 			g.names = append(g.names, name)
-			if len(g.about) < aboutMost {
-				g.about = append(g.about, about)
+			if len(g.groupFinding) < maxAbout {
+				g.groupFinding = append(g.groupFinding, about)
 			}
 		}
 	}
@@ -174,38 +165,40 @@ func (v *view) apart() (out []finding) {
 		if g == nil {
 			continue
 		}
-		f := finding{who: v.node(v.Nodes[i].ID, ""), many: "nodes are out of reach for others", patience: briefly, linger: briefly}
-		f.Kind, f.Level, f.About, f.apart = "apart", Warn, g.about, aboutNode(v.Nodes[i].ID)
-		f.Text = list(g.names) + " cannot reach " + f.who
-		f.Why = "the connection broke, and could not be made again since " + humanize.Moment(g.since)
-		f.Todo = v.fill(doctorTodo)
+		f := finding{subject: v.nodeName(v.Nodes[i].ID, ""), plural: "nodes are unreachable for other nodes", delay: shortGrace, resolveDelay: shortGrace}
+		f.Kind, f.Level, f.About, f.discriminator = "apart", diagnose.Warn, g.groupFinding, aboutNode(v.Nodes[i].ID)
+		f.Text = joinNames(g.names) + " cannot reach " + f.subject
+		v.setCause(&f, status.CodeUnreachable, "the connection has been down since "+humanize.Moment(g.since))
 		out = append(out, f)
 	}
 	return out
 }
 
-// add adds what a node says of itself, or of its part in a group. Nodes that say the same share a finding.
-func (v *view) add(out []finding, r remark, note string, from id.PeerID, g *Group) []finding {
-	f := finding{patience: briefly, linger: briefly, apart: r.text}
-	f.Kind, f.Level, f.Why, f.Todo = r.kind, r.level, note, v.fill(r.todo)
-	if r.kind == "note" {
-		f.apart = note
+// addNote appends the finding for a note of a node, or of a member if g is not nil. Nodes with the same note share a
+// finding.
+func (v *view) addNote(out []finding, code status.Code, note string, from id.PeerID, g *Group) []finding {
+	r := diagnose.ForNote(code)
+	f := finding{delay: shortGrace, resolveDelay: shortGrace, discriminator: r.Title}
+	f.Kind, f.Level = r.Kind, r.Level
+	v.setCause(&f, code, note)
+	if r.Kind == diagnose.OtherKind {
+		f.discriminator = note
 	}
 	if g != nil {
 		f.About = []string{aboutGroup(g.ID)}
-		f.apart += f.About[0]
-		r.text = strings.ReplaceAll(r.text, "{group}", v.group(g))
+		f.discriminator += f.About[0]
+		r.Title = strings.ReplaceAll(r.Title, "{group}", v.groupName(g))
 	}
 	f.About = append(f.About, aboutNode(from))
-	who := v.node(from, "")
-	f.Text, f.who = strings.ReplaceAll(r.text, "{who}", who), who
+	who := v.nodeName(from, "")
+	f.Text, f.subject = strings.ReplaceAll(r.Title, "{who}", who), who
 	for i := range out {
 		x := &out[i]
 		if x.key() == f.key() {
 			if !slices.Contains(x.About, aboutNode(from)) {
 				x.About = append(x.About, aboutNode(from))
-				x.who += ", " + who
-				x.Text = strings.ReplaceAll(r.text, "{who}", list(strings.Split(x.who, ", ")))
+				x.subject += ", " + who
+				x.Text = strings.ReplaceAll(r.Title, "{who}", joinNames(strings.Split(x.subject, ", ")))
 			}
 			return out
 		}
@@ -213,12 +206,13 @@ func (v *view) add(out []finding, r remark, note string, from id.PeerID, g *Grou
 	return append(out, f)
 }
 
-// unproduced finds the streams that have consumers and no producer. A consumer with an online condition reports that itself,
-// see streamFindings.
-func (v *view) unproduced() (out []finding) {
+// streamsWithoutProducer returns a finding for each stream that has consumers but no producer. A consumer with an
+// online condition reports that itself; see streamFindings.
+func (v *view) streamsWithoutProducer() (out []finding) {
 	produced := make(map[id.ID]bool)
 	for _, s := range v.Streams {
-		produced[s.ID] = produced[s.ID] || s.Producer || len(s.Channels) > 0 // then its producer only does not answer here
+		// A channel shows that there is a producer, even if it does not respond here.
+		produced[s.ID] = produced[s.ID] || s.Producer || len(s.Channels) > 0
 	}
 	var streams []id.ID
 	consumers := make(map[id.ID][]*Stream)
@@ -232,26 +226,27 @@ func (v *view) unproduced() (out []finding) {
 	}
 	for _, stream := range streams {
 		all := consumers[stream]
-		f := finding{who: all[0].Label(), many: "streams have no producer", patience: 2 * briefly, linger: briefly}
-		f.Kind, f.Level, f.About = "stream-no-producer", Warn, []string{aboutStream(stream)}
+		f := finding{subject: all[0].Label(), plural: "streams have no producer", delay: 2 * shortGrace, resolveDelay: shortGrace}
+		f.Kind, f.Level, f.About = "stream-no-producer", diagnose.Warn, []string{aboutStream(stream)}
 		var nodes []string
 		for _, s := range all {
-			nodes = append(nodes, v.node(s.Node, ""))
+			nodes = append(nodes, v.nodeName(s.Node, ""))
 		}
 		slices.Sort(nodes)
-		f.Text, f.Why = f.who+" has no producer", "its consumers on "+list(unique(nodes))+" receive no items"
+		f.Text = f.subject + " has no producer"
+		why := "its consumers on " + joinNames(unique(nodes)) + " receive no items"
 		if len(all) == 1 {
-			f.Why = "its consumer on " + nodes[0] + " receives no items"
+			why = "its consumer on " + nodes[0] + " receives no items"
 		}
-		f.Todo = v.fill("Start a node that produces the stream. If one runs, compare the names with “mosaik streams {network}”. If the stream is not needed any more, stop its consumers.")
+		v.setCause(&f, status.CodeNoProducer, why)
 		out = append(out, f)
 	}
 	return out
 }
 
-// follower reports whether a consumer belongs to the command "mosaik web" that serves this page, and waits for a producer.
-// Its clients get the reason themselves.
-func (v *view) follower(s *Stream) bool {
+// isSubscriber reports whether s is a consumer that this "mosaik web" process runs for an HTTP subscriber, and that is
+// waiting for a producer. The subscriber receives the reason directly.
+func (v *view) isSubscriber(s *Stream) bool {
 	n := v.nodes[s.Node]
 	return !s.Producer && s.Reason != "" && s.Node == v.Asker && n != nil && path.Base(n.Name) == "web"
 }
@@ -261,30 +256,30 @@ func (v *view) streamFindings() (out []finding) {
 		stream             id.ID
 		producer, consumer string
 	}
-	reported := make(map[refusal]bool) // by consumers
+	reported := make(map[refusal]bool) // rejections that consumers report
 	for _, s := range v.Streams {
 		for _, why := range s.Refused {
 			if n := v.nodes[s.Node]; n != nil && !s.Producer {
-				reported[refusal{s.ID, before(why, ": "), n.Label()}] = true
+				reported[refusal{s.ID, cutBefore(why, ": "), n.Label()}] = true
 			}
 		}
 	}
 	for i := range v.Streams {
 		s := &v.Streams[i]
-		name, node := s.Label(), v.node(s.Node, "")
-		f := finding{who: name + " on " + node, of: s.Node, patience: 2 * briefly, linger: briefly}
-		f.About, f.Level = []string{aboutStream(s.ID), aboutNode(s.Node)}, Warn
-		end := "consumer"
+		name, node := s.Label(), v.nodeName(s.Node, "")
+		f := finding{subject: name + " on " + node, node: s.Node, delay: 2 * shortGrace, resolveDelay: shortGrace}
+		f.About, f.Level = []string{aboutStream(s.ID), aboutNode(s.Node)}, diagnose.Warn
+		role := "consumer"
 		if s.Producer {
-			end = "producer"
+			role = "producer"
 		}
-		f.apart = f.About[0] + f.About[1] + end
-		if s.Reason != "" && !v.follower(s) {
+		f.discriminator = f.About[0] + f.About[1] + role
+		if s.Reason != "" && !v.isSubscriber(s) {
 			w := f
-			w.Kind, w.many = "stream-waits", "producers and consumers wait"
-			w.Text = fmt.Sprintf("the %s of %s on %s waits", end, name, node)
-			w.Why, w.Todo = s.Reason, v.todoOf(streamAdvice, s.Reason)
-			w.over = fmt.Sprintf("the %s of %s on %s waits no more", end, name, node)
+			w.Kind, w.plural = "stream-waits", "producers and consumers are blocked"
+			w.Text = fmt.Sprintf("the %s of %s on %s is blocked", role, name, node)
+			v.setCause(&w, s.Code, s.Reason)
+			w.resolved = fmt.Sprintf("the %s of %s on %s is unblocked", role, name, node)
 			out = append(out, w)
 		}
 		if s.Producer && s.DropRate > 0 {
@@ -292,103 +287,106 @@ func (v *view) streamFindings() (out []finding) {
 			var slow []string
 			for _, c := range s.Channels {
 				if c.DropRate > 0 {
-					slow = append(slow, v.node(c.Peer, c.Name))
+					slow = append(slow, v.nodeName(c.Peer, c.Name))
 				}
 			}
-			w.Kind, w.many, w.patience, w.linger = "stream-drops", "streams drop items", 0, 2*briefly
-			w.Text = fmt.Sprintf("%s drops %s items a second", name, rateText(s.DropRate))
-			w.Why = "it is sent on " + node + " faster than consumers take it"
+			w.Kind, w.plural, w.delay, w.resolveDelay = "stream-drops", "streams drop items", 0, 2*shortGrace
+			w.Text = fmt.Sprintf("%s drops %s items per second", name, formatRate(s.DropRate))
+			w.Why = node + " sends items faster than they are consumed"
 			if len(slow) > 0 {
-				w.Why = list(slow) + " take it more slowly than " + node + " sends it"
+				w.Why = node + " sends items faster than " + joinNames(slow) + " can consume them"
 			}
-			w.Todo = "Make the consumers faster, or start more with different keys. With OnLag(streams.Block) the producer waits for them."
-			w.over = name + " drops no items any more"
+			w.Todo = "Make the consumers faster, or start more with different keys. With OnLag(streams.Block), the producer waits for them."
+			w.resolved = name + " has stopped dropping items"
 			out = append(out, w)
 		}
-		for _, why := range s.Refused {
-			peer, own := before(why, ": "), ""
+		for j, why := range s.Refused {
+			code := diagnose.CodeAt(s.RefusedCodes, j)
+			peer, own := cutBefore(why, ": "), ""
 			if n := v.nodes[s.Node]; n != nil {
 				own = n.Label()
 			}
-			if v.silent[peer] || s.Producer && reported[refusal{s.ID, own, peer}] {
-				continue // which is a problem of its own
+			if v.unresponsive[peer] || s.Producer && reported[refusal{s.ID, own, peer}] {
+				continue // Another finding covers this.
 			}
 			w := f
-			if strings.Contains(why, notAllowed) && v.settled[own] && v.settled[peer] {
-				w.patience = 0 // both nodes have had time to get their tickets
+			if code == status.CodeNotAllowed && v.settled[own] && v.settled[peer] {
+				w.delay = 0 // Both nodes have had time to get their tickets.
 			}
-			w.Kind, w.many, w.apart = "stream-refused", "subscriptions are refused", f.apart+peer
-			w.Text = fmt.Sprintf("the %s of %s on %s has no connection to %s", end, name, node, peer)
-			w.Why, w.Todo = why, v.todoOf(streamAdvice, why)
+			w.Kind, w.plural, w.discriminator = "stream-refused", "subscriptions are rejected", f.discriminator+peer
+			w.Text = fmt.Sprintf("the %s of %s on %s has no connection to %s", role, name, node, peer)
+			v.setCause(&w, code, why)
 			out = append(out, w)
 		}
 	}
 	return out
 }
 
-// failsOften is the share of calls that fail from which it is a problem.
-const failsOften = 0.05
+// maxFailureRatio is the share of failed calls above which a function has a problem.
+const maxFailureRatio = 0.05
 
 func (v *view) functionFindings() (out []finding) {
 	for i := range v.Functions {
 		fn := &v.Functions[i]
-		name, node := fn.Name, v.node(fn.Node, "")
+		name, node := fn.Name, v.nodeName(fn.Node, "")
 		if name == "" {
 			name = fn.ID.Short()
 		}
-		f := finding{who: name + " on " + node, of: fn.Node, patience: briefly, linger: 2 * briefly}
-		f.About, f.Level = []string{aboutFunction(fn.ID), aboutNode(fn.Node)}, Warn
-		f.apart = f.About[0] + f.About[1]
+		f := finding{subject: name + " on " + node, node: fn.Node, delay: shortGrace, resolveDelay: 2 * shortGrace}
+		f.About, f.Level = []string{aboutFunction(fn.ID), aboutNode(fn.Node)}, diagnose.Warn
+		f.discriminator = f.About[0] + f.About[1]
 		if fn.Reason != "" {
 			w := f
-			w.Kind, w.many, w.Level = "function-waits", "callers wait", Error
-			w.Text = fmt.Sprintf("calls of %s by %s wait", name, node)
-			w.Why, w.Todo, w.over = fn.Reason, v.todoOf(functionAdvice, fn.Reason), fmt.Sprintf("calls of %s by %s wait no more", name, node)
+			w.Kind, w.plural, w.Level = "function-waits", "callers are blocked", diagnose.Error
+			w.Text = fmt.Sprintf("calls of %s by %s are blocked", name, node)
+			v.setCause(&w, fn.Code, fn.Reason)
+			w.resolved = fmt.Sprintf("calls of %s by %s are unblocked", name, node)
 			out = append(out, w)
 		}
-		if fn.Serves && fn.FailRate > failsOften*fn.Rate {
+		if fn.Serves && fn.FailRate > maxFailureRatio*fn.Rate {
 			w := f
-			w.Kind, w.many = "function-fails", "functions fail often"
+			w.Kind, w.plural = "function-fails", "functions fail often"
 			w.Text = fmt.Sprintf("%s fails in %.0f %% of the calls on %s", name, 100*fn.FailRate/fn.Rate, node)
-			w.Why = "the function returned errors, " + rateText(fn.FailRate) + " a second"
-			w.Todo = "The callers have the errors: look at their logs, or call the function with “" + v.fill("mosaik call {network} ") + quote(name) + "”."
-			w.over = name + " on " + node + " fails no more than usual"
+			w.Why = "the function returns " + formatRate(fn.FailRate) + " errors per second"
+			w.Todo = fmt.Sprintf(`Check the errors in the callers' logs, or call the function with "mosaik call %s %s".`,
+				diagnose.ShellQuote(v.network), diagnose.ShellQuote(name))
+			w.resolved = "the error rate of " + name + " on " + node + " is back to normal"
 			out = append(out, w)
 		}
 		if fn.Serves && fn.Waiting > 0 {
 			w := f
-			w.Kind, w.many, w.patience = "function-busy", "functions have more calls than they can run", 2*briefly
-			w.Text = fmt.Sprintf("%s of %s wait on %s", humanize.Count(fn.Waiting, "call"), name, node)
-			w.Why = "it runs as many as it may: " + humanize.Number(fn.Running)
-			w.Todo = "Start more nodes that serve it, or raise its Concurrency."
-			w.over = "no calls of " + name + " wait on " + node + " any more"
+			w.Kind, w.plural, w.delay = "function-busy", "functions have more calls than they can run", 2*shortGrace
+			w.Text = fmt.Sprintf("%s has %s queued on %s", name, humanize.Count(fn.Waiting, "call"), node)
+			v.setCause(&w, status.CodeHandlersBusy, "it has reached its concurrency limit of "+humanize.Number(fn.Running))
+			w.resolved = name + " has no queued calls on " + node
 			out = append(out, w)
 		}
-		for why := range strings.Lines(fn.Refusals) {
-			if v.silent[before(why, ": ")] {
+		codes := diagnose.RefusalCodes(&fn.Function)
+		for j, why := range slices.Collect(strings.Lines(fn.Refusals)) {
+			if v.unresponsive[cutBefore(why, ": ")] {
 				continue
 			}
 			w := f
 			why = strings.TrimSpace(why)
-			w.Kind, w.many, w.apart = "function-refused", "calls are refused", f.apart+before(why, ": ")
-			w.Text = fmt.Sprintf("%s refuses %s", node, before(why, ": "))
+			w.Kind, w.plural, w.discriminator = "function-refused", "calls are rejected", f.discriminator+cutBefore(why, ": ")
+			w.Text = fmt.Sprintf("%s rejects %s", node, cutBefore(why, ": "))
 			if !fn.Serves {
-				w.Text = fmt.Sprintf("%s does not serve %s for %s", before(why, ": "), name, node)
+				w.Text = fmt.Sprintf("%s does not serve %s for %s", cutBefore(why, ": "), name, node)
 			}
-			w.Why, w.Todo = why, v.todoOf(functionAdvice, why)
+			v.setCause(&w, diagnose.CodeAt(codes, j), why)
 			out = append(out, w)
 		}
 	}
 	return out
 }
 
-func before(text, sep string) string {
+func cutBefore(text, sep string) string {
 	first, _, _ := strings.Cut(text, sep)
 	return first
 }
 
-// rateText returns a rate with as many digits as say something.
-func rateText(r float64) string {
+// formatRate formats a rate, with one decimal if it is below 10.
+func formatRate(r float64) string {
 	if r < 10 {
 		return fmt.Sprintf("%.1f", r)
 	}

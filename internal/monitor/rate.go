@@ -6,63 +6,63 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// meter is one counter of one node.
-type meter struct {
-	node  id.PeerID
-	thing id.ID // a group, a stream or a function
-	count counter
-	peer  id.PeerID // at the other end of a channel; zero: all together
-	nth   int       // of several alike on the node, such as callers of one function
+// counterKey identifies one counter of one node.
+type counterKey struct {
+	node   id.PeerID
+	object id.ID // the group, stream or function
+	kind   counterKind
+	peer   id.PeerID // the peer at the other end of a channel; zero for the total
+	index  int       // distinguishes equal keys on one node, such as several callers of a function
 }
 
-type counter uint8
+type counterKind uint8
 
 const (
-	commands counter = iota
+	commands counterKind = iota
 	producers
 	consumers
 	handlers
 	callers
-	dropped counter = 1 << 7 // with one of the others: what was dropped, or has failed
+	dropped counterKind = 1 << 7 // a flag that selects the dropped items or failed calls of another counter
 )
 
-// meterSpan is the least time over which a rate is taken: over shorter ones it jumps.
-const meterSpan = 900 * time.Millisecond
+// minRateWindow is the shortest time over which a rate is measured. Shorter windows make the rate erratic.
+const minRateWindow = 900 * time.Millisecond
 
-// meters turn counters into rates.
-type meters struct {
-	all   map[meter]*reading
-	round uint64
+// rateTracker converts counters to rates.
+type rateTracker struct {
+	readings map[counterKey]*reading
+	round    uint64
 }
 
 type reading struct {
 	count uint64
 	at    time.Time
-	rate  float64 // per second, until then
-	round uint64  // of the latest read
+	rate  float64 // per second, in the window that ends at at
+	round uint64  // the round in which the counter was last read
 }
 
-// begin starts a round: meters that are not read before its end are forgotten.
-func (m *meters) begin() {
-	if m.all == nil {
-		m.all = make(map[meter]*reading)
+// startRound starts a round. finishRound forgets the counters that were not read in it.
+func (m *rateTracker) startRound() {
+	if m.readings == nil {
+		m.readings = make(map[counterKey]*reading)
 	}
 	m.round++
 }
 
-// read returns the rate of a counter that had a value at a time. The first value has the rate zero, and so does one that is
-// less than the one before, as after a restart.
-func (m *meters) read(k meter, count uint64, at time.Time) float64 {
-	r := m.all[k]
+// read records the value of a counter and returns its rate. The rate is zero for the first value, and after the counter
+// has decreased, as it does when a node restarts.
+func (m *rateTracker) read(k counterKey, count uint64, at time.Time) float64 {
+	r := m.readings[k]
 	for r != nil && r.round == m.round {
-		k.nth++
-		r = m.all[k]
+		k.index++
+		r = m.readings[k]
 	}
 	if r == nil || count < r.count {
 		r = &reading{count: count, at: at}
-		m.all[k] = r
+		m.readings[k] = r
 	}
-	if span := at.Sub(r.at); span >= meterSpan {
+	if span := at.Sub(r.at); span >= minRateWindow {
 		r.rate = float64(count-r.count) / span.Seconds()
 		r.count, r.at = count, at
 	}
@@ -70,10 +70,10 @@ func (m *meters) read(k meter, count uint64, at time.Time) float64 {
 	return r.rate
 }
 
-func (m *meters) end() {
-	for k, r := range m.all {
+func (m *rateTracker) finishRound() {
+	for k, r := range m.readings {
 		if r.round != m.round {
-			delete(m.all, k)
+			delete(m.readings, k)
 		}
 	}
 }

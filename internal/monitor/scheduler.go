@@ -10,176 +10,180 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// poll decides when to ask which node, and when to make a state of what is known. It is pure, and for one goroutine.
-type poll struct {
+// scheduler decides when to poll each node and when to build a state. It performs no I/O and reads no clock. It is
+// owned by the watcher's goroutine.
+type scheduler struct {
 	self     id.PeerID
-	unlisted bool // this node is not one of the network, and learns only from those that it asks which there are
-	began    time.Time
-	own      status.Node // the latest of this node
+	unlisted bool // this node is not in other catalogs, so it must fetch the list of nodes itself
+	started  time.Time
+	own      status.Node // the latest status of this node
 	targets  map[id.PeerID]*target
-	order    []id.PeerID // of targets, as they are listed
-	asking   int
-	every    time.Duration // each node is asked, while states are read
-	resting  bool
-	allowed  float64 // questions that may be asked now
+	order    []id.PeerID // the keys of targets, in the order of the catalog
+	inFlight int
+	every    time.Duration // the poll interval while states are being read
+	idle     bool
+	tokens   float64 // the requests that the rate limit currently allows
 
-	ticked   time.Time
-	looked   time.Time // at the own catalog
-	relook   bool      // it has changed
-	compared time.Time
-	made     time.Time // the latest state
-	news     bool      // something is known that it does not have
-	hurry    bool      // that is urgent
+	lastTick       time.Time
+	lastRefresh    time.Time // when the local status was last read
+	catalogChanged bool      // the catalog has changed since then
+	lastSync       time.Time
+	lastState      time.Time // when the latest state was built
+	dirty          bool      // the latest state lacks some information
+	dirtyUrgent    bool      // that information is urgent
 }
 
-// target is another node.
+// target is a node that is polled.
 type target struct {
-	peer    status.Peer
-	answer  *Answer
-	problem string    // why it does not answer
-	asked   time.Time // last
-	next    time.Time // when to ask it
-	hot     time.Time // it is asked more often until then
-	asking  bool
-	broke   bool // the connection did, with the latest question
+	peer        status.Peer
+	response    *Response
+	problem     reason.Reason // why the node does not respond
+	lastPoll    time.Time     // when it was last polled
+	nextPoll    time.Time     // when it is polled next
+	urgentUntil time.Time     // it is polled at urgentInterval until this time
+	inFlight    bool
+	broke       bool // the connection broke during the last request
 }
 
-func newPoll(self id.PeerID, unlisted bool, now time.Time) *poll {
-	return &poll{self: self, unlisted: unlisted, began: now, ticked: now, targets: make(map[id.PeerID]*target), every: askEvery}
+func newScheduler(self id.PeerID, unlisted bool, now time.Time) *scheduler {
+	return &scheduler{self: self, unlisted: unlisted, started: now, lastTick: now, targets: make(map[id.PeerID]*target), every: pollInterval}
 }
 
-// look takes in what this node knows by itself.
-func (p *poll) look(now time.Time, own status.Node, gone func(*status.Peer) bool) {
-	p.own, p.looked, p.relook, p.news = own, now, false, true
+// refresh updates the targets from the status of this node. exited reports whether a peer's process is known to have
+// exited.
+func (p *scheduler) refresh(now time.Time, own status.Node, exited func(*status.Peer) bool) {
+	p.own, p.lastRefresh, p.catalogChanged, p.dirty = own, now, false, true
 	before := p.targets
 	p.targets, p.order = make(map[id.PeerID]*target, len(own.Peers)), p.order[:0]
 	for _, peer := range own.Peers {
 		t := before[peer.ID]
 		if t == nil {
-			t = &target{problem: NotAsked, next: now}
+			t = &target{problem: NotPolled, nextPoll: now}
 		}
 		t.peer = peer
 		if !peer.Lost.IsZero() {
-			why := "it cannot be reached since " + humanize.Moment(peer.Lost)
-			if gone(&peer) {
-				why = ProcessEnded
+			why := reason.New(status.CodeUnreachable, "it has been unreachable since "+humanize.Moment(peer.Lost))
+			if exited(&peer) {
+				why = ProcessExited
 			}
-			p.hurry = p.hurry || t.answer != nil || t.problem != why
-			t.answer, t.problem = nil, why
+			p.dirtyUrgent = p.dirtyUrgent || t.response != nil || t.problem != why
+			t.response, t.problem = nil, why
 		}
 		p.targets[peer.ID] = t
 		p.order = append(p.order, peer.ID)
 	}
-	p.hurry = p.hurry || len(before) > len(p.targets)
-	p.every = max(askEvery, time.Duration(len(p.order))*time.Second/askMost)
+	p.dirtyUrgent = p.dirtyUrgent || len(before) > len(p.targets)
+	p.every = max(pollInterval, time.Duration(len(p.order))*time.Second/maxRequestRate)
 }
 
-// rest has nodes asked less often, or as usual again.
-func (p *poll) rest(resting bool) {
-	if p.resting && !resting {
+// setIdle switches between the normal and the idle poll interval.
+func (p *scheduler) setIdle(idle bool) {
+	if p.idle && !idle {
 		for _, t := range p.targets {
-			t.next = p.ticked
+			t.nextPoll = p.lastTick
 		}
 	}
-	p.resting = resting
+	p.idle = idle
 }
 
-// interval returns how often each node is asked.
-func (p *poll) interval() time.Duration { return max(p.every, p.pause()) }
+// interval returns the interval at which each node is polled.
+func (p *scheduler) interval() time.Duration { return max(p.every, p.stateInterval()) }
 
-// pause returns the time between two states when nothing urgent happens.
-func (p *poll) pause() time.Duration {
-	if p.resting {
-		return restEvery
+// stateInterval returns the time between two states when nothing urgent happens.
+func (p *scheduler) stateInterval() time.Duration {
+	if p.idle {
+		return idleInterval
 	}
-	return stateEvery
+	return normalStateInterval
 }
 
-// lookDue reports whether to take in again what this node knows by itself.
-func (p *poll) lookDue(now time.Time) bool {
-	since := now.Sub(p.looked)
-	return since >= p.pause() || p.relook && since >= stateUrgent
+// refreshDue reports whether the status of this node should be read again.
+func (p *scheduler) refreshDue(now time.Time) bool {
+	since := now.Sub(p.lastRefresh)
+	return since >= p.stateInterval() || p.catalogChanged && since >= minStateInterval
 }
 
-// due returns the nodes to ask now.
-func (p *poll) due(now time.Time) (out []id.PeerID) {
-	p.allowed = min(p.allowed+now.Sub(p.ticked).Seconds()*askMost, askMost/10)
-	p.ticked = now
+// due returns the nodes to poll now, and marks their requests as in flight.
+func (p *scheduler) due(now time.Time) (out []id.PeerID) {
+	p.tokens = min(p.tokens+now.Sub(p.lastTick).Seconds()*maxRequestRate, maxRequestRate/10)
+	p.lastTick = now
 	var late []*target
 	for _, peer := range p.order {
-		if t := p.targets[peer]; !t.asking && !now.Before(t.next) && t.peer.Lost.IsZero() {
+		if t := p.targets[peer]; !t.inFlight && !now.Before(t.nextPoll) && t.peer.Lost.IsZero() {
 			late = append(late, t)
 		}
 	}
-	slices.SortStableFunc(late, func(a, b *target) int { return cmp.Compare(a.next.UnixNano(), b.next.UnixNano()) })
+	slices.SortStableFunc(late, func(a, b *target) int { return cmp.Compare(a.nextPoll.UnixNano(), b.nextPoll.UnixNano()) })
 	for _, t := range late {
-		if p.allowed < 1 || p.asking >= askAtOnce {
+		if p.tokens < 1 || p.inFlight >= maxInFlight {
 			break
 		}
-		p.allowed--
-		p.asking++
-		t.asking, t.asked = true, now
+		p.tokens--
+		p.inFlight++
+		t.inFlight, t.lastPoll = true, now
 		every := p.interval()
-		if now.Before(t.hot) {
-			every = askUrgent
+		if now.Before(t.urgentUntil) {
+			every = urgentInterval
 		}
-		t.next = now.Add(every)
+		t.nextPoll = now.Add(every)
 		out = append(out, t.peer.ID)
 	}
 	return out
 }
 
-// urgent has some nodes asked sooner and more often.
-func (p *poll) urgent(now time.Time, peers []id.PeerID) {
+// prioritize polls the given nodes sooner and more often, for urgentPeriod.
+func (p *scheduler) prioritize(now time.Time, peers []id.PeerID) {
 	for _, peer := range peers {
 		t := p.targets[peer]
-		if t == nil || now.Sub(t.hot) < urgentFor && !now.Before(t.hot) {
-			continue // it was, for long enough
+		if t == nil || now.Sub(t.urgentUntil) < urgentPeriod && !now.Before(t.urgentUntil) {
+			continue // Its urgent period has just expired.
 		}
-		if !now.Before(t.hot) {
-			t.hot = now.Add(urgentFor)
+		if !now.Before(t.urgentUntil) {
+			t.urgentUntil = now.Add(urgentPeriod)
 		}
-		if soon := t.asked.Add(askUrgent); soon.Before(t.next) {
-			t.next = soon
+		if soon := t.lastPoll.Add(urgentInterval); soon.Before(t.nextPoll) {
+			t.nextPoll = soon
 		}
 	}
 }
 
-// answered takes in what became of a question.
-func (p *poll) answered(r result) {
-	p.asking--
+// handleResult records the result of a request.
+func (p *scheduler) handleResult(r result) {
+	p.inFlight--
 	t := p.targets[r.peer]
 	if t == nil {
-		return // it has left
+		return // The node has left.
 	}
-	t.asking = false
-	again := t.broke
+	t.inFlight = false
+	brokeBefore := t.broke
 	t.broke = r.err != nil && link.CodeOf(r.err) == link.CodeUnexpectedClose
 	switch {
-	case !t.peer.Lost.IsZero(): // which is newer
-	case t.broke && !again && t.answer != nil:
-		t.next = r.at.Add(tick) // the next question tells what has become of it
+	case !t.peer.Lost.IsZero(): // The catalog has newer information.
+	case t.broke && !brokeBefore && t.response != nil:
+		t.nextPoll = r.at.Add(tick) // The next request shows whether the node is still there.
 	case r.err == nil:
-		if t.answer != nil {
-			p.hurry = p.hurry || moved(t.answer.Node.Groups, r.node.Groups)
+		if t.response != nil {
+			p.dirtyUrgent = p.dirtyUrgent || groupsChanged(t.response.Node.Groups, r.node.Groups)
 		} else {
-			p.hurry = p.hurry || t.problem != NotAsked
+			p.dirtyUrgent = p.dirtyUrgent || t.problem != NotPolled
 		}
-		t.answer, t.problem = &Answer{r.node, r.at}, ""
-	case link.CodeOf(r.err) == link.CodeOverloaded && t.answer != nil:
-		// It answers others, and this node with the next question.
+		t.response, t.problem = &Response{r.node, r.at}, reason.Reason{}
+	case link.CodeOf(r.err) == link.CodeOverloaded && t.response != nil:
+		// The node is busy with other requests. Keep its previous response.
 	default:
-		p.hurry = p.hurry || t.answer != nil
-		t.answer, t.problem = nil, node.StatusFailure(r.err, askTimeout).Text
+		p.dirtyUrgent = p.dirtyUrgent || t.response != nil
+		t.response, t.problem = nil, node.StatusFailure(r.err, requestTimeout)
 	}
-	p.news = true
+	p.dirty = true
 }
 
-// moved reports whether a group has another leader, or has gone online or offline.
-func moved(before, now []status.Group) bool {
+// groupsChanged reports whether a node has joined or left a group, or whether a group has changed its leader, gone
+// online or offline, or failed.
+func groupsChanged(before, now []status.Group) bool {
 	if len(before) != len(now) {
 		return true
 	}
@@ -193,53 +197,57 @@ func moved(before, now []status.Group) bool {
 	})
 }
 
-// compareDue reports whether to learn from another node which nodes there are. The next time is as far off as the next state.
-func (p *poll) compareDue(now time.Time) bool {
-	if !p.unlisted || now.Sub(p.compared) < p.pause() {
+// syncDue reports whether an unlisted node should fetch the list of nodes from a peer. It does so once per state
+// interval.
+func (p *scheduler) syncDue(now time.Time) bool {
+	if !p.unlisted || now.Sub(p.lastSync) < p.stateInterval() {
 		return false
 	}
-	p.compared = now
+	p.lastSync = now
 	return true
 }
 
-// any returns one of the nodes that answer.
-func (p *poll) any() (id.PeerID, bool) {
+// randomResponder returns a random node that responds.
+func (p *scheduler) randomResponder() (id.PeerID, bool) {
 	for _, i := range rand.Perm(len(p.order)) {
-		if t := p.targets[p.order[i]]; t.answer != nil {
+		if t := p.targets[p.order[i]]; t.response != nil {
 			return p.order[i], true
 		}
 	}
 	return id.PeerID{}, false
 }
 
-// stateDue reports whether to make a state now.
-func (p *poll) stateDue(now time.Time) bool {
-	if p.made.IsZero() && now.Sub(p.began) < firstWithin && (len(p.order) == 0 || slices.ContainsFunc(p.order, p.pending)) {
+// stateDue reports whether a state should be built now.
+func (p *scheduler) stateDue(now time.Time) bool {
+	if p.lastState.IsZero() && now.Sub(p.started) < firstStateTimeout && (len(p.order) == 0 || slices.ContainsFunc(p.order, p.pending)) {
 		return false
 	}
-	since := now.Sub(p.made)
-	return p.news && (since >= p.pause() || p.hurry && since >= stateUrgent)
+	since := now.Sub(p.lastState)
+	return p.dirty && (since >= p.stateInterval() || p.dirtyUrgent && since >= minStateInterval)
 }
 
-func (p *poll) pending(peer id.PeerID) bool { return p.targets[peer].problem == NotAsked }
+func (p *scheduler) pending(peer id.PeerID) bool { return p.targets[peer].problem == NotPolled }
 
-// round returns what is known.
-func (p *poll) round(now time.Time, name string) Round {
-	p.made, p.news, p.hurry = now, false, false
-	r := Round{Network: p.own.Network, Name: name, At: now, Asker: p.self, Notes: p.own.Notes, Every: p.interval()}
+// round returns the input for the next state.
+func (p *scheduler) round(now time.Time, name string) Round {
+	p.lastState, p.dirty, p.dirtyUrgent = now, false, false
+	r := Round{
+		Network: p.own.Network, Name: name, At: now, Asker: p.self, Every: p.interval(),
+		Notes: p.own.Notes, NoteCodes: p.own.NoteCodes,
+	}
 	if !p.unlisted {
 		r.Nodes = append(r.Nodes, status.Peer{
 			ID: p.own.ID, Name: p.own.Name, Addrs: p.own.Addrs, Tags: []string{}, Started: p.own.Started, Seen: now,
 		})
-		r.Answers = append(r.Answers, Answer{p.own, p.looked})
+		r.Responses = append(r.Responses, Response{p.own, p.lastRefresh})
 	}
 	for _, peer := range p.order {
 		t := p.targets[peer]
 		n := t.peer
-		n.Problem = t.problem
+		n.Problem, n.ProblemCode = t.problem.Text, t.problem.Code
 		r.Nodes = append(r.Nodes, n)
-		if t.answer != nil {
-			r.Answers = append(r.Answers, *t.answer)
+		if t.response != nil {
+			r.Responses = append(r.Responses, *t.response)
 		}
 	}
 	return r

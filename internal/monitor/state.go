@@ -1,48 +1,49 @@
-// Package monitor keeps a view of a running network for the web page and for programs: what all nodes say of themselves, how
-// fast things go, what is wrong, why and what to do about it, and what has happened. [Core] decides all of that and is
-// pure; [Watcher] asks the nodes.
+// Package monitor maintains a view of a running network for the web page and its API: the status of all nodes, rates,
+// current problems with advice, and a log of events. [Watcher] polls the nodes. [Analyzer] derives the view from their
+// responses and performs no I/O.
 package monitor
 
 import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// State is a network at one moment: what [status.Network] has, with rates, problems and events. All rates are per second.
-// Its JSON form is for programs too: later versions only add to it.
+// State describes a network at one point in time. It extends [status.Network] with rates, problems and events. All
+// rates are per second. Later releases only add to its JSON form.
 type State struct {
 	ID        id.ID         `json:"id"`
 	Name      string        `json:"name,omitempty"`
-	At        time.Time     `json:"at"`        // by the clock of the node that asks
-	Asker     id.PeerID     `json:"asker"`     // the node that asks, from which paths and round-trip times are seen
-	Nodes     []status.Peer `json:"nodes"`     // by name
-	Groups    []Group       `json:"groups"`    // those that take no commands first
-	Streams   []Stream      `json:"streams"`   // one for each producer and each consumer
-	Functions []Function    `json:"functions"` // one for each that is served, and each caller
-	Notes     []string      `json:"notes"`     // of the node that asks
-	Problems  []Problem     `json:"problems"`  // what is wrong now, the worst first
-	Events    []Event       `json:"events"`    // the latest 500, the newest first
-	Every     float64       `json:"every_ms"`  // how often each node is asked, in milliseconds
+	At        time.Time     `json:"at"`                   // by the clock of the polling node
+	Asker     id.PeerID     `json:"asker"`                // the polling node, from which paths and round-trip times are measured
+	Nodes     []status.Peer `json:"nodes"`                // sorted by name
+	Groups    []Group       `json:"groups"`               // offline groups first
+	Streams   []Stream      `json:"streams"`              // one element per producer and per consumer
+	Functions []Function    `json:"functions"`            // one element per handler and per caller
+	Notes     []string      `json:"notes"`                // the notes of the polling node
+	NoteCodes []status.Code `json:"note_codes,omitempty"` // the code of each note
+	Problems  []Problem     `json:"problems"`             // the current problems, most severe first
+	Events    []Event       `json:"events"`               // the latest 500 events, newest first
+	Every     float64       `json:"every_ms"`             // the poll interval of each node, in milliseconds
 }
 
-// Group is a group with its rate. Behind of its members is how far they lag at one moment, though they were asked at
-// different ones.
+// Group is a group with its rate. The lag of its members is corrected for their having been polled at different times.
 type Group struct {
 	status.Group
-	Rate float64 `json:"rate"` // commands that are applied
+	Rate float64 `json:"rate"` // applied commands
 }
 
 // Stream is a producer or a consumer with its rates.
 type Stream struct {
 	status.Stream
-	Rate     float64   `json:"rate"`      // items that were sent by the program, or arrived
-	DropRate float64   `json:"drop_rate"` // items that were dropped
+	Rate     float64   `json:"rate"`      // items sent by the program, or received
+	DropRate float64   `json:"drop_rate"` // dropped items
 	Channels []Channel `json:"channels"`
 }
 
-// Channel connects a producer with a consumer.
+// Channel is a channel between a producer and a consumer, with its rates.
 type Channel struct {
 	status.Channel
 	Rate     float64 `json:"rate"`
@@ -52,41 +53,31 @@ type Channel struct {
 // Function is a function that a node serves or calls, with its rates.
 type Function struct {
 	status.Function
-	Rate     float64 `json:"rate"`      // calls that were answered, errors of the function included
-	FailRate float64 `json:"fail_rate"` // calls that failed, see [status.Function]
+	Rate     float64 `json:"rate"`      // completed calls, including calls for which the function returned an error
+	FailRate float64 `json:"fail_rate"` // failed calls, see [status.Function.Failed]
 }
 
-// Level says how urgent something is.
-type Level string
-
-const (
-	// Info needs no operator.
-	Info Level = "info"
-	// Warn is for what works now, and may not for long, or not for all.
-	Warn Level = "warn"
-	// Error is for what does not work.
-	Error Level = "error"
-)
-
-// Problem is something that is wrong now.
+// Problem is a current fault.
 type Problem struct {
-	Kind  string    `json:"kind"` // such as group-offline
-	Level Level     `json:"level"`
-	About []string  `json:"about"` // what it concerns, foremost first: nodes/ID, groups/ID, streams/ID or functions/ID
-	Text  string    `json:"text"`  // what is wrong
-	Why   string    `json:"why,omitempty"`
-	Todo  string    `json:"todo"` // what an operator can do about it
-	Since time.Time `json:"since"`
+	Kind  string         `json:"kind"` // for example group-offline
+	Level diagnose.Level `json:"level"`
+	// the affected objects, most important first: nodes/ID, groups/ID, streams/ID or functions/ID
+	About []string    `json:"about"`
+	Text  string      `json:"text"` // the headline
+	Why   string      `json:"why,omitempty"`
+	Code  status.Code `json:"code,omitempty"` // the cause; empty for problems that are derived from rates
+	Todo  string      `json:"todo"`           // the advice for an operator
+	Since time.Time   `json:"since"`
 }
 
-// Event is something that has happened.
+// Event is an entry of the event log.
 type Event struct {
-	N     uint64    `json:"n"` // grows by one with each event
-	At    time.Time `json:"at"`
-	Kind  string    `json:"kind"` // joined, left, restarted, leader, or the kind of a problem that has begun or ended
-	Level Level     `json:"level"`
-	About []string  `json:"about"` // as in [Problem]
-	Text  string    `json:"text"`
-	Why   string    `json:"why,omitempty"`
-	Todo  string    `json:"todo,omitempty"`
+	N     uint64         `json:"n"` // the sequence number, which grows by one with each event
+	At    time.Time      `json:"at"`
+	Kind  string         `json:"kind"` // joined, left, restarted, leader, or the kind of a new or resolved problem
+	Level diagnose.Level `json:"level"`
+	About []string       `json:"about"` // as in [Problem]
+	Text  string         `json:"text"`
+	Why   string         `json:"why,omitempty"`
+	Todo  string         `json:"todo,omitempty"`
 }

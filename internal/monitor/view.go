@@ -7,70 +7,65 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// view is a state with what is needed to judge it.
+// view is a state with the indexes that are needed to find its faults.
 type view struct {
 	*State
-	network string // as a shell takes it
-	at      time.Time
-	nodes   map[id.PeerID]*status.Peer
-	answers []status.Node
-	lives   map[id.PeerID]life
-	called  map[string]int  // how many nodes and groups have a name
-	silent  map[string]bool // nodes that do not answer, as others call them
-	settled map[string]bool // nodes that have not just started, likewise
+	network      string // the name of the network, or its id
+	at           time.Time
+	nodes        map[id.PeerID]*status.Peer
+	responses    []status.Node
+	histories    map[id.PeerID]nodeHistory
+	nameCount    map[string]int  // the number of nodes and groups with each name
+	unresponsive map[string]bool // by label: the node does not respond
+	settled      map[string]bool // by label: the node is past its grace period after starting
 }
 
-func newView(s *State, answers []status.Node) *view {
-	v := &view{State: s, network: quote(cmp.Or(s.Name, s.ID.String())), at: s.At, answers: answers,
-		nodes: make(map[id.PeerID]*status.Peer, len(s.Nodes)), called: make(map[string]int), silent: make(map[string]bool), settled: make(map[string]bool)}
+func newView(s *State, responses []status.Node) *view {
+	v := &view{State: s, network: cmp.Or(s.Name, s.ID.String()), at: s.At, responses: responses,
+		nodes: make(map[id.PeerID]*status.Peer, len(s.Nodes)), nameCount: make(map[string]int), unresponsive: make(map[string]bool), settled: make(map[string]bool)}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		v.nodes[n.ID] = n
-		v.called["node "+n.Name]++
-		v.settled[n.Label()] = s.At.Sub(n.Started) >= 2*briefly
+		v.nameCount["node "+n.Name]++
+		v.settled[n.Label()] = s.At.Sub(n.Started) >= 2*shortGrace
 		if !n.Answered {
-			v.silent[n.Label()] = true
+			v.unresponsive[n.Label()] = true
 		}
 	}
 	ids := make(map[id.ID]bool)
 	for _, g := range s.Groups {
 		if !ids[g.ID] {
 			ids[g.ID] = true
-			v.called["group "+g.Name]++
+			v.nameCount["group "+g.Name]++
 		}
 	}
 	return v
 }
 
-// quote returns a name as an argument in a shell.
-func quote(name string) string {
-	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:@", r)
-	}
-	if name != "" && strings.IndexFunc(name, func(r rune) bool { return !plain(r) }) < 0 {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+// setCause sets the cause of a finding, and the advice for it.
+func (v *view) setCause(f *finding, code status.Code, why string) {
+	f.Code, f.Why, f.Todo = code, why, diagnose.For(code).Text(v.network)
 }
 
-// node returns the name of a node, with the beginning of its id if others have the name too.
-func (v *view) node(p id.PeerID, name string) string {
+// nodeName returns the display name of a node. It includes the short id if the name is not unique.
+func (v *view) nodeName(p id.PeerID, name string) string {
 	if n := v.nodes[p]; n != nil {
 		name = n.Name
 	}
-	if name == "" || v.called["node "+name] > 1 {
+	if name == "" || v.nameCount["node "+name] > 1 {
 		return (&status.Peer{ID: p, Name: name}).Label()
 	}
 	return name
 }
 
-// group returns the name of a group, with the beginning of its id if others have the name too.
-func (v *view) group(g *Group) string {
-	if g.Name == "" || v.called["group "+g.Name] > 1 {
+// groupName returns the display name of a group. It includes the short id if the name is not unique.
+func (v *view) groupName(g *Group) string {
+	if g.Name == "" || v.nameCount["group "+g.Name] > 1 {
 		return g.Label()
 	}
 	return g.Name
@@ -81,8 +76,8 @@ func aboutStream(s id.ID) string   { return "streams/" + s.String() }
 func aboutFunction(f id.ID) string { return "functions/" + f.String() }
 func aboutGroup(g id.ID) string    { return "groups/" + g.String() }
 
-// list names the first of several things, and counts the others.
-func list(names []string) string {
+// joinNames lists the first three names and counts the rest.
+func joinNames(names []string) string {
 	const shown = 3
 	switch n := len(names); {
 	case n <= 1:

@@ -8,7 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Members report how many voters their group should have: an odd number, at most MaxVoters.
+// Members report how many voters their group should have: all members up to three, and beyond that an odd number of at
+// most MaxVoters.
 func TestVotersExpected(t *testing.T) {
 	t.Parallel()
 	for members, want := range map[int]int{1: 1, 2: 2, 3: 3, 4: 3, 7: 5} {

@@ -11,74 +11,75 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Times and limits of asking.
+// These constants control polling.
 const (
-	tick       = 50 * time.Millisecond
-	askMost    = 100             // questions a second
-	askAtOnce  = 64              // questions under way
-	askTimeout = 2 * time.Second // for the answer of one node
-	askEvery   = time.Second     // each node, while the network is small
-	askUrgent  = 250 * time.Millisecond
-	urgentFor  = 10 * time.Second // that a group may take to find a leader
+	tick           = 50 * time.Millisecond
+	maxRequestRate = 100             // requests per second
+	maxInFlight    = 64              // concurrent requests
+	requestTimeout = 2 * time.Second // for one request
+	pollInterval   = time.Second     // per node, while the network is small
+	urgentInterval = 250 * time.Millisecond
+	urgentPeriod   = 10 * time.Second // how long a group may take to elect a leader
 
-	firstWithin = time.Second // the first state is made, though some nodes have not answered
-	stateEvery  = time.Second // a new state, if nothing urgent has happened
-	stateUrgent = 100 * time.Millisecond
+	firstStateTimeout   = time.Second // the longest wait for responses before the first state
+	normalStateInterval = time.Second // between states, if nothing urgent happens
+	minStateInterval    = 100 * time.Millisecond
 
-	restAfter = 15 * time.Second // without a reader of states
-	restEvery = 5 * time.Second  // each node is asked then, and a new state is made
+	idleAfter    = 15 * time.Second // the watcher is idle after this time without a reader
+	idleInterval = 5 * time.Second  // between polls and between states, while the watcher is idle
 )
 
-// Watcher keeps the state of a network: it asks all nodes for theirs, again and again, and sooner where it knows that
-// something has changed. While the state is not read it asks less often.
+// Watcher maintains the state of a network. It polls all nodes periodically, more often after a change, and less often
+// while the state is not being read. Its methods are safe for concurrent use.
 type Watcher struct {
 	net  *mosaik.Network
 	node *node.Node
 	stop context.CancelFunc
-	work sync.WaitGroup // all goroutines
+	wg   sync.WaitGroup // tracks all goroutines
 
-	mu      sync.Mutex // guards the following fields
-	state   *State
-	encoded [2][]byte     // the state with all events, and with the latest; nil until it is read
-	changed chan struct{} // closed with the next state
-	read    time.Time     // when a state was last asked for
+	mu       sync.Mutex // guards the following fields
+	state    *State
+	encoded  [2][]byte     // the JSON of the full and of the brief state; nil until requested
+	changed  chan struct{} // closed when the next state is published
+	lastRead time.Time     // when State was last called
 }
 
-// Start begins to watch the network of a node, and returns at once. Close must be called before the node is closed.
+// Start starts watching the network of a node and returns immediately. The watcher must be closed before the node.
 func Start(net *mosaik.Network) *Watcher {
 	ctx, stop := context.WithCancel(context.Background())
-	w := &Watcher{net: net, node: node.Of(net), stop: stop, changed: make(chan struct{}), read: time.Now()}
-	w.work.Go(func() { w.run(ctx) })
+	w := &Watcher{net: net, node: node.Of(net), stop: stop, changed: make(chan struct{}), lastRead: time.Now()}
+	w.wg.Go(func() { w.run(ctx) })
 	return w
 }
 
-// State returns the latest [State] in JSON, and a channel that is closed when there is a newer one. With brief it has only the
-// latest [EventsBrief] events. Before the first state, which takes about a second, it is nil. The bytes must not be changed.
+// State returns the latest [State] as JSON, and a channel that is closed when a newer state is available. If brief is
+// true, the state has only the latest [BriefEvents] events. The JSON is nil until the first state is built, which takes
+// about a second. The caller must not modify it.
 func (w *Watcher) State(brief bool) (encoded []byte, changed <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.read = time.Now()
+	w.lastRead = time.Now()
 	if w.state == nil {
 		return nil, w.changed
 	}
 	form, s := &w.encoded[0], *w.state
 	if brief {
-		form, s.Events = &w.encoded[1], s.Events[:min(len(s.Events), EventsBrief)]
+		form, s.Events = &w.encoded[1], s.Events[:min(len(s.Events), BriefEvents)]
 	}
 	if *form == nil {
 		text, err := json.Marshal(&s)
 		if err != nil {
-			w.node.Logger.Error("the state of the network has no JSON form", "err", err) // a defect
+			w.node.Logger.Error("cannot encode the state of the network as JSON", "err", err) // This is a bug.
 		}
 		*form = text
 	}
 	return *form, w.changed
 }
 
-// Close stops watching and waits for its end.
+// Close stops the watcher and waits for its goroutines to exit.
 func (w *Watcher) Close() {
 	w.stop()
-	w.work.Wait()
+	w.wg.Wait()
 }
 
 func (w *Watcher) publish(s *State) {
@@ -89,14 +90,14 @@ func (w *Watcher) publish(s *State) {
 	w.changed = make(chan struct{})
 }
 
-// resting reports whether no state was read for some time.
-func (w *Watcher) resting(now time.Time) bool {
+// idle reports whether the state has not been read for idleAfter.
+func (w *Watcher) idle(now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return now.Sub(w.read) > restAfter
+	return now.Sub(w.lastRead) > idleAfter
 }
 
-// result is what became of a question.
+// result is the outcome of a status request.
 type result struct {
 	peer mosaik.PeerID
 	node status.Node
@@ -105,62 +106,63 @@ type result struct {
 }
 
 func (w *Watcher) run(ctx context.Context) {
-	results := make(chan result, askAtOnce)
-	listed, unwatch := w.net.Discovery().Watch()
+	results := make(chan result, maxInFlight)
+	catalogChanged, unwatch := w.net.Discovery().Watch()
 	defer unwatch()
 	clock := time.NewTicker(tick)
 	defer clock.Stop()
-	var core Core
-	p := newPoll(w.net.ID(), w.node.Unlisted, time.Now())
-	p.look(time.Now(), w.net.Status(), w.gone)
+	var analyzer Analyzer
+	p := newScheduler(w.net.ID(), w.node.Unlisted, time.Now())
+	p.refresh(time.Now(), w.net.Status(), w.exited)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-listed:
-			p.relook = true
+		case <-catalogChanged:
+			p.catalogChanged = true
 		case r := <-results:
-			p.answered(r)
+			p.handleResult(r)
 		case <-clock.C:
 		}
 		now := time.Now()
-		p.rest(w.resting(now))
-		if p.lookDue(now) {
-			p.look(now, w.net.Status(), w.gone)
+		p.setIdle(w.idle(now))
+		if p.refreshDue(now) {
+			p.refresh(now, w.net.Status(), w.exited)
 		}
 		for _, peer := range p.due(now) {
-			w.work.Go(func() {
-				st, err := w.ask(ctx, peer)
-				results <- result{peer, st, err, time.Now()} // has room for all
+			w.wg.Go(func() {
+				st, err := w.poll(ctx, peer)
+				results <- result{peer, st, err, time.Now()} // The channel has room for all requests in flight.
 			})
 		}
-		if p.compareDue(now) {
-			if peer, ok := p.any(); ok {
-				w.work.Go(func() { w.compare(ctx, peer) })
+		if p.syncDue(now) {
+			if peer, ok := p.randomResponder(); ok {
+				w.wg.Go(func() { w.syncCatalog(ctx, peer) })
 			}
 		}
 		if p.stateDue(now) {
-			s := core.Update(p.round(now, w.node.Called))
+			s := analyzer.Update(p.round(now, w.node.Called))
 			w.publish(s)
-			p.urgent(now, core.Urgent(s))
+			p.prioritize(now, analyzer.Urgent(s))
 		}
 	}
 }
 
-func (w *Watcher) ask(ctx context.Context, peer mosaik.PeerID) (status.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (w *Watcher) poll(ctx context.Context, peer mosaik.PeerID) (status.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return w.net.StatusOf(ctx, peer)
 }
 
-// compare learns from a peer which nodes there are: a node that is not listed is not told of changes.
-func (w *Watcher) compare(ctx context.Context, peer mosaik.PeerID) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// syncCatalog fetches the list of nodes from a peer, because an unlisted node receives no gossip.
+func (w *Watcher) syncCatalog(ctx context.Context, peer mosaik.PeerID) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	_ = w.net.Discovery().SyncWith(ctx, mosaik.PeerAddr{ID: peer}) // another one is asked next
+	// After a failure, the next attempt picks another random peer.
+	_ = w.net.Discovery().SyncWith(ctx, mosaik.PeerAddr{ID: peer})
 }
 
-// gone reports whether the process of a peer is known to have ended.
-func (w *Watcher) gone(p *status.Peer) bool {
+// exited reports whether the process of a peer is known to have exited.
+func (w *Watcher) exited(p *status.Peer) bool {
 	return w.node.Agent.ExitedLocally(mosaik.PeerAddr{ID: p.ID, Addrs: p.Addrs})
 }

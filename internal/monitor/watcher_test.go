@@ -19,7 +19,7 @@ func (*adder) Signature() id.ID                             { return id.Of("live
 func (a *adder) Apply(_ groups.ApplyContext, n int64) int64 { a.sum += n; return a.sum }
 func (a *adder) Query(struct{}) int64                       { return a.sum }
 
-// await returns the first state that has what is wanted, and how long that took.
+// await returns the first state that satisfies ok, and the time until then.
 func await(t *testing.T, w *Watcher, what string, ok func(*State) bool) (*State, time.Duration) {
 	t.Helper()
 	for begin := time.Now(); ; {
@@ -36,12 +36,12 @@ func await(t *testing.T, w *Watcher, what string, ok func(*State) bool) (*State,
 		select {
 		case <-changed:
 		case <-time.After(time.Minute):
-			t.Fatalf("there is no state with %s after a minute; the latest is\n%s", what, encoded)
+			t.Fatalf("no state with %s within a minute; the latest is\n%s", what, encoded)
 		}
 	}
 }
 
-// A watcher on a node of the network sees all nodes, the loss of a leader, and who leads instead.
+// A watcher on a node of the network sees all nodes, the loss of the leader, and the new leader.
 func TestWatcher(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -61,14 +61,14 @@ func TestWatcher(t *testing.T) {
 		}
 		w := Start(net.Node(0))
 		defer w.Close()
-		first, took := await(t, w, "5 nodes that answer, and a leader", func(s *State) bool {
+		first, took := await(t, w, "5 responding nodes, and a leader", func(s *State) bool {
 			return len(s.Groups) == 1 && !s.Groups[0].Leader.IsZero() && len(s.Groups[0].Members) == 5
 		})
-		if took > firstWithin || len(first.Nodes) != 5 || first.Name != net.Name() || len(first.Problems) != 0 {
+		if took > firstStateTimeout || len(first.Nodes) != 5 || first.Name != net.Name() || len(first.Problems) != 0 {
 			t.Errorf("the first state came after %v: %+v", took, first)
 		}
 		leader := net.IndexOf(first.Groups[0].Leader)
-		if leader == 0 { // which the watcher is on
+		if leader == 0 { // The watcher must not run on the node that is killed.
 			w.Close()
 			w = Start(net.Node(1))
 			defer w.Close()
@@ -78,7 +78,7 @@ func TestWatcher(t *testing.T) {
 		s, took := await(t, w, "another leader, with the reason", func(s *State) bool {
 			for _, e := range s.Events {
 				if e.Kind == "leader" {
-					return strings.Contains(e.Why, "does not answer")
+					return strings.Contains(e.Why, "does not respond")
 				}
 			}
 			return false
@@ -88,7 +88,7 @@ func TestWatcher(t *testing.T) {
 		}
 		t.Logf("after %v: %+v", took, s.Events[0])
 		net.Restart(leader)
-		await(t, w, "no silent node", func(s *State) bool {
+		await(t, w, "no unresponsive node", func(s *State) bool {
 			for _, p := range s.Problems {
 				if p.Kind == "node-silent" {
 					return false

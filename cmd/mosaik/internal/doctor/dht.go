@@ -15,17 +15,18 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 const (
-	dhtFor      = 20 * time.Second // bounds the lookup
-	maxDHTNamed = 8                // addresses in one result
+	dhtTimeout     = 20 * time.Second // for the lookup
+	maxListedAddrs = 8                // addresses per result
 )
 
-// dhtCheck is what a lookup in the DHT has found.
+// dhtCheck is the result of a DHT lookup.
 type dhtCheck struct {
 	err             error        // why the lookup failed
-	asked, answered int          // nodes of the DHT
+	asked, answered int          // numbers of DHT nodes
 	own             []netip.Addr // public addresses of this host
 	entries         []dhtEntry
 }
@@ -33,17 +34,17 @@ type dhtCheck struct {
 // dhtEntry is an announced address, and the result of dialing it.
 type dhtEntry struct {
 	addr      string // a multiaddr; of the relay if the node is reached through one
-	responded bool   // a node is there, whichever network it is in
-	err       error  // nil: that node is a member
+	responded bool   // a node of any network has responded
+	err       error  // nil if that node is a member
 }
 
 // checkDHT looks up the network in the DHT and dials the entries. The node then knows the members among them, even if its own
 // lookup has not finished.
-func (p *patient) checkDHT(ctx context.Context) *dhtCheck {
-	lookup, cancel := context.WithTimeout(ctx, dhtFor)
+func (p *checker) checkDHT(ctx context.Context) *dhtCheck {
+	lookup, cancel := context.WithTimeout(ctx, dhtTimeout)
 	defer cancel()
 	view, err := dht.Look(lookup, dht.Config{
-		Network: p.opened.Network, Secret: p.opened.Secret, Former: p.opened.FormerSecrets, Routers: p.opened.DHTRouters,
+		Network: p.nodeConfig.Network, Secret: p.nodeConfig.Secret, Former: p.nodeConfig.FormerSecrets, Routers: p.nodeConfig.DHTRouters,
 	})
 	entries := slices.DeleteFunc(view.Entries, func(e dht.Entry) bool { return len(e.Addrs) == 0 })
 	c := &dhtCheck{err, view.Asked, view.Answered, view.Echo, make([]dhtEntry, len(entries))}
@@ -56,8 +57,8 @@ func (p *patient) checkDHT(ctx context.Context) *dhtCheck {
 }
 
 // dial connects to an entry of the DHT, which has no identity unless the node is reached through a relay.
-func (p *patient) dial(ctx context.Context, to mosaik.PeerAddr) dhtEntry {
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+func (p *checker) dial(ctx context.Context, to mosaik.PeerAddr) dhtEntry {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	e := dhtEntry{addr: to.Addrs[0]}
 	if to.ID.IsZero() {
@@ -70,13 +71,11 @@ func (p *patient) dial(ctx context.Context, to mosaik.PeerAddr) dhtEntry {
 	return e
 }
 
-// results judges the check. remote says that a node on another host has responded, so that a failure here is only a warning.
+// results evaluates the check. remote is true if a node on another host has responded, which reduces a failure to a
+// warning.
 func (c *dhtCheck) results(remote bool) []Result {
-	const (
-		check   = "finding peers by dht"
-		instead = "; or name the address of one other node: MOSAIK_PEERS=host:4001"
-		openUDP = "let UDP out to any address, and answers in" + instead
-	)
+	const check = "finding peers by dht"
+	openUDP := remedy(status.CodeDHTUnreachable)
 	failed := Problem
 	if remote {
 		failed = Warning
@@ -84,23 +83,21 @@ func (c *dhtCheck) results(remote bool) []Result {
 	if c.err != nil {
 		found := strings.ReplaceAll(c.err.Error(), "\n", "; ")
 		if _, ok := errors.AsType[*net.DNSError](c.err); ok {
-			return []Result{{failed, check, found, "check the name server of this host (/etc/resolv.conf) and that firewalls let UDP " +
-				"pass, or give the IP address of a DHT node in " + mosaik.DHTRoutersEnv + instead}}
+			return []Result{{failed, check, found, remedy(status.CodeDHTUnresolved)}}
 		}
 		if errors.Is(c.err, context.DeadlineExceeded) {
-			found = "no DHT node responds within " + humanize.Span(dhtFor)
+			found = "no DHT node responds within " + humanize.Span(dhtTimeout)
 		}
 		return []Result{{failed, check, found, openUDP}}
 	}
-	out := []Result{{OK, check, humanize.Number(c.answered) + " of " + humanize.Count(c.asked, "node") + " of the DHT answered", ""}}
+	out := []Result{{OK, check, humanize.Number(c.answered) + " of " + humanize.Count(c.asked, "DHT node") + " responded", ""}}
 	if len(c.own) == 0 {
 		out[0].State, out[0].Remedy = Warning, openUDP
-		out[0].Found += ", and others do not find what this machine announces"
+		out[0].Found += ", but other nodes do not find this host's announcements"
 	}
 	if problems := c.unreachable(); len(problems) > 0 {
-		out = append(out, Result{failed, check, "the DHT lists nodes of this network, and none on another host can be reached: " + strings.Join(problems, "; "),
-			"start the node there, and open its port for TCP and UDP in the firewall, or forward it in the NAT router; one node that " +
-				"all others can dial is enough. The DHT keeps the address of a stopped node for about an hour"})
+		out = append(out, Result{failed, check, "the DHT lists nodes of this network, but none on another host can be reached: " + strings.Join(problems, "; "),
+			remedy(status.CodeDHTPeerUnreachable)})
 	}
 	return out
 }
@@ -117,7 +114,7 @@ func (c *dhtCheck) unreachable() (problems []string) {
 		case slices.Contains(c.own, transport.IPOf(e.addr)): // Many routers do not let a host dial its own public address.
 		case e.err == nil:
 			return nil
-		case !e.responded && len(problems) < maxDHTNamed && !slices.Contains(problems, problem):
+		case !e.responded && len(problems) < maxListedAddrs && !slices.Contains(problems, problem):
 			problems = append(problems, problem)
 		}
 	}

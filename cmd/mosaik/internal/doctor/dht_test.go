@@ -13,11 +13,11 @@ import (
 func TestDHTResults(t *testing.T) {
 	t.Parallel()
 	var (
-		own     = dhtEntry{addr: "/ip4/198.51.100.1/tcp/4001", err: context.DeadlineExceeded}
-		local   = dhtEntry{addr: own.addr, responded: true}
-		silent  = dhtEntry{addr: "/ip4/198.51.100.2/tcp/4001", err: context.DeadlineExceeded}
-		member  = dhtEntry{addr: "/ip4/198.51.100.3/tcp/4001", responded: true}
-		foreign = dhtEntry{addr: "/ip4/198.51.100.4/tcp/4001", responded: true, err: errors.New("different network")}
+		own          = dhtEntry{addr: "/ip4/198.51.100.1/tcp/4001", err: context.DeadlineExceeded}
+		local        = dhtEntry{addr: own.addr, responded: true}
+		unresponsive = dhtEntry{addr: "/ip4/198.51.100.2/tcp/4001", err: context.DeadlineExceeded}
+		member       = dhtEntry{addr: "/ip4/198.51.100.3/tcp/4001", responded: true}
+		foreign      = dhtEntry{addr: "/ip4/198.51.100.4/tcp/4001", responded: true, err: errors.New("different network")}
 	)
 	hangs := fmt.Errorf("no router: %w", &net.DNSError{Name: "router.example", UnwrapErr: context.DeadlineExceeded, IsTimeout: true})
 	for name, c := range map[string]struct {
@@ -27,15 +27,15 @@ func TestDHTResults(t *testing.T) {
 		state   State
 		want    string // in the last result
 	}{
-		"an empty DHT":                  {nil, nil, false, OK, "8 of 9 nodes"},
-		"only this host is listed":      {[]dhtEntry{own}, nil, false, OK, "8 of 9 nodes"},
-		"the other host is blocked":     {[]dhtEntry{own, silent}, nil, false, Problem, "reached: 198.51.100.2:4001 does not respond"},
-		"only this host responds":       {[]dhtEntry{local, silent}, nil, false, Problem, "198.51.100.2:4001 does not respond"},
-		"only another network responds": {[]dhtEntry{foreign, silent}, nil, false, Problem, "reached: 198.51.100.2:4001 does not respond"},
-		"a given address works":         {[]dhtEntry{silent}, nil, true, Warning, "198.51.100.2:4001 does not respond"},
-		"a member responds":             {[]dhtEntry{silent, member}, nil, true, OK, "8 of 9 nodes"},
-		"UDP is blocked":                {nil, context.DeadlineExceeded, false, Problem, "let UDP out"},
-		"the name server hangs":         {nil, hangs, false, Problem, "check the name server"},
+		"an empty DHT":                  {nil, nil, false, OK, "8 of 9 DHT nodes"},
+		"only this host is listed":      {[]dhtEntry{own}, nil, false, OK, "8 of 9 DHT nodes"},
+		"the other host is blocked":     {[]dhtEntry{own, unresponsive}, nil, false, Problem, "reached: 198.51.100.2:4001 does not respond"},
+		"only this host responds":       {[]dhtEntry{local, unresponsive}, nil, false, Problem, "198.51.100.2:4001 does not respond"},
+		"only another network responds": {[]dhtEntry{foreign, unresponsive}, nil, false, Problem, "reached: 198.51.100.2:4001 does not respond"},
+		"a given address works":         {[]dhtEntry{unresponsive}, nil, true, Warning, "198.51.100.2:4001 does not respond"},
+		"a member responds":             {[]dhtEntry{unresponsive, member}, nil, true, OK, "8 of 9 DHT nodes"},
+		"UDP is blocked":                {nil, context.DeadlineExceeded, false, Problem, "Allow outbound UDP"},
+		"the name server hangs":         {nil, hangs, false, Problem, "Check the name server"},
 	} {
 		check := dhtCheck{c.err, 9, 8, []netip.Addr{netip.MustParseAddr("198.51.100.1")}, c.entries}
 		results := check.results(c.remote)

@@ -1,4 +1,6 @@
-// Package doctor is the command that finds what keeps nodes apart, and names the remedy for each.
+// Package doctor implements "mosaik doctor", which checks a host and a network for anything that prevents nodes from
+// connecting, and prints a remedy for each problem. Remedies for conditions that have a status code come from package
+// diagnose.
 package doctor
 
 import (
@@ -12,66 +14,68 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/status"
 )
 
-// Config says what to look at.
+// Config configures [Run].
 type Config struct {
-	Network string // empty: only this machine
+	Network string // if empty, only this host is checked
 	Options []mosaik.Option
-	Wait    time.Duration // for other nodes
+	Wait    time.Duration // the timeout for finding other nodes
 	JSON    bool
 	Out     io.Writer
 }
 
-// State says how bad a result is.
+// State is the severity of a result.
 type State string
 
-// The states.
+// These are the states of a result.
 const (
 	OK      State = "ok"
-	Warning State = "warning" // it works, slower or less surely than it could
+	Warning State = "warning" // it works, but is slower or less reliable than it could be
 	Problem State = "problem"
 )
 
-// Result is what a check has found.
+// Result is the outcome of one check.
 type Result struct {
 	State  State  `json:"state"`
 	Check  string `json:"check"`
 	Found  string `json:"found"`
-	Remedy string `json:"remedy,omitempty"` // what to do about it
+	Remedy string `json:"remedy,omitempty"` // the advice for an operator
 }
 
-// patient is the node that is looked at, opened as programs open theirs.
-type patient struct {
-	cfg    Config
-	net    *mosaik.Network
-	opened *node.Config
+// checker runs the checks with a node that is configured like the node of a program.
+type checker struct {
+	cfg        Config
+	net        *mosaik.Network
+	nodeConfig *node.Config
 }
 
-// Run prints what it finds, and fails if there is a problem.
+// Run prints the results of all checks. It returns an error if any result is a [Problem].
 func Run(ctx context.Context, cfg Config) error {
-	results := machine()
-	p := &patient{cfg: cfg}
+	results := checkSystem()
+	p := &checker{cfg: cfg}
 	name := cfg.Network
 	if name == "" {
-		name = "doctor " + rand.Text() // no other node is in it
+		name = "doctor " + rand.Text() // a network without other nodes
 	}
 	opts := append([]mosaik.Option{mosaik.WithLogger(slog.New(slog.DiscardHandler))}, cfg.Options...)
 	net, err := mosaik.New(ctx, name, append(opts, func(c *node.Config) error {
 		c.Unlisted = true
-		p.opened = c
+		p.nodeConfig = c
 		return nil
 	})...)
 	if err != nil {
-		results = append(results, Result{Problem, "node", "a node cannot be opened: " + err.Error(), "correct the setting that the message names"})
+		results = append(results, Result{Problem, "node", "cannot start a node: " + err.Error(), "Correct the setting that the message names."})
 	} else {
 		defer net.Close()
 		p.net = net
-		results = append(results, p.host(ctx)...)
+		results = append(results, p.checkHost(ctx)...)
 		if cfg.Network != "" {
-			results = append(results, p.network(ctx)...)
+			results = append(results, p.checkNetwork(ctx)...)
 		}
 	}
 	if ctx.Err() != nil {
@@ -91,6 +95,9 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	return nil
 }
+
+// remedy returns the advice for a status code.
+func remedy(code status.Code) string { return diagnose.For(code).Action }
 
 func write(cfg Config, results []Result) error {
 	if cfg.JSON {

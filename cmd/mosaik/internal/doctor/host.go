@@ -11,44 +11,46 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 )
 
-// What a node wants of its machine.
+// These are the resources that a node needs from its host.
 const (
-	filesWanted  = 4096    // descriptors: 2,048 connections, and the files of a store
-	bufferWanted = 7 << 20 // bytes, of a socket for QUIC
-	mtuWanted    = 1328    // bytes: a first packet of QUIC has 1,280, and up to 48 for IPv6 and UDP
+	minFiles      = 4096    // file descriptors: 2,048 connections, and the files of a store
+	minBufferSize = 7 << 20 // bytes of socket buffer for QUIC
+	minMTU        = 1328    // bytes: QUIC's initial packet has 1,280, plus up to 48 for IPv6 and UDP
 )
 
-// built is when this was written: no clock that is right shows an earlier time.
-var built = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+// minValidTime precedes this code, so a clock that shows an earlier time is wrong.
+var minValidTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// machine looks at what is the same for all nodes of this machine.
-func machine() []Result {
-	return append([]Result{files(fileLimit()), buffers(udpBuffers()), clock(time.Now(), clockError())}, loopback()...)
+// checkSystem runs the checks that do not depend on the node's settings.
+func checkSystem() []Result {
+	return append([]Result{checkFiles(fileLimit()), checkBuffers(udpBuffers()), checkClock(time.Now(), clockError())}, checkLoopback()...)
 }
 
-// loopback returns a problem if programs of this machine cannot connect to each other, as in a new network namespace.
-func loopback() []Result {
+// checkLoopback returns a problem if the loopback interface is down, as it is in a new network namespace.
+func checkLoopback() []Result {
 	all, _ := net.Interfaces()
 	for _, i := range all {
 		if i.Flags&net.FlagLoopback != 0 && i.Flags&net.FlagUp == 0 {
-			return []Result{{Problem, "interface " + i.Name, "it is down, so that programs on this machine cannot connect to each other", "as root: ip link set dev " + i.Name + " up"}}
+			return []Result{{Problem, "interface " + i.Name, "it is down, so programs on this host cannot connect to each other",
+				"Run as root: ip link set dev " + i.Name + " up"}}
 		}
 	}
 	return nil
 }
 
-func files(limit uint64) Result {
-	r := Result{OK, "file descriptors", "a process may have " + humanize.Number(limit), ""}
-	if limit < filesWanted {
+func checkFiles(limit uint64) Result {
+	r := Result{OK, "file descriptors", "the limit per process is " + humanize.Number(limit), ""}
+	if limit < minFiles {
 		r.State = Warning
-		r.Remedy = fmt.Sprintf("raise the limit to %d: LimitNOFILE=65536 in a systemd unit, ulimit -n in a shell", filesWanted)
+		r.Remedy = fmt.Sprintf("Raise the limit to at least %d, with LimitNOFILE=65536 in a systemd unit or ulimit -n in a shell.", minFiles)
 	}
 	return r
 }
 
-// udpBuffers returns how many bytes a socket may buffer, the smaller of both directions.
+// udpBuffers returns the buffer size that a UDP socket can get, in bytes. It is the smaller size of the two directions.
 func udpBuffers() (int, error) {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -56,34 +58,35 @@ func udpBuffers() (int, error) {
 	}
 	defer conn.Close()
 	u := conn.(*net.UDPConn)
-	if err := errors.Join(u.SetReadBuffer(bufferWanted), u.SetWriteBuffer(bufferWanted)); err != nil {
+	if err := errors.Join(u.SetReadBuffer(minBufferSize), u.SetWriteBuffer(minBufferSize)); err != nil {
 		return 0, err
 	}
 	return bufferSizes(u)
 }
 
-func buffers(size int, err error) Result {
+func checkBuffers(size int, err error) Result {
 	const check = "UDP buffers"
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
-		return Result{OK, check, "this system does not tell their size", ""}
+		return Result{OK, check, "this system does not report their size", ""}
 	case err != nil:
-		return Result{Problem, check, "no UDP socket can be opened: " + err.Error(), "allow the process to open UDP sockets, or use TCP alone: --listen /ip4/0.0.0.0/tcp/4001"}
-	case size < bufferWanted:
-		return Result{Warning, check, fmt.Sprintf("%s KiB, so that QUIC loses packets under load", humanize.Number(size>>10)),
-			fmt.Sprintf("on the host, as root: sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", bufferWanted)}
+		return Result{Problem, check, "cannot open a UDP socket: " + err.Error(),
+			"Allow the process to open UDP sockets, or use only TCP: --listen /ip4/0.0.0.0/tcp/4001"}
+	case size < minBufferSize:
+		return Result{Warning, check, fmt.Sprintf("%s KiB, so QUIC loses packets under load", humanize.Number(size>>10)),
+			fmt.Sprintf("Run as root on the host: sysctl -w net.core.rmem_max=%d net.core.wmem_max=%[1]d", minBufferSize)}
 	default:
 		return Result{OK, check, humanize.Number(size>>10) + " KiB", ""}
 	}
 }
 
-// clock judges the time of this machine; unsynchronized says why it may go wrong.
-func clock(now time.Time, unsynchronized error) Result {
+// checkClock evaluates the time of this host. unsynchronized is the reason why the clock may drift, or nil.
+func checkClock(now time.Time, unsynchronized error) Result {
 	r := Result{OK, "clock", "it is " + now.UTC().Format(time.DateTime) + " UTC", ""}
-	const remedy = "run a time service, such as chronyd or systemd-timesyncd"
-	if now.Before(built) {
+	const remedy = "Run an NTP service, such as chronyd or systemd-timesyncd."
+	if now.Before(minValidTime) {
 		r.State, r.Remedy = Problem, remedy
-		r.Found += ", which is in the past: tickets and certificates are refused"
+		r.Found += ", which is in the past: tickets and certificates are rejected"
 	} else if unsynchronized != nil {
 		r.State, r.Remedy = Warning, remedy
 		r.Found += ", and " + unsynchronized.Error()
@@ -91,38 +94,38 @@ func clock(now time.Time, unsynchronized error) Result {
 	return r
 }
 
-// host looks at this machine with the settings of the node.
-func (p *patient) host(ctx context.Context) []Result {
-	out := []Result{p.registry()}
-	if p.opened.Reach == transport.ReachHost {
-		return append(out, p.reach())
+// checkHost runs the checks of this host that depend on the node's settings.
+func (p *checker) checkHost(ctx context.Context) []Result {
+	out := []Result{p.checkRegistry()}
+	if p.nodeConfig.Reach == transport.ReachHost {
+		return append(out, p.checkReach())
 	}
-	return append(append(out, p.reach()), append(interfaces(), p.ports(ctx)...)...)
+	return append(append(out, p.checkReach()), append(checkInterfaces(), p.checkPort(ctx)...)...)
 }
 
-func (p *patient) registry() Result {
+func (p *checker) checkRegistry() Result {
 	const check = "registry"
 	s := p.net.Discovery().Status().Registry
 	if s.Err != nil {
-		return Result{Problem, check, "programs on this machine do not find each other: " + s.Err.Error(),
-			"make the directory readable for its owner alone (chmod 700), or set MOSAIK_REGISTRY to another one for all programs"}
+		return Result{Problem, check, "programs on this host cannot find each other: " + s.Err.Error(),
+			remedy(status.CodeRegistryUnusable)}
 	}
 	return Result{OK, check, "programs of this user find each other through " + strings.Join(s.Dirs, ", "), ""}
 }
 
-func (p *patient) reach() Result {
-	r := Result{OK, "reach", p.opened.Reach.String(), ""}
-	if p.opened.Reach != transport.ReachHost {
+func (p *checker) checkReach() Result {
+	r := Result{OK, "reach", p.nodeConfig.Reach.String(), ""}
+	if p.nodeConfig.Reach != transport.ReachHost {
 		return r
 	}
-	r.Found = "host: programs on other machines cannot connect to those of this one"
+	r.Found = "host: programs on other hosts cannot connect to this host"
 	if slices.ContainsFunc(p.contacts(), func(a string) bool { return !isLocal(a) }) {
-		r.State, r.Remedy = Problem, "set MOSAIK_REACH=lan for all programs of the network, or pass mosaik.WithReach(mosaik.LAN)"
+		r.State, r.Remedy = Problem, "Set MOSAIK_REACH=lan for all programs of the network, or pass mosaik.WithReach(mosaik.LAN)."
 	}
 	return r
 }
 
-// isLocal reports whether a contact is an address of this machine alone.
+// isLocal reports whether a contact is a loopback address.
 func isLocal(contact string) bool {
 	if strings.HasPrefix(contact, "/") {
 		return strings.HasPrefix(contact, "/ip4/127.") || strings.HasPrefix(contact, "/ip6/::1/")
@@ -132,11 +135,11 @@ func isLocal(contact string) bool {
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
-// interfaces looks at those that lead to other machines.
-func interfaces() (out []Result) {
+// checkInterfaces checks the interfaces that lead to other hosts.
+func checkInterfaces() (out []Result) {
 	all, err := net.Interfaces()
 	if err != nil {
-		return []Result{{Warning, "interfaces", "they cannot be listed: " + err.Error(), "name the node's address with --advertise or mosaik.WithAdvertise"}}
+		return []Result{{Warning, "interfaces", "they cannot be listed: " + err.Error(), remedy(status.CodeNoAddress)}}
 	}
 	for _, i := range all {
 		addrs, _ := i.Addrs()
@@ -148,23 +151,24 @@ func interfaces() (out []Result) {
 			texts = append(texts, a.String())
 		}
 		r := Result{OK, "interface " + i.Name, strings.Join(texts, ", "), ""}
-		if i.MTU < mtuWanted {
+		if i.MTU < minMTU {
 			r.State = Warning
-			r.Found += fmt.Sprintf("; its packets have %s bytes at most, too few for QUIC: connections use TCP", humanize.Number(i.MTU))
-			r.Remedy = fmt.Sprintf("if the network carries larger ones: ip link set dev %s mtu 1500; at least %d are needed", i.Name, mtuWanted)
+			r.Found += fmt.Sprintf("; its MTU of %s bytes is too small for QUIC, so connections use TCP", humanize.Number(i.MTU))
+			r.Remedy = fmt.Sprintf("If the network allows it, raise the MTU to at least %d: ip link set dev %s mtu 1500", minMTU, i.Name)
 		}
 		out = append(out, r)
 	}
 	if len(out) == 0 {
-		return []Result{{Problem, "interfaces", "none but loopback is up and has an address", "connect this machine to a network, and give it an address (ip addr)"}}
+		return []Result{{Problem, "interfaces", "only loopback is up and has an address",
+			"Connect this host to a network, and give it an address (ip addr)."}}
 	}
 	return out
 }
 
-// ports looks whether the port is free at which others look for a node without one in its address.
-func (p *patient) ports(ctx context.Context) (out []Result) {
-	if len(p.opened.Advertise) > 0 {
-		return nil // which have a port
+// checkPort checks whether the default port is free. Other nodes use it for an address without a port.
+func (p *checker) checkPort(ctx context.Context) (out []Result) {
+	if len(p.nodeConfig.Advertise) > 0 {
+		return nil // Advertised addresses include a port.
 	}
 	address := fmt.Sprintf(":%d", transport.DefaultPort)
 	var taken []string
@@ -183,18 +187,18 @@ func (p *patient) ports(ctx context.Context) (out []Result) {
 		return []Result{{OK, check, "free for a node", ""}}
 	}
 	here := fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", transport.DefaultPort)
-	if who, ok := p.answers(ctx, here); ok {
-		r := Result{OK, check, "node " + who.Short() + " has it", ""}
-		if p.cfg.Network != "" && p.foreign(ctx, who, here) {
+	if who, ok := p.identify(ctx, here); ok {
+		r := Result{OK, check, "node " + who.Short() + " uses it", ""}
+		if p.cfg.Network != "" && p.inOtherNetwork(ctx, who, here) {
 			r.State = Warning
-			r.Found += ", which is in another network, so that a node of this one takes a free port, which other nodes do not know"
+			r.Found += "; that node is in another network, so a node of this network takes a free port that its peers do not know"
 			r.Remedy = otherPort
 		}
 		return []Result{r}
 	}
-	return []Result{{Problem, check, "another program has it (" + strings.Join(taken, ", ") + "), so that a node takes a free port, which other nodes do not know",
-		"stop that program, or " + otherPort}}
+	return []Result{{Problem, check, "another program uses it (" + strings.Join(taken, ", ") + "), so a node takes a free port that its peers do not know",
+		otherPort + " Alternatively, stop that program."}}
 }
 
-// otherPort is what to do where two nodes of one machine, or a node and another program, want the same port.
-const otherPort = "give the node another port (--listen :4002) and write it behind its address for others (--peer host:4002)"
+// otherPort is the remedy if another node or program on this host uses the default port.
+const otherPort = "Give the node another port (--listen :4002), and add that port to its address on the other nodes (--peer host:4002)."

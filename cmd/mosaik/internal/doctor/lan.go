@@ -11,30 +11,31 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 const (
-	lanFor = 2 * time.Second // for the first response on the LAN, which takes a tenth of that
-	// lanDialFor is how long the node needs after that response to dial the announced addresses, and to report those that
+	lanTimeout = 2 * time.Second // for the first response on the LAN, which normally takes a tenth of this
+	// lanDialTime is how long the node needs after that response to dial the announced addresses, and to report those that
 	// do not respond.
-	lanDialFor = 2500 * time.Millisecond
-	lanTick    = 50 * time.Millisecond
+	lanDialTime     = 2500 * time.Millisecond
+	lanPollInterval = 50 * time.Millisecond
 )
 
-// lanCheck is what Multicast DNS has found.
+// lanCheck is the result of a Multicast DNS query.
 type lanCheck struct {
-	err         error    // why it does not work
+	err         error    // why Multicast DNS does not work
 	heard       bool     // a node on another host has announced itself
 	unreachable []string // a clause for each announced address at which no node responds
-	apart       string   // what to check if there are other nodes and none was heard
+	hint        string   // what to check if other nodes exist but none was heard
 }
 
 // checkLAN waits for announcements on the LAN, and finds those whose address does not respond.
-func (p *patient) checkLAN(ctx context.Context) *lanCheck {
-	c := &lanCheck{heard: p.heard(ctx), apart: node.Of(p.net).Apart()}
+func (p *checker) checkLAN(ctx context.Context) *lanCheck {
+	c := &lanCheck{heard: p.awaitAnnouncement(ctx), hint: node.Of(p.net).Apart()}
 	if c.heard {
 		select {
-		case <-time.After(lanDialFor):
+		case <-time.After(lanDialTime):
 		case <-ctx.Done():
 		}
 	}
@@ -49,7 +50,7 @@ func (p *patient) checkLAN(ctx context.Context) *lanCheck {
 	var wait sync.WaitGroup
 	for i, u := range suspects {
 		wait.Go(func() { // The node's own dial may still be in flight.
-			ctx, cancel := context.WithTimeout(ctx, askFor)
+			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
 			if _, err := node.Of(p.net).Host.Identify(ctx, u.Addrs); err != nil {
 				problems[i] = transport.DialProblem(transport.Endpoint(u.Addrs[0]), err)
@@ -61,16 +62,16 @@ func (p *patient) checkLAN(ctx context.Context) *lanCheck {
 	return c
 }
 
-// heard waits for the announcement of a node on another host.
-func (p *patient) heard(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, lanFor)
+// awaitAnnouncement reports whether a node on another host announces itself within lanTimeout.
+func (p *checker) awaitAnnouncement(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, lanTimeout)
 	defer cancel()
-	for !slices.ContainsFunc(p.opened.Sources, func(s agent.Source) bool {
+	for !slices.ContainsFunc(p.nodeConfig.Sources, func(s agent.Source) bool {
 		l, ok := s.(*mdns.Source)
 		return ok && l.Heard()
 	}) {
 		select {
-		case <-time.After(lanTick):
+		case <-time.After(lanPollInterval):
 		case <-ctx.Done():
 			return false
 		}
@@ -78,31 +79,31 @@ func (p *patient) heard(ctx context.Context) bool {
 	return true
 }
 
-// results judges the check. given says that a node was reached at a given address, and found that one on another host was
-// reached although none had to be on the LAN.
+// results evaluates the check. given is true if a node was reached at a configured address, and found is true if a node
+// on another host was reached by another source.
 func (c *lanCheck) results(given, found bool) (out []Result) {
 	const check = "finding peers by lan"
 	for _, problem := range c.unreachable {
 		out = append(out, Result{Problem, check, "a node of this network announces itself by Multicast DNS, but " + problem,
-			"open that port for TCP and UDP in the firewall of that host, which lets Multicast DNS pass and blocks the node"})
+			remedy(status.CodeLANPeerUnreachable)})
 	}
-	r := Result{OK, check, "no node on another machine answers", ""}
+	r := Result{OK, check, "no node on another host responds", ""}
 	switch {
 	case c.err != nil:
 		r.State, r.Found = Warning, c.err.Error()
 	case len(out) > 0:
 		return out
 	case c.heard:
-		r.Found = "a node on another machine answers"
+		r.Found = "a node on another host responds"
 	case given:
-		r.Found += "; the given addresses do without it"
+		r.Found += "; the configured addresses work without Multicast DNS"
 	case found:
-		r.Found += "; other nodes were found without it"
+		r.Found += "; other nodes were found without Multicast DNS"
 	default:
 		r.State = Warning
 	}
 	if r.State != OK {
-		r.Remedy = "if there are others, " + c.apart
+		r.Remedy = "If there are other nodes, " + c.hint + "."
 	}
 	return append(out, r)
 }

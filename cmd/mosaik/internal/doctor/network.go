@@ -11,7 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
-	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -21,66 +21,66 @@ import (
 )
 
 const (
-	askFor       = 8 * time.Second // bounds one question to an address, with looking it up
-	clocksApart  = 30 * time.Second
-	secretWanted = 16 // characters: less can be guessed by who has seen a handshake
+	requestTimeout = 8 * time.Second // for one dial or request, including the DNS lookup
+	maxClockSkew   = 30 * time.Second
+	minSecretLen   = 16 // characters; a shorter secret can be guessed from a recorded handshake
 )
 
-// network looks at the nodes of the network, and at what keeps this one away from them.
-func (p *patient) network(ctx context.Context) []Result {
+// checkNetwork checks the nodes of the network, and whether this node can connect to them.
+func (p *checker) checkNetwork(ctx context.Context) []Result {
 	var out []Result
 	var wait sync.WaitGroup
 	reached := make([][]Result, len(p.contacts()))
 	for i, c := range p.contacts() {
-		wait.Go(func() { reached[i] = p.contact(ctx, c) })
+		wait.Go(func() { reached[i] = p.checkContact(ctx, c) })
 	}
-	var ways ways
-	wait.Go(func() { ways = p.checkWays(ctx) })
+	var sources sourceChecks
+	wait.Go(func() { sources = p.checkSources(ctx) })
 	_ = inspect.Settle(ctx, p.net, p.cfg.Wait) // The other checks may still find nodes.
 	wait.Wait()
-	own, said := inspect.Ask(ctx, p.net, askFor)
-	remote := slices.ContainsFunc(said, func(n status.Node) bool {
+	own, responses := inspect.Ask(ctx, p.net, requestTimeout)
+	remote := slices.ContainsFunc(responses, func(n status.Node) bool {
 		return !node.Of(p.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
 	})
 	for _, r := range reached {
 		out = append(out, r...)
 	}
-	out = append(append(out, p.admission()...), p.wayResults(ways, remote)...)
+	out = append(append(out, p.checkAdmission()...), p.sourceResults(sources, remote)...)
 	if len(own.Peers) == 0 {
 		return append(out, p.notFound(out))
 	}
-	return append(out, p.nodes(own, said, remote)...)
+	return append(out, p.checkNodes(own, responses, remote)...)
 }
 
 // contacts returns the addresses that the node was given.
-func (p *patient) contacts() []string {
-	out := slices.Clone(p.opened.Peers)
-	for _, b := range p.opened.Bootstrap {
+func (p *checker) contacts() []string {
+	out := slices.Clone(p.nodeConfig.Peers)
+	for _, b := range p.nodeConfig.Bootstrap {
 		out = append(out, b.Addrs...)
 	}
 	return out
 }
 
-// contact looks up an address, and asks over TCP and QUIC who is there.
-func (p *patient) contact(ctx context.Context, address string) []Result {
+// checkContact resolves an address, and identifies the node at each resulting host over TCP and QUIC.
+func (p *checker) checkContact(ctx context.Context, address string) []Result {
 	check := "peer " + address
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	sites, err := node.Of(p.net).Host.Resolve(ctx, address)
 	if err != nil {
-		return []Result{{Problem, check, err.Error(), "check the spelling, and that the name server of this machine (/etc/resolv.conf) has the name"}}
+		return []Result{{Problem, check, err.Error(), remedy(status.CodeContactUnresolved)}}
 	}
 	out := make([]Result, len(sites))
 	var wait sync.WaitGroup
 	for i, s := range sites {
-		wait.Go(func() { out[i] = p.site(ctx, check, s) })
+		wait.Go(func() { out[i] = p.checkSite(ctx, check, s) })
 	}
 	wait.Wait()
 	return out
 }
 
-// site asks at one machine who is there.
-func (p *patient) site(ctx context.Context, check string, s transport.Site) Result {
+// checkSite identifies the node at one host.
+func (p *checker) checkSite(ctx context.Context, check string, s transport.Site) Result {
 	errs := make(map[string]error)
 	var who mosaik.PeerID
 	var mu sync.Mutex
@@ -101,23 +101,23 @@ func (p *patient) site(ctx context.Context, check string, s transport.Site) Resu
 	quic, triedQUIC := errs["UDP"]
 	switch {
 	case !who.IsZero() && (!tried || tcp == nil) && (!triedQUIC || quic == nil):
-		return Result{OK, check, fmt.Sprintf("node %s answers at %s", who.Short(), where), ""}
+		return Result{OK, check, fmt.Sprintf("node %s responds at %s", who.Short(), where), ""}
 	case !who.IsZero() && quic != nil:
-		return Result{Warning, check, fmt.Sprintf("node %s answers at %s over TCP, and not over UDP", who.Short(), where),
-			fmt.Sprintf("open the UDP port in the firewalls of both machines and between them, and let packets of %d bytes pass; until then connections use TCP", mtuWanted)}
+		return Result{Warning, check, fmt.Sprintf("node %s responds at %s over TCP, and not over UDP", who.Short(), where),
+			fmt.Sprintf("Open the UDP port in all firewalls between the hosts, and allow packets of %d bytes. Until then, connections use TCP.", minMTU)}
 	case !who.IsZero():
-		return Result{Warning, check, fmt.Sprintf("node %s answers at %s over UDP, and not over TCP", who.Short(), where),
-			"open the TCP port in the firewalls of both machines and between them; until then connections use QUIC, which costs more"}
+		return Result{Warning, check, fmt.Sprintf("node %s responds at %s over UDP, and not over TCP", who.Short(), where),
+			"Open the TCP port in all firewalls between the hosts. Until then, connections use QUIC, which needs more CPU."}
 	case platform.IsConnRefused(tcp):
 		return Result{Problem, check, "nothing listens at " + where,
-			"start the node there, with reach lan (MOSAIK_REACH=lan), and give the port that it prints or logs"}
+			remedy(status.CodeContactNotListening) + " Use the port that the node prints or logs."}
 	case platform.IsUnreachable(tcp):
-		return Result{Problem, check, "no route leads to " + where, "check the network of this machine (ip route), and that the other one is up"}
+		return Result{Problem, check, "there is no route to " + where, "Check the routes of this host (ip route), and that the other host is up."}
 	case tcp != nil && !errors.Is(tcp, context.DeadlineExceeded) && !isTimeout(tcp):
-		return Result{Problem, check, "what answers at " + where + " is no node of mosaik", "give the address and the port of a node"}
+		return Result{Problem, check, "the program at " + where + " is not a mosaik node", "Give the address and the port of a node."}
 	default:
-		return Result{Problem, check, "no answer from " + where,
-			"check that the machine is up (ping), and open the port for TCP and UDP in its firewall and those between"}
+		return Result{Problem, check, "no response from " + where,
+			remedy(status.CodeUnreachable)}
 	}
 }
 
@@ -129,7 +129,7 @@ func isTimeout(err error) bool {
 	return ok && t.Timeout() || strings.Contains(err.Error(), "deadline") || strings.Contains(err.Error(), "timeout")
 }
 
-// protocol returns what a firewall calls the way of a multiaddr.
+// protocol returns the transport protocol of a multiaddr, as a firewall names it.
 func protocol(addr string) string {
 	if strings.Contains(addr, "/udp/") {
 		return "UDP"
@@ -137,154 +137,144 @@ func protocol(addr string) string {
 	return "TCP"
 }
 
-// answers reports who answers at a multiaddr.
-func (p *patient) answers(ctx context.Context, addr string) (mosaik.PeerID, bool) {
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+// identify returns the id of the node at a multiaddr, and reports whether a node has responded.
+func (p *checker) identify(ctx context.Context, addr string) (mosaik.PeerID, bool) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	who, err := node.Of(p.net).Host.Identify(ctx, transport.Site{addr})
 	return who, err == nil
 }
 
-// foreign reports whether a peer refuses this node because it is in another network.
-func (p *patient) foreign(ctx context.Context, who mosaik.PeerID, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, askFor)
+// inOtherNetwork reports whether a peer rejects this node because it belongs to another network.
+func (p *checker) inOtherNetwork(ctx context.Context, who mosaik.PeerID, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	err := node.Of(p.net).Host.Connect(ctx, mosaik.PeerAddr{ID: who, Addrs: []string{addr}})
 	return link.CodeOf(err) == link.CodeDifferentNetwork
 }
 
-// admission looks at what decides who is in the network: its name, its secret, clocks and keys.
-func (p *patient) admission() (out []Result) {
+// checkAdmission checks the secret, and reports the contacts that reject this node or that it rejects.
+func (p *checker) checkAdmission() (out []Result) {
 	s := p.net.Discovery().Status()
 	for _, c := range s.Contacts {
 		if why := c.Refusal(); why != "" && !c.Known {
-			out = append(out, Result{Problem, "admission", c.Problem(), remedyOf(c)})
+			out = append(out, Result{Problem, "admission", c.Problem(), remedy(c.ProblemCode())})
 		}
 	}
-	switch secret := p.opened.Secret; {
+	switch secret := p.nodeConfig.Secret; {
 	case len(s.Strangers) > 0 && len(out) == 0:
-		out = append(out, Result{Problem, "secret", humanize.Count(len(s.Strangers), "node") + " of this network has another secret, or none",
-			"set the same MOSAIK_SECRET for all nodes, or for none"})
+		out = append(out, Result{Problem, "secret", "it differs from the secret of " + humanize.Count(len(s.Strangers), "node") + " of this network",
+			remedy(status.CodeSecretMismatch)})
 	case secret == "":
 		out = append(out, Result{OK, "secret", "there is none: every program that knows the name and reaches a node can join", ""})
-	case transport.SecretOptional(p.opened.FormerSecrets):
+	case transport.SecretOptional(p.nodeConfig.FormerSecrets):
 		out = append(out, Result{Warning, "secret", "it is optional: every program that knows the name and reaches a node can join",
-			"when all nodes have the secret, restart them without " + mosaik.SecretOptionalEnv})
-	case len(secret) < secretWanted:
+			"When all nodes have the secret, restart them without " + mosaik.SecretOptionalEnv + "."})
+	case len(secret) < minSecretLen:
 		out = append(out, Result{Warning, "secret", fmt.Sprintf("it has %d characters, and could be guessed", len(secret)),
-			"take a random one (openssl rand -hex 32), and change it while the network runs with MOSAIK_FORMER_SECRET"})
+			"Use a random secret (openssl rand -hex 32). MOSAIK_FORMER_SECRET lets you change it while the network runs."})
 	default:
 		out = append(out, Result{OK, "secret", "it is long enough", ""})
 	}
 	return out
 }
 
-// remedyOf returns what to do about a contact that refuses this node, or that it refuses.
-func remedyOf(c discovery.ContactStatus) string {
-	switch link.CodeOf(c.Err) {
-	case link.CodeBadProof:
-		return "set the same MOSAIK_SECRET for all nodes, or for none"
-	case link.CodeDifferentNetwork:
-		return "names are compared letter by letter: use the same on both machines; if that one has nodes of several networks, give the port of the right one"
-	case link.CodeIncompatibleVersion:
-		return "update the older program"
-	default:
-		return "see the log of that node, and docs/monitoring.md for the reason"
-	}
-}
-
-// notFound is the result when no node of the network was found. What was found before may be the reason.
-func (p *patient) notFound(before []Result) Result {
-	r := Result{Problem, "nodes", fmt.Sprintf("none of network %q was found within %s", p.cfg.Network, humanize.Span(p.cfg.Wait)), ""}
+// notFound returns the result for a network in which no node was found. An earlier result may explain that.
+func (p *checker) notFound(before []Result) Result {
+	r := Result{Problem, "nodes", fmt.Sprintf("no node of network %q was found within %s", p.cfg.Network, humanize.Span(p.cfg.Wait)), ""}
 	switch {
 	case slices.ContainsFunc(before, func(r Result) bool { return r.State == Problem }):
-		r.Remedy = "solve the problems above first"
-	case len(p.contacts()) == 0 && p.opened.Reach == transport.ReachHost:
-		r.Remedy = "check the name, and that a program of this user runs on this machine; for other machines: --reach lan --peer host:4001"
+		r.Remedy = "Solve the problems above first."
+	case len(p.contacts()) == 0 && p.nodeConfig.Reach == transport.ReachHost:
+		r.Remedy = "Check the name, and that a program of this user runs on this host. For other hosts, use --reach lan --peer host:4001"
 	default:
-		r.Remedy = "check the name, and that a node runs; give the address of one with --peer host:4001"
+		r.Remedy = "Check the name, and that a node is running. Give the address of a node with --peer host:4001"
 	}
 	return r
 }
 
-// nodes judges what the nodes of the network see, as [inspect.Ask] returns it. remote says that a node on another host has
+// checkNodes evaluates the responses that [inspect.Ask] has returned. remote is true if a node on another host has
 // responded.
-func (p *patient) nodes(own status.Node, said []status.Node, remote bool) (out []Result) {
-	silent := make(map[mosaik.PeerID]string)
+func (p *checker) checkNodes(own status.Node, responses []status.Node, remote bool) (out []Result) {
+	unresponsive := make(map[mosaik.PeerID]string)
 	for _, n := range own.Peers {
 		if n.Problem != "" {
-			silent[n.ID] = n.Label()
-			out = append(out, Result{Problem, "node " + n.Label(), n.Problem, silenceRemedy(n)})
+			unresponsive[n.ID] = n.Label()
+			out = append(out, Result{Problem, "node " + n.Label(), n.Problem, unresponsiveRemedy(n)})
 		}
 	}
 	now := time.Now()
-	for _, n := range said {
+	for _, n := range responses {
 		who := p.net.Discovery().Describe(n.ID)
-		if off := n.At.Sub(now); !n.At.IsZero() && off.Abs() > clocksApart {
+		if off := n.At.Sub(now); !n.At.IsZero() && off.Abs() > maxClockSkew {
 			side := "behind"
 			if off > 0 {
 				side = "ahead of"
 			}
-			out = append(out, Result{Problem, "clocks", fmt.Sprintf("that of %s is %s %s this machine's, so that tickets may be refused",
-				who, humanize.Span(off.Abs()), side), "run a time service on both, such as chronyd or systemd-timesyncd"})
+			out = append(out, Result{Problem, "clocks", fmt.Sprintf("the clock of %s is %s %s this host's, so tickets may be rejected",
+				who, humanize.Span(off.Abs()), side), remedy(status.CodeClockSkew)})
 		}
-		for _, lost := range n.Peers { // those that it cannot reach
-			if silent[lost.ID] == "" && lost.ID != p.net.ID() && !lost.Lost.IsZero() {
+		for _, lost := range n.Peers { // A response lists only unreachable peers.
+			if unresponsive[lost.ID] == "" && lost.ID != p.net.ID() && !lost.Lost.IsZero() {
 				out = append(out, Result{Problem, "node " + who, "it cannot reach " + lost.Label(),
-					"open the port for TCP and UDP between the two machines: " + transport.Endpoints(lost.Addrs)})
+					"Open the port for TCP and UDP between the two hosts: " + transport.Endpoints(lost.Addrs)})
 			}
 		}
-		if p.opened.Reach == transport.ReachInternet && n.Reach != "" {
-			r := Result{OK, "node " + who, n.Reach, ""}
-			if strings.HasPrefix(n.Reach, "others cannot reach") { // it says what to do
-				r.State = Warning
-			}
-			out = append(out, r)
+		// A node that accepts no inbound connections repeats its Reach in a note.
+		if p.nodeConfig.Reach == transport.ReachInternet && n.Reach != "" && !slices.Contains(n.NoteCodes, status.CodeNoInbound) {
+			out = append(out, Result{OK, "node " + who, n.Reach, ""})
 		}
-		for _, note := range n.Notes {
-			out = append(out, Result{Warning, "node " + who, note, ""})
+		for i, note := range n.Notes {
+			out = append(out, Result{Warning, "node " + who, note, remedy(diagnose.CodeAt(n.NoteCodes, i))})
 		}
 	}
-	out = append(out, p.groups(own, said)...)
-	if len(said) > 0 && !remote && p.opened.Reach != transport.ReachHost {
-		return append(out, Result{Warning, "nodes", humanize.Count(len(said), "node") + " on this host responded, and none on another host", ""})
+	out = append(out, p.checkGroups(own, responses)...)
+	if len(responses) > 0 && !remote && p.nodeConfig.Reach != transport.ReachHost {
+		return append(out, Result{Warning, "nodes", humanize.Count(len(responses), "node") + " on this host responded, and none on another host", ""})
 	}
 	if !slices.ContainsFunc(out, func(r Result) bool { return r.State != OK }) {
-		found := humanize.Count(len(said), "node") + " answered"
-		if len(said) > 1 {
-			found += ", and see each other"
+		found := humanize.Count(len(responses), "node") + " responded"
+		if len(responses) > 1 {
+			found += ", and they can reach each other"
 		}
 		out = append(out, Result{OK, "nodes", found, ""})
 	}
 	return out
 }
 
-// silenceRemedy returns what to do about a known node that does not respond.
-func silenceRemedy(n status.Peer) string {
-	remedy := "check that its machine is up, and open its port for TCP and UDP to this machine"
+// unresponsiveRemedy returns the advice for a known node that has not reported its status.
+func unresponsiveRemedy(n status.Peer) string {
+	text := remedy(n.ProblemCode)
+	if !diagnose.For(n.ProblemCode).Connectivity {
+		return text
+	}
 	if at := transport.Endpoints(n.Addrs); at != "" {
-		remedy += ": " + at
+		text += " The node listens at " + at + "."
 	}
 	if slices.ContainsFunc(n.Addrs, func(a string) bool { return strings.Contains(a, transport.ThroughRelay) }) {
-		return remedy + "; its relays do not reach it either"
+		return text + " Its relays cannot reach it either."
 	}
-	return remedy + "; it has no relay, so if a NAT is in between or the hosts have no common network or IP version, " +
-		"set reach internet and run one node that both can dial"
+	return text + " It has no relay. If a NAT is in between, or if the hosts have no common network or IP version, " +
+		"set reach internet and run one node that both hosts can dial."
 }
 
-// groups looks for groups that take no commands: most often their members have not found each other.
-func (p *patient) groups(own status.Node, said []status.Node) (out []Result) {
-	for _, g := range status.Merge(own.Peers, said).Groups {
+// checkGroups reports the groups that are offline.
+func (p *checker) checkGroups(own status.Node, responses []status.Node) (out []Result) {
+	for _, g := range status.Merge(own.Peers, responses).Groups {
 		if g.Online || g.Replaced {
 			continue
 		}
-		remedy := "start the members that are missing; if they run, " + node.Of(p.net).Apart()
-		for _, n := range said {
-			if slices.ContainsFunc(n.Groups, func(o status.Group) bool { return o.ID == g.ID && o.Failed != "" }) {
-				remedy = "see the log of " + n.Label() + ", and start that node again when the cause is gone"
+		advice := diagnose.For(g.Code)
+		text := advice.Action
+		if advice.Connectivity {
+			text += " If the members are running, " + node.Of(p.net).Apart() + "."
+		}
+		for _, m := range g.Members {
+			if m.Role == "failed" {
+				text = "The group has failed on " + m.Label() + ". " + remedy(m.Code)
 			}
 		}
-		out = append(out, Result{Problem, "group " + g.Label(), "it takes no commands: " + g.Reason, remedy})
+		out = append(out, Result{Problem, "group " + g.Label(), "it is offline: " + g.Reason, text})
 	}
 	return out
 }

@@ -12,15 +12,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The remedy follows from the reason of the refusal, not from words in the name of the host.
-func TestRemedy(t *testing.T) {
+// The remedy depends on the code of the rejection, not on words in the host name.
+func TestRemedyFollowsRejectionCode(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[link.Code]string{
-		link.CodeBadProof: "MOSAIK_SECRET", link.CodeDifferentNetwork: "letter by letter", link.CodeIncompatibleVersion: "older program",
-		link.CodeBanned: "see the log",
+		link.CodeBadProof: "MOSAIK_SECRET", link.CodeDifferentNetwork: "match exactly", link.CodeIncompatibleVersion: "older program",
+		link.CodeBanned: "Check the logs",
 	} {
 		c := discovery.ContactStatus{Address: "secret.version.example", Err: &link.CloseError{Code: code, Remote: true}}
-		if got := remedyOf(c); !strings.Contains(got, want) {
+		if got := remedy(c.ProblemCode()); !strings.Contains(got, want) {
 			t.Errorf("%v: %q, want %q", code, got, want)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 )
 
-// ways is what the checks of the LAN and the DHT have found. A field is nil if the node does not use that way.
-type ways struct {
+// sourceChecks holds the checks of the discovery sources. A field is nil if the node does not use that source.
+type sourceChecks struct {
 	lan *lanCheck
 	dht *dhtCheck
 }
 
-// checkWays checks how nodes find each other by the network's name alone, besides the registry of this host.
-func (p *patient) checkWays(ctx context.Context) (out ways) {
+// checkSources checks the LAN and DHT discovery sources.
+func (p *checker) checkSources(ctx context.Context) (out sourceChecks) {
 	var wait sync.WaitGroup
 	for _, w := range p.net.Discovery().Status().Ways {
 		switch w.Name {
@@ -29,8 +29,8 @@ func (p *patient) checkWays(ctx context.Context) (out ways) {
 	return out
 }
 
-// wayResults judges the ways. remote says that a node on another host has responded.
-func (p *patient) wayResults(w ways, remote bool) (out []Result) {
+// sourceResults evaluates the checks of the sources. remote is true if a node on another host has responded.
+func (p *checker) sourceResults(w sourceChecks, remote bool) (out []Result) {
 	if w.lan != nil {
 		given := slices.ContainsFunc(p.net.Discovery().Status().Contacts, func(c discovery.ContactStatus) bool { return c.Known && c.Address != "" })
 		out = w.lan.results(given, w.dht != nil && remote)

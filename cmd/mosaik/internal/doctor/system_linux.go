@@ -7,16 +7,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileLimit returns how many descriptors a process may have. The runtime has raised the soft limit to the hard one.
+// fileLimit returns the maximum number of file descriptors per process. The Go runtime raises the soft limit to the
+// hard limit.
 func fileLimit() uint64 {
 	var l unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &l) != nil {
-		return filesWanted
+		return minFiles
 	}
 	return l.Max
 }
 
-// bufferSizes returns what the system has granted. It counts its own bookkeeping in, as much again.
+// bufferSizes returns the smaller of the socket's two buffer sizes. Linux reports twice the usable size, to include its
+// own overhead.
 func bufferSizes(conn *net.UDPConn) (size int, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -32,13 +34,13 @@ func bufferSizes(conn *net.UDPConn) (size int, err error) {
 	return size, errors.Join(failed, err)
 }
 
-// clockError says why the clock may go wrong; nil: a time service keeps it right, or the system does not tell.
+// clockError returns an error if the kernel reports that the clock is not synchronized.
 func clockError() error {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)
 	const timeError = 5 // TIME_ERROR of adjtimex(2)
 	if err == nil && state == timeError {
-		return errors.New("no time service keeps it right")
+		return errors.New("no NTP service synchronizes it")
 	}
 	return nil
 }

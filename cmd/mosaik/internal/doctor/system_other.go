@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-func fileLimit() uint64 { return filesWanted }
+func fileLimit() uint64 { return minFiles }
 
 func bufferSizes(*net.UDPConn) (int, error) { return 0, errors.ErrUnsupported }
 

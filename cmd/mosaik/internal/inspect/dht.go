@@ -23,10 +23,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht"
 )
 
-// checkTimeout bounds finding out who is at an address from the DHT.
+// checkTimeout is the timeout for identifying the node at an address from the DHT.
 const checkTimeout = 10 * time.Second
 
-// DHTConfig says for which network to look in the DHT.
+// DHTConfig configures [DHT].
 type DHTConfig struct {
 	Network string
 	Options []mosaik.Option
@@ -34,39 +34,39 @@ type DHTConfig struct {
 	Out     io.Writer
 }
 
-// inDHT is what the DHT holds for a network, with its JSON form.
-type inDHT struct {
+// dhtReport is the result of a DHT lookup for a network.
+type dhtReport struct {
 	ID       id.ID        `json:"id"`
 	Name     string       `json:"name"`
-	Asked    int          `json:"asked"`    // nodes of the DHT
-	Answered int          `json:"answered"` // of them
-	SeenAs   []netip.Addr `json:"seen_as"`  // addresses under which an announcement of this machine is found by another search
+	Asked    int          `json:"asked"`    // DHT nodes that were queried
+	Answered int          `json:"answered"` // DHT nodes that responded
+	SeenAs   []netip.Addr `json:"seen_as"`  // the addresses at which a second lookup finds this host's announcement
 	Entries  []dhtEntry   `json:"entries"`
 }
 
-// dhtEntry is a node that is announced, or was.
+// dhtEntry is a node that is or was announced in the DHT.
 type dhtEntry struct {
 	Peer    id.PeerID  `json:"id,omitzero"`
 	Name    string     `json:"name,omitempty"`
 	Addrs   []string   `json:"addrs"`
-	KnownTo int        `json:"known_to"`      // nodes of the DHT
-	Left    time.Time  `json:"left,omitzero"` // when a node that is reached through others wrote this
+	KnownTo int        `json:"known_to"`      // DHT nodes that store the entry
+	Left    time.Time  `json:"left,omitzero"` // when a relayed node wrote the entry
 	State   entryState `json:"state"`
-	Problem string     `json:"problem,omitempty"` // why it is no member
+	Problem string     `json:"problem,omitempty"` // why the node is not a member
 }
 
-// entryState is what became of an attempt to reach an entry.
+// entryState is the result of dialing an entry. The values are part of the JSON output.
 type entryState string
 
 const (
-	isMember     entryState = "member"
-	isSilent     entryState = "no answer"
-	otherNetwork entryState = "other network"
-	otherSecret  entryState = "other secret"
-	isRefused    entryState = "refused"
+	stateMember       entryState = "member"
+	stateUnresponsive entryState = "no answer"
+	stateOtherNetwork entryState = "other network"
+	stateOtherSecret  entryState = "other secret"
+	stateRejected     entryState = "refused"
 )
 
-// DHT shows what the DHT holds for a network, and checks each entry. It fails if no node of the DHT answers.
+// DHT prints the DHT entries of a network and the result of dialing each. It returns an error if no DHT node responds.
 func DHT(ctx context.Context, cfg DHTConfig) error {
 	opts := append([]mosaik.Option{mosaik.WithLogger(slog.New(slog.DiscardHandler))}, cfg.Options...)
 	net, err := mosaik.New(ctx, cfg.Network, append(opts, mosaik.WithReach(mosaik.Host), mosaik.WithoutRegistry(), unlisted)...)
@@ -79,14 +79,14 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 	if err != nil {
 		return err
 	}
-	view := inDHT{
+	view := dhtReport{
 		ID: n.Network, Name: cfg.Network, Asked: found.Asked, Answered: found.Answered,
 		SeenAs: append([]netip.Addr{}, found.Echo...), Entries: []dhtEntry{},
 	}
 	checked := make([]dhtEntry, len(found.Entries))
 	var all sync.WaitGroup
 	for i, e := range found.Entries {
-		all.Go(func() { checked[i] = check(ctx, net, e) })
+		all.Go(func() { checked[i] = checkEntry(ctx, net, e) })
 	}
 	all.Wait()
 	for _, e := range checked {
@@ -104,8 +104,8 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 	return err
 }
 
-// add adds an entry. A node that has several, such as one for each of its ports, is shown once.
-func (v *inDHT) add(e dhtEntry) {
+// add adds an entry. Entries of one node with the same state, such as one per port, are merged.
+func (v *dhtReport) add(e dhtEntry) {
 	i := slices.IndexFunc(v.Entries, func(o dhtEntry) bool { return !e.Peer.IsZero() && o.Peer == e.Peer && o.State == e.State })
 	if i < 0 {
 		v.Entries = append(v.Entries, e)
@@ -114,8 +114,8 @@ func (v *inDHT) add(e dhtEntry) {
 	v.Entries[i].Addrs = append(v.Entries[i].Addrs, e.Addrs...)
 }
 
-// check finds out whether an entry leads to a member of the network.
-func check(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dhtEntry) {
+// checkEntry dials an entry to find out whether it leads to a member of the network.
+func checkEntry(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dhtEntry) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	e = dhtEntry{Peer: found.ID, Addrs: found.Addrs, KnownTo: found.Keepers, Left: found.Left}
@@ -128,38 +128,38 @@ func check(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dhtEntr
 		err = host.Connect(ctx, id.PeerAddr{ID: e.Peer, Addrs: found.Addrs})
 	}
 	if err == nil {
-		e.State = isMember
+		e.State = stateMember
 		if st, err := net.StatusOf(ctx, e.Peer); err == nil {
 			e.Name = st.Name
 		}
 		return e
 	}
-	e.State, e.Problem = isSilent, err.Error()
+	e.State, e.Problem = stateUnresponsive, err.Error()
 	if closed, ok := errors.AsType[*link.CloseError](err); ok {
 		switch closed.Code {
 		case link.CodeDifferentNetwork:
-			e.State = otherNetwork
+			e.State = stateOtherNetwork
 		case link.CodeBadProof:
-			e.State = otherSecret
+			e.State = stateOtherSecret
 		default:
-			e.State = isRefused
+			e.State = stateRejected
 		}
 	}
 	return e
 }
 
-// String returns the view for a terminal.
-func (v *inDHT) String() string {
+// String formats the report for a terminal.
+func (v *dhtReport) String() string {
 	members := 0
 	t := table.Table{}
 	t.Row("NODE", "ADDRESS", "KNOWN TO", "STATE")
 	for _, e := range v.Entries {
-		if e.State == isMember {
+		if e.State == stateMember {
 			members++
 		}
 		who := none
 		if !e.Peer.IsZero() {
-			who = fit(names.Label(e.Name, e.Peer.Short()), maxLabel)
+			who = truncateLabel(names.Label(e.Name, e.Peer.Short()), maxLabel)
 		}
 		at := Address(e.Addrs)
 		if !e.Left.IsZero() {
@@ -171,21 +171,21 @@ func (v *inDHT) String() string {
 	if len(v.Entries) > 0 {
 		out += "\n" + t.String()
 	}
-	notes := []string{fmt.Sprintf("%d of %s of the DHT answered.", v.Answered, humanize.Count(v.Asked, "node"))}
+	notes := []string{fmt.Sprintf("%d of %s responded.", v.Answered, humanize.Count(v.Asked, "DHT node"))}
 	if len(v.SeenAs) > 0 {
 		at := make([]string, len(v.SeenAs))
 		for i, a := range v.SeenAs {
 			at[i] = a.String()
 		}
-		notes = append(notes, "What this machine announces is found by others, at "+strings.Join(at, " and ")+".")
+		notes = append(notes, "Other nodes find this host's announcements at "+strings.Join(at, " and ")+".")
 	} else {
-		notes = append(notes, "What this machine announces is not found by others: something on the way may change or drop its packets.")
+		notes = append(notes, "Other nodes do not find this host's announcements: a NAT or firewall may alter or drop its packets.")
 	}
 	if members == 0 {
-		notes = append(notes, "Nodes announce themselves there with reach internet. Check the name of the network and its secret.")
+		notes = append(notes, "Only nodes with reach internet announce themselves in the DHT. Check the name of the network and its secret.")
 	}
 	if members < len(v.Entries) {
-		notes = append(notes, "Entries of nodes that have ended stay for an hour or so.")
+		notes = append(notes, "Entries of stopped nodes remain for about an hour.")
 	}
-	return out + after(sentences("", notes))
+	return out + paragraph(wrap("", notes))
 }

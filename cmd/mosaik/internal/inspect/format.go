@@ -7,14 +7,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// lineWidth is where sentences break, and what tables should fit into.
+// lineWidth is the column at which text is wrapped. Tables should fit into it too.
 const lineWidth = 98
 
-// none stands for a value that there is not.
+// none is the cell for a missing value.
 const none = "-"
 
-// sentences returns each text on lines of its own, broken between words.
-func sentences(indent string, texts []string) string {
+// wrap starts each text on a new line and wraps it between words.
+func wrap(indent string, texts []string) string {
 	var b strings.Builder
 	for _, text := range texts {
 		line := indent
@@ -33,7 +33,7 @@ func sentences(indent string, texts []string) string {
 	return b.String()
 }
 
-// Address returns host and port of the first of a node's multiaddrs.
+// Address returns the host and port of a node's first multiaddr.
 func Address(addrs []string) string {
 	if len(addrs) == 0 {
 		return none
@@ -41,13 +41,13 @@ func Address(addrs []string) string {
 	return transport.Endpoint(addrs[0])
 }
 
-// fit cuts a label to a width, and keeps the id at its end.
-func fit(label string, most int) string {
+// truncateLabel shortens a label to a width, and keeps the id at its end.
+func truncateLabel(label string, width int) string {
 	name, id := label, ""
 	if i := strings.LastIndex(label, " ("); i >= 0 {
 		name, id = label[:i], label[i:]
 	}
-	if room := most - utf8.RuneCountInString(id); utf8.RuneCountInString(name) > room {
+	if room := width - utf8.RuneCountInString(id); utf8.RuneCountInString(name) > room {
 		name = string([]rune(name)[:max(1, room-1)]) + "…"
 	}
 	return name + id

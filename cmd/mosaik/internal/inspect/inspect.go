@@ -1,5 +1,5 @@
-// Package inspect shows who is in a running network: it joins as a node that no other lists, asks all others for their
-// status and prints what they say, once or again and again.
+// Package inspect implements the commands status, peers, groups, streams and dht. They join a network as an unlisted
+// node, request the status of all other nodes, and print it once or repeatedly.
 package inspect
 
 import (
@@ -20,28 +20,28 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Times and limits of asking.
+// These constants control the status requests.
 const (
-	settleMost  = time.Second           // that contacts may keep the first view waiting once a node is known
-	settleTick  = 50 * time.Millisecond // between looks at what became of the contacts
-	askTimeout  = 2 * time.Second       // for the answer of one node
-	compareWith = 4                     // nodes, for one view
-	askAtOnce   = 128                   // nodes
-	watchEvery  = time.Second
+	maxSettleTime  = time.Second           // the longest wait for other contacts once a node is known
+	settleInterval = 50 * time.Millisecond // between checks of the contacts
+	requestTimeout = 2 * time.Second       // for one request
+	maxSyncPeers   = 4                     // peers whose catalog is fetched for one survey
+	maxInFlight    = 128                   // concurrent requests
+	watchInterval  = time.Second
 )
 
-// Config says what to look at and how to show it.
+// Config configures [Run].
 type Config struct {
 	Network string
 	Options []mosaik.Option
-	Wait    time.Duration // for the first node
-	Watch   bool          // repeat until the context ends
+	Wait    time.Duration // the timeout for finding the first node
+	Watch   bool          // repeat until the context is canceled
 	JSON    bool
 	Render  func(status.Network) string
 	Out     io.Writer
 }
 
-// Run looks and prints. It fails if the network has no nodes that can be reached.
+// Run prints the status of a network. It returns an error if no node is found within cfg.Wait.
 func Run(ctx context.Context, cfg Config) error {
 	opts := append([]mosaik.Option{mosaik.WithLogger(slog.New(slog.DiscardHandler))}, cfg.Options...)
 	net, err := mosaik.New(ctx, cfg.Network, append(opts, unlisted)...)
@@ -66,29 +66,30 @@ func Run(ctx context.Context, cfg Config) error {
 			return err
 		}
 		select {
-		case <-time.After(watchEvery):
+		case <-time.After(watchInterval):
 		case <-ctx.Done():
 			return nil
 		}
-		compare(ctx, net, answered(view.Nodes))
+		syncCatalog(ctx, net, respondingPeers(view.Nodes))
 	}
 }
 
-// unlisted has a node see the network without being part of it.
+// unlisted is an option for a node that sees the network but does not appear in other nodes' catalogs.
 func unlisted(c *node.Config) error {
 	c.Unlisted = true
 	return nil
 }
 
-// Settle waits until a node is known, and until all contacts have answered or failed, but not long for those.
+// Settle waits until a peer is known, and then up to a second for the remaining contacts to respond or fail. It returns
+// the context's error if no peer is known within wait.
 func Settle(ctx context.Context, net *mosaik.Network, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	changed, stop := net.Discovery().Watch()
 	defer stop()
-	tick := time.NewTicker(settleTick)
+	tick := time.NewTicker(settleInterval)
 	defer tick.Stop()
-	var since time.Time // when the first node was known
+	var since time.Time // when the first peer became known
 	for {
 		st := net.Discovery().Status()
 		if st.Peers > 0 {
@@ -96,8 +97,8 @@ func Settle(ctx context.Context, net *mosaik.Network, wait time.Duration) error 
 				since = time.Now()
 			}
 			pending := slices.ContainsFunc(st.Contacts, func(c discovery.ContactStatus) bool { return !c.Known && !c.Own && c.Fails == 0 })
-			if !pending || time.Since(since) > settleMost {
-				compare(ctx, net, known(st.Contacts))
+			if !pending || time.Since(since) > maxSettleTime {
+				syncCatalog(ctx, net, knownPeers(st.Contacts))
 				return nil
 			}
 		}
@@ -110,7 +111,7 @@ func Settle(ctx context.Context, net *mosaik.Network, wait time.Duration) error 
 	}
 }
 
-func known(contacts []discovery.ContactStatus) (out []mosaik.PeerID) {
+func knownPeers(contacts []discovery.ContactStatus) (out []mosaik.PeerID) {
 	for _, c := range contacts {
 		if c.Known {
 			out = append(out, c.Addr.ID)
@@ -119,7 +120,7 @@ func known(contacts []discovery.ContactStatus) (out []mosaik.PeerID) {
 	return out
 }
 
-func answered(nodes []status.Peer) (out []mosaik.PeerID) {
+func respondingPeers(nodes []status.Peer) (out []mosaik.PeerID) {
 	for _, n := range nodes {
 		if n.Answered {
 			out = append(out, n.ID)
@@ -128,32 +129,33 @@ func answered(nodes []status.Peer) (out []mosaik.PeerID) {
 	return out
 }
 
-// compare learns from some of the peers which nodes there are. One would do in a network that is in one piece.
-func compare(ctx context.Context, net *mosaik.Network, peers []mosaik.PeerID) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// syncCatalog fetches the list of nodes from a few of the peers. One peer is enough unless the network is partitioned.
+func syncCatalog(ctx context.Context, net *mosaik.Network, peers []mosaik.PeerID) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	var wg sync.WaitGroup
-	for _, p := range peers[:min(len(peers), compareWith)] {
-		wg.Go(func() { net.Discovery().SyncWith(ctx, mosaik.PeerAddr{ID: p}) }) // those that fail do not answer later either
+	for _, p := range peers[:min(len(peers), maxSyncPeers)] {
+		wg.Go(func() { net.Discovery().SyncWith(ctx, mosaik.PeerAddr{ID: p}) }) // A peer that fails is reported by the survey.
 	}
 	wg.Wait()
 }
 
-// survey asks all nodes that are known, and puts together what they say.
+// survey requests the status of all known nodes and merges the responses.
 func survey(ctx context.Context, net *mosaik.Network) status.Network {
-	own, said := Ask(ctx, net, askTimeout)
-	view := status.Merge(own.Peers, said)
-	view.ID, view.At, view.Notes = own.Network, time.Now(), own.Notes
+	own, responses := Ask(ctx, net, requestTimeout)
+	view := status.Merge(own.Peers, responses)
+	view.ID, view.At, view.Notes, view.NoteCodes = own.Network, time.Now(), own.Notes, own.NoteCodes
 	return view
 }
 
-// Ask asks all nodes that are known for their status, and waits up to the timeout for each. It returns the status of this node,
-// in which each peer that has not responded has the reason and the addresses that fail, and the responses.
-func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own status.Node, said []status.Node) {
+// Ask requests the status of all known nodes, with a timeout for each request. It returns the status of this node and
+// the responses. In the status of this node, each peer that has not responded has a Problem that names its failing
+// addresses.
+func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own status.Node, responses []status.Node) {
 	own = net.Status()
 	answers := make([]*status.Node, len(own.Peers))
-	slots := make(chan struct{}, askAtOnce)
+	slots := make(chan struct{}, maxInFlight)
 	var wg sync.WaitGroup
 	for i := range own.Peers {
 		p := &own.Peers[i]
@@ -161,14 +163,16 @@ func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own s
 		wg.Go(func() {
 			defer func() { <-slots }()
 			if !p.Lost.IsZero() {
-				p.Problem = probe(ctx, net, p, "not reached since "+p.Lost.Format(time.TimeOnly))
+				p.ProblemCode = status.CodeUnreachable
+				p.Problem = probe(ctx, net, p, "unreachable since "+p.Lost.Format(time.TimeOnly))
 				return
 			}
 			ask, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			st, err := net.StatusOf(ask, p.ID)
 			if err != nil {
-				p.Problem = node.StatusFailure(err, timeout).Text
+				failure := node.StatusFailure(err, timeout)
+				p.Problem, p.ProblemCode = failure.Text, failure.Code
 				if closed, ok := errors.AsType[*link.CloseError](err); !ok || !closed.Remote { // The network may be the cause.
 					p.Problem = probe(ctx, net, p, p.Problem)
 				}
@@ -178,17 +182,17 @@ func Ask(ctx context.Context, net *mosaik.Network, timeout time.Duration) (own s
 		})
 	}
 	wg.Wait()
-	paths(net, own.Peers)
+	updatePaths(net, own.Peers)
 	for _, a := range answers {
 		if a != nil {
-			said = append(said, *a)
+			responses = append(responses, *a)
 		}
 	}
-	return own, said
+	return own, responses
 }
 
-// paths notes how this node reached the peers that it has asked, which it may have connected to for that.
-func paths(net *mosaik.Network, peers []status.Peer) {
+// updatePaths records how this node reaches each peer. The status requests may have opened new connections.
+func updatePaths(net *mosaik.Network, peers []status.Peer) {
 	now := make(map[mosaik.PeerID]status.Peer)
 	for _, p := range net.Status().Peers {
 		now[p.ID] = p

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Nodes that do not answer hold up a view for as long as one of them may take, however many they are.
-func TestSurveyWithSilentNodes(t *testing.T) {
+// Unresponsive nodes delay a survey by one request timeout, regardless of their number.
+func TestSurveyWithUnresponsiveNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const nodes, silent = 44, 40
@@ -29,8 +29,8 @@ func TestSurveyWithSilentNodes(t *testing.T) {
 				t.Errorf("the problem is %q, want it to have %q", n.Problem, want)
 			}
 		}
-		if took := time.Since(begin); answered != nodes-silent-1 || took > askTimeout+time.Second {
-			t.Errorf("%d of %d answered after %v", answered, nodes-silent-1, took)
+		if took := time.Since(begin); answered != nodes-silent-1 || took > requestTimeout+time.Second {
+			t.Errorf("%d of %d nodes responded after %v", answered, nodes-silent-1, took)
 		}
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// What to check depends on where was looked.
-func TestAdvice(t *testing.T) {
+// The hints depend on where the node has searched.
+func TestSearchHints(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		reach      transport.Reach
@@ -20,10 +20,10 @@ func TestAdvice(t *testing.T) {
 		{transport.ReachLAN, false, "UDP port 5353", "--reach lan"},
 		{transport.ReachInternet, false, "mosaik dht", "--reach lan"},
 	} {
-		if text := strings.Join(advice(c.reach, true, c.given), "\n"); !strings.Contains(text, c.want) || strings.Contains(text, c.none) {
+		if text := strings.Join(searchHints(c.reach, true, c.given), "\n"); !strings.Contains(text, c.want) || strings.Contains(text, c.none) {
 			t.Errorf("%v, %v: %s", c.reach, c.given, text)
 		}
-		if text := strings.Join(advice(c.reach, false, c.given), "\n"); !strings.Contains(text, "Multicast DNS is turned off") || strings.Contains(text, "same LAN") {
+		if text := strings.Join(searchHints(c.reach, false, c.given), "\n"); !strings.Contains(text, "Multicast DNS is turned off") || strings.Contains(text, "LAN") {
 			t.Errorf("%v, %v, without mDNS: %s", c.reach, c.given, text)
 		}
 	}

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// probeTimeout is enough for a missing route or a refused connection to show. The peer has already failed to respond.
+	// probeTimeout is long enough to detect a missing route or a refused connection. The peer has already failed to
+	// respond.
 	probeTimeout = 500 * time.Millisecond
-	maxProbes    = 4 // addresses of one peer
+	maxProbes    = 4 // addresses per peer
 )
 
 // probe dials the addresses of a peer that has not responded. It returns the reason with a clause for each address that fails.

@@ -8,16 +8,18 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// maxLabel is the width of a name with its id in a table.
+// maxLabel is the maximum width of a name with its id in a table.
 const maxLabel = 36
 
-// Overview shows nodes, groups and streams, a line for each.
+// Overview renders one line for each node, group, stream and function, followed by the problems and the advice for
+// them.
 func Overview(n status.Network) string {
-	streams := byStream(n.Streams)
+	streams := summarizeStreams(n.Streams)
 	out := heading(n, humanize.Count(len(n.Nodes), "node")+", "+humanize.Count(len(n.Groups), "group")+", "+humanize.Count(len(streams), "stream"))
 
 	led, joined, ends := make(map[id.PeerID]int), make(map[id.PeerID]int), make(map[id.PeerID]int)
@@ -35,22 +37,22 @@ func Overview(n status.Network) string {
 	for _, p := range n.Nodes {
 		state := "up"
 		if !p.Answered {
-			state = "no answer"
+			state = "no response"
 		}
-		t.Row(fit(p.Label(), maxLabel), state, uptime(n, &p), humanize.Number(joined[p.ID]), humanize.Number(led[p.ID]), humanize.Number(ends[p.ID]))
+		t.Row(truncateLabel(p.Label(), maxLabel), state, uptime(n, &p), humanize.Number(joined[p.ID]), humanize.Number(led[p.ID]), humanize.Number(ends[p.ID]))
 	}
 	out += "\n" + t.String()
 	if len(n.Groups) > 0 {
 		t := table.Table{}
 		t.Row("GROUP", "STATE", "LEADER", "ONLINE", "COMMANDS")
 		for _, g := range n.Groups {
-			here := 0
+			online := 0
 			for _, m := range g.Members {
-				if m.Online || !m.Answered && m.Reachable { // the leader has it, if not this command
-					here++
+				if m.Online || !m.Answered && m.Reachable { // The leader reaches it, although this command does not.
+					online++
 				}
 			}
-			t.Row(fit(g.Label(), maxLabel), state(&g), leader(&g), fmt.Sprintf("%d of %d", here, len(g.Members)), humanize.Number(g.Applied))
+			t.Row(truncateLabel(g.Label(), maxLabel), state(&g), leader(&g), fmt.Sprintf("%d of %d", online, len(g.Members)), humanize.Number(g.Applied))
 		}
 		out += "\n" + t.String()
 	}
@@ -58,7 +60,7 @@ func Overview(n status.Network) string {
 		t := table.Table{}
 		t.Row("STREAM", "PRODUCERS", "CONSUMERS", "ITEMS", "WAITING", "DROPPED")
 		for _, s := range streams {
-			t.Row(fit(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped))
+			t.Row(truncateLabel(s.name, maxLabel), humanize.Number(s.producers), humanize.Number(s.consumers), humanize.Number(s.items), humanize.Number(s.waiting), humanize.Number(s.dropped))
 		}
 		out += "\n" + t.String()
 	}
@@ -68,18 +70,38 @@ func Overview(n status.Network) string {
 	notes := nodeNotes(n)
 	for _, g := range n.Groups {
 		if g.Replaced {
-			continue // which is no fault
+			continue // A replaced group is not a fault.
 		}
 		for _, note := range groupNotes(&g) {
-			if !slices.Contains(notes, note) { // of a node that is gone
+			if !slices.Contains(notes, note) { // Do not repeat the note about an unresponsive node.
 				notes = append(notes, "group "+g.Label()+": "+note)
 			}
 		}
 	}
-	return out + after(sentences("", notes))
+	return out + paragraph(wrap("", notes)) + paragraph(wrap("", actions(n)))
 }
 
-// Peers shows the nodes.
+// actions returns the advice for the problems of nodes and groups, without duplicates. Transient conditions are skipped.
+func actions(n status.Network) (out []string) {
+	var codes []status.Code
+	for _, p := range n.Nodes {
+		codes = append(append(codes, p.ProblemCode), p.NoteCodes...)
+	}
+	for _, g := range n.Groups {
+		if !g.Replaced {
+			codes = append(append(codes, g.Code), g.NoteCodes...)
+		}
+	}
+	for _, code := range append(codes, n.NoteCodes...) {
+		advice := diagnose.For(code)
+		if text := "-> " + advice.Text(n.Name); code != "" && !advice.Transient && !slices.Contains(out, text) {
+			out = append(out, text)
+		}
+	}
+	return out
+}
+
+// Peers renders a table of the nodes.
 func Peers(n status.Network) string {
 	out := heading(n, humanize.Count(len(n.Nodes), "node"))
 	t := table.Table{}
@@ -89,12 +111,12 @@ func Peers(n status.Network) string {
 		if p.Answered {
 			sees, version = humanize.Number(p.Known), p.Version
 		}
-		t.Row(fit(p.Label(), 30), Address(p.Addrs), path(&p), roundTrip(p.RTT), uptime(n, &p), sees, fit(version, 10), fit(cmp.Or(strings.Join(p.Tags, " "), none), 14))
+		t.Row(truncateLabel(p.Label(), 30), Address(p.Addrs), path(&p), roundTrip(p.RTT), uptime(n, &p), sees, truncateLabel(version, 10), truncateLabel(cmp.Or(strings.Join(p.Tags, " "), none), 14))
 	}
-	return out + "\n" + t.String() + after(sentences("", nodeNotes(n)))
+	return out + "\n" + t.String() + paragraph(wrap("", nodeNotes(n)))
 }
 
-// path returns how a node is reached from here: over tcp or quic, or through another node.
+// path returns how this node reaches a peer: tcp, quic or relay.
 func path(p *status.Peer) string {
 	if !p.Relay.IsZero() {
 		return "relay"
@@ -102,7 +124,7 @@ func path(p *status.Peer) string {
 	return cmp.Or(p.Transport, none)
 }
 
-// roundTrip returns a time in milliseconds, with two digits.
+// roundTrip formats a time in milliseconds, with one decimal if it is below 10.
 func roundTrip(ms float64) string {
 	switch {
 	case ms == 0:
@@ -114,7 +136,7 @@ func roundTrip(ms float64) string {
 	}
 }
 
-// Groups shows the groups with their members.
+// Groups renders each group with its members.
 func Groups(n status.Network) string {
 	out := heading(n, humanize.Count(len(n.Groups), "group"))
 	for _, g := range n.Groups {
@@ -132,41 +154,41 @@ func Groups(n status.Network) string {
 			}
 			role, state, behind := m.Role, online(m.Online), humanize.Number(m.Behind)
 			if !m.Answered {
-				state, behind, role = "no answer", none, "no vote"
+				state, behind, role = "no response", none, "no vote"
 				if m.Voter {
 					role = "voter"
 				}
 			}
 			if !m.Voter && m.Preference == "Observer" && m.Role != "failed" {
-				role = "observer" // which nodes of v0.2 call a learner
+				role = "observer" // Nodes of v0.2 report an observer as a learner.
 			}
-			t.Row(fit(m.Label(), maxLabel), role, state, behind, kind)
+			t.Row(truncateLabel(m.Label(), maxLabel), role, state, behind, kind)
 		}
 		notes := groupNotes(&g)
 		for _, a := range g.Lineage {
 			notes = append(notes, a.String())
 		}
-		out += t.String() + sentences("  ", notes)
+		out += t.String() + wrap("  ", notes)
 	}
 	return out
 }
 
-// Streams shows the streams with their producers and consumers.
+// Streams renders each stream with its producers and consumers.
 func Streams(n status.Network) string {
-	streams := byStream(n.Streams)
+	streams := summarizeStreams(n.Streams)
 	out := heading(n, humanize.Count(len(streams), "stream"))
 	for _, s := range streams {
 		out += fmt.Sprintf("\n%s: %s, %s\n", s.name, humanize.Count(s.producers, "producer"), humanize.Count(s.consumers, "consumer"))
-		if len(s.pairs) > 0 {
+		if len(s.flows) > 0 {
 			t := table.Table{Indent: "  "}
 			t.Row("PRODUCER", "CONSUMER", "ITEMS", "WAITING", "DROPPED")
-			for _, p := range s.pairs {
-				t.Row(fit(label(n.Nodes, p.from), 30), fit(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped))
+			for _, p := range s.flows {
+				t.Row(truncateLabel(label(n.Nodes, p.from), 30), truncateLabel(label(n.Nodes, p.to), 30), humanize.Number(p.items), humanize.Number(p.waiting), humanize.Number(p.dropped))
 			}
 			out += t.String()
 		}
 		var notes []string
-		for _, end := range s.ends {
+		for _, end := range s.endpoints {
 			what := "the consumer on "
 			if end.Producer {
 				what = "the producer on "
@@ -175,26 +197,26 @@ func Streams(n status.Network) string {
 				notes = append(notes, what+label(n.Nodes, end.Node)+": "+why)
 			}
 		}
-		out += sentences("  ", notes)
+		out += wrap("  ", notes)
 	}
 	return out
 }
 
-// functionTable has a line for each function on each node that serves it, and for each node that calls it.
+// functionTable returns a table with one row for each handler and each caller.
 func functionTable(n status.Network) *table.Table {
 	t := &table.Table{}
-	t.Row("FUNCTION", "NODE", "DOES", "CALLS", "FAILED", "RUNNING", "WAITING")
+	t.Row("FUNCTION", "NODE", "ROLE", "CALLS", "FAILED", "RUNNING", "WAITING")
 	for _, f := range n.Functions {
-		does, running, waiting := "calls it", none, none
+		role, running, waiting := "caller", none, none
 		if f.Serves {
-			does, running, waiting = "serves it", humanize.Number(f.Running), humanize.Number(f.Waiting)
+			role, running, waiting = "handler", humanize.Number(f.Running), humanize.Number(f.Waiting)
 		}
-		t.Row(fit(cmp.Or(f.Name, f.ID.Short()), maxLabel), fit(label(n.Nodes, f.Node), 30), does, humanize.Number(f.Calls), humanize.Number(f.Failed), running, waiting)
+		t.Row(truncateLabel(cmp.Or(f.Name, f.ID.Short()), maxLabel), truncateLabel(label(n.Nodes, f.Node), 30), role, humanize.Number(f.Calls), humanize.Number(f.Failed), running, waiting)
 	}
 	return t
 }
 
-// uptime returns for how long a node has run, if it still does.
+// uptime returns how long a node has been running. It is unknown if the node has not responded.
 func uptime(n status.Network, p *status.Peer) string {
 	if !p.Answered {
 		return none
@@ -203,7 +225,7 @@ func uptime(n status.Network, p *status.Peer) string {
 }
 
 func heading(n status.Network, what string) string {
-	return fmt.Sprintf("network %s at %s: %s\n", fit(n.Name, 60), n.At.Format("15:04:05"), what)
+	return fmt.Sprintf("network %s at %s: %s\n", truncateLabel(n.Name, 60), n.At.Format("15:04:05"), what)
 }
 
 func online(yes bool) string {
@@ -223,19 +245,19 @@ func state(g *status.Group) string {
 func leader(g *status.Group) string {
 	for _, m := range g.Members {
 		if m.ID == g.Leader {
-			return fit(m.Label(), 30)
+			return truncateLabel(m.Label(), 30)
 		}
 	}
 	return none
 }
 
-// nodeNotes says which nodes do not answer, and what is wrong with the others.
+// nodeNotes lists the nodes that do not respond, and the notes of all other nodes.
 func nodeNotes(n status.Network) (out []string) {
 	var notes []string
-	by := make(map[string][]string) // who says the same
+	by := make(map[string][]string) // the nodes that report each note
 	for _, p := range n.Nodes {
 		if !p.Answered {
-			out = append(out, p.Label()+" does not answer: "+p.Problem)
+			out = append(out, p.Label()+" does not respond: "+p.Problem)
 		}
 		for _, note := range p.Notes {
 			if by[note] == nil {
@@ -255,7 +277,7 @@ func nodeNotes(n status.Network) (out []string) {
 	return out
 }
 
-// groupNotes says what is wrong with a group.
+// groupNotes returns the reason why a group is offline, followed by its notes.
 func groupNotes(g *status.Group) []string {
 	if g.Online {
 		return g.Notes
@@ -263,8 +285,8 @@ func groupNotes(g *status.Group) []string {
 	return append([]string{state(g) + ": " + g.Reason}, g.Notes...)
 }
 
-// after returns a part of a page with an empty line before it, if there is any.
-func after(part string) string {
+// paragraph returns part preceded by a blank line, or an empty string if part is empty.
+func paragraph(part string) string {
 	if part == "" {
 		return ""
 	}
@@ -280,34 +302,34 @@ func label(nodes []status.Peer, p id.PeerID) string {
 	return p.Short()
 }
 
-// stream is what all nodes together say of a stream.
-type stream struct {
+// streamSummary aggregates the reports of all nodes about one stream.
+type streamSummary struct {
 	name                    string
 	producers, consumers    int
 	items, waiting, dropped uint64
-	pairs                   []*pair
-	ends                    []status.Stream
+	flows                   []*flow
+	endpoints               []status.Stream
 }
 
-// pair is what goes from one node to another.
-type pair struct {
+// flow aggregates the channels from one node to another.
+type flow struct {
 	from, to                id.PeerID
 	items, waiting, dropped uint64
 }
 
-// byStream puts together what belongs to one stream. What a producer sends to a node counts once; what waits does so at
-// either side.
-func byStream(all []status.Stream) []*stream {
-	var out []*stream
-	known := make(map[id.ID]*stream)
+// summarizeStreams groups producers and consumers by stream. Sent and dropped items are counted at the producer, and
+// queued items at both ends.
+func summarizeStreams(all []status.Stream) []*streamSummary {
+	var out []*streamSummary
+	known := make(map[id.ID]*streamSummary)
 	for _, s := range all {
 		x := known[s.ID]
 		if x == nil {
-			x = &stream{name: s.Label()}
+			x = &streamSummary{name: s.Label()}
 			known[s.ID] = x
 			out = append(out, x)
 		}
-		x.ends = append(x.ends, s)
+		x.endpoints = append(x.endpoints, s)
 		if s.Producer {
 			x.producers++
 			x.items += s.Items
@@ -319,12 +341,12 @@ func byStream(all []status.Stream) []*stream {
 			if !s.Producer {
 				from, to = to, from
 			}
-			i := slices.IndexFunc(x.pairs, func(p *pair) bool { return p.from == from && p.to == to })
+			i := slices.IndexFunc(x.flows, func(p *flow) bool { return p.from == from && p.to == to })
 			if i < 0 {
-				i = len(x.pairs)
-				x.pairs = append(x.pairs, &pair{from: from, to: to})
+				i = len(x.flows)
+				x.flows = append(x.flows, &flow{from: from, to: to})
 			}
-			p := x.pairs[i]
+			p := x.flows[i]
 			if s.Producer {
 				p.items += c.Items
 				p.dropped += c.Dropped

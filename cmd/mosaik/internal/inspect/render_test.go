@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// sample is a network of three nodes: one was cut off from its group, one does not answer.
+// sample returns a network of three nodes. One node cannot reach the leader, and another does not respond.
 func sample() status.Network {
 	now := time.Date(2026, 3, 4, 15, 16, 17, 0, time.UTC)
 	a, b, c := id.PeerID{0xa1}, id.PeerID{0xb2}, id.PeerID{0xc3}
@@ -33,11 +33,12 @@ func sample() status.Network {
 	lead.Role, lead.Applied = "leader", 1_234_567
 	follow.Role, follow.Applied, follow.Online = "follower", 1_234_000, false
 	follow.Reason = "the leader db1/quotes (a100000000) is not reachable from this node; it leads 1 peer that this node can reach, and the text is long"
+	follow.Code = status.CodeLeaderUnreachable
 	nodes := []status.Peer{node(a, "db1/quotes", 49*time.Hour), node(b, "db2/quotes", 61*time.Minute), node(c, "a-host-with-a-very-long-name/and-a-program-too", 5*time.Second)}
 	nodes[1].Tags = []string{"shop", "eu"}
 	nodes[0].Transport, nodes[0].RTT = "tcp", 0.234
 	nodes[1].Transport, nodes[1].RTT = "quic", 23.7
-	nodes[2].Addrs, nodes[2].Problem = nil, "timeout after 2s"
+	nodes[2].Addrs, nodes[2].Problem, nodes[2].ProblemCode = nil, "timed out after 2s", status.CodeUnreachable
 	out := status.Merge(nodes, []status.Node{
 		{ID: a, Name: "db1/quotes", Version: "v1.2.3", Known: 2, Groups: []status.Group{lead}, Streams: []status.Stream{
 			{ID: prices, Name: "prices", Node: a, Producer: true, Online: true, Items: 100_000, Dropped: 12, Channels: []status.Channel{{Peer: b, Items: 99_000, Dropped: 12, Waiting: 30}}},
@@ -45,14 +46,14 @@ func sample() status.Network {
 		{ID: b, Name: "db2/quotes", Version: "v1.2.3", Known: 2, Groups: []status.Group{follow}, Streams: []status.Stream{
 			{ID: prices, Name: "prices", Node: b, Online: true, Items: 98_900, Channels: []status.Channel{{Peer: a, Items: 98_900, Waiting: 70}}},
 			{ID: id.ID{0x33}, Name: "alerts", Node: b, Reason: "no producer is connected"},
-		}, Notes: []string{"the clock of peer db1/quotes (a100000000) is 2m0s ahead of this node's"}},
+		}, Notes: []string{"the clock of peer db1/quotes (a100000000) is 2m0s ahead of this node's"}, NoteCodes: []status.Code{status.CodeClockSkew}},
 	})
 	out.Name, out.At = "market", now
 	return out
 }
 
-// The pages look as in testdata, and fit into a terminal. UPDATE=1 writes them again.
-func TestPages(t *testing.T) {
+// The output matches testdata and fits into a terminal. Set UPDATE=1 to rewrite the files.
+func TestRenderMatchesGoldenFiles(t *testing.T) {
 	t.Parallel()
 	for name, render := range map[string]func(status.Network) string{"status": Overview, "peers": Peers, "groups": Groups, "streams": Streams} {
 		file := filepath.Join("testdata", name+".txt")
@@ -74,12 +75,12 @@ func TestPages(t *testing.T) {
 	}
 }
 
-func TestCells(t *testing.T) {
+func TestFormatHelpers(t *testing.T) {
 	t.Parallel()
 	for got, want := range map[string]string{
 		Address([]string{"/ip6/::1/udp/9/quic-v1"}): "[::1]:9", Address([]string{"host:1"}): "host:1", Address(nil): "-",
-		fit("short (a1)", 20): "short (a1)", fit("much too long a name (a1)", 12): "much t… (a1)", fit("äääääääääää", 5): "ääää…",
-		top("a\nb\nc\nd\n", 3): "a\nb\n... and 2 more lines\n", top("a\nb\n", 3): "a\nb\n",
+		truncateLabel("short (a1)", 20): "short (a1)", truncateLabel("much too long a name (a1)", 12): "much t… (a1)", truncateLabel("äääääääääää", 5): "ääää…",
+		truncateLines("a\nb\nc\nd\n", 3): "a\nb\n... and 2 more lines\n", truncateLines("a\nb\n", 3): "a\nb\n",
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

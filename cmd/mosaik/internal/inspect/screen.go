@@ -11,10 +11,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
-// screen shows one text after the other: in the same place of a terminal, below each other elsewhere.
+// screen prints successive pages. On a terminal each page replaces the previous page; otherwise pages are appended.
 type screen struct {
 	out   io.Writer
-	fd    int // of the terminal; negative: it is none
+	fd    int // the terminal's file descriptor; negative if out is not a terminal
 	drawn bool
 }
 
@@ -26,13 +26,13 @@ func newScreen(out io.Writer) *screen {
 	return s
 }
 
-// draw shows a text, which replaces the one before if more are to come and there is a terminal.
+// draw prints a page. If more is true and the output is a terminal, the page replaces the previous page.
 func (s *screen) draw(text string, more bool) error {
 	if more && s.fd >= 0 {
 		if _, height, err := term.GetSize(s.fd); err == nil {
-			text = top(text, height-1)
+			text = truncateLines(text, height-1)
 		}
-		text = "\x1b[H" + strings.ReplaceAll(text, "\n", "\x1b[K\n") + "\x1b[J" // without a blank screen in between
+		text = "\x1b[H" + strings.ReplaceAll(text, "\n", "\x1b[K\n") + "\x1b[J" // Overwriting in place avoids flicker.
 	} else if s.drawn {
 		text = "\n" + text
 	}
@@ -41,11 +41,11 @@ func (s *screen) draw(text string, more bool) error {
 	return err
 }
 
-// top returns the first lines of a text, and how many there are more.
-func top(text string, most int) string {
+// truncateLines shortens text to maxLines lines, the last of which counts the omitted lines.
+func truncateLines(text string, maxLines int) string {
 	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
-	if most < 2 || len(lines) <= most {
+	if maxLines < 2 || len(lines) <= maxLines {
 		return text
 	}
-	return strings.Join(lines[:most-1], "") + "... and " + humanize.Number(len(lines)-most+1) + " more lines\n"
+	return strings.Join(lines[:maxLines-1], "") + "... and " + humanize.Number(len(lines)-maxLines+1) + " more lines\n"
 }
