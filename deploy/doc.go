@@ -1,3 +1,3 @@
-// Package deploy has no code. Its directory has alerts for Prometheus and a dashboard for Grafana, which
-// docs/monitoring.md describes.
+// Package deploy has no code. Its directory holds Prometheus alerts and a Grafana dashboard, which docs/monitoring.md
+// describes.
 package deploy

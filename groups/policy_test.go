@@ -39,7 +39,7 @@ func TestSettingsDiffer(t *testing.T) {
 				t.Errorf("member %d notes %q", i, note)
 			}
 		}
-		const asked = "this member was started with ExpectMembers(3), MaxVoters 7, MergeSurface, but the group's ExpectMembers(1), MaxVoters 3, MergeRepropose"
+		const asked = "this member was started with ExpectMembers(3), MaxVoters 7, MergeSurface, but the group uses ExpectMembers(1), MaxVoters 3, MergeRepropose"
 		if note := second.Status().Note; !strings.Contains(note, asked) {
 			t.Errorf("the second member notes %q", note)
 		}

@@ -158,7 +158,7 @@ func TestRejectedTicketBlocksBootstrap(t *testing.T) {
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))
 		gs := joinWithTickets(t, net, v)
 		time.Sleep(time.Minute)
-		wantBootstrapBlockedBy(t, gs[2].Status(), "this node's ticket", "carries none", "this node needs a valid ticket")
+		wantBootstrapBlockedBy(t, gs[2].Status(), "reject this node's ticket", "carries none", "this node needs a valid ticket")
 		if why := gs[2].Status().Reason; strings.Contains(why, "FoundAlone") {
 			t.Errorf("the reason advises a group that no other node can join: %s", why)
 		}
@@ -196,7 +196,7 @@ func TestRejectedTicketWithFoundAlone(t *testing.T) {
 			t.Errorf("the isolated member does not report its ticket: %v", st)
 		}
 		for _, g := range gs[:2] {
-			if st := g.Status(); strings.Contains(st.String(), "this node's ticket") {
+			if st := g.Status(); strings.Contains(st.String(), "validators reject") {
 				t.Errorf("a node whose ticket passes: %v", st)
 			}
 		}

@@ -140,7 +140,7 @@ func TestJSONWithoutAnyType(t *testing.T) {
 	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		c := consumeJSON(t, net.Node(0), "s")
 		p := produceJSON(t, net.Node(1), "s")
-		if s := p.Status(); s.Online || !strings.Contains(s.Reason, "no program has said yet") {
+		if s := p.Status(); s.Online || !strings.Contains(s.Reason, "no program has declared the item type") {
 			t.Errorf("before the type is known: %v", s)
 		}
 		sendJSON(t, p, `{"a": [1]}`, `"x"`)

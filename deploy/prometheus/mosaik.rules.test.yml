@@ -1,4 +1,5 @@
-# When the alarms of mosaik.rules.yml fire, and that they do not in normal operation: promtool test rules mosaik.rules.test.yml
+# Checks when the alerts of mosaik.rules.yml fire, and that they stay silent in normal operation.
+# Run: promtool test rules mosaik.rules.test.yml
 rule_files: [mosaik.rules.yml]
 evaluation_interval: 15s
 
@@ -22,7 +23,7 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS[2h])', eval_time: 1h, exp_samples: []}
 
-  - name: three hosts are restarted one after the other, and each is away for two minutes
+  - name: three hosts are restarted one after the other, and each is down for two minutes
     interval: 15s
     input_series:
       - {series: 'up{job="shop", instance="host1"}', values: '1x9 0x7 1x80'}
@@ -44,7 +45,7 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 24m, exp_samples: []}
 
-  - name: a member joins a large group, and takes ten minutes to get the state and catch up
+  - name: a member joins a large group, and takes ten minutes to fetch the state and catch up
     interval: 15s
     input_series:
       - {series: 'mosaik_groups_online{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '1x100'}
@@ -57,7 +58,7 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 25m, exp_samples: []}
 
-  - name: a host is lost; the group removes its member after five minutes; an operator takes it out of the targets after one hour
+  - name: a host is lost; the group removes its member after five minutes; an operator removes it from the targets after one hour
     interval: 1m
     input_series:
       - {series: 'up{job="shop", instance="host1"}', values: '1x120'}
@@ -93,7 +94,7 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="MosaikNodeDown", alertstate="firing", severity="warning", job="shop", instance="host1", network="shop"}', value: 1}
 
-  - name: a majority is lost
+  - name: the quorum is lost
     interval: 15s
     input_series:
       - {series: 'mosaik_groups_online{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '1x3 0x100'}
@@ -106,13 +107,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, network: shop, group: stock, group_id: "1"}
             exp_annotations:
-              summary: "stock: the group takes no commands"
+              summary: "stock: the group accepts no commands"
               description: >-
-                `mosaik groups shop` says why, and which voters are missing. Start those again. Recover without them only if they are
-                lost for good. Manual: groups-operation.md, Quorum loss
+                `mosaik groups shop` shows the reason and the missing voters. Restart them. Recover without them only if
+                they are permanently lost.
+                Manual: groups-operation.md, Quorum loss
       - {alertname: MosaikGroupAtRisk, eval_time: 20m}
 
-  - name: a process ends each minute, and is started again
+  - name: a process exits every minute and is restarted
     interval: 15s
     input_series:
       - {series: 'up{job="shop", instance="host1"}', values: '1x60'}
@@ -125,10 +127,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: shop, instance: host1, network: shop}
             exp_annotations:
-              summary: "host1: the node ends again and again"
+              summary: "host1: the node restarts repeatedly"
               description: >-
-                It was started more than three times in 15 minutes. The last lines of its log say why it ends: often the disk is full,
-                or a command panics. Manual: groups-operation.md, A group fails on one node
+                The node has restarted more than three times in 15 minutes. The last lines of its log show why it exits.
+                Common causes are a full disk and a command that panics.
+                Manual: groups-operation.md, A group fails on one node
 
   - name: two installations meet
     interval: 15s
@@ -143,5 +146,6 @@ tests:
             exp_annotations:
               summary: "stock on host1: the group was bootstrapped more than once"
               description: >-
-                Two installations use the same network and group, and each has its own data. Give each its own network name,
-                or merge them if they belong together. Manual: groups-operation.md, Two installations meet
+                Two installations use the same network and group, and each has its own data. Give each its own network
+                name, or merge them if they belong together.
+                Manual: groups-operation.md, Two installations meet

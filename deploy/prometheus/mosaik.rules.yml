@@ -1,8 +1,8 @@
-# Alarms for nodes of mosaik, from the metrics of `mosaik node --http` and of programs with mosaik.WithMetrics.
+# Alerts for mosaik nodes. They use the metrics of `mosaik node --http` and of programs that use mosaik.WithMetrics.
 #
-# critical: commands are not taken, or answers may be wrong. warning: look at it in working hours.
-# Summaries begin with what the alarm is about. Descriptions say what to do, and name a page of the manual, below docs/.
-# The table in docs/monitoring.md has the same alarms.
+# critical: commands are not accepted, or reads may be wrong. warning: investigate during working hours.
+# A summary starts with the affected object. A description gives the remedy and names a page under docs/.
+# docs/monitoring.md lists the same alerts.
 groups:
   - name: mosaik-groups
     rules:
@@ -11,10 +11,10 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }}: the group takes no commands"
+          summary: "{{ $labels.group }}: the group accepts no commands"
           description: >-
-            `mosaik groups {{ $labels.network }}` says why, and which voters are missing. Start those again. Recover without
-            them only if they are lost for good.
+            `mosaik groups {{ $labels.network }}` shows the reason and the missing voters. Restart them. Recover without
+            them only if they are permanently lost.
             Manual: groups-operation.md, Quorum loss
 
       - alert: MosaikGroupAtRisk
@@ -25,10 +25,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: the next failure stops the group"
+          summary: "{{ $labels.group }}: one more failure stops the group"
           description: >-
-            A voter is missing, and no other member has taken its place. `mosaik groups {{ $labels.network }}` names it. Start it
-            again, or replace its host.
+            A voter is missing, and no other member has replaced it. `mosaik groups {{ $labels.network }}` names the
+            voter. Restart it, or replace its host.
             Manual: howto/operate.md, Replace a host
 
       - alert: MosaikMemberOffline
@@ -39,10 +39,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: this member takes no commands, and others do"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: only this member is offline"
           description: >-
-            `mosaik groups {{ $labels.network }}` says why: it cannot reach the leader, or the others refuse it because of its
-            key or its types.
+            `mosaik groups {{ $labels.network }}` shows the reason. The member cannot reach the leader, or the other
+            members reject its key or its types.
             Manual: groups-operation.md, Bootstrap
 
       - alert: MosaikGroupFailed
@@ -51,18 +51,18 @@ groups:
         annotations:
           summary: "{{ $labels.group }} on {{ $labels.instance }}: the group failed on this node"
           description: >-
-            The log has the cause. If a command panicked, the other members will come to it too: let `Apply` return a result for
-            it. Then restart the process.
+            The log has the cause. If a command panicked, it will panic on the other members too, so change `Apply` to
+            return a result for it. Then restart the process.
             Manual: groups-operation.md, A group fails on one node
 
       - alert: MosaikStateDiverged
         expr: mosaik_groups_snapshots_diverged_total > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: this member has another state than the leader"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the state differs from the leader's"
           description: >-
-            The state machine is not deterministic, and answers may be wrong; or it writes equal states as different bytes.
-            Compare the states of the members before you restart one.
+            Either the state machine is not deterministic, and reads may be wrong, or it encodes equal states
+            differently. Compare the states of the members before you restart any of them.
             Manual: groups-operation.md, A replica diverges
 
       - alert: MosaikHistoryConflict
@@ -81,9 +81,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: this member cannot get the state"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the member cannot fetch the state"
           description: >-
-            `mosaik groups {{ $labels.network }}` names the error: of `Restore` on this member, or of `Snapshot` on the others.
+            `mosaik groups {{ $labels.network }}` shows the error, which comes from `Restore` on this member or from
+            `Snapshot` on the other members.
             Manual: groups-operation.md, A member cannot get the state
 
       - alert: MosaikMemberLags
@@ -93,10 +94,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: this member is far behind the leader"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the member lags far behind"
           description: >-
-            It applies commands more slowly than they come: its processor is busy, or its state machine waits for something. What
-            is read there is old.
+            The member applies commands more slowly than they arrive, because its CPU is busy or its state machine
+            blocks. Weak reads on this member are stale.
             Manual: groups-operation.md, A slow state machine
 
       - alert: MosaikMachineSlow
@@ -104,10 +105,10 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: a call of the state machine hangs"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: a state machine call hangs"
           description: >-
-            `mosaik groups {{ $labels.network }}` names the call. A state machine must not wait for other systems. Restart the
-            process if the call does not end.
+            `mosaik groups {{ $labels.network }}` names the call. A state machine must not wait for other systems.
+            Restart the process if the call does not return.
             Manual: groups-operation.md, A slow state machine
 
       - alert: MosaikTicketRefused
@@ -115,9 +116,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} on {{ $labels.instance }}: the ticket of this node is refused"
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the node's ticket is rejected"
           description: >-
-            It has expired, or was revoked. Give the node a new one; it need not be restarted.
+            The ticket has expired or was revoked. Give the node a new ticket. No restart is needed.
             Manual: tickets.md, When a ticket is rejected
 
       - alert: MosaikUpgradeUnfinished
@@ -127,7 +128,8 @@ groups:
         annotations:
           summary: "{{ $labels.group }}: a member runs an older program"
           description: >-
-            Until it is upgraded, or removed, commands with new fields fail. `mosaik groups {{ $labels.network }}` names it.
+            Commands with new fields fail until the member is upgraded or removed. `mosaik groups {{ $labels.network }}`
+            names the member.
             Manual: types.md, New fields in commands
 
       - alert: MosaikCommandsFail
@@ -138,10 +140,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: more than 5 % of the commands fail"
+          summary: "{{ $labels.group }}: over 5% of commands fail"
           description: >-
-            The label outcome of mosaik_groups_calls_total says how. offline: the leader changes often, so look at the network and
-            the load. overloaded: more commands come than the group can take. stuck: one member does not work.
+            The outcome label of mosaik_groups_calls_total shows why. offline: the leader changes often, so check the
+            network and the load. overloaded: commands arrive faster than the group can commit them. stuck: one member
+            cannot make progress.
             Manual: groups-operation.md, Settings
 
       - alert: MosaikCommandsSlow
@@ -150,14 +153,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }}: one command in a hundred takes longer than a second"
+          summary: "{{ $labels.group }}: p99 command latency exceeds 1s"
           description: >-
-            Look at the disks of the voters, the round-trip times between them, and the time that the state machine takes.
+            Check the disks of the voters, the round-trip times between them, and the time spent in the state machine.
             Manual: groups-operation.md, A slow state machine
 
   - name: mosaik-nodes
     rules:
-      # The nodes that Prometheus has as targets and that have ever answered: the metrics of a node end with it.
+      # The targets that have ever reported a node. A node's own metrics disappear when it stops.
       - record: instance:mosaik_node:seen
         expr: |
           group by (job, instance, network) (mosaik_node_info)
@@ -168,20 +171,21 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the node does not answer"
+          summary: "{{ $labels.instance }}: the node does not respond"
           description: >-
-            Its process, its host or the way to it is down. Start it again; if the host is lost, start the service on a new one
-            at the same address. If it was taken out on purpose, remove it from the targets of Prometheus.
+            The process, its host or the network path is down. Restart the process. If the host is lost, start the
+            service on a new host at the same address. If the node was decommissioned, remove it from the Prometheus
+            targets.
             Manual: howto/operate.md, Replace a host
 
       - alert: MosaikNodeRestarts
         expr: changes(mosaik_node_start_time_seconds[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the node ends again and again"
+          summary: "{{ $labels.instance }}: the node restarts repeatedly"
           description: >-
-            It was started more than three times in 15 minutes. The last lines of its log say why it ends: often the disk is
-            full, or a command panics.
+            The node has restarted more than three times in 15 minutes. The last lines of its log show why it exits.
+            Common causes are a full disk and a command that panics.
             Manual: groups-operation.md, A group fails on one node
 
       - alert: MosaikAddressUnreached
@@ -191,10 +195,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: no node of the network is at an address that this node was given"
+          summary: "{{ $labels.instance }}: a configured peer is unreachable"
           description: >-
-            The address is wrong, a firewall blocks it, or the node there has another name or secret of the network. Run
-            `mosaik doctor {{ $labels.network }}` on this host, with the environment of the service.
+            The address is wrong, a firewall blocks it, or the node at that address has another network name or secret.
+            Run `mosaik doctor {{ $labels.network }}` on this host, with the environment of the service.
             Manual: network.md, When nodes do not find each other
 
       - alert: MosaikLogDropped
@@ -202,9 +206,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: log lines are lost"
+          summary: "{{ $labels.instance }}: log lines are dropped"
           description: >-
-            What the node logs to blocks or is too slow. Look at the disk or the collector behind it, or log less.
+            The log handler blocks or is too slow. Check the disk or the collector behind it, or lower the log volume.
             Manual: monitoring.md, Logs
 
   - name: mosaik-store
@@ -213,9 +217,9 @@ groups:
         expr: mosaik_logstore_failed == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.dir }} on {{ $labels.instance }}: the disk failed, and all groups on it"
+          summary: "{{ $labels.dir }} on {{ $labels.instance }}: the store and its groups failed"
           description: >-
-            The log has the error. Make room, or replace the disk, and restart the process.
+            The log has the error. Free disk space or replace the disk, and restart the process.
             Manual: durability.md, The disk fails
 
       - alert: MosaikDiskStalled
@@ -223,9 +227,9 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the disk confirms no writes"
+          summary: "{{ $labels.instance }}: disk writes do not complete"
           description: >-
-            Other members take over what this node led. If the disk does not recover, replace the host.
+            Other members take over the groups that this node led. Replace the host if the disk does not recover.
             Manual: durability.md, The disk fails
 
       - alert: MosaikDiskSlow
@@ -234,9 +238,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.dir }} on {{ $labels.instance }}: the disk takes longer than 0.5 s to write"
+          summary: "{{ $labels.dir }} on {{ $labels.instance }}: p99 disk latency exceeds 0.5s"
           description: >-
-            Commands wait for the disks of a majority. Find out what else uses this one, or put the store on a faster one.
+            Commands wait for the disks of a quorum. Find out what else uses this disk, or move the store to a faster
+            disk.
             Manual: durability.md, What it costs
 
   - name: mosaik-calls
@@ -250,10 +255,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.function }}: more than 5 % of the calls end with an error of the function"
+          summary: "{{ $labels.function }}: over 5% of calls return errors"
           description: >-
-            Errors that are the caller's, such as "not found", do not count. The label code of
-            mosaik_functions_handler_errors_total says which ones these are; panics are "internal", and in the log.
+            Errors that the caller causes, such as "not found", are not counted. The code label of
+            mosaik_functions_handler_errors_total identifies the errors. Panics have the code "internal" and are logged.
             Manual: functions.md, What is guaranteed
 
       - alert: MosaikFunctionUnanswered
@@ -266,10 +271,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.function }}: more than 5 % of the calls get no answer"
+          summary: "{{ $labels.function }}: over 5% of calls get no response"
           description: >-
-            No node serves the function, all that do are busy, or they refuse the callers. `mosaik status {{ $labels.network }}`
-            says which. Start more nodes that serve it.
+            No node serves the function, all handlers are busy, or they reject the callers. `mosaik status
+            {{ $labels.network }}` shows which. Start more nodes that serve the function.
             Manual: functions.md, Which node gets a call
 
       - alert: MosaikCollectionNearQuota
@@ -277,9 +282,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.collection }}: the collection uses more than 80 % of its quota"
+          summary: "{{ $labels.collection }}: over 80% of the quota is used"
           description: >-
-            Writes that would exceed the quota are rejected. Delete elements, or raise the quota if every node has enough memory.
+            Writes that would exceed the quota are rejected. Delete elements, or raise the quota if every node has
+            enough memory.
             Manual: collections.md, Limit the size
 
       - alert: MosaikJobsSetAside
@@ -287,10 +293,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.collection }}: jobs have failed too often and are set aside"
+          summary: "{{ $labels.collection }}: the queue has failed (dead-letter) jobs"
           description: >-
-            `mosaik queue jobs {{ $labels.network }} NAME` lists them, and the log of their workers says why they fail. Then have
-            them done with `mosaik queue retry`, or delete them.
+            `mosaik queue jobs {{ $labels.network }} NAME` lists the jobs, and the workers' logs show why they fail.
+            Retry them with `mosaik queue retry`, or delete them.
             Manual: jobs.md, Look at a queue
 
       - alert: MosaikStreamDrops
@@ -300,8 +306,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.stream }} on {{ $labels.instance }}: more than 5 % of the items are dropped"
+          summary: "{{ $labels.stream }} on {{ $labels.instance }}: over 5% of items are dropped"
           description: >-
-            Consumers are slower than the producer. `mosaik streams {{ $labels.network }}` names them. Make them faster, or let
-            the producer wait for them.
+            Consumers are slower than the producer. `mosaik streams {{ $labels.network }}` names them. Make them faster,
+            or let the producer apply backpressure.
             Manual: streams.md, When a consumer lags

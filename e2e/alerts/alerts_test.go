@@ -25,49 +25,49 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// fault is something that goes wrong, and the alarms that it causes, with what they are about.
+// fault is an injectable failure and the alerts that it causes. Each alert is followed by the object that it concerns.
 type fault struct {
-	alarms []string
-	happen func()
+	alerts []string
+	inject func()
 }
 
-// No alarm fires while all is well. Then everything goes wrong that there are alarms for, and exactly those fire. The
-// dashboard shows something everywhere.
-func TestAlarms(t *testing.T) {
+// No alert fires in a healthy network. After a fault is injected for every alert, exactly the expected alerts fire, and
+// every panel of the dashboard has data.
+func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
-	w, began := newWorld(t), time.Now()
+	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*world) []fault{hosts, machines, members, stores, installations, calls, jobs, quotas, logs, addresses, processes} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, conflictFaults, callAndStreamFaults, jobFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
 
-	t.Logf("%d nodes run after %v", len(w.targets), time.Since(began).Round(time.Second))
-	s.waitFor("all nodes are scraped, and no alarm is near for three seconds", func() string {
+	t.Logf("%d nodes run after %v", len(w.targets), time.Since(start).Round(time.Second))
+	s.waitFor("all nodes are scraped, and no alert is pending for three seconds", func() string {
 		up, err := s.query("up == 1")
 		if err != nil || len(up) != len(w.targets) {
 			return fmt.Sprintf("%d of %d nodes are up, %v", len(up), len(w.targets), err)
 		}
 		for range 3 {
 			if early := s.alerts("pending", "firing"); len(early) > 0 {
-				return "alarms while all is well: " + strings.Join(early, ", ")
+				return "alerts in a healthy network: " + strings.Join(early, ", ")
 			}
 			time.Sleep(time.Second)
 		}
 		return ""
 	})
 
-	t.Log("all is well after", time.Since(began).Round(time.Second))
+	t.Log("the network is healthy after", time.Since(start).Round(time.Second))
 	var want, tested []string
 	for _, f := range faults {
-		f.happen()
-		for _, a := range f.alarms {
+		f.inject()
+		for _, a := range f.alerts {
 			want = append(want, a)
 			tested = append(tested, strings.Fields(a)[0])
 		}
 	}
 	slices.Sort(want)
-	s.waitFor("exactly the alarms that the faults cause", func() string {
+	s.waitFor("exactly the alerts that the faults cause", func() string {
 		got := s.alerts("firing")
 		if slices.Equal(got, want) {
 			return ""
@@ -75,9 +75,9 @@ func TestAlarms(t *testing.T) {
 		lacks := func(list []string) func(string) bool {
 			return func(a string) bool { return slices.Contains(list, a) }
 		}
-		return fmt.Sprintf("missing: %q, too many: %q", slices.DeleteFunc(slices.Clone(want), lacks(got)), slices.DeleteFunc(got, lacks(want)))
+		return fmt.Sprintf("missing: %q, unexpected: %q", slices.DeleteFunc(slices.Clone(want), lacks(got)), slices.DeleteFunc(got, lacks(want)))
 	})
-	t.Log("all alarms fire after", time.Since(began).Round(time.Second))
+	t.Log("all alerts fire after", time.Since(start).Round(time.Second))
 	checkDashboard(t, s)
 	for _, a := range readRules(t).alerts() {
 		if !slices.Contains(tested, a.Alert) {
@@ -86,18 +86,18 @@ func TestAlarms(t *testing.T) {
 	}
 }
 
-// Two of three hosts lose their power.
-func hosts(w *world) []fault {
+// hostFaults powers off two of three hosts.
+func hostFaults(w *testEnv) []fault {
 	s := w.service("hosts", 3)
 	s.group("lost", make([]replica, 3))
 	return []fault{{
-		alarms: []string{"MosaikNodeDown hosts1", "MosaikNodeDown hosts2", "MosaikGroupOffline lost"},
-		happen: func() { s.kill(1); s.kill(2) },
+		alerts: []string{"MosaikNodeDown hosts1", "MosaikNodeDown hosts2", "MosaikGroupOffline lost"},
+		inject: func() { s.kill(1); s.kill(2) },
 	}}
 }
 
-// State machines hang, are slow, panic, and are not deterministic.
-func machines(w *world) []fault {
+// stateMachineFaults makes state machines hang, lag, panic and diverge.
+func stateMachineFaults(w *testEnv) []fault {
 	s := w.service("machines", 4)
 	hang, lag, slow, panics, state := make([]replica, 3), make([]replica, 3), make([]replica, 3), make([]replica, 3), make([]replica, 4)
 	s.group("hang", hang)
@@ -105,23 +105,23 @@ func machines(w *world) []fault {
 	s.group("slow", slow)
 	s.group("panic", panics)
 	s.group("state", state[:3])
-	over := make(chan struct{})
-	w.Cleanup(func() { close(over) })
+	done := make(chan struct{})
+	w.Cleanup(func() { close(done) })
 	set := func(r *replica, f func()) { r.apply.Store(&f) }
 	return []fault{{
-		alarms: []string{"MosaikMachineSlow hang"},
-		happen: func() { set(&hang[2], func() { <-over }) },
+		alerts: []string{"MosaikMachineSlow hang"},
+		inject: func() { set(&hang[2], func() { <-done }) },
 	}, {
-		alarms: []string{"MosaikMemberLags lag"},
-		happen: func() {
+		alerts: []string{"MosaikMemberLags lag"},
+		inject: func() {
 			late := 2
-			if lags[late].IsLeader() { // which takes no more commands than it can apply
+			if lags[late].IsLeader() { // A slow leader would throttle the commands instead of lagging.
 				late = 1
 			}
 			set(&lag[late], func() {
 				select {
 				case <-time.After(time.Second):
-				case <-over:
+				case <-done:
 				}
 			})
 			w.load.Go(func() {
@@ -131,51 +131,51 @@ func machines(w *world) []fault {
 			})
 		},
 	}, {
-		alarms: []string{"MosaikCommandsSlow slow"},
-		happen: func() {
+		alerts: []string{"MosaikCommandsSlow slow"},
+		inject: func() {
 			for i := range slow {
 				set(&slow[i], func() { time.Sleep(1500 * time.Millisecond) })
 			}
 		},
 	}, {
-		alarms: []string{"MosaikGroupFailed panic", "MosaikGroupAtRisk panic"},
-		happen: func() { set(&panics[2], func() { panic(errBroken) }) },
+		alerts: []string{"MosaikGroupFailed panic", "MosaikGroupAtRisk panic"},
+		inject: func() { set(&panics[2], func() { panic(errBroken) }) },
 	}, {
-		alarms: []string{"MosaikStateDiverged state", "MosaikMemberStuck state", "MosaikCommandsFail state"},
-		happen: func() {
-			state[1].odd.Store(true)
+		alerts: []string{"MosaikStateDiverged state", "MosaikMemberStuck state", "MosaikCommandsFail state"},
+		inject: func() {
+			state[1].diverge.Store(true)
 			fail := func() error { return errBroken }
 			state[3].restore.Store(&fail)
 			late := join[add](w, s.Node(3), "state", &state[3])
 			for range 4 {
-				w.again(0, func(ctx context.Context) { late.Execute(ctx, add{1}) })
+				w.repeat(0, func(ctx context.Context) { late.Execute(ctx, add{1}) })
 			}
 		},
 	}}
 }
 
-// Members of a group have another program, or no valid ticket.
-func members(w *world) []fault {
+// memberFaults gives members another program, or an expired ticket.
+func memberFaults(w *testEnv) []fault {
 	s := w.service("members", 3)
 	types, upgrade := s.group("types", make([]replica, 3)), s.group("upgrade", make([]replica, 3))
 	issuer := tickettest.New("alarms")
 	issuer.Give(w, time.Hour, s.Nodes()...)
 	s.group("ticket", make([]replica, 3), groups.RequireTicket(issuer))
 	return []fault{{
-		alarms: []string{"MosaikMemberOffline types", "MosaikGroupAtRisk types"},
-		happen: func() {
+		alerts: []string{"MosaikMemberOffline types", "MosaikGroupAtRisk types"},
+		inject: func() {
 			types[2].Close()
 			join[addText](w, s.Node(2), "types", new(replica))
 		},
 	}, {
-		alarms: []string{"MosaikUpgradeUnfinished upgrade"},
-		happen: func() {
+		alerts: []string{"MosaikUpgradeUnfinished upgrade"},
+		inject: func() {
 			upgrade[2].Close()
 			join[addNote](w, s.Node(2), "upgrade", new(replica))
 		},
 	}, {
-		alarms: []string{"MosaikTicketRefused ticket", "MosaikGroupAtRisk ticket"},
-		happen: func() {
+		alerts: []string{"MosaikTicketRefused ticket", "MosaikGroupAtRisk ticket"},
+		inject: func() {
 			if err := s.Node(2).Discovery().RemoveTicketsOf(issuer.Class()); err != nil {
 				w.Fatal(err)
 			}
@@ -184,8 +184,8 @@ func members(w *world) []fault {
 	}}
 }
 
-// Of five disks one fails and one hangs. Another service has one disk, which is slow.
-func stores(w *world) []fault {
+// diskFaults fails one of five disks and stalls another. It also slows down the only disk of a second service.
+func diskFaults(w *testEnv) []fault {
 	all := newDisks(w.T, 6)
 	slow := all[5]
 	all = all[:5]
@@ -201,19 +201,19 @@ func stores(w *world) []fault {
 	hung := make(chan struct{})
 	w.Cleanup(func() { close(hung) })
 	return []fault{{
-		alarms: []string{"MosaikStoreFailed stores1", "MosaikDiskStalled stores2", "MosaikGroupAtRisk stores"},
-		happen: func() {
+		alerts: []string{"MosaikStoreFailed stores1", "MosaikDiskStalled stores2", "MosaikGroupAtRisk stores"},
+		inject: func() {
 			all[1].set(func(d *disk) { d.broken = true })
 			all[2].set(func(d *disk) { d.hung = hung })
 		},
 	}, {
-		alarms: []string{"MosaikDiskSlow alone0", "MosaikCommandsSlow slow disk"},
-		happen: func() { slow.set(func(d *disk) { d.slow = 700 * time.Millisecond }) },
+		alerts: []string{"MosaikDiskSlow alone0", "MosaikCommandsSlow slow disk"},
+		inject: func() { slow.set(func(d *disk) { d.slow = 700 * time.Millisecond }) },
 	}}
 }
 
-// Two installations of one program, each with two members on disk, meet.
-func installations(w *world) []fault {
+// conflictFaults connects two installations of one program, each with two durable members.
+func conflictFaults(w *testEnv) []fault {
 	s := w.service("installations", 0)
 	var members []*member[add]
 	for i := range 4 {
@@ -243,8 +243,8 @@ type tick struct {
 	Text   string
 }
 
-// A function is served no more, and a consumer takes no items.
-func calls(w *world) []fault {
+// callAndStreamFaults stops the handler of a function, and the consumer of a stream.
+func callAndStreamFaults(w *testEnv) []fault {
 	s := w.service("calls", 2)
 	h, err := functions.Serve(s.Node(0), "gone", func(context.Context, int) (int, error) { return 0, nil })
 	if err != nil {
@@ -254,7 +254,7 @@ func calls(w *world) []fault {
 	if err != nil {
 		w.Fatal(err)
 	}
-	w.again(50*time.Millisecond, func(ctx context.Context) { caller.Call(ctx, 1) })
+	w.repeat(50*time.Millisecond, func(ctx context.Context) { caller.Call(ctx, 1) })
 
 	p, err := streams.Produce[tick](s.Node(0), streams.Named("ticks"), streams.OnLag(streams.DropOldest), streams.BufferBytes(64<<10))
 	if err != nil {
@@ -265,10 +265,10 @@ func calls(w *world) []fault {
 		w.Fatal(err)
 	}
 	text := strings.Repeat("x", 4<<10)
-	w.again(5*time.Millisecond, func(ctx context.Context) { p.Send(ctx, tick{1, text}) })
-	taking, stop := context.WithCancel(w.ctx)
+	w.repeat(5*time.Millisecond, func(ctx context.Context) { p.Send(ctx, tick{1, text}) })
+	consuming, stop := context.WithCancel(w.ctx)
 	w.load.Go(func() {
-		for range c.All(taking) {
+		for range c.All(consuming) {
 		}
 	})
 	return []fault{
@@ -277,8 +277,8 @@ func calls(w *world) []fault {
 	}
 }
 
-// All jobs of a queue fail.
-func jobs(w *world) []fault {
+// jobFaults makes all jobs of a queue fail.
+func jobFaults(w *testEnv) []fault {
 	s := w.service("jobs", 1)
 	q, err := collections.NewPriorityQueue[int, int, string](s.Node(0), "mails", collections.MaxAttempts(1))
 	if err != nil {
@@ -294,12 +294,12 @@ func jobs(w *world) []fault {
 		})
 	})
 	next := 0
-	w.again(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a mail") })
+	w.repeat(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a mail") })
 	return []fault{{[]string{"MosaikJobsSetAside queue mails"}, func() { fail.Store(true) }}}
 }
 
-// A map fills its quota.
-func quotas(w *world) []fault {
+// quotaFaults fills the quota of a map.
+func quotaFaults(w *testEnv) []fault {
 	m, err := collections.NewMap[int, string](w.service("quotas", 1).Node(0), "stock", collections.Quota(100))
 	if err != nil {
 		w.Fatal(err)
@@ -311,30 +311,30 @@ func quotas(w *world) []fault {
 	}}}
 }
 
-// blocked is a log that stops once it is told to.
-type blocked struct {
+// blockingHandler is a log handler that starts to block when block is closed, and resumes when unblock is closed.
+type blockingHandler struct {
 	slog.Handler
-	from, until chan struct{}
+	block, unblock chan struct{}
 }
 
-func (b blocked) Enabled(context.Context, slog.Level) bool { return true }
-func (b blocked) WithAttrs([]slog.Attr) slog.Handler       { return b }
-func (b blocked) WithGroup(string) slog.Handler            { return b }
+func (b blockingHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (b blockingHandler) WithAttrs([]slog.Attr) slog.Handler       { return b }
+func (b blockingHandler) WithGroup(string) slog.Handler            { return b }
 
-func (b blocked) Handle(context.Context, slog.Record) error {
+func (b blockingHandler) Handle(context.Context, slog.Record) error {
 	select {
-	case <-b.from:
-		<-b.until
+	case <-b.block:
+		<-b.unblock
 	default:
 	}
 	return nil
 }
 
-// A function panics at each call, and the log blocks.
-func logs(w *world) []fault {
-	log := blocked{slog.DiscardHandler, make(chan struct{}), make(chan struct{})}
+// logFaults makes a function panic on every call, and blocks the log.
+func logFaults(w *testEnv) []fault {
+	log := blockingHandler{slog.DiscardHandler, make(chan struct{}), make(chan struct{})}
 	s := w.service("logs", 1, mosaik.WithLogger(slog.New(log)))
-	w.Cleanup(func() { close(log.until) })
+	w.Cleanup(func() { close(log.unblock) })
 	panics := make(chan struct{})
 	if _, err := functions.Serve(s.Node(0), "panics", func(context.Context, int) (int, error) {
 		select {
@@ -350,15 +350,15 @@ func logs(w *world) []fault {
 	if err != nil {
 		w.Fatal(err)
 	}
-	w.again(2*time.Millisecond, func(ctx context.Context) { caller.Call(ctx, 1) })
+	w.repeat(2*time.Millisecond, func(ctx context.Context) { caller.Call(ctx, 1) })
 	return []fault{{
-		alarms: []string{"MosaikFunctionFails panics", "MosaikLogDropped logs0"},
-		happen: func() { close(log.from); close(panics) },
+		alerts: []string{"MosaikFunctionFails panics", "MosaikLogDropped logs0"},
+		inject: func() { close(log.block); close(panics) },
 	}}
 }
 
-// A node comes back with another secret.
-func addresses(w *world) []fault {
+// addressFaults restarts a node with another secret.
+func addressFaults(w *testEnv) []fault {
 	s := w.service("addresses", 0)
 	at := []string{freeAddress(w.T), freeAddress(w.T)}
 	opts := func(i int, secret string) []mosaik.Option {
@@ -368,26 +368,26 @@ func addresses(w *world) []fault {
 	s.add(opts(1, "the secret")...)
 	s.WaitFor("the nodes find each other", func() bool { return s.Node(0).Status().Known == 1 && s.Node(1).Status().Known == 1 })
 	return []fault{{
-		alarms: []string{"MosaikAddressUnreached addresses0"},
-		happen: func() {
+		alerts: []string{"MosaikAddressUnreached addresses0"},
+		inject: func() {
 			s.Close(1)
 			s.Add(opts(1, "another secret")...)
 		},
 	}}
 }
 
-// awaitScrape returns when a program that has just been started serves its metrics, and Prometheus has had time to read them.
+// awaitScrape waits until a newly started program serves its metrics and Prometheus has had time to scrape them.
 func awaitScrape(ctx context.Context, address string) {
-	pause := 100 * time.Millisecond
+	delay := 100 * time.Millisecond
 	client := http.Client{Timeout: time.Second}
 	for ctx.Err() == nil {
-		answer, err := client.Get("http://" + address + "/metrics")
+		resp, err := client.Get("http://" + address + "/metrics")
 		if err == nil {
-			answer.Body.Close()
-			pause = 2500 * time.Millisecond
+			resp.Body.Close()
+			delay = 2500 * time.Millisecond
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-ctx.Done():
 		}
 		if err == nil {
@@ -396,8 +396,8 @@ func awaitScrape(ctx context.Context, address string) {
 	}
 }
 
-// The service "mosaik node" ends again and again.
-func processes(w *world) []fault {
+// restartFaults kills "mosaik node" repeatedly.
+func restartFaults(w *testEnv) []fault {
 	binary := filepath.Join(w.TempDir(), "mosaik")
 	if err := build.Programs(binary, nil, "./cmd/mosaik"); err != nil {
 		w.Fatal(err)
@@ -413,10 +413,10 @@ func processes(w *world) []fault {
 	var restarts sync.WaitGroup
 	w.Cleanup(func() { restarts.Wait(); running.Kill() })
 	return []fault{{
-		alarms: []string{"MosaikNodeRestarts processes0"},
-		happen: func() {
+		alerts: []string{"MosaikNodeRestarts processes0"},
+		inject: func() {
 			restarts.Go(func() {
-				for range 6 { // four are enough, if Prometheus misses none
+				for range 6 { // Four restarts are enough if Prometheus misses none.
 					running.Kill()
 					start()
 					awaitScrape(w.ctx, address)

@@ -14,43 +14,43 @@ import (
 
 const dashboardFile = "../../deploy/grafana/mosaik.json"
 
-var update = flag.Bool("update", false, "write the dashboard again")
+var update = flag.Bool("update", false, "regenerate the dashboard")
 
-// section is a row of the dashboard, which can be folded.
+// section is a collapsible row of the dashboard.
 type section struct {
 	title  string
 	panels []panel
 }
 
-// kind is how a panel looks.
+// kind is the visualization of a panel.
 type kind string
 
 const (
-	stat     kind = "stat"
-	alarm    kind = "alarm" // a number that is red unless it is 0
-	lines    kind = "timeseries"
-	timeline kind = "state-timeline" // of 0 and 1
-	table    kind = "table"
+	stat      kind = "stat"
+	alertStat kind = "alarm" // a number that is red unless it is 0
+	lines     kind = "timeseries"
+	timeline  kind = "state-timeline" // for series of 0 and 1
+	table     kind = "table"
 )
 
 type panel struct {
-	kind          kind
-	title, about  string
-	unit          string // as Grafana calls it; empty: a number
-	width, height int    // of 24 columns; zero: half the width, and the usual height
-	queries       []query
+	kind               kind
+	title, description string
+	unit               string // a Grafana unit; empty for a plain number
+	width, height      int    // the grid has 24 columns; zero selects half the width and the default height
+	queries            []query
 
-	// Of a table.
+	// The remaining fields apply to tables.
 
-	hide  []string          // columns
-	names map[string]string // of columns, instead of the labels
-	units map[string]string // of columns
+	hide  []string          // hidden columns
+	names map[string]string // column titles, by label
+	units map[string]string // units, by column title
 }
 
-// query is an expression, and how its series are called; in a table, the name of its column.
+// query is an expression with the legend of its series. In a table, name is the column title.
 type query struct{ expr, name string }
 
-// selectors are the short forms in expressions.
+// selectors expands the abbreviations in expressions.
 var selectors = strings.NewReplacer(
 	"{i}", `{instance=~"$instance"}`,
 	"{g}", `{network=~"$network", instance=~"$instance", group=~"$group"}`, ", g}", `, network=~"$network", instance=~"$instance", group=~"$group"}`,
@@ -62,16 +62,17 @@ type object = map[string]any
 
 var source = object{"type": "prometheus", "uid": "${datasource}"}
 
-// unfolded is how many sections are open at first. Grafana asks for what the others show once they are opened.
-const unfolded = 2
+// expandedSections is the number of sections that are open initially. Grafana queries the other sections only when they
+// are opened.
+const expandedSections = 2
 
-// render returns the dashboard as Grafana 10 and later import it, with a line for each panel.
+// render returns the dashboard in the JSON format of Grafana 10 and later, with one line per panel.
 func render(sections []section) []byte {
-	var all []object // rows, and the panels of those that are open
+	var all []object // the rows, and the panels of the open rows
 	y, id := 0, 0
 	next := func() int { id++; return id }
 	for i, s := range sections {
-		row := object{"id": next(), "type": "row", "title": s.title, "collapsed": i >= unfolded, "gridPos": object{"x": 0, "y": y, "w": 24, "h": 1}}
+		row := object{"id": next(), "type": "row", "title": s.title, "collapsed": i >= expandedSections, "gridPos": object{"x": 0, "y": y, "w": 24, "h": 1}}
 		y++
 		panels := []object{}
 		x, tallest := 0, 0
@@ -87,7 +88,7 @@ func render(sections []section) []byte {
 			x, tallest = x+w, max(tallest, h)
 		}
 		y += tallest
-		if i < unfolded {
+		if i < expandedSections {
 			row["panels"] = []object{}
 			all = append(append(all, row), panels...)
 		} else {
@@ -102,7 +103,7 @@ func render(sections []section) []byte {
 		}
 	}
 	out := object{
-		"title": "mosaik", "uid": "mosaik", "description": "Nodes, groups, streams and functions of mosaik. Made from deploy/panels_test.go.",
+		"title": "mosaik", "uid": "mosaik", "description": "Nodes, groups, streams and functions of mosaik. Generated from e2e/alerts/panels_test.go.",
 		"tags": []string{"mosaik"}, "schemaVersion": 39, "editable": true, "graphTooltip": 1, "refresh": "30s", "timezone": "browser",
 		"time": object{"from": "now-1h", "to": "now"}, "annotations": object{"list": []object{}},
 		"templating": object{"list": []object{
@@ -140,7 +141,7 @@ func (p panel) size() (w, h int) {
 		w = 12
 	}
 	if h == 0 {
-		if h = 7; p.kind == stat || p.kind == alarm {
+		if h = 7; p.kind == stat || p.kind == alertStat {
 			h = 4
 		}
 	}
@@ -148,15 +149,15 @@ func (p panel) size() (w, h int) {
 }
 
 func (p panel) object() object {
-	o := object{"type": string(p.kind), "title": p.title, "description": p.about, "datasource": source}
+	o := object{"type": string(p.kind), "title": p.title, "description": p.description, "datasource": source}
 	var targets []object
 	for i, q := range p.queries {
 		t := object{"refId": string(rune('A' + i)), "datasource": source, "expr": selectors.Replace(q.expr), "legendFormat": q.name}
 		switch p.kind {
 		case table:
 			t["instant"], t["range"], t["format"], t["legendFormat"] = true, false, "table", ""
-		case stat, alarm:
-			t["instant"], t["range"] = false, true // for the line behind the number
+		case stat, alertStat:
+			t["instant"], t["range"] = false, true // for the sparkline
 		}
 		targets = append(targets, t)
 	}
@@ -166,10 +167,10 @@ func (p panel) object() object {
 	o["fieldConfig"] = field
 	steps := func(colors ...object) object { return object{"mode": "absolute", "steps": colors} }
 	switch p.kind {
-	case stat, alarm:
+	case stat, alertStat:
 		o["type"] = "stat"
 		defaults["thresholds"] = steps(object{"color": "text", "value": nil})
-		if p.kind == alarm {
+		if p.kind == alertStat {
 			defaults["thresholds"] = steps(object{"color": "green", "value": nil}, object{"color": "red", "value": 0.001})
 		}
 		o["options"] = object{
@@ -225,7 +226,7 @@ func (p panel) object() object {
 	return o
 }
 
-// The file is what the panels say.
+// The dashboard file matches the definitions in panels_test.go.
 func TestDashboardIsCurrent(t *testing.T) {
 	t.Parallel()
 	want := render(dashboard)
@@ -235,20 +236,20 @@ func TestDashboardIsCurrent(t *testing.T) {
 		}
 	}
 	if read(t, dashboardFile) != string(want) {
-		t.Errorf("%s is not what panels_test.go says: run this test with -update", dashboardFile)
+		t.Errorf("%s does not match panels_test.go: run this test with -update", dashboardFile)
 	}
 }
 
-// checkDashboard asks Prometheus for everything that the dashboard shows. All of it is there.
+// checkDashboard verifies that every query and variable of the dashboard returns data.
 func checkDashboard(t *testing.T, s *server) {
 	t.Helper()
-	type shown struct {
+	type jsonPanel struct {
 		Title   string
 		Targets []struct{ Expr string }
-		Panels  []shown // of a folded row
+		Panels  []jsonPanel // the panels of a collapsed row
 	}
 	var d struct {
-		Panels     []shown
+		Panels     []jsonPanel
 		Templating struct {
 			List []struct{ Name, Definition string }
 		}
@@ -261,11 +262,11 @@ func checkDashboard(t *testing.T, s *server) {
 		values = append(values, "$"+v.Name, ".*")
 	}
 	chosen := strings.NewReplacer(values...)
-	asked := 0
-	var ask func(p shown)
-	ask = func(p shown) {
+	queries := 0
+	var check func(p jsonPanel)
+	check = func(p jsonPanel) {
 		for _, q := range p.Targets {
-			asked++
+			queries++
 			s.waitFor("the panel "+p.Title+" has data", func() string { // One process is still being restarted.
 				if series, err := s.query(chosen.Replace(q.Expr)); err != nil || len(series) == 0 {
 					return fmt.Sprintf("%d series, %v: %s", len(series), err, q.Expr)
@@ -274,11 +275,11 @@ func checkDashboard(t *testing.T, s *server) {
 			})
 		}
 		for _, inner := range p.Panels {
-			ask(inner)
+			check(inner)
 		}
 	}
 	for _, p := range d.Panels {
-		ask(p)
+		check(p)
 	}
 	for _, v := range d.Templating.List {
 		metric, label, ok := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(v.Definition, "label_values("), ")"), "}, ")
@@ -288,14 +289,14 @@ func checkDashboard(t *testing.T, s *server) {
 			metric += "}"
 		}
 		if !ok {
-			continue // the source of the data
+			continue // the data source variable
 		}
 		series, err := s.query(chosen.Replace(metric))
 		if err != nil || !slices.ContainsFunc(series, func(m map[string]string) bool { return m[label] != "" }) {
 			t.Errorf("variable %s: %v, %v", v.Name, series, err)
 		}
 	}
-	if asked < 40 {
-		t.Error(fmt.Sprint("only ", asked, " expressions"))
+	if queries < 40 {
+		t.Error(fmt.Sprint("only ", queries, " expressions"))
 	}
 }

@@ -11,36 +11,35 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// disks stand between the stores of this process and the file system.
-type disks struct {
+// faultyFS is a file system that injects the faults of its disks.
+type faultyFS struct {
 	vfs.FS
-	each []*disk
+	disks []*disk
 }
 
-// disk is a directory that is as quick, slow or broken as it is told to be. Nothing is synced: the machine that runs the
-// test may have a slow disk itself.
+// disk is a directory whose syncs can be slow, fail or hang. It never syncs the real disk, which may be slow itself.
 type disk struct {
 	dir string
 
 	mu     sync.Mutex // guards all following fields
 	slow   time.Duration
 	broken bool
-	hung   chan struct{} // nil: it does not hang
+	hung   chan struct{} // if not nil, syncs block until it is closed
 }
 
-// newDisks makes so many disks. They are good at first.
+// newDisks returns n healthy disks.
 func newDisks(t *testing.T, n int) []*disk {
 	t.Helper()
-	d := &disks{FS: vfs.Default}
+	d := &faultyFS{FS: vfs.Default}
 	for range n {
-		d.each = append(d.each, &disk{dir: t.TempDir()})
+		d.disks = append(d.disks, &disk{dir: t.TempDir()})
 	}
 	vfs.Default = d
 	t.Cleanup(func() { vfs.Default = d.FS })
-	return d.each
+	return d.disks
 }
 
-// set changes how the disk is.
+// set changes the faults of the disk.
 func (d *disk) set(change func(*disk)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -60,10 +59,10 @@ func (d *disk) sync() error {
 	return nil
 }
 
-// file returns a file as its disk is.
-func (d *disks) file(name string, f vfs.File, err error) (vfs.File, error) {
+// wrap returns f with the faults of the disk that it is on.
+func (d *faultyFS) wrap(name string, f vfs.File, err error) (vfs.File, error) {
 	if err == nil {
-		for _, on := range d.each {
+		for _, on := range d.disks {
 			if strings.HasPrefix(name, on.dir+string(filepath.Separator)) {
 				return &file{f, on}, nil
 			}
@@ -72,27 +71,27 @@ func (d *disks) file(name string, f vfs.File, err error) (vfs.File, error) {
 	return f, err
 }
 
-func (d *disks) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *faultyFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := d.FS.Create(name, c)
-	return d.file(name, f, err)
+	return d.wrap(name, f, err)
 }
 
-func (d *disks) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+func (d *faultyFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := d.FS.OpenReadWrite(name, c, opts...)
-	return d.file(name, f, err)
+	return d.wrap(name, f, err)
 }
 
-func (d *disks) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *faultyFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := d.FS.ReuseForWrite(from, to, c)
-	return d.file(to, f, err)
+	return d.wrap(to, f, err)
 }
 
-func (d *disks) OpenDir(name string) (vfs.File, error) {
+func (d *faultyFS) OpenDir(name string) (vfs.File, error) {
 	f, err := d.FS.OpenDir(name)
-	return d.file(name, f, err)
+	return d.wrap(name, f, err)
 }
 
-func (d *disks) Unwrap() vfs.FS { return d.FS }
+func (d *faultyFS) Unwrap() vfs.FS { return d.FS }
 
 // file is a file or a directory on a disk.
 type file struct {

@@ -7,5 +7,5 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/isolate"
 )
 
-// Goroutines that are left behind are not looked for: those of a store whose disk has failed stay.
+// TestMain does not check for leaked goroutines, because a store whose disk has failed leaks some.
 func TestMain(m *testing.M) { os.Exit(isolate.Run(m)) }

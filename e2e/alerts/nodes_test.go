@@ -21,32 +21,33 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// world is everything that runs during the test.
-type world struct {
+// testEnv holds everything that runs during the test.
+type testEnv struct {
 	*testing.T
 	targets []target
-	load    sync.WaitGroup  // users of the nodes
-	ctx     context.Context // ends with the test
+	load    sync.WaitGroup  // the goroutines that generate load
+	ctx     context.Context // canceled when the test ends
 }
 
-// service is a network whose nodes Prometheus scrapes. They are called as the service, and 0, 1 and so on.
+// service is a network whose nodes Prometheus scrapes. A node's instance label is the service name followed by its
+// index.
 type service struct {
 	*testnet.Net
-	w    *world
+	w    *testEnv
 	name string
-	stop []func() // each node's metrics
+	stop []func() // stops the metrics server of each node
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{T: t, ctx: t.Context()}
+func newTestEnv(t *testing.T) *testEnv {
+	w := &testEnv{T: t, ctx: t.Context()}
 	t.Cleanup(w.load.Wait)
 	return w
 }
 
 // service starts n nodes that know each other.
-func (w *world) service(name string, n int, opts ...mosaik.Option) *service {
+func (w *testEnv) service(name string, n int, opts ...mosaik.Option) *service {
 	w.Helper()
-	s := &service{Net: testnet.Loopback(w.T, 0, testnet.Patience(patience)), w: w, name: name}
+	s := &service{Net: testnet.Loopback(w.T, 0, testnet.Patience(waitTimeout)), w: w, name: name}
 	for range n {
 		s.add(opts...)
 	}
@@ -81,30 +82,30 @@ func (s *service) addOn(d *disk) *mosaik.Network {
 	return s.addWith(reg, mosaik.WithMetrics(reg), mosaik.WithStorage(store))
 }
 
-// kill ends the process of a node, as far as others can see.
+// kill simulates a crash of node i.
 func (s *service) kill(i int) {
 	s.stop[i]()
 	s.Kill(i)
 }
 
-// again calls do until the test ends, with a pause after each call.
-func (w *world) again(pause time.Duration, do func(ctx context.Context)) {
+// repeat calls do until the test ends, and waits for delay after each call.
+func (w *testEnv) repeat(delay time.Duration, do func(ctx context.Context)) {
 	w.load.Go(func() {
 		for w.ctx.Err() == nil {
 			do(w.ctx)
 			select {
-			case <-time.After(pause):
+			case <-time.After(delay):
 			case <-w.ctx.Done():
 			}
 		}
 	})
 }
 
-// replica is what a host runs in a group. Its faults come when they are set.
+// replica holds the faults that are injected into one member's state machine.
 type replica struct {
-	apply   atomic.Pointer[func()]       // before a command is applied
-	restore atomic.Pointer[func() error] // before a state is read
-	odd     atomic.Bool                  // the host has a state of its own
+	apply   atomic.Pointer[func()]       // called before a command is applied
+	restore atomic.Pointer[func() error] // called before a snapshot is restored
+	diverge atomic.Bool                  // makes the snapshots differ from the other members'
 }
 
 // tally is a state machine that adds up amounts. C is the type of commands.
@@ -127,7 +128,7 @@ func (m *tally[C]) Query(struct{}) int { return m.sum }
 
 func (m *tally[C]) Snapshot() (groups.View, error) {
 	sum := m.sum
-	if m.odd.Load() {
+	if m.diverge.Load() {
 		sum++
 	}
 	data, err := json.Marshal(sum)
@@ -143,14 +144,14 @@ func (m *tally[C]) Restore(r io.Reader) error {
 	return json.NewDecoder(r).Decode(&m.sum)
 }
 
-// The commands of several versions of the program.
+// These are the command types of several versions of the program.
 type (
 	add     struct{ Cents int }
-	addNote struct { // has a field more
+	addNote struct { // adds a field
 		Cents int
 		Note  string
 	}
-	addText struct{ Cents string } // is another type
+	addText struct{ Cents string } // is incompatible
 )
 
 func (a add) amount() int     { return a.Cents }
@@ -161,7 +162,7 @@ func (a addText) amount() int { return len(a.Cents) }
 type member[C interface{ amount() int }] = groups.Group[C, struct{}, int]
 
 // join joins a group on a node.
-func join[C interface{ amount() int }](w *world, net *mosaik.Network, name string, p *replica, opts ...groups.Option) *member[C] {
+func join[C interface{ amount() int }](w *testEnv, net *mosaik.Network, name string, p *replica, opts ...groups.Option) *member[C] {
 	w.Helper()
 	opts = append([]groups.Option{groups.WithName(name), groups.ExpectMembers(3), groups.WithRetention(groups.Retention{Keep: 16, MaxEntries: 64}),
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: time.Second, Patience: 2 * time.Second})}, opts...)
@@ -172,15 +173,15 @@ func join[C interface{ amount() int }](w *world, net *mosaik.Network, name strin
 	return g
 }
 
-// group joins a group on the first nodes of a service, as many as there are replicas, and uses it from the first one.
+// group joins a group on one node per replica, and generates load on the first node.
 func (s *service) group(name string, replicas []replica, opts ...groups.Option) (all []*member[add]) {
 	s.w.Helper()
 	for i := range replicas {
 		all = append(all, join[add](s.w, s.Node(i), name, &replicas[i], opts...))
 	}
-	s.w.again(50*time.Millisecond, func(ctx context.Context) { all[0].Execute(ctx, add{1}) })
+	s.w.repeat(50*time.Millisecond, func(ctx context.Context) { all[0].Execute(ctx, add{1}) })
 	return all
 }
 
-// errBroken is what broken parts of programs return.
+// errBroken is the error of injected faults.
 var errBroken = errors.New("broken for the test")

@@ -23,10 +23,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// target is what Prometheus scrapes.
+// target is an endpoint that Prometheus scrapes.
 type target struct{ instance, address string }
 
-// server is a running Prometheus with the rules. Alarms fire a second after their expressions hold, whatever the rules say.
+// server is a running Prometheus with the rules. The "for" duration of every alert is shortened to one second.
 type server struct {
 	t   *testing.T
 	url string
@@ -34,7 +34,7 @@ type server struct {
 
 var durations = regexp.MustCompile(`(?m)^( +for:) .*$`)
 
-// startPrometheus starts Prometheus, which ends with the test.
+// startPrometheus starts Prometheus, and stops it when the test ends.
 func startPrometheus(t *testing.T, targets []target) *server {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,24 +56,24 @@ func startPrometheus(t *testing.T, targets []target) *server {
 	prometheus := proctest.Start(t, cmd, proctest.MergeStderr())
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("Prometheus says:\n%s", prometheus.Output())
+			t.Logf("output of Prometheus:\n%s", prometheus.Output())
 		}
 	})
-	s.waitFor("Prometheus answers", func() string {
-		answer, err := http.Get(s.url + "/-/ready")
+	s.waitFor("Prometheus is ready", func() string {
+		resp, err := http.Get(s.url + "/-/ready")
 		if err != nil {
 			return err.Error()
 		}
-		answer.Body.Close()
-		if answer.StatusCode != http.StatusOK {
-			return answer.Status
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return resp.Status
 		}
 		return ""
 	})
 	return s
 }
 
-// freeAddress returns an address of this machine at which nothing listens.
+// freeAddress returns an unused loopback address.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -84,24 +84,24 @@ func freeAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// patience bounds each wait. It is long because machines that run tests are busy.
-const patience = 4 * time.Minute
+// waitTimeout bounds each wait. It is long because test hosts are often busy.
+const waitTimeout = 4 * time.Minute
 
-// waitFor asks every half second until nothing is missing any more.
+// waitFor calls missing every half second until it returns an empty string.
 func (s *server) waitFor(what string, missing func() string) {
 	s.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(500 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(500 * time.Millisecond) {
 		why := missing()
 		if why == "" {
 			return
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("not within %v: %s: %s", patience, what, why)
+			s.t.Fatalf("timed out after %v waiting until %s: %s", waitTimeout, what, why)
 		}
 	}
 }
 
-// get asks the API of Prometheus.
+// get sends a request to the Prometheus API and decodes the response into data.
 func (s *server) get(path string, query url.Values, data any) error {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 30*time.Second)
 	defer cancel()
@@ -109,16 +109,16 @@ func (s *server) get(path string, query url.Values, data any) error {
 	if err != nil {
 		return err
 	}
-	answer, err := http.DefaultClient.Do(r)
+	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	out := struct {
 		Status, Error string
 		Data          any
 	}{Data: data}
-	if err := json.NewDecoder(io.LimitReader(answer.Body, 64<<20)).Decode(&out); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(&out); err != nil {
 		return err
 	}
 	if out.Status != "success" {
@@ -127,13 +127,13 @@ func (s *server) get(path string, query url.Values, data any) error {
 	return nil
 }
 
-// alert is an alarm that is pending or fires.
+// alert is a pending or firing alert.
 type alert struct {
 	Labels map[string]string
 	State  string
 }
 
-// String returns the alarm with what it is about.
+// String returns the name of the alert and the object that it concerns.
 func (a alert) String() string {
 	out := a.Labels["alertname"]
 	for _, label := range []string{"group", "function", "stream", "collection", "instance"} {
@@ -144,7 +144,7 @@ func (a alert) String() string {
 	return out
 }
 
-// alerts returns the alarms in these states, sorted and without repetitions.
+// alerts returns the alerts in the given states, sorted and without duplicates.
 func (s *server) alerts(states ...string) (out []string) {
 	s.t.Helper()
 	var data struct{ Alerts []alert }
@@ -160,7 +160,7 @@ func (s *server) alerts(states ...string) (out []string) {
 	return slices.Compact(out)
 }
 
-// query returns the labels of the series that an expression has now.
+// query returns the labels of the current series of an expression.
 func (s *server) query(expr string) (series []map[string]string, err error) {
 	var data struct {
 		Result []struct{ Metric map[string]string }

@@ -19,7 +19,7 @@ const (
 	docs      = "../../docs/"
 )
 
-// rule is an alarm, or a recorded series.
+// rule is an alerting or recording rule.
 type rule struct {
 	Record      string `yaml:",omitempty"`
 	Alert       string `yaml:",omitempty"`
@@ -64,17 +64,17 @@ func (r rules) alerts() (out []rule) {
 	return out
 }
 
-// manual is how descriptions end: with a page below docs, and a heading on it.
-var manual = regexp.MustCompile(` Manual: (\S+\.md), (.+)$`)
+// manualRef matches the end of a description: a page under docs, and one of its headings.
+var manualRef = regexp.MustCompile(` Manual: (\S+\.md), (.+)$`)
 
-// The manual has the table of the alarms, as the rules have them, and the pages that they name.
-func TestManualHasTheAlarms(t *testing.T) {
+// The table of alerts in the manual matches the rules, and each alert names an existing section.
+func TestManualListsAlerts(t *testing.T) {
 	t.Parallel()
 	page := read(t, docs+"monitoring.md")
 	var want strings.Builder
 	for _, a := range readRules(t).alerts() {
 		_, means, ok := strings.Cut(a.Annotations["summary"], ": ")
-		m := manual.FindStringSubmatch(a.Annotations["description"])
+		m := manualRef.FindStringSubmatch(a.Annotations["description"])
 		if !ok || m == nil || a.Labels["severity"] != "critical" && a.Labels["severity"] != "warning" {
 			t.Errorf("%s: want a severity, a summary with a colon, and a description that ends with a page of the manual", a.Alert)
 			continue
@@ -87,7 +87,7 @@ func TestManualHasTheAlarms(t *testing.T) {
 		if file != "monitoring.md" {
 			anchor = file + anchor
 		}
-		fmt.Fprintf(&want, "| `%s` | %s | %s | %s | [%s](%s) |\n", a.Alert, a.Labels["severity"], cmp.Or(a.For, "at once"), means, heading, anchor)
+		fmt.Fprintf(&want, "| [`%s`](%s) | %s, %s | %s |\n", a.Alert, anchor, a.Labels["severity"], cmp.Or(a.For, "0m"), means)
 	}
 	if !strings.Contains(page, want.String()) {
 		t.Errorf("docs/monitoring.md does not have these rows:\n%s", want.String())
@@ -103,7 +103,7 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
-// Alarms fire when they should, and not during restarts, in idle networks or while a member joins.
+// The alerts fire on faults, and stay silent during restarts, in idle networks and while a member joins.
 func TestRulesOverTime(t *testing.T) {
 	t.Parallel()
 	promtool := tier.Tool(t, "promtool")

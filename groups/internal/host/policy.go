@@ -76,7 +76,7 @@ func (g *Group) unmet(s *State) (core.Parts, string) {
 	if parts == 0 {
 		return 0, ""
 	}
-	return parts, fmt.Sprintf("this member was started with %s, but the group's %s applies; use Configure to change it",
+	return parts, fmt.Sprintf("this member was started with %s, but the group uses %s; use Configure to change the group",
 		PolicyText(w.Policy, parts), PolicyText(s.Policy, parts))
 }
 
