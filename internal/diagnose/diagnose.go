@@ -22,9 +22,9 @@ const (
 	Error Level = "error"
 )
 
-// Advice tells an operator what to do about a code.
+// Advice is the remedy for a code.
 type Advice struct {
-	// Action is the remedy, in complete sentences.
+	// Action is what an operator should do, in complete sentences.
 	Action string
 	// Transient is true if the condition normally clears without an operator.
 	Transient bool

@@ -213,10 +213,10 @@ func TestEventsAreBounded(t *testing.T) {
 func TestCollectionIsIdentified(t *testing.T) {
 	const commands = "{Type u64, Since u64, If []{Key binary(replica.Text)"
 	for _, c := range []struct {
-		name, typ  string
-		said, want status.Collection
+		name, typ      string
+		reported, want status.Collection
 	}{
-		{name: "stock", said: status.Collection{Kind: "map", Name: "stock", Elements: 3}, want: status.Collection{Kind: "map", Name: "stock", Elements: 3}},
+		{name: "stock", reported: status.Collection{Kind: "map", Name: "stock", Elements: 3}, want: status.Collection{Kind: "map", Name: "stock", Elements: 3}},
 		{name: "map stock", typ: commands, want: status.Collection{Kind: "map", Name: "stock"}},
 		{name: "map of europe", typ: "i64"},
 		{name: "map of europe"},
@@ -224,9 +224,9 @@ func TestCollectionIsIdentified(t *testing.T) {
 	} {
 		s := newFixture("a")
 		g := &s.nodes[0].Groups[0]
-		g.Name, g.Type, g.Collection = c.name, c.typ, c.said
+		g.Name, g.Type, g.Collection = c.name, c.typ, c.reported
 		if got := s.after(0).Groups[0].Collection; got != c.want {
-			t.Errorf("the group %q of %q, which reports %+v, is %+v, want %+v", c.name, c.typ, c.said, got, c.want)
+			t.Errorf("the group %q of %q, which reports %+v, is %+v, want %+v", c.name, c.typ, c.reported, got, c.want)
 		}
 	}
 }

@@ -38,7 +38,7 @@ type rateTracker struct {
 type reading struct {
 	count uint64
 	at    time.Time
-	rate  float64 // per second, in the window that ends at at
+	rate  float64 // per second, in the latest window
 	round uint64  // the round in which the counter was last read
 }
 
