@@ -394,7 +394,7 @@ func (n *testNode) flush() {
 	if out.Status != nil {
 		n.status = out.Status
 		if s := n.status; (s.Reason == "") != (s.Code == "") {
-			n.cluster.t.Errorf("the reason %q has the code %q", s.Reason, s.Code)
+			panic(fmt.Sprintf("the reason %q has the code %q", s.Reason, s.Code))
 		}
 	}
 	n.left = n.left || out.Left
