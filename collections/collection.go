@@ -43,7 +43,7 @@ type collection struct {
 	// priorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
 	priorityTypes *types
 	instance      *instance
-	service       *service
+	service       *nodeService
 	group         *groups.Group[replica.Command, query, *result]
 	// txn is the transaction that this handle belongs to. It is nil for ordinary handles.
 	txn    *txn

@@ -12,7 +12,7 @@ import (
 )
 
 // service holds the state that all collections of a node share.
-type service struct {
+type nodeService struct {
 	shutdownHooks
 	metrics *metric.Set[instance]
 
@@ -21,10 +21,10 @@ type service struct {
 }
 
 // serviceOf returns the service of a node. It is attached after the groups service, so it is closed first.
-func serviceOf(net *mosaik.Network) (*service, error) {
-	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*service, error) {
+func serviceOf(net *mosaik.Network) (*nodeService, error) {
+	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*nodeService, error) {
 		part := metric.Of(n.Metrics, "collections", metric.Label(n.Called, n.Network))
-		s := &service{groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
+		s := &nodeService{groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
 		if err := part.Err(); err != nil {
 			return nil, fmt.Errorf("collections: %w", err)
 		}
@@ -33,7 +33,7 @@ func serviceOf(net *mosaik.Network) (*service, error) {
 }
 
 // register adds a collection with an open handle to the node's status and metrics.
-func (s *service) register(i *instance, group id.ID) {
+func (s *nodeService) register(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	s.groups[group] = i
@@ -42,7 +42,7 @@ func (s *service) register(i *instance, group id.ID) {
 
 // unregister removes a collection from the node's status and metrics, unless another handle has been opened in the
 // meantime.
-func (s *service) unregister(i *instance) {
+func (s *nodeService) unregister(i *instance) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	if i.inUse() {
@@ -57,10 +57,10 @@ func (s *service) unregister(i *instance) {
 }
 
 // Kill implements node.Service.
-func (*service) Kill() {}
+func (*nodeService) Kill() {}
 
 // Describe implements node.Service. It marks the groups that are collections.
-func (s *service) Describe(n *status.Node) {
+func (s *nodeService) Describe(n *status.Node) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	for g := range n.Groups {
