@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,9 +38,11 @@ The host supplies the ACPI tables, and Linux normally runs the code in them. Wit
 the kernel finds its interrupt controllers in the tables, but does not start the interpreter for
 that code. Without the flag the kernel runs with acpi=off, and the image boots only under emulation.
 
-The build is reproducible on any host with the same Go version. The guest gets its address by DHCP,
-has no disk, and shuts down when the program exits. To test the image under emulation, run
-EMULATE=1 image/run.sh.`,
+The build is reproducible on any host with the same versions of Go and mosaik. It needs the Go module
+proxy, or a module cache from an earlier build, for the DHCP library of the guest's init process.
+
+The guest gets its address by DHCP, has no disk, and shuts down when the program exits. To test the
+image under emulation, run EMULATE=1 image/run.sh.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for flag, value := range map[string]string{"name": s.Name, "kernel": s.Kernel, "firmware": s.Firmware, "out": out} {
 				if value == "" {
@@ -119,24 +120,18 @@ func loadOrCompile(ctx context.Context, progress io.Writer, program string) ([]b
 	return compile(ctx, ".", program)
 }
 
-// compileInit compiles the guest's init process from its embedded source.
+// compileInit compiles the guest's init process from its embedded source. The go command downloads the pinned DHCP
+// library unless it is in the module cache.
 func compileInit(ctx context.Context) (binary []byte, err error) {
 	dir, err := os.MkdirTemp("", "mosaik-init-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	source, err := fs.Sub(guest.InitSource, "init")
-	if err == nil {
-		err = os.CopyFS(dir, source)
-	}
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module init\n\ngo 1.26\n"), 0o644)
-	}
-	if err != nil {
+	if err := guest.WriteInitModule(dir); err != nil {
 		return nil, err
 	}
-	return compile(ctx, dir, ".", "GOWORK=off")
+	return compile(ctx, dir, ".", "GOWORK=off", "GOFLAGS=-mod=readonly")
 }
 
 // compile compiles a Go package for the guest. The build is reproducible: the result depends only on the source and the

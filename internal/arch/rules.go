@@ -127,6 +127,7 @@ var borders = []border{
 	{"go.opentelemetry.io", []string{"go.opentelemetry.io/otel/trace", "go.opentelemetry.io/otel/attribute", "go.opentelemetry.io/otel/codes", "go.opentelemetry.io/otel/baggage"}, []string{"internal/testutil/spantest", "examples/..."},
 		"the library needs the interface alone; programs choose what exports their spans"},
 	{"golang.org/x/net", nil, []string{"internal/rendezvous/mdns"}, "messages of DNS are for Multicast DNS"},
+	{"github.com/insomniacslk/dhcp", nil, []string{"cmd/mosaik/internal/guest/init"}, "only the init process of a guest image needs DHCP"},
 	{"github.com/google/nftables", nil, []string{"internal/testutil/netlab"}, "for tests: it changes how the kernel passes packets on"},
 	{"testing", nil, []string{"testnet", "internal/transport/transporttest", "internal/testutil/tickettest", "internal/testutil/spantest", "internal/testutil/proctest", "internal/testutil/tier", "groups/internal/benchload"},
 		"testing registers flags and belongs to tests; these packages are for tests"},

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"debug/elf"
-	"embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,11 +20,6 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/tdx/image"
 )
-
-// InitSource is the source of the first process of a guest, in the folder init. Compile it for Linux on amd64 without cgo.
-//
-//go:embed init/main.go init/confined.go init/network.go init/client.go init/dhcp.go
-var InitSource embed.FS
 
 const (
 	// CommandLine is the default command line of the kernel. An image with it boots only under emulation.

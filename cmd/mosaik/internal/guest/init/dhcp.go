@@ -3,125 +3,155 @@
 package main
 
 import (
-	"bytes"
-	"encoding/binary"
+	"context"
 	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net"
 	"time"
+
+	"github.com/insomniacslk/dhcp/dhcpv4"
+	"github.com/insomniacslk/dhcp/dhcpv4/nclient4"
+	"github.com/insomniacslk/dhcp/dhcpv4/server4"
 )
 
-// The messages of DHCP (RFC 2131) have a fixed part, and options behind it.
 const (
-	fixedSize   = 236
-	magic       = 0x63825363
-	askToAll    = 0x8000 // flag: answer to all, because this machine has no address yet
-	minLease    = time.Minute
-	usualLease  = 24 * time.Hour // if the service does not say it
-	maxOptions  = 1500
-	clientPort  = 68
-	servicePort = 67
+	// bootAttempts is the number of attempts to acquire a lease before the program is started without an address.
+	bootAttempts = 4
 
-	discover, offer, request, acknowledge, refuse = 1, 2, 3, 5, 6 // types of messages
-
-	optionMask, optionRouter, optionNames, optionAddress, optionLease, optionType, optionService, optionWanted, optionEnd = 1, 3, 6, 50, 51, 53, 54, 55, 255
-	optionRenew, optionRebind                                                                                             = 58, 59
+	// The timeout of an exchange starts at minTimeout and doubles with each failed attempt, up to maxTimeout.
+	minTimeout = 2 * time.Second
+	maxTimeout = 64 * time.Second
 )
 
-// lease is an address for some time.
-type lease struct {
-	kind                           byte // of the message
-	address, mask, router, service [4]byte
-	names                          [][4]byte // name servers
-	since                          time.Time // when it was asked for
-	life                           time.Duration
+var errLeaseRejected = errors.New("the DHCP server rejected the renewal of the lease")
 
-	// From then on the client asks the service for a longer lease, and then all services.
-	renew, rebind time.Duration
-}
+// dhcpClient maintains the DHCP lease of one network interface. Package nclient4 performs the exchanges; dhcpClient
+// schedules them and configures the interface.
+type dhcpClient struct{ net.Interface }
 
-// next returns when the client asks again for a lease that it has had for some time: each time when half of the time is over
-// that is left, but at most once a minute. See RFC 2131, section 4.4.5.
-func (l *lease) next(age time.Duration) time.Duration {
-	halfway := func(end time.Duration) time.Duration { return min(end, age+max(time.Minute, (end-age)/2)) }
-	switch {
-	case age < l.renew:
-		return l.renew
-	case age < l.rebind:
-		return halfway(l.rebind)
-	}
-	return halfway(l.life)
-}
-
-// extend returns a message that asks for a longer lease.
-func (l *lease) extend(id uint32, hardware []byte) []byte {
-	m := ask(request, id, hardware, nil)
-	binary.BigEndian.PutUint16(m[10:], 0) // this machine has an address, so the answer can go there
-	copy(m[12:], l.address[:])
-	return m
-}
-
-// ask returns a message of a client without an address. The former lease is what a service has offered.
-func ask(kind byte, id uint32, hardware []byte, former *lease) []byte {
-	m := make([]byte, fixedSize, 300)
-	m[0], m[1], m[2] = 1, 1, 6 // a request on Ethernet, whose addresses have 6 bytes
-	binary.BigEndian.PutUint32(m[4:], id)
-	binary.BigEndian.PutUint16(m[10:], askToAll)
-	copy(m[28:34], hardware)
-	m = binary.BigEndian.AppendUint32(m, magic)
-	m = append(m, optionType, 1, kind, optionWanted, 4, optionMask, optionRouter, optionNames, optionLease)
-	if former != nil {
-		m = append(append(m, optionAddress, 4), former.address[:]...)
-		m = append(append(m, optionService, 4), former.service[:]...)
-	}
-	return append(m, optionEnd)
-}
-
-var errOther = errors.New("not an answer to this machine")
-
-// parseAnswer reads a message of a service.
-func parseAnswer(m []byte, id uint32, hardware []byte) (l lease, err error) {
-	if len(m) < fixedSize+4 || len(m) > fixedSize+maxOptions || m[0] != 2 || binary.BigEndian.Uint32(m[4:]) != id ||
-		!bytes.Equal(m[28:34], hardware) || binary.BigEndian.Uint32(m[fixedSize:]) != magic {
-		return l, errOther
-	}
-	copy(l.address[:], m[16:])
-	l.life = usualLease
-	for options := m[fixedSize+4:]; len(options) > 0 && options[0] != optionEnd; {
-		if options[0] == 0 { // padding
-			options = options[1:]
+// maintain renews the lease l, and acquires a new lease if l is nil, expires or is rejected. It never returns.
+func (c dhcpClient) maintain(l *lease) {
+	for {
+		var err error
+		if l == nil {
+			l, err = c.acquire(math.MaxInt)
+		} else if l, err = c.renew(l); err != nil {
+			logf("%v", errors.Join(err, removeAddress(c.Name)))
 			continue
 		}
-		if len(options) < 2 || len(options) < 2+int(options[1]) {
-			return l, errOther
+		if err == nil {
+			err = l.apply(c.Name)
 		}
-		value := options[2 : 2+int(options[1])]
-		switch kind := options[0]; {
-		case kind == optionType && len(value) == 1:
-			l.kind = value[0]
-		case kind == optionMask && len(value) == 4:
-			copy(l.mask[:], value)
-		case kind == optionRouter && len(value) >= 4:
-			copy(l.router[:], value)
-		case kind == optionService && len(value) == 4:
-			copy(l.service[:], value)
-		case kind == optionLease && len(value) == 4:
-			l.life = max(seconds(value), minLease)
-		case kind == optionRenew && len(value) == 4:
-			l.renew = seconds(value)
-		case kind == optionRebind && len(value) == 4:
-			l.rebind = seconds(value)
-		case kind == optionNames:
-			for ; len(value) >= 4; value = value[4:] {
-				l.names = append(l.names, [4]byte(value))
-			}
+		if err != nil {
+			logf("%v", err)
+			time.Sleep(maxTimeout)
 		}
-		options = options[2+int(options[1]):]
 	}
-	if l.renew <= 0 || l.renew >= l.rebind || l.rebind >= l.life {
-		l.renew, l.rebind = l.life/2, l.life*7/8
-	}
-	return l, nil
 }
 
-func seconds(value []byte) time.Duration {
-	return time.Duration(binary.BigEndian.Uint32(value)) * time.Second
+// acquire obtains a lease from any server, with exponential backoff between the attempts.
+func (c dhcpClient) acquire(attempts int) (*lease, error) {
+	for timeout := minTimeout; ; timeout = min(2*timeout, maxTimeout) {
+		start := time.Now()
+		l, err := c.discover(timeout)
+		if err == nil {
+			return l, nil
+		}
+		if attempts--; attempts <= 0 {
+			return nil, fmt.Errorf("acquire a DHCP lease for %s: %w", c.Name, err)
+		}
+		// An attempt fails immediately while the interface is not ready.
+		time.Sleep(timeout + rand.N(time.Second) - time.Since(start))
+	}
+}
+
+// discover makes one attempt to acquire a lease. The timeout applies to each of its two exchanges.
+func (c dhcpClient) discover(timeout time.Duration) (*lease, error) {
+	client, err := c.open(timeout)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*timeout)
+	defer cancel()
+	start := time.Now()
+	// The interface has no address yet, so the server must broadcast its replies.
+	granted, err := client.Request(ctx, dhcpv4.WithBroadcast(true))
+	if err != nil {
+		return nil, err
+	}
+	return newLease(granted.ACK, start), nil
+}
+
+// renew waits until l is due for renewal and returns the extended lease. It retries until a server rejects the request
+// or the lease expires; in both cases the address must not be used any longer.
+func (c dhcpClient) renew(l *lease) (*lease, error) {
+	for {
+		age := l.nextAttempt(time.Since(l.start))
+		time.Sleep(age - time.Since(l.start))
+		server := l.server
+		switch {
+		case age >= l.duration:
+			return nil, fmt.Errorf("the DHCP lease of %s expired", l.ack.YourIPAddr)
+		case age >= l.rebindAfter:
+			server = net.IPv4bcast
+		}
+		extended, err := c.extend(l, server)
+		if err == nil || errors.Is(err, errLeaseRejected) {
+			return extended, err
+		}
+		logf("renew the DHCP lease: %v", err)
+	}
+}
+
+// extend sends one renewal request to a server, or to the broadcast address. It does not use [nclient4.Client.Renew],
+// which accepts replies only from the original server and therefore cannot rebind.
+func (c dhcpClient) extend(l *lease, server net.IP) (*lease, error) {
+	id, err := dhcpv4.GenerateTransactionID()
+	if err != nil {
+		return nil, err
+	}
+	request, err := dhcpv4.NewRenewFromAck(l.ack, dhcpv4.WithTransactionID(id))
+	if err != nil {
+		return nil, err
+	}
+	client, err := c.open(minTimeout)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), minTimeout)
+	defer cancel()
+	start := time.Now()
+	reply, err := client.SendAndRead(ctx, &net.UDPAddr{IP: server, Port: dhcpv4.ServerPort}, request,
+		nclient4.IsMessageType(dhcpv4.MessageTypeAck, dhcpv4.MessageTypeNak))
+	if err != nil {
+		return nil, err
+	}
+	if reply.MessageType() == dhcpv4.MessageTypeNak {
+		return nil, errLeaseRejected
+	}
+	extended := newLease(reply, start)
+	if extended.server == nil {
+		extended.server = l.server
+	}
+	return extended, nil
+}
+
+// open returns a client that sends each request once. The client restarts its timeout after each reply that it ignores,
+// so callers also set a deadline.
+//
+// It uses a UDP socket, because the default packet socket of nclient4 cannot send unicast renewals.
+func (c dhcpClient) open(timeout time.Duration) (*nclient4.Client, error) {
+	conn, err := server4.NewIPv4UDPConn(c.Name, &net.UDPAddr{Port: dhcpv4.ClientPort})
+	if err != nil {
+		return nil, err
+	}
+	client, err := nclient4.NewWithConn(conn, c.HardwareAddr, nclient4.WithTimeout(timeout), nclient4.WithRetry(1))
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return client, nil
 }

@@ -36,18 +36,18 @@ func main() {
 		os.Exit(2)
 	}
 	if err := run(); err != nil {
-		say("%v", err)
+		logf("%v", err)
 	}
 	syscall.Syscall(syscall.SYS_IOCTL, os.Stdout.Fd(), drainTerminal, 1)
 	// Where the kernel ignores ACPI tables it cannot turn the machine off. QEMU ends with -no-reboot.
 	syscall.Sync()
 	if err := syscall.Reboot(syscall.LINUX_REBOOT_CMD_RESTART); err != nil {
-		say("restart: %v", err)
+		logf("restart: %v", err)
 	}
 	select {}
 }
 
-func say(format string, args ...any) { fmt.Printf("init: "+format+"\n", args...) }
+func logf(format string, args ...any) { fmt.Printf("init: "+format+"\n", args...) }
 
 func run() error {
 	for _, m := range []struct{ kind, path string }{
@@ -67,7 +67,7 @@ func run() error {
 	}
 	if c.Confined {
 		if err := pollConsole(); err != nil {
-			say("console: %v", err)
+			logf("console: %v", err)
 		}
 		if err := checkConfined(); err != nil {
 			return err
@@ -75,14 +75,14 @@ func run() error {
 	}
 	loadModules()
 	if err := mount("configfs", "/sys/kernel/config"); err != nil {
-		say("no attestation: %v", err)
+		logf("no attestation: %v", err)
 	}
 	if err := startNetwork(); err != nil {
-		say("no network: %v", err)
+		logf("no network: %v", err)
 	}
 	const most = 1 << 20 // files and connections
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: most, Max: most}); err != nil {
-		say("limit of open files: %v", err)
+		logf("limit of open files: %v", err)
 	}
 	return supervise(&c)
 }
@@ -106,13 +106,13 @@ func loadModules() {
 	for _, path := range files {
 		f, err := os.Open(path)
 		if err != nil {
-			say("%v", err)
+			logf("%v", err)
 			continue
 		}
 		_, _, code := syscall.Syscall(sysFinitModule, f.Fd(), uintptr(unsafe.Pointer(&none[0])), compressed)
 		f.Close()
 		if code != 0 && code != syscall.EEXIST && code != syscall.ENODEV {
-			say("module %s: %v", filepath.Base(path), code)
+			logf("module %s: %v", filepath.Base(path), code)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func supervise(c *config) error {
 		case err != nil:
 			return fmt.Errorf("wait for the program: %w", err)
 		case pid == program.Pid:
-			say("the program ended with code %d", status.ExitStatus())
+			logf("the program ended with code %d", status.ExitStatus())
 			return nil
 		}
 	}

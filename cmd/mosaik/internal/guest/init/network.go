@@ -7,121 +7,125 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"strings"
 	"syscall"
 	"unsafe"
 )
 
-// startNetwork gives the first network card an address, and keeps one for as long as the machine runs.
+// startNetwork configures the first Ethernet interface by DHCP. It starts a goroutine that maintains the lease, even if
+// the first attempts fail.
 func startNetwork() error {
-	if err := up("lo"); err != nil {
+	if err := linkUp("lo"); err != nil {
 		return err
 	}
-	all, err := net.Interfaces()
+	interfaces, err := net.Interfaces()
 	if err != nil {
 		return err
 	}
-	for _, i := range all {
+	for _, i := range interfaces {
 		if i.Flags&net.FlagLoopback != 0 || len(i.HardwareAddr) != 6 {
 			continue
 		}
-		if err := up(i.Name); err != nil {
+		if err := linkUp(i.Name); err != nil {
 			return err
 		}
-		c := client{i}
-		l, err := c.obtain(triesAtStart)
+		c := dhcpClient{i}
+		l, err := c.acquire(bootAttempts)
 		if err == nil {
 			err = l.apply(i.Name)
 		}
-		go c.keep(l)
+		go c.maintain(l)
 		return err
 	}
-	return errors.New("there is no network card")
+	return errors.New("no network interface found")
 }
 
-// cardRequest is the argument of the calls that configure a card: its name and a value.
-type cardRequest struct {
+// ifreq is the kernel's struct ifreq, the argument of the ioctls that configure an interface.
+type ifreq struct {
 	name  [syscall.IFNAMSIZ]byte
 	value [24]byte
 }
 
-// configure calls the kernel with an argument that begins at p.
-func configure(call uintptr, p unsafe.Pointer) error {
+// socketIoctl performs an ioctl on a temporary IPv4 socket.
+func socketIoctl(request uintptr, arg unsafe.Pointer) error {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	defer syscall.Close(fd)
-	if _, _, code := syscall.Syscall(syscall.SYS_IOCTL, uintptr(fd), call, uintptr(p)); code != 0 {
-		return code
+	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, uintptr(fd), request, uintptr(arg)); errno != 0 {
+		return errno
 	}
 	return nil
 }
 
-func up(name string) error {
-	r := new(cardRequest)
+// addressIoctl performs an ioctl that sets the address or the netmask of the named interface.
+func addressIoctl(request uintptr, name string, ip net.IP) error {
+	r := new(ifreq)
+	copy(r.name[:], name)
+	putSockaddr(r.value[:], ip)
+	return socketIoctl(request, unsafe.Pointer(r))
+}
+
+// putSockaddr writes a struct sockaddr_in without a port into dst, which must be zeroed. A nil ip means 0.0.0.0.
+func putSockaddr(dst []byte, ip net.IP) {
+	binary.NativeEndian.PutUint16(dst, syscall.AF_INET)
+	copy(dst[4:], ip.To4())
+}
+
+// linkUp enables the named interface.
+func linkUp(name string) error {
+	r := new(ifreq)
 	copy(r.name[:], name)
 	binary.NativeEndian.PutUint16(r.value[:], syscall.IFF_UP|syscall.IFF_RUNNING)
-	if err := configure(syscall.SIOCSIFFLAGS, unsafe.Pointer(r)); err != nil {
-		return fmt.Errorf("start %s: %w", name, err)
+	if err := socketIoctl(syscall.SIOCSIFFLAGS, unsafe.Pointer(r)); err != nil {
+		return fmt.Errorf("bring up %s: %w", name, err)
 	}
 	return nil
 }
 
-// address writes a socket address without a port.
-func address(to []byte, a [4]byte) {
-	binary.NativeEndian.PutUint16(to, syscall.AF_INET)
-	copy(to[4:], a[:])
-}
-
-// apply configures the card and the name servers.
+// apply configures the named interface and writes the name servers to /etc/resolv.conf.
 func (l *lease) apply(name string) error {
 	if err := l.configure(name); err != nil {
 		return err
 	}
-	say("%s has the address %s", name, netip.AddrFrom4(l.address))
-	var servers strings.Builder
-	for _, n := range l.names {
-		fmt.Fprintln(&servers, "nameserver", netip.AddrFrom4(n))
+	logf("%s has the address %s", name, l.ack.YourIPAddr)
+	var conf strings.Builder
+	for _, server := range l.ack.DNS() {
+		fmt.Fprintln(&conf, "nameserver", server)
 	}
-	return os.WriteFile("/etc/resolv.conf", []byte(servers.String()), 0o644)
+	return os.WriteFile("/etc/resolv.conf", []byte(conf.String()), 0o644)
 }
 
-// configure gives the card the address, and the way to other networks.
+// configure sets the address, the netmask and the default route of the named interface.
 func (l *lease) configure(name string) error {
-	for _, c := range []struct {
-		call  uintptr
-		value [4]byte
-	}{{syscall.SIOCSIFADDR, l.address}, {syscall.SIOCSIFNETMASK, l.mask}} {
-		r := new(cardRequest)
-		copy(r.name[:], name)
-		address(r.value[:], c.value)
-		if err := configure(c.call, unsafe.Pointer(r)); err != nil {
-			return fmt.Errorf("set the address of %s: %w", name, err)
-		}
+	if err := addressIoctl(syscall.SIOCSIFADDR, name, l.ack.YourIPAddr); err != nil {
+		return fmt.Errorf("set the address of %s: %w", name, err)
 	}
-	if l.router != [4]byte{} {
-		var route [120]byte // struct rtentry: destination at 8, gateway at 24, mask at 40, flags at 56
-		for at, a := range map[int][4]byte{8: {}, 24: l.router, 40: {}} {
-			address(route[at:], a)
-		}
-		binary.NativeEndian.PutUint16(route[56:], syscall.RTF_UP|syscall.RTF_GATEWAY)
-		if err := configure(syscall.SIOCADDRT, unsafe.Pointer(&route)); err != nil && err != syscall.EEXIST {
-			return fmt.Errorf("set the gateway of %s: %w", name, err)
-		}
+	if err := addressIoctl(syscall.SIOCSIFNETMASK, name, net.IP(l.ack.SubnetMask())); err != nil {
+		return fmt.Errorf("set the netmask of %s: %w", name, err)
+	}
+	routers := l.ack.Router()
+	if len(routers) == 0 || routers[0].IsUnspecified() {
+		return nil
+	}
+	const destination, gateway, netmask, flags = 8, 24, 40, 56 // offsets in struct rtentry
+	var route [120]byte
+	putSockaddr(route[destination:], nil)
+	putSockaddr(route[gateway:], routers[0])
+	putSockaddr(route[netmask:], nil)
+	binary.NativeEndian.PutUint16(route[flags:], syscall.RTF_UP|syscall.RTF_GATEWAY)
+	if err := socketIoctl(syscall.SIOCADDRT, unsafe.Pointer(&route)); err != nil && err != syscall.EEXIST {
+		return fmt.Errorf("set the gateway of %s: %w", name, err)
 	}
 	return nil
 }
 
-// release takes the address from the card.
-func release(name string) error {
-	r := new(cardRequest)
-	copy(r.name[:], name)
-	address(r.value[:], [4]byte{})
-	if err := configure(syscall.SIOCSIFADDR, unsafe.Pointer(r)); err != nil {
-		return fmt.Errorf("take the address from %s: %w", name, err)
+// removeAddress removes the IPv4 address from the named interface.
+func removeAddress(name string) error {
+	if err := addressIoctl(syscall.SIOCSIFADDR, name, nil); err != nil {
+		return fmt.Errorf("remove the address of %s: %w", name, err)
 	}
 	return nil
 }
