@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// checkTickets runs a task of a group's admission, and wakes the loop for new verdicts.
+// checkTickets runs a ticket check in the background and wakes the loop if it produces a new verdict.
 func (m *Mesh) checkTickets(check func(context.Context) bool) {
 	m.wg.Go(func() {
 		if check(m.ctx) {
@@ -20,7 +20,7 @@ func (m *Mesh) checkTickets(check func(context.Context) bool) {
 	})
 }
 
-// Judging reports whether the validators of a group have yet to decide on this node's own entry.
+// OwnTicketPending reports whether the group's validators have yet to decide on this node's ticket.
 func (m *Mesh) Judging(group id.ID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -28,12 +28,12 @@ func (m *Mesh) Judging(group id.ID) bool {
 	return l != nil && l.admission != nil && !l.decided
 }
 
-// admitLocked applies the present verdicts on all listed peers, and reports that on this node itself.
+// admitLocked applies the current verdicts on all listed peers, and reports the verdict on this node to the sink.
 func (m *Mesh) admitLocked(l *local, now time.Time) {
 	if l.admission == nil {
 		return
 	}
-	defer l.admission.Tend(now) // the next call follows within reconcileEvery
+	defer l.admission.Tend(now) // the next call follows within reconcileInterval
 	for _, e := range l.listed {
 		m.admitPeerLocked(l, e, now)
 	}
@@ -51,12 +51,12 @@ func (m *Mesh) admitLocked(l *local, now time.Time) {
 	}
 }
 
-// admitPeerLocked answers the peer's hello if that waits for a verdict, and ends the bond to a peer that is not allowed
-// any more.
+// admitPeerLocked responds to a hello that was waiting for a verdict on the peer, and closes the bond if the peer is no
+// longer allowed.
 func (m *Mesh) admitPeerLocked(l *local, e discovery.PeerInfo, now time.Time) {
 	v := l.admission.Judge(e, now)
 	if r := l.refused[e.ID()]; v.Decision == admission.Allowed && r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote {
-		r.NextAttempt = time.Time{} // the reason is gone
+		r.NextAttempt = time.Time{} // the cause of the rejection is gone
 	}
 	x, ok := m.links.Get(e.ID())
 	if !ok {
@@ -76,14 +76,16 @@ func (m *Mesh) admitPeerLocked(l *local, e discovery.PeerInfo, now time.Time) {
 	}
 }
 
-// unlistLocked ends the bond to a peer whose entry does not list the group any more, if entries are judged.
+// unlistLocked closes the bond to a peer whose entry no longer lists the group. It does nothing if the group has no
+// validators.
 func (m *Mesh) unlistLocked(l *local, who id.PeerID) {
 	if b := m.bondLocked(l, who); l.admission != nil && b != nil {
-		m.refuseLocked(l, b.mux, link.CodeGroupNotAllowed, "the peer is not listed in the group any more")
+		m.refuseLocked(l, b.mux, link.CodeGroupNotAllowed, "the peer no longer lists the group")
 	}
 }
 
-// denialsLocked returns the listed peers that are not allowed. If neither side allows the other, neither asks for a bond.
+// denialsLocked returns the listed peers whose tickets are not accepted. They may have no recorded rejection, because
+// no handshake starts if both sides deny each other.
 func (l *local) denialsLocked(now time.Time) (out []PeerRefusal) {
 	if l.admission == nil {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// issuer issues the tickets of these tests, and its validator panics on one text.
+// issuer issues test tickets. Its validator panics on a ticket whose data is panicTicket.
 type issuer struct{ tickettest.Issuer }
 
 const panics = "panic"
@@ -29,19 +29,19 @@ var office = issuer{tickettest.New("bond test")}
 
 func needTicket(l *Local) { l.Validators = []tickets.Validator{office} }
 
-// permit lists the node in the group with a ticket that expires after life.
+// permit lists the node in the group with a ticket that expires after ttl.
 func (n *testNode) permit(group id.ID, life time.Duration) {
 	n.list(group, must(office.Issue(n.host.ID(), life)))
 }
 
-// told returns the latest that a sink was told of the own entry.
+// ownRejection returns the reason that was last passed to OwnTicketChecked.
 func told(s *testSink) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.judged
 }
 
-// Only peers whose tickets are accepted are bonded, for as long as they are.
+// Peers are bonded only while their tickets are accepted.
 func TestTickets(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1, n2, n3 := w.node(), w.node(), w.node(), w.node()
@@ -50,7 +50,7 @@ func TestTickets(t *testing.T) {
 		n0.permit(g, time.Hour)
 		n1.permit(g, time.Hour)
 		n3.list(g, tickets.Ticket{Class: office.Class(), Data: []byte(panics)})
-		w.within(5*time.Second, "the two with tickets are bonded", bonded(sinks[0], sinks[1]))
+		w.within(5*time.Second, "the two nodes with tickets are bonded", bonded(sinks[0], sinks[1]))
 		time.Sleep(30 * time.Second)
 		for i, s := range sinks {
 			want := 1 - i/2
@@ -62,34 +62,34 @@ func TestTickets(t *testing.T) {
 		for _, r := range n0.mesh.Refusals(g) {
 			reasons = append(reasons, r.String())
 			if r.Code != link.CodeGroupNotAllowed {
-				t.Errorf("refusal: %v", r)
+				t.Errorf("rejection: %v", r)
 			}
 		}
 		if all := strings.Join(reasons, "; "); !strings.Contains(all, "no valid ticket") {
 			t.Errorf("reasons: %s", all)
 		}
 
-		// They may have been judged before they had a ticket.
+		// A node may have been checked before it had a ticket, so only the latest verdict counts.
 		if got := told(sinks[0]); got != "" {
-			t.Errorf("one with a good ticket is told %q", got)
+			t.Errorf("a node with a valid ticket got the rejection %q", got)
 		}
 		if got := told(sinks[3]); !strings.Contains(got, "panicked") {
-			t.Errorf("one whose own ticket is refused is told %q", got)
+			t.Errorf("a node whose ticket causes a panic got the rejection %q", got)
 		}
 
-		// Given later, a ticket opens the door.
+		// A ticket that is added later admits the node.
 		n2.permit(g, time.Hour)
-		w.within(5*time.Second, "the third is bonded", bonded(sinks[0], sinks[1], sinks[2]))
+		w.within(5*time.Second, "the third node is bonded", bonded(sinks[0], sinks[1], sinks[2]))
 
-		// Withdrawn, it closes it.
+		// Removing the ticket closes the bonds.
 		n1.list(g)
-		w.within(5*time.Second, "the second is out, and knows why", func() bool {
+		w.within(5*time.Second, "the second node is rejected and has the reason", func() bool {
 			return strings.Contains(told(sinks[1]), "no valid ticket") && sinks[0].bond(n1) == nil && sinks[1].bond(n0) == nil && sinks[0].bond(n2) != nil
 		})
 	})
 }
 
-// An expired ticket ends the bond; one renewed in time does not interrupt it.
+// An expired ticket closes the bond, and a timely renewal does not interrupt it.
 //
 // defects: 26
 func TestTicketExpiry(t *testing.T) {
@@ -106,12 +106,12 @@ func TestTicketExpiry(t *testing.T) {
 		if up, ups, downs, _ := s0.count(); up != 1 || ups != 1 || downs != 0 {
 			t.Fatalf("renewed in time: %d bonds, %d ups, %d downs", up, ups, downs)
 		}
-		w.within(40*time.Second, "the bond ends with the ticket", func() bool { return s0.bond(n1) == nil })
-		w.within(time.Second, "its owner knows", func() bool { return strings.Contains(told(s1), "has expired") })
+		w.within(40*time.Second, "the bond closes when the ticket expires", func() bool { return s0.bond(n1) == nil })
+		w.within(time.Second, "the ticket's owner is notified", func() bool { return strings.Contains(told(s1), "has expired") })
 		n1.permit(g, time.Hour)
-		w.within(5*time.Second, "a new ticket brings it back", bonded(s0, s1))
+		w.within(5*time.Second, "a new ticket restores the bond", bonded(s0, s1))
 		if got := told(s1); got != "" {
-			t.Errorf("its owner was told %q", got)
+			t.Errorf("the ticket's owner still has the rejection %q", got)
 		}
 	})
 }

@@ -8,8 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// However long a peer was out of reach, and however often, the bond is up again as soon as there is a connection to it,
-// on whichever side it was made.
+// A bond is restored as soon as either side reconnects, regardless of how long or how often the peer was unreachable.
 func TestBondFollowsConnection(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
@@ -18,7 +17,7 @@ func TestBondFollowsConnection(t *testing.T) {
 		w.within(time.Second, "the bond is up", bonded(s0, s1))
 		for round := range 4 {
 			w.Isolate(n1.host.ID())
-			w.within(10*time.Second, "the silence is seen", func() bool { return s0.bond(n1) == nil && s1.bond(n0) == nil })
+			w.within(10*time.Second, "the bond times out", func() bool { return s0.bond(n1) == nil && s1.bond(n0) == nil })
 			time.Sleep(time.Minute)
 			w.Rejoin(n1.host.ID())
 			from, to := n0, n1

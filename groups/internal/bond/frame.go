@@ -14,32 +14,38 @@ import (
 // Protocol is the protocol of the links between members. Its version is in the first frame.
 const Protocol = "groups/1"
 
-// version is the version of the frames below. A link between different versions is closed.
+// version is the version of the frame format. A link between different versions is closed.
 const version = 4
 
-// Sizes on the wire.
+// Size limits on the wire, in bytes.
 const (
-	maxFrame     = 8 << 20 // bytes of one frame
+	maxFrame     = 8 << 20
 	maxCodecName = 64
-	MaxType      = 64 << 10 // bytes of the description of a type
+	MaxType      = 64 << 10 // description of a command type
 	maxReason    = 256
 )
 
-// kind is the first byte of a frame.
+// frameKind is the first byte of a frame.
 //
-//	preface  version:uvarint                                      first frame of each side
-//	ping     [level:uvarint]                                      nothing else was sent for a while; the first after the
-//	                                                              preface says which messages the sender understands
-//	hello    group:32 channel:uvarint nonce:32                    I am in the group; call me channel
-//	proof    channel:uvarint answers:32 mac:32 fingerprint:32 codec:string type:string [mac:32]
-//	                                                              I know the key; answers is the receiver's nonce. The last
-//	                                                              is of a second key, for receivers of level 1 and above
-//	close    group:32 code:uvarint reason:string                  no bond for the group, or no longer
-//	data     channel:uvarint message                              on the receiver's channel
-//	pulses   (channel:uvarint member:uvarint term:uvarint)*       heartbeats of leaders that have nothing to tell
-//	pulsed   (channel:uvarint term:uvarint)*                      answers to them
+//	preface  version:uvarint
+//	ping     [level:uvarint]
+//	hello    group:32 channel:uvarint nonce:32
+//	proof    channel:uvarint nonce:32 mac:32 fingerprint:32 codec:string type:string [mac:32]
+//	close    group:32 code:uvarint reason:string
+//	data     channel:uvarint message
+//	pulses   (channel:uvarint member:uvarint term:uvarint)*
+//	pulsed   (channel:uvarint term:uvarint)*
 //
-// A string is a uvarint length and that many bytes.
+// A string is a uvarint length followed by that many bytes.
+//
+//   - preface is the first frame of each side.
+//   - ping is sent on an idle link. The first ping follows the preface and carries the sender's [wire.Level].
+//   - hello starts a handshake and names the channel on which the sender receives. All other frames carry the
+//     receiver's channel.
+//   - proof shows that the sender knows the key. Its nonce is the receiver's nonce. The optional MAC proves a second
+//     secret, and is sent only to peers of level 1 or higher.
+//   - close rejects or closes a bond.
+//   - pulses carries the heartbeats of idle groups, and pulsed carries their responses.
 type kind byte
 
 const (
@@ -64,7 +70,7 @@ type proofFrame struct {
 	answers  handshake.Nonce
 	mac      handshake.Proof
 	commands Commands
-	beside   handshake.Proof // zero: none
+	beside   handshake.Proof // proof of the second secret; zero if there is none
 }
 
 type closeFrame struct {
@@ -83,7 +89,7 @@ type pingFrame struct{}
 
 func (pingFrame) append(dst []byte) []byte { return append(dst, byte(kindPing)) }
 
-// levelFrame is a ping that tells the sender's [wire.Level]. Programs of level 0 take it for a ping like any other.
+// levelFrame is a ping that carries the sender's [wire.Level]. Peers of level 0 treat it as an ordinary ping.
 type levelFrame struct{}
 
 func (levelFrame) append(dst []byte) []byte {
@@ -129,7 +135,7 @@ func (f *closeFrame) append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(kindClose)), f)
 }
 
-// appendDataHeader begins a data frame; the message follows.
+// appendDataHeader appends the header of a data frame, which the message must follow.
 func appendDataHeader(dst []byte, channel uint32) []byte {
 	return binary.AppendUvarint(append(dst, byte(kindData)), uint64(channel))
 }
@@ -146,7 +152,8 @@ func decodePreface(body []byte) error {
 	return nil
 }
 
-// decodePing returns the level that a ping tells, if it does. What follows it is of later versions.
+// decodePing returns the level in a ping, and whether the ping has one. It ignores trailing bytes, which later versions
+// may add.
 func decodePing(body []byte) (level uint32, told bool, err error) {
 	if len(body) == 0 {
 		return 0, false, nil
@@ -156,7 +163,7 @@ func decodePing(body []byte) (level uint32, told bool, err error) {
 	return level, true, c.Err()
 }
 
-// decodeData returns the channel and the bytes of the message, which alias body.
+// decodeData returns the channel and the encoded message, which aliases body.
 func decodeData(body []byte) (channel uint32, message []byte, err error) {
 	c := wirefmt.From(body)
 	wirefmt.Uint(&c, &channel)

@@ -71,11 +71,11 @@ func TestFramesRefuseBadInput(t *testing.T) {
 		}[name]
 		for n := range frame {
 			if decode(frame[:n]) == nil {
-				t.Errorf("%s cut at %d of %d bytes was accepted", name, n, len(frame))
+				t.Errorf("%s truncated at %d of %d bytes was accepted", name, n, len(frame))
 			}
 		}
 		if decode(append(bytes.Clone(frame), 0)) == nil {
-			t.Errorf("%s with a byte too many was accepted", name)
+			t.Errorf("%s with a trailing byte was accepted", name)
 		}
 	}
 	if err := decodePreface([]byte{version + 1}); !errors.Is(err, &link.CloseError{Code: link.CodeIncompatibleVersion}) {
@@ -93,7 +93,7 @@ func FuzzFrames(f *testing.F) {
 		if len(b) == 0 {
 			return
 		}
-		// What decodes and is encoded again must decode to the same.
+		// A decoded frame must survive a round trip.
 		switch body := b[1:]; kind(b[0]) {
 		case kindHello:
 			if v, err := decodeHello(body); err == nil {
@@ -125,14 +125,14 @@ func TestPulseFramesRefuseBadInput(t *testing.T) {
 	t.Parallel()
 	x := new(mux)
 	x.channels.Store(new([]*Bond))
-	for name, handle := range map[string]func([]byte) error{"pulses": x.onPulses, "answers": x.onPulsed} {
+	for name, handle := range map[string]func([]byte) error{"pulses": x.onPulses, "responses": x.onPulsed} {
 		for _, body := range [][]byte{{0x80}, {1}, {1, 0x80}, bytes.Repeat([]byte{0xff}, 30), {0xff, 0xff, 0xff, 0xff, 0x7f, 1, 1}} {
 			if handle(body) == nil {
 				t.Errorf("%s: %x was accepted", name, body)
 			}
 		}
 		if err := handle(bytes.Repeat([]byte{7}, 600)); err != nil {
-			t.Errorf("%s for channels that are closed: %v", name, err)
+			t.Errorf("%s for closed channels: %v", name, err)
 		}
 	}
 }

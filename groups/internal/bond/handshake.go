@@ -10,19 +10,22 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// The handshake of a bond. Both sides do the same: say hello with a fresh nonce, and when the other's hello is there
-// prove to know the key by a MAC over both nonces and both identities, which the transport has proven. A side takes the
-// bond to be up when the other's proof is right; its own is on the way by then, ahead of all data.
+// The handshake of a bond is symmetric. Each side sends a hello with a fresh nonce. When it has the peer's hello, it
+// proves that it knows the key with a MAC over both nonces and both peer IDs, which the transport has authenticated. A
+// side considers the bond established once it has verified the peer's proof. By then it has sent its own proof, ahead
+// of all data.
 //
 //	A                                    B
 //	hello(group, channel, nonceA)   ->
 //	                                <-   hello(group, channel, nonceB), proof(mac(B, A, nonceB, nonceA))
 //	proof(mac(A, B, nonceA, nonceB)) ->
 //
-// Either may begin; both may. A nonce stays the same until the bond is up or given up, so hellos that cross need no
-// further round. A proof names the nonce it answers, and is ignored when that is not the present one.
+// Either side or both sides may start. A nonce does not change until the handshake succeeds or fails, so crossing
+// hellos need no extra round trip. A proof includes the nonce that it responds to, and is ignored if that nonce is
+// outdated.
 
-// greetLocked says hello for each group that lists the peer and has no bond to it, unless it was refused a moment ago.
+// startHandshakesLocked starts a handshake for each group that the peer lists and that has no bond to it, unless the
+// bond is in backoff.
 func (m *Mesh) greetLocked(x *mux, now time.Time) {
 	for _, l := range m.locals {
 		if _, listed := l.listed.of(x.Peer); listed && m.wantsLocked(l, x.Peer, now) {
@@ -31,7 +34,7 @@ func (m *Mesh) greetLocked(x *mux, now time.Time) {
 	}
 }
 
-// helloLocked begins a bond from this side.
+// sendHelloLocked starts a handshake from this side.
 func (m *Mesh) helloLocked(l *local, x *mux) *Bond {
 	b := &Bond{
 		mesh:  m,
@@ -62,19 +65,19 @@ func (m *Mesh) onHello(x *mux, f helloFrame) {
 	case l.admission == nil:
 		m.answerLocked(l, x, f)
 	case !listed:
-		m.refuseLocked(l, x, link.CodeUnknownPeer, "no entry of the peer lists the group yet")
+		m.refuseLocked(l, x, link.CodeUnknownPeer, "the peer's entry does not list the group yet")
 	default:
 		x.waiting[l.Group] = f
 		m.admitPeerLocked(l, e, time.Now())
 	}
 }
 
-// answerLocked answers the hello of a peer whose tickets allow it to be in the group.
+// sendProofLocked responds to the hello of a peer whose tickets are accepted.
 func (m *Mesh) answerLocked(l *local, x *mux, f helloFrame) {
 	b := x.bonds[l.Group]
 	if b != nil && b.isUp.Load() {
-		// In the order of the stream a new hello comes after all of the old bond: the peer has begun again.
-		m.downLocked(b, true, "the peer began again")
+		// The stream is ordered, so a new hello follows all frames of the old bond: the peer has restarted the bond.
+		m.downLocked(b, true, "the peer restarted the handshake")
 		b = nil
 	}
 	if b == nil {
@@ -85,7 +88,7 @@ func (m *Mesh) answerLocked(l *local, x *mux, f helloFrame) {
 	b.out = f.channel
 	mac, beside := prove(m.env.Network, l, m.self, x.Peer, b.nonce, b.peerNonce)
 	if x.level.Load() == 0 && beside != (handshake.Proof{}) {
-		mac, beside = beside, handshake.Proof{} // it takes one, and has the secret of before
+		mac, beside = beside, handshake.Proof{} // a level 0 peer accepts only one proof and has the old secret
 	}
 	x.Control((&proofFrame{channel: f.channel, answers: b.peerNonce, mac: mac, commands: l.Commands, beside: beside}).append)
 }
@@ -96,11 +99,11 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 	defer m.mu.Unlock()
 	b := x.bondAt(f.channel)
 	if x.gone || b == nil || !b.greeted || b.isUp.Load() || f.answers != b.nonce {
-		return // late
+		return // outdated proof
 	}
 	l := b.local
 	if !verify(&f, m.env.Network, l, x.Peer, m.self, b.peerNonce, b.nonce) {
-		m.refuseLocked(l, x, link.CodeGroupInvalidProof, "the peer does not know the key of the group")
+		m.refuseLocked(l, x, link.CodeGroupInvalidProof, "the peer does not know the group key")
 		return
 	}
 	if err := l.fits(f.commands); err != nil {
@@ -108,7 +111,7 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 		return
 	}
 	b.theirs = f.commands
-	b.theirs.Type = unique.Make(b.theirs.Type).Value() // most members have the same
+	b.theirs.Type = unique.Make(b.theirs.Type).Value() // most members have the same type
 	b.level = int(x.level.Load())
 	delete(l.refused, x.Peer)
 	b.since = time.Now()
@@ -116,7 +119,7 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 	l.Sink.Up(b)
 }
 
-// fits says why the commands of another member cannot be in one log with this one's.
+// checkCommands returns an error if another member's commands cannot share a log with this member's commands.
 func (l *Local) fits(theirs Commands) error {
 	switch {
 	case theirs == l.Commands:
@@ -129,7 +132,7 @@ func (l *Local) fits(theirs Commands) error {
 	}
 }
 
-// refuseLocked ends whatever there is of a bond, tells the peer, and remembers.
+// rejectLocked closes the bond or handshake, if any, notifies the peer and records the rejection.
 func (m *Mesh) refuseLocked(l *local, x *mux, code link.Code, reason string) {
 	reason = describe(reason)
 	x.Control((&closeFrame{group: l.Group, code: code, reason: reason}).append)
@@ -139,7 +142,7 @@ func (m *Mesh) refuseLocked(l *local, x *mux, code link.Code, reason string) {
 	m.holdAgainstLocked(l, x.Peer, Refusal{Code: code, Reason: reason})
 }
 
-// onClose handles a peer's refusal, or its end of a bond.
+// onClose handles a frame with which the peer rejects or closes a bond.
 func (m *Mesh) onClose(x *mux, f closeFrame) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -155,12 +158,12 @@ func (m *Mesh) onClose(x *mux, f closeFrame) {
 	m.holdAgainstLocked(l, x.Peer, r)
 }
 
-// holdAgainstLocked remembers a refusal, and reports it if it is news.
+// recordRejectionLocked records a rejection and reports it to the sink unless it is a repetition.
 func (m *Mesh) holdAgainstLocked(l *local, who id.PeerID, r Refusal) {
 	m.quiet = false
 	now := time.Now()
 	if old := l.refused[who]; old != nil && old.Code == link.CodeGroupFailed && r.Code == link.CodeGroupNotFound {
-		r = old.Refusal // which says why
+		r = old.Refusal // keep the more specific cause
 	}
 	held := remember(l.refused[who], who, r, now)
 	l.refused[who] = held
@@ -169,11 +172,11 @@ func (m *Mesh) holdAgainstLocked(l *local, who id.PeerID, r Refusal) {
 	}
 }
 
-// timeoutsLocked ends handshakes that the peer does not continue.
+// expireHandshakesLocked rejects the handshakes that have timed out.
 func (m *Mesh) timeoutsLocked(x *mux, now time.Time) {
 	for _, b := range x.bonds {
 		if !b.isUp.Load() && now.Sub(b.since) > handshakeTimeout {
-			m.refuseLocked(b.local, x, link.CodeGroupTimeout, "the handshake was not finished in time")
+			m.refuseLocked(b.local, x, link.CodeGroupTimeout, "the handshake timed out")
 		}
 	}
 }

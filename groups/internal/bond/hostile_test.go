@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// stranger is a peer of the network that speaks the protocol of links by hand.
+// rawStream opens a stream to a node from a new peer, on which the test writes frames directly.
 func (w *world) stranger(to *testNode) transport.Stream {
 	w.Helper()
 	digest := id.Of(w.Name() + " stranger")
@@ -39,8 +39,7 @@ func frameOf(body []byte) []byte {
 	return append([]byte{byte(n >> 24), byte(n >> 16), byte(n >> 8), byte(n)}, body...)
 }
 
-// Whatever a peer of the network sends on a link, it gets a clear reason or silence, and the bonds of honest members
-// stay up.
+// Invalid input on a link is ignored or closes the link with a specific code. The bonds of honest members stay up.
 //
 // defects: 37, 63
 func TestHostileInput(t *testing.T) {
@@ -60,27 +59,27 @@ func TestHostileInput(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		bytes  []byte
-		closed link.Code // zero: the link stays, and ends by itself after a while
+		closed link.Code // expected close code; zero if the input is ignored and the link closes later
 	}{
 		"no preface":            {frameOf(pingFrame{}.append(nil)), link.CodeProtocolViolation},
 		"other version":         {frameOf([]byte{byte(kindPreface), 99}), link.CodeIncompatibleVersion},
 		"empty frame":           {with(nil), link.CodeProtocolViolation},
 		"unknown kind":          {with([]byte{200, 1, 2, 3}), link.CodeProtocolViolation},
-		"cut hello":             {with(hello[:20]), link.CodeProtocolViolation},
+		"truncated hello":       {with(hello[:20]), link.CodeProtocolViolation},
 		"oversize frame":        {append(with(), 0xff, 0xff, 0xff, 0xff), link.CodeFrameTooLarge},
 		"random bytes":          {append(with(), noise...), link.CodeFrameTooLarge},
 		"second preface":        {append(with(), preface...), link.CodeProtocolViolation},
 		"data without a bond":   {with(append(appendDataHeader(nil, 5), "x"...)), 0},
 		"data before the proof": {with(hello, append(appendDataHeader(nil, 0), "x"...)), 0},
-		"proof out of the blue": {with((&proofFrame{channel: 9}).append(nil)), 0},
-		"close out of the blue": {with((&closeFrame{group: id.Of("?"), code: 1}).append(nil)), 0},
+		"unsolicited proof":     {with((&proofFrame{channel: 9}).append(nil)), 0},
+		"unsolicited close":     {with((&closeFrame{group: id.Of("?"), code: 1}).append(nil)), 0},
 		"silence":               {nil, link.CodeTimeout},
 		"half a frame":          {append(with(), 0, 0, 1, 0, 5), link.CodeTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 				if name == "random bytes" {
-					tc.bytes[len(preface)] = 0x80 // a length beyond the limit, whatever follows
+					tc.bytes[len(preface)] = 0x80 // makes the length exceed the limit
 				}
 				n0, n1 := w.node(), w.node()
 				s0, s1 := n0.join(g, nil), n1.join(g, nil)
@@ -99,7 +98,7 @@ func TestHostileInput(t *testing.T) {
 					t.Errorf("closed with %v after %v, want %v", err, time.Since(begin), tc.closed)
 				}
 				if took := time.Since(begin); took > 31*time.Second {
-					t.Errorf("the link stayed for %v", took)
+					t.Errorf("the link stayed open for %v", took)
 				}
 				if !s0.bond(n1).Send(note("still here")) {
 					t.Error("the honest bond is down")
@@ -113,7 +112,7 @@ func TestHostileInput(t *testing.T) {
 	}
 }
 
-// A recorded proof is worth nothing: it fits one pair of nonces and one pair of identities.
+// A proof cannot be replayed, because it is bound to one pair of nonces and one pair of peer IDs.
 //
 // defects: 34
 func TestProofFitsOneHandshake(t *testing.T) {
@@ -126,7 +125,7 @@ func TestProofFitsOneHandshake(t *testing.T) {
 		return verify(&proofFrame{mac: mac}, network, l, prover, verifier, proverNonce, verifierNonce)
 	}
 	if !verify(mac, testNetwork, l, a, b, na, nb) {
-		t.Fatal("the proof itself is refused")
+		t.Fatal("the valid proof was rejected")
 	}
 	other := &local{Local: Local{Group: id.Of("other"), Secret: l.Secret}}
 	guess := &local{Local: Local{Group: l.Group, Secret: id.Of("guess")}}
@@ -147,7 +146,7 @@ func TestProofFitsOneHandshake(t *testing.T) {
 	}
 }
 
-// A closed mesh refuses links by name.
+// A closed mesh rejects links with a close code.
 func TestClosedMeshRefuses(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n := w.node()
@@ -155,15 +154,15 @@ func TestClosedMeshRefuses(t *testing.T) {
 		s := w.stranger(n)
 		s.Write([]byte{0})
 		if _, err := io.Copy(io.Discard, s); err == nil {
-			t.Error("the link ended without a reason")
+			t.Error("the link closed without a reason")
 		} else if _, ok := errors.AsType[*link.CloseError](err); !ok {
-			t.Errorf("ended with %v", err)
+			t.Errorf("closed with %v", err)
 		}
 		synctest.Wait()
 	})
 }
 
-// A peer that makes up ever new reasons to refuse is reported now and then, not each time.
+// Reports are rate limited if a peer sends rejections with ever-changing codes.
 func TestRefusalsAreNotRepeated(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n := w.node()
@@ -183,7 +182,7 @@ func TestRefusalsAreNotRepeated(t *testing.T) {
 		}
 		time.Sleep(500 * time.Millisecond)
 		if _, _, _, refused := sink.count(); refused == 0 || refused > 2 {
-			t.Errorf("%d of 1,000 refusals are reported", refused)
+			t.Errorf("%d of 1,000 rejections were reported", refused)
 		}
 	})
 }

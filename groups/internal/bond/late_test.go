@@ -10,10 +10,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// slowHost opens streams late.
+// slowHost delays the opening of streams.
 type slowHost struct {
 	transport.Host
-	goOn chan struct{} // closed: they are opened now
+	goOn chan struct{} // Open blocks until this channel is closed
 }
 
 func (h slowHost) Open(ctx context.Context, p id.PeerID, protocol string) (transport.Stream, error) {
@@ -25,8 +25,8 @@ func (h slowHost) Open(ctx context.Context, p id.PeerID, protocol string) (trans
 	return h.Host.Open(ctx, p, protocol)
 }
 
-// A dial that ends when the peer's link is there already, as one to a former life of the peer may, leaves that link
-// alone.
+// A dial that completes after the peer has opened a link does not disturb that link. That can happen with a dial to an
+// earlier incarnation of the peer.
 func TestLateDial(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		goOn := make(chan struct{})
@@ -36,7 +36,7 @@ func TestLateDial(t *testing.T) {
 		n1 := w.node()
 		g := id.Of("g")
 		s0, s1 := n0.join(g, nil), n1.join(g, nil)
-		w.within(4*time.Second, "the bond of the larger identity is up", bonded(s0, s1))
+		w.within(4*time.Second, "the bond dialed by the larger ID is up", bonded(s0, s1))
 		close(goOn)
 		time.Sleep(time.Minute)
 		for _, s := range []*testSink{s0, s1} {
@@ -47,6 +47,6 @@ func TestLateDial(t *testing.T) {
 		if !s0.bond(n1).Send(note("hello")) {
 			t.Error("not sent")
 		}
-		w.within(time.Second, "it arrives", func() bool { return len(s1.notes()) == 1 })
+		w.within(time.Second, "the message arrives", func() bool { return len(s1.notes()) == 1 })
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Two members know each other's level when their bond comes up. A program that tells none gets messages as it knows them.
+// Both members know each other's level when their bond comes up. A peer of level 0 receives messages in the old format.
 func TestLevels(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
@@ -33,7 +33,7 @@ func TestLevels(t *testing.T) {
 	})
 }
 
-// While a group changes its secret, members meet that have either in common. One of a program of level 0 has the former.
+// While a group changes its secret, members bond if they have any secret in common.
 func TestBesideSecret(t *testing.T) {
 	t.Parallel()
 	group, old, next := id.Of("g"), id.Of("old"), id.Of("next")
@@ -58,16 +58,16 @@ func TestBesideSecret(t *testing.T) {
 			f.mac, f.beside = prove(testNetwork, pair[0], a, b, na, nb)
 			var there proofFrame
 			if err := wirefmt.Decode(f.append(nil)[1:], &there); err != nil || there != f {
-				t.Fatalf("%+v comes back as %+v, %v", f, there, err)
+				t.Fatalf("%+v decodes as %+v, %v", f, there, err)
 			}
 			if verify(&there, testNetwork, pair[1], a, b, na, nb) != c.meet {
-				t.Errorf("%s: meet %v, want %v", c.name, !c.meet, c.meet)
+				t.Errorf("%s: verified %v, want %v", c.name, !c.meet, c.meet)
 			}
 		}
 	}
 }
 
-// Pings of older programs are empty, and those of later ones may say more.
+// Pings from older releases are empty, and pings from later releases may have trailing data.
 func TestPings(t *testing.T) {
 	t.Parallel()
 	x := new(mux)

@@ -1,9 +1,9 @@
-// Package bond connects the members of groups. Two nodes that share groups have one link between them, see package
-// peerlink; each group has a numbered channel on it, the bond, that comes up when both sides have proven that they know
-// the group's key.
+// Package bond connects the members of groups. Two nodes that share groups have one link between them; see package
+// peerlink. Each group has a numbered channel on that link, called a bond. A bond is established when both sides have
+// proven that they know the group key.
 //
-// The mesh of a node decides which links and bonds are needed. It reads from the catalog which peers list which group.
-// Refusals are remembered, and a refused bond is tried again with growing pauses.
+// A node's [Mesh] reads from the catalog which peers are in which groups, and opens the necessary links and bonds. It
+// retries rejected bonds with exponential backoff.
 package bond
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Env is what a mesh works with.
+// Env holds the dependencies of a Mesh.
 type Env struct {
 	Host      transport.Host
 	Network   id.ID
@@ -30,47 +30,47 @@ type Env struct {
 	Pulses    Pulses
 }
 
-// Times and limits of a mesh.
+// Intervals and limits of a Mesh.
 const (
 	reconcileEvery   = 250 * time.Millisecond
 	handshakeTimeout = 5 * time.Second
-	sendBuffer       = 24 << 20 // bytes that wait for a slow peer before messages are dropped
+	sendBuffer       = 24 << 20 // bytes queued for a slow peer before messages are dropped
 )
 
-// Mesh is all bonds of a node.
+// Mesh manages all bonds of a node. It is safe for concurrent use.
 type Mesh struct {
 	env  Env
 	self id.PeerID
 
-	kick   chan struct{} // capacity one: something may be due
+	kick   chan struct{} // buffered; wakes the loop
 	cancel context.CancelFunc
 	ctx    context.Context
-	wg     sync.WaitGroup // the loop, ticket checks
+	wg     sync.WaitGroup // the loop and ticket checks
 
-	mu     sync.Mutex // guards all following fields, and those of local, mux and Bond where they say so
+	mu     sync.Mutex // guards all following fields and the mutable fields of localGroup, mux and Bond
 	locals map[id.ID]*local
 	links  *peerlink.Table[*mux]
-	quiet  bool // no bond is missing, nor was one refused, so there is nothing to try
+	quiet  bool // no bond is missing or rejected, so periodic reconciliation can skip the groups
 	closed bool
 }
 
-// local is a group of this node.
+// localGroup is the mesh's state for one group of this node.
 type local struct {
 	Local
 	listed  listing
-	order   []id.PeerID // the ids of listed; nil before the catalog was read
+	order   []id.PeerID // IDs of the peers in listed; nil until the catalog is read
 	refused map[id.PeerID]*PeerRefusal
 
-	admission *admission.Controller // nil: all are allowed that know the secret
-	self      discovery.PeerInfo    // this node's own entry
-	decided   bool                  // the validators have decided on it
-	judged    string                // why they refuse it, as the sink knows it
+	admission *admission.Controller // nil if the group has no validators
+	self      discovery.PeerInfo    // this node's peer entry
+	decided   bool                  // whether the validators have decided on this node's ticket
+	judged    string                // reason last passed to Sink.OwnTicketChecked
 }
 
-// listing is the entries of peers, sorted by their ids. A node can have thousands of groups: maps would take more memory.
+// peerList holds peer entries sorted by ID. It uses less memory than a map, which matters with thousands of groups.
 type listing []discovery.PeerInfo
 
-// of returns the entry of a peer, and false if there is none.
+// find returns the entry of a peer, and whether there is one.
 func (l listing) of(who id.PeerID) (discovery.PeerInfo, bool) {
 	i, ok := slices.BinarySearchFunc(l, who, func(e discovery.PeerInfo, who id.PeerID) int { return e.ID().Compare(who) })
 	if !ok {
@@ -79,7 +79,7 @@ func (l listing) of(who id.PeerID) (discovery.PeerInfo, bool) {
 	return l[i], true
 }
 
-// Start starts a mesh. It handles the protocol of groups on the host until it is closed.
+// Start starts a mesh, which handles [Protocol] on the host until it is closed.
 func Start(env Env) *Mesh {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &Mesh{
@@ -106,7 +106,7 @@ func Start(env Env) *Mesh {
 	return m
 }
 
-// Add makes the node a member of a group. The group must not be there already.
+// Add adds a group to the mesh. The group must not be in the mesh already.
 func (m *Mesh) Add(l Local) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -121,10 +121,10 @@ func (m *Mesh) Add(l Local) {
 	m.nudge()
 }
 
-// Remove ends the bonds of a group and forgets it. Its sink is told nothing of that.
+// Remove closes the bonds of a group and removes the group, without notifying its sink.
 func (m *Mesh) Remove(group id.ID) { m.remove(group, link.CodeShutdown, "the group was left") }
 
-// Fail is Remove for a group that has failed on this node, and tells the peers so.
+// Fail is like Remove, but reports to the peers that the group has failed on this node.
 func (m *Mesh) Fail(group id.ID) { m.remove(group, link.CodeGroupFailed, "the group failed") }
 
 func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
@@ -145,7 +145,7 @@ func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
 	}
 }
 
-// Refusals returns which peers have no bond for the group, and why, by peer id.
+// Rejections returns the peers whose bonds for the group were rejected, sorted by peer ID.
 func (m *Mesh) Refusals(group id.ID) []PeerRefusal {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -166,10 +166,10 @@ func (m *Mesh) Refusals(group id.ID) []PeerRefusal {
 	return out
 }
 
-// Close ends all links in order, after sending what waits, and waits for everything the mesh started.
+// Close flushes and closes all links, and waits for the goroutines of the mesh.
 func (m *Mesh) Close() { m.shut(true) }
 
-// Kill ends all links at once and waits too.
+// Kill is like Close but does not flush the links.
 func (m *Mesh) Kill() { m.shut(false) }
 
 func (m *Mesh) shut(flush bool) {
@@ -181,7 +181,7 @@ func (m *Mesh) shut(flush bool) {
 	m.wg.Wait()
 }
 
-// nudge wakes the loop.
+// wake wakes the loop.
 func (m *Mesh) nudge() {
 	select {
 	case m.kick <- struct{}{}:
@@ -189,7 +189,7 @@ func (m *Mesh) nudge() {
 	}
 }
 
-// loop reconciles whenever something has changed, and from time to time.
+// loop reconciles after each change and every reconcileInterval.
 func (m *Mesh) loop() {
 	changed, stop := m.env.Directory.Watch()
 	defer stop()
@@ -211,7 +211,7 @@ func (m *Mesh) loop() {
 	}
 }
 
-// note tells all groups that a peer's process has ended.
+// onTransportEvent notifies all groups when a peer's process has exited.
 func (m *Mesh) note(ev transport.Event) {
 	if ev.Kind != transport.PeerEnded {
 		return
@@ -223,8 +223,8 @@ func (m *Mesh) note(ev transport.Event) {
 	}
 }
 
-// reconcile opens and closes links and bonds to match the catalog. With list it reads the catalog; otherwise only for
-// groups that were just added. Unless told to try it skips the groups while all of them are quiet.
+// reconcile opens and closes links and bonds to match the catalog. It rereads the catalog for all groups if relist is
+// set, and only for new groups otherwise. Unless force is set, it skips the groups while the mesh is settled.
 func (m *Mesh) reconcile(now time.Time, list, try bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -250,7 +250,7 @@ func (m *Mesh) reconcile(now time.Time, list, try bool) {
 	m.links.Tend(now)
 }
 
-// dueLocked returns the peers to which a bond is missing that should be tried for now.
+// dueLocked returns the peers for which a bond is missing and an attempt is due.
 func (m *Mesh) dueLocked(now time.Time, list bool) map[id.PeerID]bool {
 	due := make(map[id.PeerID]bool)
 	quiet := true
@@ -264,14 +264,14 @@ func (m *Mesh) dueLocked(now time.Time, list bool) map[id.PeerID]bool {
 				due[who] = true
 			}
 		}
-		quiet = quiet && !l.tries() && l.admission == nil // whose verdicts change as time passes
+		quiet = quiet && !l.tries() && l.admission == nil // verdicts change over time
 	}
 	m.quiet = quiet && len(due) == 0
 	return due
 }
 
-// tries reports whether a bond may be tried again with a peer that was refused. Peers on which the group failed are not
-// listed.
+// hasRetries reports whether any rejected bond may be retried. Peers on which the group has failed are not retried
+// while they are unlisted.
 func (l *local) tries() bool {
 	for who, r := range l.refused {
 		if _, listed := l.listed.of(who); listed || r.Code != link.CodeGroupFailed {
@@ -281,14 +281,14 @@ func (l *local) tries() bool {
 	return false
 }
 
-// listLocked reads from the catalog which peers list the group. A changed entry makes new attempts to reach its peer due.
+// relistLocked reads from the catalog which peers list the group. A changed entry clears the backoff for its peer.
 func (m *Mesh) listLocked(l *local) {
 	listed := listing(slices.SortedFunc(m.env.Directory.Members(l.Group), func(a, b discovery.PeerInfo) int { return a.ID().Compare(b.ID()) }))
 	for _, e := range listed {
 		who := e.ID()
 		old, known := l.listed.of(who)
 		if r := l.refused[who]; !known && r != nil && r.Code == link.CodeGroupFailed {
-			delete(l.refused, who) // it is in the group again
+			delete(l.refused, who) // the peer has rejoined the group
 		}
 		if known && old.Version() != e.Version() {
 			if r := l.refused[who]; r != nil {
@@ -310,7 +310,7 @@ func (m *Mesh) listLocked(l *local) {
 		}
 		l.Sink.Listed(l.order)
 		for who, r := range l.refused {
-			// That the group failed there explains why the peer is not listed. A few such are enough.
+			// Keep a few failures, because they explain why a peer is not listed.
 			if _, still := listed.of(who); !still && (r.Code != link.CodeGroupFailed || len(l.refused) > failedMost) {
 				delete(l.refused, who)
 			}
@@ -318,7 +318,7 @@ func (m *Mesh) listLocked(l *local) {
 	}
 }
 
-// wantsLocked reports whether a bond to the peer is missing and should be tried for now.
+// attemptDueLocked reports whether a bond to the peer is missing and an attempt is due.
 func (m *Mesh) wantsLocked(l *local, who id.PeerID, now time.Time) bool {
 	if m.bondLocked(l, who) != nil {
 		return false
@@ -333,7 +333,7 @@ func (m *Mesh) wantsLocked(l *local, who id.PeerID, now time.Time) bool {
 	return l.admission.Judge(e, now).Decision == admission.Allowed
 }
 
-// bondLocked returns the bond of a group to a peer, whatever state it is in; nil if there is none.
+// bondLocked returns the group's bond to a peer, even during the handshake, or nil if there is none.
 func (m *Mesh) bondLocked(l *local, who id.PeerID) *Bond {
 	if x, ok := m.links.Get(who); ok {
 		return x.bonds[l.Group]
@@ -341,7 +341,7 @@ func (m *Mesh) bondLocked(l *local, who id.PeerID) *Bond {
 	return nil
 }
 
-// downLocked ends a bond, whatever state it is in.
+// downLocked removes a bond and notifies the sink if the bond was established.
 func (m *Mesh) downLocked(b *Bond, closed bool, reason string) {
 	m.quiet = false
 	b.reason = reason

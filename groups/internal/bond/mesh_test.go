@@ -24,7 +24,7 @@ func bonded(sinks ...*testSink) func() bool {
 	}
 }
 
-// Overlapping groups share links and each sees its own members.
+// Overlapping groups share links, and each group sees only its own members.
 func TestBondsOfSeveralGroups(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n := []*testNode{w.node(), w.node(), w.node(), w.node()}
@@ -38,13 +38,13 @@ func TestBondsOfSeveralGroups(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, s := range []*testSink{a0, a1, b0, b2, b3, c1, c2} {
 			if _, ups, downs, refused := s.count(); downs != 0 || refused != 0 {
-				t.Errorf("%d ups, %d downs, %d refusals in a quiet network", ups, downs, refused)
+				t.Errorf("%d ups, %d downs, %d rejections in a stable network", ups, downs, refused)
 			}
 		}
 	})
 }
 
-// Messages arrive in order, each in its group.
+// Messages arrive in order and in the right group.
 func TestMessages(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
@@ -63,7 +63,7 @@ func TestMessages(t *testing.T) {
 			}
 			want = append(want, fmt.Sprint("a", i))
 		}
-		w.within(time.Second, "all messages are there", func() bool { return len(a1.notes())+len(b1.notes()) == 2000 })
+		w.within(time.Second, "all messages have arrived", func() bool { return len(a1.notes())+len(b1.notes()) == 2000 })
 		if got := a1.notes(); !slices.Equal(got, want) {
 			t.Errorf("group a got %d messages, first %v", len(got), got[:3])
 		}
@@ -73,8 +73,8 @@ func TestMessages(t *testing.T) {
 	})
 }
 
-// A peer that does not know the key is refused with that reason on both sides, is not tried in a loop, and disturbs no
-// other.
+// A peer with the wrong key is rejected with that reason on both sides. It is retried with backoff and does not affect
+// other peers.
 //
 // defects: 28
 func TestWrongKey(t *testing.T) {
@@ -96,20 +96,20 @@ func TestWrongKey(t *testing.T) {
 		for _, at := range []*testNode{n0, n2} {
 			rs := at.mesh.Refusals(g)
 			if len(rs) == 0 || rs[0].Code != link.CodeGroupInvalidProof || rs[0].String() == "" {
-				t.Fatalf("refusals: %+v", rs)
+				t.Fatalf("rejections: %+v", rs)
 			}
-			// In ten minutes with pauses that double up to five there is time for about a dozen tries of each side.
+			// With a backoff that doubles up to five minutes, each side makes about a dozen attempts in ten minutes.
 			if last := rs[len(rs)-1]; last.Failures < 3 || last.Failures > 30 {
-				t.Errorf("%d tries in ten minutes", last.Failures)
+				t.Errorf("%d attempts in ten minutes", last.Failures)
 			}
 		}
 		if _, _, _, refused := wrong.count(); refused != 2 {
-			t.Errorf("%d refusals were reported, want one for each peer", refused)
+			t.Errorf("%d rejections were reported, want one for each peer", refused)
 		}
 	})
 }
 
-// Members whose commands are encoded differently are told so.
+// Members with different command encodings reject each other and report the mismatch.
 func TestSchemaMismatch(t *testing.T) {
 	for name, edit := range map[string]func(*Local){
 		"codec":  func(l *Local) { l.Codec = "other/2" },
@@ -124,23 +124,23 @@ func TestSchemaMismatch(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				for _, s := range []*testSink{s0, s1} {
 					if _, ups, _, refused := s.count(); ups != 0 || refused != 1 {
-						t.Errorf("%d ups, %d refusals", ups, refused)
+						t.Errorf("%d ups, %d rejections", ups, refused)
 					}
 				}
 				r := n0.mesh.Refusals(g)[0]
 				if r.Code != link.CodeGroupSchemaMismatch || !strings.Contains(r.Reason, "test/1") {
-					t.Errorf("refusal: %v", r)
+					t.Errorf("rejection: %v", r)
 				}
 			})
 		})
 	}
 }
 
-// If both sides dial at once, the link of the smaller identity stays and the bond settles.
+// If both sides dial at once, the link dialed by the smaller ID is kept and the bond becomes stable.
 //
 // defects: 27
 func TestCrossingDials(t *testing.T) {
-	// Dialling takes longer than the larger identity waits.
+	// Dialing takes longer than the larger ID waits before it dials too.
 	inWorld(t, simnet.Options{Link: simnet.Link{Delay: 450 * time.Millisecond}}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
 		g := id.Of("g")
@@ -155,12 +155,12 @@ func TestCrossingDials(t *testing.T) {
 		n0.mesh.mu.Lock()
 		defer n0.mesh.mu.Unlock()
 		if x, ok := n0.mesh.links.Get(n1.host.ID()); !ok || !x.Dialed {
-			t.Error("the link of the larger identity stayed")
+			t.Error("the link dialed by the larger ID was kept")
 		}
 	})
 }
 
-// The larger identity dials when the smaller one does not know of it.
+// The node with the larger ID dials if the other node does not know about it.
 func TestLargerDialsWhenAlone(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
@@ -171,7 +171,7 @@ func TestLargerDialsWhenAlone(t *testing.T) {
 	})
 }
 
-// A crash is seen as closed, a silent partition as not closed; both heal without help.
+// A connection reset is reported as closed and a partition as a timeout. The bond recovers from both.
 func TestFaults(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
@@ -180,11 +180,11 @@ func TestFaults(t *testing.T) {
 		w.within(time.Second, "the bond is up", bonded(s0, s1))
 
 		w.Reset(n0.host.ID(), n1.host.ID())
-		w.within(100*time.Millisecond, "the reset is seen", func() bool { _, _, d, _ := s0.count(); return d == 1 })
+		w.within(100*time.Millisecond, "the reset is detected", func() bool { _, _, d, _ := s0.count(); return d == 1 })
 		w.within(3*time.Second, "the bond is up again", bonded(s0, s1))
 
 		w.Isolate(n1.host.ID())
-		w.within(10*time.Second, "the silence is seen", func() bool { _, _, d, _ := s0.count(); return d == 2 })
+		w.within(10*time.Second, "the bond times out", func() bool { _, _, d, _ := s0.count(); return d == 2 })
 		if s0.downs[0] != "closed=true" || s0.downs[1] != "closed=false" {
 			t.Errorf("downs: %v", s0.downs)
 		}
@@ -194,7 +194,7 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// A node that leaves a group and joins it again is bonded again, with the other group undisturbed.
+// A node that leaves and rejoins a group is bonded again, and other groups are not affected.
 //
 // defects: 31
 func TestLeaveAndJoinAgain(t *testing.T) {
@@ -206,21 +206,21 @@ func TestLeaveAndJoinAgain(t *testing.T) {
 		w.within(time.Second, "bonds are up", func() bool { return bonded(s0, s1)() && bonded(o0, o1)() })
 		for range 3 {
 			n1.mesh.Remove(g)
-			w.within(time.Second, "the other side sees it", func() bool { return s0.bond(n1) == nil })
+			w.within(time.Second, "the peer sees the bond close", func() bool { return s0.bond(n1) == nil })
 			s1 = n1.join(g, nil)
 			w.within(time.Second, "the bond is up again", bonded(s0, s1))
 		}
 		if _, ups, downs, _ := o0.count(); ups != 1 || downs != 0 {
 			t.Errorf("the other group: %d ups, %d downs", ups, downs)
 		}
-		// At once, without the other side having noticed in between.
+		// Rejoin immediately, before the peer notices the departure.
 		n1.mesh.Remove(g)
 		s1 = n1.join(g, nil)
 		w.within(time.Second, "the bond is up again", bonded(s0, s1))
 	})
 }
 
-// A peer that is listed before it has joined is bonded as soon as it has.
+// A peer that is listed before it has joined is bonded as soon as it joins.
 //
 // defects: 28
 func TestListedTooEarly(t *testing.T) {
@@ -235,7 +235,7 @@ func TestListedTooEarly(t *testing.T) {
 	})
 }
 
-// A peer that does not read costs a bounded amount of memory, then messages, and nothing else.
+// Messages to a peer that does not read are buffered up to a limit and then dropped. Other peers are not affected.
 //
 // defects: 29
 func TestSlowPeer(t *testing.T) {
@@ -268,7 +268,7 @@ func TestSlowPeer(t *testing.T) {
 		s1.stalled = false
 		s1.cond.Broadcast()
 		s1.mu.Unlock()
-		w.within(10*time.Second, "what was sent arrives", func() bool { return len(s1.notes()) == sent })
+		w.within(10*time.Second, "the buffered messages arrive", func() bool { return len(s1.notes()) == sent })
 		if _, ups, downs, _ := s1.count(); ups != 2 || downs != 0 {
 			t.Errorf("%d ups, %d downs", ups, downs)
 		}

@@ -12,27 +12,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// mux is the link to a peer with the bonds of all groups that both are in.
+// mux multiplexes the bonds of all shared groups over the link to one peer.
 type mux struct {
 	*peerlink.Link
 	mesh *Mesh
 
-	// channels maps the numbers of incoming frames to bonds. It is replaced, never changed; nil entries are closed.
+	// channels maps incoming channel numbers to bonds, with nil for closed channels. The slice is copied on write.
 	channels atomic.Pointer[[]*Bond]
 
-	level atomic.Uint32 // of the peer's program, see wire.Level; told ahead of its first hello
+	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
-	// Guarded by the mesh's mutex.
+	// Mesh.mu guards the following fields.
 	gone    bool
 	bonds   map[id.ID]*Bond
-	numbers map[id.ID]uint32 // of channels, one for each group that ever had one here
+	numbers map[id.ID]uint32 // channel number of each group that has ever used this link
+	// waiting holds the hellos that are waiting for a ticket check.
 	waiting map[id.ID]helloFrame
 }
 
-// batchMax is how many messages are handed to a group at once.
+// maxBatch limits the number of messages that are delivered to a group at once.
 const batchMax = 256
 
-// open begins the use of a new link. The mesh's mutex is held.
+// open initializes a new link. It is called with mu held.
 func (m *Mesh) open(l *peerlink.Link) *mux {
 	x := &mux{
 		Link:    l,
@@ -43,7 +44,7 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	}
 	x.channels.Store(new([]*Bond))
 	x.Control(prefaceFrame{}.append)
-	x.Control(levelFrame{}.append) // ahead of all proofs, so that it is known when a bond comes up
+	x.Control(levelFrame{}.append) // before all proofs, so that the level is known when a bond comes up
 	m.greetLocked(x, time.Now())
 	return x
 }
@@ -53,11 +54,11 @@ func (x *mux) Ended(why error) {
 	x.gone = true
 	closed := link.CodeOf(why) != link.CodeTimeout && why != peerlink.ErrReplaced
 	for _, b := range x.bonds {
-		x.mesh.downLocked(b, closed, fmt.Sprintf("the link ended: %v", why))
+		x.mesh.downLocked(b, closed, fmt.Sprintf("the link was closed: %v", why))
 	}
 }
 
-// bondAt returns the bond of an incoming channel number, nil if there is none.
+// bondAt returns the bond for an incoming channel number, or nil if there is none.
 func (x *mux) bondAt(channel uint32) *Bond {
 	table := *x.channels.Load()
 	if int64(channel) >= int64(len(table)) {
@@ -66,7 +67,7 @@ func (x *mux) bondAt(channel uint32) *Bond {
 	return table[channel]
 }
 
-// channelLocked returns the number of the group's channel.
+// channelLocked returns the group's channel number, and assigns one if necessary.
 func (x *mux) channelLocked(group id.ID) uint32 {
 	n, ok := x.numbers[group]
 	if !ok {
@@ -76,7 +77,7 @@ func (x *mux) channelLocked(group id.ID) uint32 {
 	return n
 }
 
-// setLocked makes b the receiver of the group's frames. With nil they are dropped.
+// setLocked makes b the receiver of the group's frames. If b is nil, the frames are dropped.
 func (x *mux) setLocked(group id.ID, b *Bond) {
 	n := x.channelLocked(group)
 	table := make([]*Bond, len(x.numbers))
@@ -152,14 +153,14 @@ func (x *mux) Serve() error {
 	}
 }
 
-// local hands messages to their group.
+// deliver passes messages to their group.
 func (x *mux) local(b *Bond, messages []wire.Message, bytes int) {
 	b.local.Traffic.Received.Add(float64(len(messages)))
 	b.local.Traffic.ReceivedBytes.Add(float64(bytes))
 	b.local.Sink.Receive(b, messages, bytes)
 }
 
-// handle handles a frame that is not data.
+// handle handles a control frame.
 func (x *mux) handle(k kind, body []byte) error {
 	switch k {
 	case kindPing:
@@ -176,7 +177,7 @@ func (x *mux) handle(k kind, body []byte) error {
 		}
 	case kindPulsed:
 		if err := x.onPulsed(body); err != nil {
-			return link.Violation("answers to pulses: %w", err)
+			return link.Violation("pulse responses: %w", err)
 		}
 	case kindHello:
 		var f helloFrame
@@ -197,7 +198,7 @@ func (x *mux) handle(k kind, body []byte) error {
 		}
 		x.mesh.onClose(x, f)
 	default:
-		return link.Violation("unknown kind of frame %d", k)
+		return link.Violation("unknown frame kind %d", k)
 	}
 	return nil
 }

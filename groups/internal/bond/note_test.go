@@ -6,7 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// note and noteOf make a message that carries a text, and read it.
+// textMessage returns a message that carries a string. textOf extracts the string.
 func note(text string) wire.Message {
 	return &wire.Forward{Items: []wire.Item{{Count: 1, Payload: []byte(text)}}}
 }

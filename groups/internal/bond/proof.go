@@ -5,16 +5,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/handshake"
 )
 
-// proofPurpose keeps these proofs apart from every other use of handshakes. Its version changes with the handshake.
+// proofPurpose is the domain separator of bond proofs. Its version changes with the handshake.
 const proofPurpose = "mosaik groups bond v1"
 
-// proofKey is the key of one group's proofs for a secret.
+// proofKey derives the key for a group's proofs from a secret.
 func proofKey(l *local, secret id.ID) handshake.Key {
 	return handshake.Key(secret.Derive([]byte(proofPurpose), l.Group[:]))
 }
 
-// proofOf returns what both sides know of the handshake between prover and verifier, and the prover's role in it: since
-// either side may begin, the one with the smaller identity counts as the initiator.
+// proofContext returns the context of the handshake between prover and verifier, and the prover's role. Either side may
+// start a handshake, so the side with the smaller ID counts as the initiator.
 func proofOf(network id.ID, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) (*handshake.Context, handshake.Role) {
 	c := &handshake.Context{Purpose: proofPurpose, Network: network}
 	if prover.Compare(verifier) < 0 {
@@ -25,8 +25,7 @@ func proofOf(network id.ID, prover, verifier id.PeerID, proverNonce, verifierNon
 	return c, handshake.Acceptor
 }
 
-// prove returns the proofs that prover knows the secrets of the group, made for verifier; beside is zero if there is no
-// second one.
+// prove returns the prover's proofs of the group's secrets. secondMAC is zero if the group has only one secret.
 func prove(network id.ID, l *local, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) (mac, beside handshake.Proof) {
 	c, role := proofOf(network, prover, verifier, proverNonce, verifierNonce)
 	mac = c.Prove(proofKey(l, l.Secret), role)
@@ -36,7 +35,7 @@ func prove(network id.ID, l *local, prover, verifier id.PeerID, proverNonce, ver
 	return mac, beside
 }
 
-// verify reports whether one of a peer's proofs is of one of this member's secrets.
+// verify reports whether any of the peer's proofs matches any of this member's secrets.
 func verify(f *proofFrame, network id.ID, l *local, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) bool {
 	c, role := proofOf(network, prover, verifier, proverNonce, verifierNonce)
 	for _, secret := range []id.ID{l.Secret, l.Beside} {

@@ -7,7 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Pulses counts the heartbeats of groups at rest and the answers to them, and the frames that carried them.
+// PulseCounters counts the sent pulses and pulse responses, and the frames that carried them. A pulse is the heartbeat
+// of an idle group. The zero value counts nothing.
 type Pulses struct{ Sent, Frames Counter }
 
 func (p *Pulses) add(pulses int) {
@@ -17,17 +18,17 @@ func (p *Pulses) add(pulses int) {
 	}
 }
 
-// Round collects pulses of many groups, and sends those for one peer in one frame. The zero value is ready for use. It is
+// PulseBatch collects the pulses of many groups and sends one frame per peer. The zero value is ready for use. It is
 // not safe for concurrent use.
 type Round struct{ bursts map[*mux]*burst }
 
-// burst is pulses, or answers, for one peer.
+// pulseFrame holds the encoded pulses or responses for one peer.
 type burst struct {
 	body  []byte
 	count int
 }
 
-// Pulse adds a pulse for the peer of a bond. It is lost if the bond is down.
+// Add adds a pulse for the peer of a bond. It drops the pulse if the bond is down.
 func (r *Round) Pulse(b *Bond, m wire.Pulse) {
 	if !b.isUp.Load() {
 		return
@@ -46,11 +47,11 @@ func (r *Round) Pulse(b *Bond, m wire.Pulse) {
 	p.count++
 }
 
-// Send sends what was collected, without waiting. A link that has too much to send already loses it.
+// Send sends the collected pulses without blocking. A link whose send buffer is full drops them.
 func (r *Round) Send() {
 	for x, p := range r.bursts {
 		if p.count == 0 {
-			delete(r.bursts, x) // nothing came for a whole round: it may be gone
+			delete(r.bursts, x) // unused since the last Send; the link may be closed
 			continue
 		}
 		x.sendBurst(kindPulses, p)
@@ -64,7 +65,7 @@ func (x *mux) sendBurst(k kind, p *burst) {
 	}
 }
 
-// onPulses hands pulses to their groups, and sends what answers there are, in one frame.
+// onPulses delivers pulses to their groups and sends the responses in one frame.
 func (x *mux) onPulses(body []byte) error {
 	var answers burst
 	for c := wirefmt.From(body); c.Left() > 0; {
@@ -90,7 +91,7 @@ func (x *mux) onPulses(body []byte) error {
 	return nil
 }
 
-// onPulsed hands answers to their groups.
+// onPulsed delivers pulse responses to their groups.
 func (x *mux) onPulsed(body []byte) error {
 	for c := wirefmt.From(body); c.Left() > 0; {
 		var channel uint32

@@ -12,8 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// The pulses of many groups go in one frame per peer, reach each its own group, and are answered, where the group says
-// so, in one frame too.
+// The pulses of many groups share one frame per peer and reach the right groups. The responses also share one frame.
 func TestPulses(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		frames, sent := new(tally), new(tally)
@@ -44,7 +43,7 @@ func TestPulses(t *testing.T) {
 				}
 			}
 			round.Send()
-			w.within(time.Second, "pulses and answers", func() bool {
+			w.within(time.Second, "pulses and responses", func() bool {
 				for g := range groups {
 					want := slices.Repeat([]string{fmt.Sprintf("pulse of %d in %d", uint64(1<<60), g)}, turn+1)
 					if !slices.Equal(sinks[1][g].notes(), want) || !slices.Equal(sinks[2][g].notes(), want) {
@@ -54,7 +53,7 @@ func TestPulses(t *testing.T) {
 					if g%2 == 0 {
 						answers = 2 * (turn + 1)
 					}
-					if !slices.Equal(sinks[0][g].notes(), slices.Repeat([]string{fmt.Sprintf("answer in %d", g)}, answers)) {
+					if !slices.Equal(sinks[0][g].notes(), slices.Repeat([]string{fmt.Sprintf("response in %d", g)}, answers)) {
 						return false
 					}
 				}
@@ -65,22 +64,22 @@ func TestPulses(t *testing.T) {
 			t.Errorf("%v frames were sent, want %v", got, want)
 		}
 		if got, want := sent.n.Load(), int64(3*2*(groups+groups/2)); got != want {
-			t.Errorf("%v pulses and answers were sent, want %v", got, want)
+			t.Errorf("%v pulses and responses were sent, want %v", got, want)
 		}
 
-		// A peer that is gone is forgotten, and its pulses are lost.
+		// Pulses for a disconnected peer are dropped, and the batch releases that peer's buffer.
 		lost := sinks[0][0].bond(w.nodes[1])
 		w.nodes[1].mesh.Close()
-		w.within(time.Second, "the end of the bonds", func() bool { return sinks[0][0].bond(w.nodes[1]) == nil })
+		w.within(time.Second, "the bonds are down", func() bool { return sinks[0][0].bond(w.nodes[1]) == nil })
 		round.Pulse(lost, wire.Pulse{Member: 1, Term: 1})
 		round.Send()
 		if len(round.bursts) != 0 {
-			t.Errorf("the round remembers %d peers that got nothing", len(round.bursts))
+			t.Errorf("the batch keeps buffers for %d peers without pulses", len(round.bursts))
 		}
 	})
 }
 
-// tally is a counter that can be read.
+// testCounter is a Counter whose value can be read.
 type tally struct{ n atomic.Int64 }
 
 func (c *tally) Inc()          { c.n.Add(1) }

@@ -8,14 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Refusal says why there is no bond to a peer.
+// Rejection describes why there is no bond to a peer.
 type Refusal struct {
 	Code   link.Code
-	Reason string // more than the code says, may be empty
-	Remote bool   // the peer refused
+	Reason string // details; may be empty
+	Remote bool   // whether the peer rejected the bond
 }
 
-// String returns the refusal as text.
+// String describes the rejection.
 func (r Refusal) String() string {
 	if r.Code == link.CodeGroupFailed && r.Remote {
 		return "the group failed on that node"
@@ -23,7 +23,7 @@ func (r Refusal) String() string {
 	return r.Code.Apart(r.Reason, r.Remote)
 }
 
-// Lasting reports whether the two nodes stay apart until one of them is given other settings or another ticket.
+// Permanent reports whether the rejection lasts until one of the nodes gets different settings or a different ticket.
 func (r Refusal) Lasting() bool {
 	switch r.Code {
 	case link.CodeGroupNotAllowed, link.CodeGroupSchemaMismatch, link.CodeGroupInvalidProof, link.CodeGroupInvalidHandshake:
@@ -33,21 +33,21 @@ func (r Refusal) Lasting() bool {
 	}
 }
 
-// PeerRefusal is a refusal that is remembered.
+// PeerRejection is the latest rejection for a peer, with its backoff state.
 type PeerRefusal struct {
 	Refusal
 	Peer          id.PeerID
-	backoff.State // in a row; the next is made sooner if the peer tries or its entry changes
+	backoff.State // the backoff is cut short if the peer connects or its entry changes
 
-	told time.Time // when a refusal of the peer was last reported
-	what string    // label of its code
+	told time.Time // time of the last report about this peer
+	what string    // label of the code in that report
 }
 
-// reportEvery is the shortest time between two reports about one peer, which can make up as many refusals as it likes.
+// minReportInterval limits the rate of reports per peer, because a peer can send any number of rejections.
 const reportEvery = time.Second
 
-// report reports whether the refusal is to be reported, and records that. One that only repeats what was reported
-// is not, nor is one that says that a peer comes or goes.
+// shouldReport reports whether the rejection should be passed to the sink, and records the report. It suppresses
+// repetitions and the codes that only mean that a peer is joining or leaving.
 func (r *PeerRefusal) report(now time.Time) bool {
 	switch r.Code {
 	case link.CodeShutdown, link.CodeGroupNotFound, link.CodeUnknownPeer, link.CodeGroupFailed:
@@ -61,8 +61,8 @@ func (r *PeerRefusal) report(now time.Time) bool {
 	return true
 }
 
-// pausesFor returns the pauses after refusals of one kind: short for what a moment may change, long for what an
-// operator has to repair.
+// backoffFor returns the backoff policy for a rejection code. The delays are short for transient causes and long for
+// causes that an operator must fix.
 func pausesFor(code link.Code) backoff.Policy {
 	switch code {
 	case link.CodeGroupNotFound, link.CodeShutdown, link.CodeUnknownPeer, link.CodeGroupFailed:
@@ -76,10 +76,10 @@ func pausesFor(code link.Code) backoff.Policy {
 	}
 }
 
-// failedMost bounds the peers that are remembered because the group failed there, though they are not listed any more.
+// maxFailedPeers limits the number of rejections that are kept for unlisted peers on which the group has failed.
 const failedMost = 64
 
-// remember notes a refusal after those before it, which may be nil.
+// nextRejection returns the record for a new rejection. before is the previous record for the peer, or nil.
 func remember(before *PeerRefusal, peer id.PeerID, r Refusal, now time.Time) *PeerRefusal {
 	next := &PeerRefusal{Refusal: r, Peer: peer}
 	if before != nil {
@@ -92,7 +92,7 @@ func remember(before *PeerRefusal, peer id.PeerID, r Refusal, now time.Time) *Pe
 	return next
 }
 
-// describe returns what a peer is told and shown about a reason, within the limit of the wire.
+// truncateReason truncates a reason to the limit of the wire format.
 func describe(reason string) string {
 	if len(reason) > maxReason {
 		return reason[:maxReason]

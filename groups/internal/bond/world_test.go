@@ -27,12 +27,12 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
 var testNetwork = id.Of("bond test")
 
-// world is a simulated network in virtual time with a directory that tests write.
+// world is a simulated network in virtual time, with a directory that the test controls.
 type world struct {
 	*testing.T
 	*simnet.Fabric
 	pulses Pulses
-	wrap   func(transport.Host) transport.Host // of the nodes that follow; nil: as they are
+	wrap   func(transport.Host) transport.Host // if not nil, wraps the hosts of new nodes
 
 	mu    sync.Mutex // guards all following fields
 	who   map[id.ID][]discovery.PeerInfo
@@ -54,10 +54,10 @@ type testNode struct {
 	mesh  *Mesh
 	watch chan struct{}
 	sinks map[id.ID]*testSink
-	blind bool // sees no peer in the directory
+	blind bool // the node sees no peers in the directory
 }
 
-// node opens a node. Nodes of one world are sorted by identity: each has a larger one than those before.
+// node starts a node. Each node has a larger ID than the nodes started before it.
 func (w *world) node() *testNode {
 	w.Helper()
 	for seed := 0; ; seed++ {
@@ -112,7 +112,7 @@ func (n *testNode) Local() discovery.PeerInfo {
 
 func (n *testNode) Watch() (<-chan struct{}, func()) { return n.watch, func() {} }
 
-// list enters the node as a member of the group, or renews its entry, which then has these tickets.
+// list adds the node to the group in the directory, or renews its entry, with exactly the given tickets.
 func (n *testNode) list(group id.ID, held ...tickets.Ticket) {
 	w := n.world
 	w.mu.Lock()
@@ -140,7 +140,7 @@ func (w *world) changed() {
 	}
 }
 
-// join makes the node a member of the group with a secret and codec that edit may change.
+// join adds the node to the group. If edit is not nil, it may modify the configuration.
 func (n *testNode) join(group id.ID, edit func(*Local)) *testSink {
 	s := &testSink{world: n.world, up: make(map[id.PeerID]*Bond)}
 	s.cond.L = &s.mu
@@ -175,9 +175,9 @@ type testSink struct {
 	ups     int
 	downs   []string
 	refused []Refusal
-	judged  string // the latest of the own entry
+	judged  string // reason last passed to OwnTicketChecked
 	got     []string
-	stalled bool // Receive blocks
+	stalled bool // makes Receive block
 }
 
 func (s *testSink) Up(b *Bond) {
@@ -221,7 +221,7 @@ func (s *testSink) Pulse(b *Bond, m wire.Pulse) bool {
 func (s *testSink) Pulsed(b *Bond, m wire.Pulsed) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.got = append(s.got, fmt.Sprintf("answer in %d", m.Term))
+	s.got = append(s.got, fmt.Sprintf("response in %d", m.Term))
 }
 
 func (s *testSink) Listed([]id.PeerID) {}
@@ -258,7 +258,7 @@ func (s *testSink) notes() []string {
 	return slices.Clone(s.got)
 }
 
-// within waits, in virtual time, until ok holds.
+// within waits in virtual time until ok returns true, and fails the test after d.
 func (w *world) within(d time.Duration, what string, ok func() bool) {
 	w.Helper()
 	deadline := time.Now().Add(d)

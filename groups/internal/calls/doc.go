@@ -1,6 +1,9 @@
-// Package calls has the calls and the strong reads of a group's member: a [Session] sends them to the leader, so that the log
-// takes each call once and in order, and a [Queue] and [Reads] are what a leader has of all members. It decides nothing about
-// membership or leadership, which the engine tells it.
+// Package calls implements exactly-once calls and strong reads for the consensus engine. A [Session] sends a member's
+// calls to the leader, so that the log holds each call once and in order. On the leader, a [Queue] batches the calls of
+// all members into log entries. [Reads] implements both sides of the ReadIndex protocol.
+//
+// The package makes no decisions about membership or leadership, which the engine passes in. Its types are not safe for
+// concurrent use.
 package calls
 
 import (
@@ -10,36 +13,36 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Env is the surroundings of the parts of one member.
+// Env is the environment that the components of one member share.
 type Env struct {
 	Settings
 	Of Member
 }
 
-// Settings of a member.
+// Settings holds the configuration of a member.
 type Settings struct {
 	Self            id.PeerID
-	MaxEntryBytes   int           // of commands in one entry of the log, and of one call
-	MaxPendingCalls int           // of a session
-	MaxPendingBytes int           // likewise
-	Patience        time.Duration // a call or a read fails when no leader has taken it for so long
+	MaxEntryBytes   int           // limit on the payloads in one log entry, and on one call
+	MaxPendingCalls int           // limit on the number of calls in a session
+	MaxPendingBytes int           // limit on their total size
+	Patience        time.Duration // timeout for calls and reads that no leader accepts
 	Heartbeat       time.Duration
-	Typed           bool // payloads name the type of their commands
+	Typed           bool // whether payloads start with the type of their commands
 
-	// Rewrite returns a payload that was written for some types as it is for other ones, nil if those have no place for
-	// its commands. It does not change the one that it is given. May be nil.
+	// Rewrite, if not nil, re-encodes a payload for another list of types. It returns nil if those types cannot
+	// represent the commands. It must not modify payload.
 	Rewrite func(payload []byte, commands int, from, to wire.Types) []byte
 
-	// Bugs on request, for the simulator.
-	TakeAgain bool // a leader takes a call again that it has already
-	TakeGaps  bool // a leader takes calls before those that precede them
+	// The following fields inject bugs for the simulator.
+	TakeAgain bool // the leader accepts calls that it already has
+	TakeGaps  bool // the leader accepts calls out of order
 }
 
-// Member is what the parts ask of the member that they belong to.
+// Member is the interface through which the components reach the engine.
 type Member interface {
-	Now() time.Duration        // the driver's clock
-	HistoryID() wire.HistoryID // of the history that it is part of
-	Member() uint64            // its id there
+	Now() time.Duration        // the driver's monotonic clock
+	HistoryID() wire.HistoryID // ID of the member's history
+	Member() uint64            // the member's ID in that history
 	Send(to id.PeerID, m wire.Message)
-	Out() *Outcomes // where the parts put what the driver gets with the next output
+	Out() *Outcomes // results for the driver, delivered with the next flush
 }

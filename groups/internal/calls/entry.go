@@ -9,28 +9,28 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// A log entry that carries commands is a list of runs. A run is calls of one session with consecutive numbers:
+// A log entry with commands is a list of runs. A run holds calls of one session with consecutive sequence numbers:
 //
-//	session, number of the first call, number of calls, then for each call: commands, length, payload
+//	session, first sequence number, number of calls, then for each call: number of commands, length, payload
 //
-// all integers as unsigned varints. The group's time may stand before them, see [AppendStamp]. An entry of the raft
-// library's own, made when a leader is elected, is empty; any other that begins with a zero has no runs.
+// All integers are unsigned varints. A timestamp may precede the runs; see [AppendStamp]. The entry that the raft
+// library appends after a leader election is empty. Other entries that start with a zero byte have no runs.
 
-// ErrEntry reports an entry that cannot be read. Entries come from leaders, which write them with AppendRun, so this is
-// a broken invariant.
+// ErrEntry reports a malformed log entry. Leaders write entries with AppendRun, so this error indicates a broken
+// invariant.
 var ErrEntry = errors.New("calls: malformed entry in the log")
 
-// Run is calls of one session.
+// Run holds consecutive calls of one session.
 type Run struct {
 	Session uint64
-	First   uint64 // number of the first call
+	First   uint64 // sequence number of the first call
 	Items   []wire.Item
 }
 
-// Last returns the number of the last call.
+// Last returns the sequence number of the last call.
 func (r *Run) Last() uint64 { return r.First + uint64(len(r.Items)) - 1 }
 
-// RunOverhead is more than a run, or an item, takes beside its payloads.
+// RunOverhead is an upper bound on the encoded size of a run or an item, excluding payloads.
 const RunOverhead = 32
 
 // AppendRun appends a run to the data of an entry.
@@ -46,7 +46,7 @@ func AppendRun(b []byte, r *Run) []byte {
 	return b
 }
 
-// EachItem calls begin for each run, with the number of its calls, and item for each of them; payloads point into data.
+// EachItem decodes an entry. It calls onRun for each run and onItem for each call in the run. The payloads alias data.
 func EachItem(data []byte, begin func(session uint64, calls int), item func(number uint64, count int, payload []byte)) error {
 	_, data = StampOf(data)
 	uvarint := func() uint64 {
@@ -61,7 +61,7 @@ func EachItem(data []byte, begin func(session uint64, calls int), item func(numb
 	for len(data) > 0 {
 		session, number, calls := uvarint(), uvarint(), uvarint()
 		if session == 0 || calls == 0 || calls > uint64(len(data))/2 {
-			return ErrEntry // a call takes two bytes at least
+			return ErrEntry // a call takes at least two bytes
 		}
 		begin(session, int(calls))
 		for range calls {
@@ -77,23 +77,23 @@ func EachItem(data []byte, begin func(session uint64, calls int), item func(numb
 	return nil
 }
 
-// A stamp stands before the runs of an entry whose time is later than that of the entry before:
+// If the group time of an entry is later than the time of the previous entry, a timestamp precedes its runs:
 //
-//	zero, 8, milliseconds since 1970 as an unsigned varint
+//	0, 8, milliseconds since 1970 as an unsigned varint
 //
-// Entries of earlier versions have none.
+// Entries written by earlier versions have no timestamp.
 const (
-	stampKind = 8 // no other kind of entry that begins with a zero has it
+	stampKind = 8 // unique among the entry kinds that start with a zero byte
 	stampSize = 2 + binary.MaxVarintLen64
 )
 
-// AppendStamp appends a time to the data of an entry, before its runs.
+// AppendStamp appends a timestamp to the data of an entry. It must precede the runs.
 func AppendStamp(b []byte, t clock.Time) []byte {
 	return binary.AppendUvarint(append(b, 0, stampKind), uint64(t/clock.Resolution))
 }
 
-// StampOf splits the data of an entry. The time is zero if it has no stamp. What cannot be read is returned as runs,
-// which it is not.
+// SplitStamp splits the data of an entry into its timestamp and its runs. The time is zero if there is no timestamp. A
+// malformed timestamp is returned as part of the runs, which then fail to decode.
 func StampOf(data []byte) (t clock.Time, runs []byte) {
 	if !Stamped(data) {
 		return 0, data
@@ -105,5 +105,5 @@ func StampOf(data []byte) (t clock.Time, runs []byte) {
 	return clock.Time(v) * clock.Resolution, data[2+n:]
 }
 
-// Stamped reports whether the data of an entry begins with a time.
+// HasStamp reports whether the data of an entry starts with a timestamp.
 func Stamped(data []byte) bool { return len(data) > 1 && data[0] == 0 && data[1] == stampKind }

@@ -14,8 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Entries of the log are what the codec says: whatever is drawn comes back, and no bytes are taken for more than they
-// are.
+// Random entries survive a round trip, and a truncated entry never yields more items than it has bytes.
 func TestEntryEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -64,8 +63,8 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// An entry has a stamp if it is later than the one before, in milliseconds, and the calls behind it are read as without
-// one.
+// An entry has a timestamp if it is at least a millisecond later than the previous entry. The timestamp does not affect
+// the decoding of its calls.
 func TestStamps(t *testing.T) {
 	t.Parallel()
 	q, _ := newQueue()
@@ -87,7 +86,7 @@ func TestStamps(t *testing.T) {
 	}
 	for _, odd := range [][]byte{{0, stampKind}, {0, stampKind, 0}, {0, stampKind, 0x80}, AppendStamp(nil, math.MaxInt64)} {
 		if EachItem(odd, func(uint64, int) {}, func(uint64, int, []byte) {}) == nil {
-			t.Errorf("%x is taken for an entry", odd)
+			t.Errorf("%x was accepted as an entry", odd)
 		}
 	}
 }

@@ -2,25 +2,26 @@ package calls
 
 import "time"
 
-// Limits of a flight.
+// Limits of a sendWindow. Sizes are in bytes.
 const (
 	flightFirst  = 256 << 10
 	flightLeast  = 64 << 10
 	flightMost   = 16 << 20
-	flightDelay  = 250 * time.Millisecond // calls may wait for each other in the link for this long
-	flightPieces = 4                      // messages that fill the limit, so that the link carries one while another is committed
+	flightDelay  = 250 * time.Millisecond // target for the time that calls spend queued in the link
+	flightPieces = 4                      // so that the link carries one message while another is committed
 )
 
-// flight bounds the bytes of calls that were sent to the leader and are not committed. Heartbeats travel on the same
-// link behind the calls, so a slow link must not be given more than it carries in a short time, and a long one needs as
-// much as it carries in a round trip. The time from sending a call to its commit tells which it is: the limit moves to
-// where that time is longer than the shortest one seen by flightDelay, or by as much again. The zero value is ready for
-// use.
+// sendWindow limits the bytes of calls that were sent to the leader and are not committed yet. Heartbeats queue behind
+// calls on the same link, so a slow link must not receive more than it can carry in a short time. A link with high
+// latency, however, needs a full round trip of data in flight.
+//
+// The window therefore adapts to the commit latency. It aims at the lowest latency seen plus targetQueueDelay, or at
+// twice the lowest latency if that is more. The zero value is ready for use.
 type flight struct {
-	limit    int           // bytes, zero: flightFirst
-	full     bool          // the limit has held calls back since the last measurement
-	last     uint64        // number of the call that is measured, zero: none
-	began    time.Duration // when it was sent
+	limit    int           // in bytes; zero means initialWindow
+	full     bool          // whether the limit has delayed calls since the last sample
+	last     uint64        // sequence number of the call being timed; zero if none
+	began    time.Duration // time at which that call was sent
 	shortest time.Duration
 }
 
@@ -31,7 +32,7 @@ func (f *flight) most() int {
 	return f.limit
 }
 
-// open reports whether more may be sent while so many bytes are on their way.
+// hasRoom reports whether more calls may be sent while the given number of bytes is in flight.
 func (f *flight) open(bytes int) bool {
 	if bytes < f.most() {
 		return true
@@ -40,17 +41,17 @@ func (f *flight) open(bytes int) bool {
 	return false
 }
 
-// piece returns the bytes of calls that one message should not exceed.
+// messageSize returns the target size of one message in bytes.
 func (f *flight) piece() int { return min(f.most()/flightPieces, forwardMost) }
 
-// sent notes that calls up to the given number were sent.
+// sent records that the calls up to the given sequence number were sent.
 func (f *flight) sent(now time.Duration, number uint64) {
 	if f.last == 0 {
 		f.last, f.began = number, now
 	}
 }
 
-// committed notes that the call of the given number is committed.
+// committed records that the call with the given sequence number is committed, and adjusts the limit.
 func (f *flight) committed(now time.Duration, number uint64) {
 	if number != f.last {
 		return
@@ -64,12 +65,12 @@ func (f *flight) committed(now time.Duration, number uint64) {
 	case fits >= limit && f.full:
 		f.limit = min(fits, 2*limit, flightMost)
 	case fits < limit && limit == flightLeast:
-		f.shortest = took // so little does not wait for itself: the way has become longer
+		f.shortest = took // the minimum window causes no queueing, so the path has become slower
 	case fits < limit:
 		f.limit = max(fits, limit/2, flightLeast)
 	}
 	f.last, f.full = 0, false
 }
 
-// forget drops the measurement under way, since its call is sent again.
+// discardSample discards the sample in progress, because its call is resent.
 func (f *flight) forget() { f.last = 0 }

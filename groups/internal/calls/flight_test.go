@@ -5,26 +5,26 @@ import (
 	"time"
 )
 
-// The limit finds what a link carries: it keeps the link busy, and what is sent last waits for a moment only.
+// The window adapts to the link: it keeps the link busy, and the queueing delay stays low.
 func TestFlight(t *testing.T) {
 	t.Parallel()
 	const call = 8 << 10
 	for _, c := range []struct {
 		name  string
-		bytes float64       // a second
-		trip  time.Duration // to the commit, beside the time in the link
+		bytes float64       // bandwidth in bytes per second
+		trip  time.Duration // commit latency, excluding the time queued in the link
 	}{
 		{"slow", 1e6, 2 * time.Millisecond},
 		{"very slow", 200e3, 2 * time.Millisecond},
-		{"slow and long", 1e6, 300 * time.Millisecond},
+		{"slow with high latency", 1e6, 300 * time.Millisecond},
 		{"fast", 1e9, time.Millisecond},
-		{"fast and long", 20e6, 300 * time.Millisecond},
+		{"fast with high latency", 20e6, 300 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			var f flight
-			var now, free time.Duration // free: when the link has sent all that it was given
-			var due []time.Duration     // when the calls that are under way are committed
+			var now, free time.Duration // free is the time at which the link becomes idle
+			var due []time.Duration     // commit times of the calls in flight
 			var longest time.Duration
 			number, done := uint64(0), int64(0)
 			const begin, end = 10 * time.Second, 20 * time.Second
@@ -46,11 +46,11 @@ func TestFlight(t *testing.T) {
 				}
 			}
 			if rate := float64(done) / (end - begin).Seconds(); rate < 0.9*c.bytes {
-				t.Errorf("%.0f bytes a second, of %.0f", rate, c.bytes)
+				t.Errorf("throughput %.0f bytes/s on a link of %.0f bytes/s", rate, c.bytes)
 			}
 			least := time.Duration(flightLeast / c.bytes * float64(time.Second))
 			if most := 2*max(flightDelay, least) + c.trip; longest > most {
-				t.Errorf("calls wait for %v in the link, want %v at most", longest, most)
+				t.Errorf("calls wait for %v in the link, want at most %v", longest, most)
 			}
 		})
 	}

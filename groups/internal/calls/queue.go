@@ -7,46 +7,46 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Bounds of what a leader holds for others.
+// Limits on what a leader buffers for other members.
 const (
-	queueBytesMost = 64 << 20 // calls that wait for a place in an entry; more are dropped, and asked for when there is room
-	earlyMost      = 256      // forwards that came before the leader knew its own log
+	queueBytesMost = 64 << 20 // further calls are dropped, and requested again when there is room
+	earlyMost      = 256      // forwards that arrive before the leader has scanned its log
 )
 
-// Queue is the calls that a leader has and its log does not, in the order in which they go there. It knows the end of
-// the log, so that each call is taken once.
+// Queue holds, in order, the calls that a leader has accepted but not yet appended to its log. It tracks the tail of
+// the log, so that each call is accepted only once.
 type Queue struct {
 	*Env
-	Fresh bool // the end of the log was not looked at yet
+	Fresh bool // whether Tail is still unknown; cleared by Reset
 	End
 
 	runs  []Waiting         // oldest first
-	bytes int               // of runs
-	lasts map[uint64]uint64 // by session: the number of the last call in runs
+	bytes int               // total size of runs
+	lasts map[uint64]uint64 // sequence number of each session's last call in runs
 	early []Early
 }
 
-// End is what the log holds: the calls of each session, the index of the last command, and its time.
+// Tail describes the end of the log: the last call of each session, and the index and time of the last command.
 type End struct {
 	Calls *member.Sessions
 	Last  Index
 	Time  clock.Time
 }
 
-// Waiting is calls that wait for a place in the log.
+// QueuedRun is a run that is waiting to be appended to the log.
 type Waiting struct {
 	Run
-	From id.PeerID // whose calls they are
-	Ack  bool      // it wants to know where they are in the log
+	From id.PeerID // member that made the calls
+	Ack  bool      // whether that member needs an acknowledgment with their user index
 }
 
-// Early is a message that came before the end of the log was known.
+// DeferredForward is a message that arrived before the tail of the log was known.
 type Early struct {
 	From    id.PeerID
 	Message *wire.Forward
 }
 
-// size is what the run counts in the queue.
+// size returns the number of bytes that the run counts for in the queue.
 func (x *Run) size() (n int) {
 	for i := range x.Items {
 		n += len(x.Items[i].Payload) + RunOverhead
@@ -54,14 +54,14 @@ func (x *Run) size() (n int) {
 	return n
 }
 
-// Reset empties the queue, for a log that ends like this. It returns what came before that was known.
+// Reset empties the queue and sets the tail of the log. It returns the messages that arrived before the tail was known.
 func (q *Queue) Reset(end End) []Early {
 	early := q.early
 	*q = Queue{Env: q.Env, End: end, lasts: make(map[uint64]uint64)}
 	return early
 }
 
-// LastOf returns the number of the session's last call, counting what waits.
+// LastOf returns the sequence number of a session's last call, in the log or in the queue.
 func (q *Queue) LastOf(session uint64) uint64 {
 	if n, ok := q.lasts[session]; ok {
 		return n
@@ -72,7 +72,8 @@ func (q *Queue) LastOf(session uint64) uint64 {
 	return q.Calls.Calls(session)
 }
 
-// Take takes the calls of another member that follow on those that are here.
+// Accept queues the forwarded calls that continue their session. It skips duplicates, and asks the sender to resend
+// after a gap.
 func (q *Queue) Take(from id.PeerID, m *wire.Forward) {
 	if q.Fresh {
 		if len(q.early) < earlyMost {
@@ -85,7 +86,7 @@ func (q *Queue) Take(from id.PeerID, m *wire.Forward) {
 		have = m.First - 1
 	}
 	if m.First > have+1 {
-		if q.bytes <= queueBytesMost/2 { // else there may be no room again: the sender asks until there is
+		if q.bytes <= queueBytesMost/2 { // otherwise there may be no room yet; the sender keeps probing
 			q.Of.Send(from, &wire.Expect{HistoryID: q.Of.HistoryID(), Next: have + 1, Attempt: m.Attempt})
 		}
 		return
@@ -95,7 +96,7 @@ func (q *Queue) Take(from id.PeerID, m *wire.Forward) {
 	}
 }
 
-// Add puts calls in line. Their numbers follow on what the line and the log hold. It reports whether they were taken.
+// Add queues a run, whose sequence numbers must continue the log and the queue. It returns false if the queue is full.
 func (q *Queue) Add(x Waiting) bool {
 	size := x.size()
 	if q.bytes+size > queueBytesMost {
@@ -107,8 +108,8 @@ func (q *Queue) Add(x Waiting) bool {
 	return true
 }
 
-// Entry returns the next entry for the log, of the given time: as many runs as fit, and then so many calls of the one
-// after them.
+// NextEntry encodes the next log entry with the given time. It returns the number of complete runs in the entry, and
+// the number of calls that it includes from the following run.
 func (q *Queue) Entry(at clock.Time) (data []byte, runs, calls int) {
 	size := 0
 	for ; runs < len(q.runs); runs++ {
@@ -141,8 +142,8 @@ func (q *Queue) Entry(at clock.Time) (data []byte, runs, calls int) {
 	return data, runs, calls
 }
 
-// Logged removes what Entry returned, since the log has it now. tell is called with each run, and the user index of its
-// first command.
+// Appended removes the calls that NextEntry returned, once they are in the log. It calls notify with each run and the
+// user index of the run's first command.
 func (q *Queue) Logged(at clock.Time, runs, calls int, tell func(*Waiting, Index)) {
 	q.Time = max(q.Time, at-at%clock.Resolution)
 	for i := range q.runs[:runs] {
@@ -161,12 +162,12 @@ func (q *Queue) Logged(at clock.Time, runs, calls int, tell func(*Waiting, Index
 	q.runs = q.runs[:n]
 }
 
-// book counts a run that is in the log now.
+// advanceTail accounts for a run that was appended to the log.
 func (q *Queue) book(x *Waiting, tell func(*Waiting, Index)) {
 	at := q.Last + 1
 	for i := range x.Items {
 		if n := x.First + uint64(i); !q.Calls.Accept(x.Session, n) {
-			TakeAnyway(q.Calls, x.Session, n) // only with a flaw
+			TakeAnyway(q.Calls, x.Session, n) // only with an injected bug
 		}
 		if t := x.Items[i].Trace; t != nil {
 			t.Index = q.Last + 1
@@ -180,12 +181,13 @@ func (q *Queue) book(x *Waiting, tell func(*Waiting, Index)) {
 	tell(x, at)
 }
 
+// Idle reports whether the queue has no pending work.
 func (q *Queue) Idle() bool { return !q.Fresh && len(q.runs) == 0 && len(q.early) == 0 }
 
-// Empty reports whether nothing waits for a place in the log.
+// Empty reports whether no calls are waiting to be appended.
 func (q *Queue) Empty() bool { return len(q.runs) == 0 }
 
-// TakeAnyway takes a call in whatever came before it, unless it is there already.
+// ForceAccept records a call in the session table even if earlier calls are missing. It ignores duplicates.
 func TakeAnyway(s *member.Sessions, session, number uint64) {
 	for n := s.Calls(session) + 1; n <= number; n++ {
 		s.Accept(session, n)

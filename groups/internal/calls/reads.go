@@ -10,36 +10,38 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A strong read needs an index that was committed when the read began, or later, from a leader that was still the leader
-// then. The leader makes sure by hearing from a majority (ReadIndex; Ongaro, Consensus: Bridging Theory and Practice,
-// §6.4), and only once an entry of its own term is committed, since before that it does not know what its predecessors
-// committed. One round serves all reads that wait; rounds are never reused.
+// A strong read needs a commit index that is at least as recent as the start of the read, from a member that was still
+// the leader at that time. The leader confirms its leadership with a round of heartbeats to a quorum (ReadIndex;
+// Ongaro, Consensus: Bridging Theory and Practice, §6.4). It first waits until an entry of its own term is committed,
+// because until then it does not know what earlier leaders committed. One round serves all waiting reads, and rounds
+// are never reused.
 
-// Reads are this member's own strong reads and, on a leader, those of all members that wait here.
+// Reads tracks this member's strong reads and, on the leader, the read requests of all members.
 type Reads struct {
 	*Env
 
-	waiting []*Read       // not asked for yet
-	asked   []*readGroup  // oldest first
-	askedAt time.Duration // when the last of them was asked for
-	path    Path          // on which
+	waiting []*Read       // reads for which no index was requested yet
+	asked   []*readGroup  // requests in flight, oldest first
+	askedAt time.Duration // time at which the last request was sent
+	path    Path          // path on which it was sent
 	lastID  uint64
 
-	// On a leader.
+	// The following fields are used on the leader.
 	queue   []readWaiter
-	round   []readWaiter // whose round is under way
-	context uint64       // of that round
-	Rounds  uint64       // started since this member leads
+	round   []readWaiter // requests of the round in flight
+	context uint64       // identifies that round
+	Rounds  uint64       // rounds started since this member became the leader
 }
 
-// NewReads returns the reads of a member. Answers to questions with an id up to the given one are for an earlier life of it.
+// NewReads returns the Reads of a member. Request IDs up to last belong to an earlier run of the member and are not
+// reused.
 func NewReads(of *Env, last uint64) Reads { return Reads{Env: of, lastID: last} }
 
-// readGroup is reads that share one answer.
+// readBatch holds reads that share one request.
 type readGroup struct {
-	id    uint64 // that the leader is asked with
+	id    uint64 // request ID
 	reads []*Read
-	since time.Duration // of the oldest
+	since time.Duration // start time of the oldest read
 }
 
 type readWaiter struct {
@@ -47,10 +49,10 @@ type readWaiter struct {
 	id   uint64
 }
 
-// readsMost bounds the waiters on a leader. More are not queued; members ask again.
+// maxReadWaiters limits the requests queued on a leader. Further requests are dropped, and members retry them.
 const readsMost = 1 << 16
 
-// TakeBack has reads asked again whose answers the driver has not heard yet.
+// RequeueConfirmed restarts the confirmed reads whose results the driver has not received yet.
 func (q *Reads) TakeBack() {
 	out := q.Of.Out()
 	out.Reads = slices.DeleteFunc(out.Reads, func(x ReadReady) bool {
@@ -61,7 +63,7 @@ func (q *Reads) TakeBack() {
 	})
 }
 
-// Leave makes all reads wait for the next history.
+// LeaveHistory makes all reads wait for the next history.
 func (q *Reads) Leave() {
 	for _, g := range q.asked {
 		q.waiting = append(q.waiting, g.reads...)
@@ -69,14 +71,16 @@ func (q *Reads) Leave() {
 	*q = Reads{Env: q.Env, waiting: q.waiting, lastID: q.lastID}
 }
 
+// Idle reports whether no reads are pending.
 func (q *Reads) Idle() bool {
 	return len(q.waiting) == 0 && len(q.asked) == 0 && len(q.queue) == 0 && len(q.round) == 0
 }
 
-// DropRound forgets what others asked of this member as leader; they will ask the next one.
+// DropRound drops the requests that this member received as the leader. Their senders retry with the next leader.
 func (q *Reads) DropRound() { q.queue, q.round = nil, nil }
 
-// Flush asks the leader for an index, once for all reads that came since the last time. Without a leader they wait.
+// Flush sends one request to the leader for all reads that were added since the last call. If the path has changed, it
+// resends the last request.
 func (q *Reads) Flush(leader id.PeerID, at Path) {
 	if len(q.waiting) > 0 {
 		q.lastID++
@@ -88,7 +92,8 @@ func (q *Reads) Flush(leader id.PeerID, at Path) {
 	}
 }
 
-// ask asks for the last group. The answer serves those before it too, so none of them is asked for twice.
+// request sends the request for the last batch. Its response also serves all earlier batches, so their requests are
+// never resent.
 func (q *Reads) ask(leader id.PeerID, at Path) {
 	q.askedAt, q.path = q.Of.Now(), at
 	last := q.asked[len(q.asked)-1].id
@@ -99,15 +104,15 @@ func (q *Reads) ask(leader id.PeerID, at Path) {
 	q.Of.Send(leader, &wire.Read{HistoryID: q.Of.HistoryID(), ID: last})
 }
 
-// Enqueue takes the question of another member, on the leader.
+// Enqueue queues another member's request on the leader.
 func (q *Reads) Enqueue(from id.PeerID, id uint64) {
 	if len(q.queue) < readsMost {
 		q.queue = append(q.queue, readWaiter{from, id})
 	}
 }
 
-// Begin starts a round and returns its context, nil while another one is under way. The library repeats it with each
-// heartbeat until a majority has answered.
+// StartRound starts a round and returns its context, or nil if a round is in flight. The raft library repeats the round
+// with each heartbeat until a quorum has responded.
 func (q *Reads) Begin(voters int) []byte {
 	if len(q.round) > 0 {
 		if voters > 1 {
@@ -123,7 +128,7 @@ func (q *Reads) Begin(voters int) []byte {
 	return binary.BigEndian.AppendUint64(nil, q.context)
 }
 
-// Confirmed ends a round.
+// Confirmed finishes the round with the given context and responds to its requests.
 func (q *Reads) Confirmed(context []byte, index, offset uint64) {
 	if len(context) == 8 && binary.BigEndian.Uint64(context) == q.context {
 		round := q.round
@@ -142,8 +147,8 @@ func (q *Reads) answer(round []readWaiter, index, offset uint64) {
 	}
 }
 
-// Answered takes a leader's answer: the reads are served once index is applied here. Whichever leader gives it, it was
-// given after the question, and after those before, so it serves them all.
+// OnResponse handles a leader's response: the reads can be served once index is applied locally. Whichever leader sent
+// the response did so after this request and all earlier requests, so it serves them all.
 func (q *Reads) Answered(n, index uint64) {
 	i, is := slices.BinarySearchFunc(q.asked, n, func(g *readGroup, n uint64) int { return cmp.Compare(g.id, n) })
 	if !is {
@@ -164,7 +169,7 @@ func (q *Reads) Postpone(since time.Duration) {
 	}
 }
 
-// Tick asks again, in case that the last question or its answer was lost, and gives up.
+// Tick fails the reads that have timed out, and resends the last request in case it or its response was lost.
 func (q *Reads) Tick(leader id.PeerID) {
 	q.asked = slices.DeleteFunc(q.asked, func(g *readGroup) bool {
 		late := q.Of.Now()-g.since >= q.Patience
@@ -191,7 +196,7 @@ func (q *Reads) refuse(reads []*Read) {
 	}
 }
 
-// Fail ends all reads.
+// Fail fails all reads.
 func (q *Reads) Fail() {
 	for _, g := range q.asked {
 		q.refuse(g.reads)
@@ -205,19 +210,19 @@ func (q *Reads) answerWith(x ReadReady) {
 	out.Reads = append(out.Reads, x)
 }
 
-// Add takes a read in.
+// Add adds a read.
 func (q *Reads) Add(x *Read) {
 	x.since = q.Of.Now()
 	q.waiting = append(q.waiting, x)
 }
 
-// Asked reports whether reads wait for the next round.
+// HasRequests reports whether any requests are queued or in the current round.
 func (q *Reads) Asked() bool { return len(q.queue)+len(q.round) > 0 }
 
-// Running reports whether a round is under way.
+// RoundInFlight reports whether a round is in flight.
 func (q *Reads) Running() bool { return len(q.round) > 0 }
 
-// AnswerAll answers what waits for the next round without one.
+// RespondAll responds to all queued requests without a round.
 func (q *Reads) AnswerAll(index, offset uint64) {
 	q.answer(q.queue, index, offset)
 	q.queue = nil

@@ -8,14 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// newReads returns the reads of a member that has bonds to the given peers, and nothing else of a member.
+// newReads returns the Reads of a fake member that has bonds to the given peers.
 func newReads(peers ...id.PeerID) (*Reads, *lone) {
 	env, m := newEnv(peers...)
 	q := NewReads(env, 0)
 	return &q, m
 }
 
-// Reads that wait together share one question, and its answer serves all of them.
+// Reads that wait together share one request, and its response serves all of them.
 func TestReadsShareAQuestion(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
@@ -23,15 +23,16 @@ func TestReadsShareAQuestion(t *testing.T) {
 	q.waiting = []*Read{{}, {}, {}}
 	q.Flush(leader, Path{})
 	if len(m.sent) != 1 {
-		t.Fatalf("%d questions, want 1", len(m.sent))
+		t.Fatalf("%d requests, want 1", len(m.sent))
 	}
 	q.Answered(m.sent[0].Message.(*wire.Read).ID, 7)
 	if len(m.out.Reads) != 3 || !m.out.Reads[0].OK || m.out.Reads[0].RaftIndex != 7 {
-		t.Fatalf("answers %+v, want three at 7", m.out.Reads)
+		t.Fatalf("results %+v, want three at 7", m.out.Reads)
 	}
 }
 
-// What comes during a round waits for the next one: the round may have begun before it.
+// A request that arrives during a round waits for the next round, because the current round may have started before the
+// read.
 func TestReadDuringARoundWaits(t *testing.T) {
 	t.Parallel()
 	a, b := id.PeerID{2}, id.PeerID{3}
@@ -40,19 +41,19 @@ func TestReadDuringARoundWaits(t *testing.T) {
 	first := q.Begin(3)
 	q.Enqueue(b, 2)
 	if q.Begin(3) != nil {
-		t.Fatal("a second round began beside the first")
+		t.Fatal("a second round started during the first")
 	}
 	q.Confirmed(first, 5, 0)
 	if len(m.sent) != 1 || m.sent[0].To != a {
-		t.Fatalf("answers %v, want one to the first", m.sent)
+		t.Fatalf("responses %v, want one to the first peer", m.sent)
 	}
 	q.Confirmed(q.Begin(3), 6, 0)
 	if len(m.sent) != 2 || m.sent[1].To != b {
-		t.Fatalf("answers %v, want one more to the second", m.sent)
+		t.Fatalf("responses %v, want one more to the second peer", m.sent)
 	}
 }
 
-// A read without a leader fails once the patience of the group has run out, and not before.
+// Without a leader, a read fails after Patience and not earlier.
 func TestReadGivesUp(t *testing.T) {
 	t.Parallel()
 	q, m := newReads()
@@ -60,18 +61,17 @@ func TestReadGivesUp(t *testing.T) {
 	for m.now < q.Patience {
 		q.Tick(id.PeerID{})
 		if len(m.out.Reads) > 0 {
-			t.Fatalf("gave up after %v", m.now)
+			t.Fatalf("failed after %v", m.now)
 		}
 		m.now += time.Second
 	}
 	q.Tick(id.PeerID{})
 	if len(m.out.Reads) != 1 || m.out.Reads[0].OK {
-		t.Fatalf("answers %+v, want one failure", m.out.Reads)
+		t.Fatalf("results %+v, want one failure", m.out.Reads)
 	}
 }
 
-// An answer serves the reads that were asked for before as well. So after a new path to the leader, or silence, one
-// question is enough.
+// A response also serves all earlier requests, so one request is enough after a path change or a timeout.
 func TestLastQuestionServesAll(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
@@ -86,30 +86,30 @@ func TestLastQuestionServesAll(t *testing.T) {
 		return n
 	}
 	if n := questions(); n != 100 {
-		t.Fatalf("%d questions, want 100", n)
+		t.Fatalf("%d requests, want 100", n)
 	}
 	q.Flush(leader, Path{Bond: 1})
 	if n := questions(); n != 0 {
-		t.Errorf("%d more questions on the same path", n)
+		t.Errorf("%d more requests on the same path", n)
 	}
 	q.Flush(leader, Path{Bond: 2})
 	if n := questions(); n != 1 {
-		t.Errorf("%d questions on a new path, want 1", n)
+		t.Errorf("%d requests on a new path, want 1", n)
 	}
 	m.now += 2 * q.Heartbeat
 	q.Tick(leader)
 	q.Tick(leader)
 	if len(m.sent) != 1 {
-		t.Fatalf("%d questions after silence, want 1", len(m.sent))
+		t.Fatalf("%d requests after a timeout, want 1", len(m.sent))
 	}
 	q.Answered(m.sent[0].Message.(*wire.Read).ID, 7)
 	if len(m.out.Reads) != 100 || len(q.asked) != 0 {
-		t.Errorf("%d reads were answered, and %d groups wait", len(m.out.Reads), len(q.asked))
+		t.Errorf("%d reads were served, and %d batches are waiting", len(m.out.Reads), len(q.asked))
 	}
 }
 
-// The last voter repeats a round that waits for voters which were removed since, also when no other read
-// comes. A late answer to the old round says nothing about the reads that came since.
+// The last remaining voter restarts a round that is waiting for removed voters, even if no new read arrives. A late
+// response to the old round does not confirm later reads.
 func TestReadRoundOutlivesVoters(t *testing.T) {
 	t.Parallel()
 	a, b := id.PeerID{2}, id.PeerID{3}
@@ -122,9 +122,9 @@ func TestReadRoundOutlivesVoters(t *testing.T) {
 		t.Fatal("no new round")
 	}
 	if q.Confirmed(first, 5, 0); len(m.sent) != 0 {
-		t.Fatalf("the answer to the first round ended the second: %+v", m.sent)
+		t.Fatalf("the response to the first round finished the second: %+v", m.sent)
 	}
 	if q.Confirmed(second, 6, 0); len(m.sent) != 2 {
-		t.Fatalf("answers %+v, want one to each", m.sent)
+		t.Fatalf("responses %+v, want one to each peer", m.sent)
 	}
 }

@@ -9,56 +9,56 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Session is the calls of this node, in order, numbered from one. The calls before next have been sent to the
-// present leader. Whatever happens to leaders, links, memberships and histories, the log takes each number once and in
-// order.
+// Session holds this node's pending calls in order. Sequence numbers start at 1. The log accepts each number once and
+// in order, across any changes of leader, link, membership or history.
 //
-// A link keeps the order of messages, so a call is sent once on each path to a leader. It can still be lost: the link
-// refuses a message while it is full, and a leader drops calls that it has no room for. Then the next message does not
-// Follow on what the leader has, and the leader says with an Expect from which call on it needs them again. If there is
-// no next message, an empty one asks.
+// Links preserve the order of messages, so a call is sent once per [Path]. It can still be lost, because a full link or
+// a full leader queue drops it. The leader then sees a gap in the next message and responds with a wire.Expect that
+// names the first missing call. If there is no next message, the session sends an empty probe.
 type Session struct {
 	*Env
-	ID       uint64 // names it in the log
-	calls    []ownCall
-	room     []ownCall // that calls are part of
-	base     uint64    // number of calls[0]
+	ID    uint64 // identifies the session in the log
+	calls []ownCall
+	room  []ownCall // backing array of calls
+	base  uint64    // sequence number of calls[0]
+	// next is the index in calls of the first call that was not sent to the current leader.
 	next     int
-	bytes    int  // of calls
-	flying   int  // bytes of the calls before next
+	bytes    int  // total payload size of calls
+	flying   int  // payload size of the calls before next
 	detached Load // see Detached
 	path     Path // on which the calls before next were sent
-	attempt  uint64
-	flight   flight
-	moved    time.Duration // last progress, or question for it
-	types    wire.Types    // that calls are written for; empty: not known yet, if the program has types
+	// attempt counts rewinds, so that outdated Expect messages can be ignored.
+	attempt uint64
+	flight  flight
+	moved   time.Duration // time of the last progress or probe
+	types   wire.Types    // types that payloads are encoded for; empty if unknown or untyped
 }
 
-// ownCall is one call of the session.
+// pendingCall is one call of the session.
 type ownCall struct {
-	call  *Call // nil once the driver has its outcome
+	call  *Call // nil once the driver has the outcome
 	item  wire.Item
 	feed  bool
-	sent  bool // at some time, to some leader
-	apart bool // and to a history that may have taken it without this member
+	sent  bool // whether the call was ever sent to a leader
+	apart bool // whether a history that this member has left may have accepted it
 	since time.Duration
 }
 
-// NewSession returns the session of a member, which names it in the log.
+// NewSession returns a session with the given ID.
 func NewSession(of *Env, id uint64) Session { return Session{Env: of, ID: id, base: 1} }
 
-// Detached returns what the session holds of calls whose outcome the driver has.
+// Detached returns the load of the calls that the session still holds although the driver has their outcome.
 func (s *Session) Detached() Load { return s.detached }
 
-// Path is what messages to the leader depend on: those that were sent on another path may be lost.
+// Path identifies the route to the leader. Messages that were sent on a different path may be lost.
 type Path struct{ Member, Leader, Term, Bond uint64 }
 
 const (
-	forwardMost  = 256 << 10              // bounds one message of forwarded calls
-	progressMost = 500 * time.Millisecond // without progress, after which the leader is asked whether it has the calls
+	forwardMost  = 256 << 10              // limit on one message of forwarded calls
+	progressMost = 500 * time.Millisecond // time without progress after which the leader is probed
 )
 
-// Submit takes a call in, if there is room for it.
+// Submit adds a call to the session, or fails it if it exceeds a limit.
 func (s *Session) Submit(c *Call) {
 	payload := c.Payload
 	if c.Types != s.types && s.types != "" {
@@ -87,10 +87,10 @@ func (s *Session) Submit(c *Call) {
 	s.bytes += len(payload)
 }
 
-// roomKept is the number of calls for which an idle session keeps memory.
+// maxIdleBuffer is the number of calls for which an idle session keeps memory.
 const roomKept = 64
 
-// makeRoom lets one more call be appended. Calls leave at the front, so there may be room before them.
+// makeRoom makes room for one more call. Calls are removed from the front, so it reuses that space if possible.
 func (s *Session) makeRoom() {
 	if n := len(s.calls); 2*n > cap(s.room) || n == 0 {
 		s.room = make([]ownCall, max(4*n, 4))
@@ -99,8 +99,7 @@ func (s *Session) makeRoom() {
 	clear(s.room[len(s.calls):])
 }
 
-// Cancel takes back a call that was not sent yet; the caller no longer hears of one that was, and it stays in the
-// session.
+// Cancel removes a call that was not sent yet. A call that was sent fails with FailedUnknown and stays in the session.
 func (s *Session) Cancel(c *Call) {
 	i := slices.IndexFunc(s.calls, func(o ownCall) bool { return o.call == c })
 	switch {
@@ -113,13 +112,13 @@ func (s *Session) Cancel(c *Call) {
 	}
 }
 
-// Refuse tells the driver that a call has ended without an effect that is known here.
+// Fail reports the failure of a call to the driver.
 func (s *Session) Refuse(c *Call, why Failure) {
 	out := s.Of.Out()
 	out.Failed = append(out.Failed, Failed{Call: c, Reason: why})
 }
 
-// fail does the same with a call that stays in the session, if the driver does not have its outcome.
+// failAndDetach fails a call that stays in the session, unless the driver already has its outcome.
 func (s *Session) fail(c *ownCall, why Failure) {
 	if c.call != nil {
 		s.Refuse(c.call, why)
@@ -127,23 +126,23 @@ func (s *Session) fail(c *ownCall, why Failure) {
 	}
 }
 
-// detach notes that the driver has the outcome of a call. The call stays in the session until the log has it, since the
-// calls after it follow on its number.
+// detach records that the driver has the outcome of a call. The call stays in the session until it is in the log,
+// because later calls continue its sequence number.
 func (s *Session) detach(c *ownCall) {
 	c.call = nil
 	s.detached.Calls++
 	s.detached.Bytes += len(c.item.Payload)
 }
 
-// drop takes a call out that was never sent.
+// drop removes a call that was never sent.
 func (s *Session) drop(i int) {
 	s.setNext(min(s.next, i))
 	s.bytes -= len(s.calls[i].item.Payload)
 	s.calls = slices.Delete(s.calls, i, i+1)
 }
 
-// rewrite returns the payload of a call that was never sent as it is written for the types of the log, nil if they have
-// no place for its commands.
+// rewrite re-encodes the payload of an unsent call for the types of the log. It returns nil if those types cannot
+// represent the commands.
 func (s *Session) rewrite(c *Call, payload []byte) []byte {
 	if s.Rewrite == nil {
 		return nil
@@ -154,14 +153,14 @@ func (s *Session) rewrite(c *Call, payload []byte) []byte {
 	return payload
 }
 
-// outdated hands a call back whose commands have no place in the types of the log.
+// failOutdated fails a call whose commands the types of the log cannot represent.
 func (s *Session) outdated(c *Call) {
 	c.Types = s.types
 	s.Refuse(c, FailedOutdated)
 }
 
-// Follow has calls written for the types in the log. They keep their order. Those that were sent stay as they are: the
-// types in force have a place for them.
+// SetTypes re-encodes the unsent calls for the types of the log, and keeps their order. Sent calls are left unchanged,
+// because the active types can represent them.
 func (s *Session) Follow(types wire.Types) {
 	if types == "" || s.types == types {
 		return
@@ -182,7 +181,7 @@ func (s *Session) Follow(types wire.Types) {
 	}
 }
 
-// SpellOut has all calls name their types in full, for a log with other ones, which are not known yet.
+// ExpandTypes makes all payloads carry their full type, in preparation for a log whose types are not known yet.
 func (s *Session) SpellOut() {
 	s.goBack(0)
 	for i := range s.calls {
@@ -197,10 +196,10 @@ func (s *Session) SpellOut() {
 	s.types = ""
 }
 
-// waits reports whether calls cannot be sent, since the log does not say yet which types they are to be written for.
+// awaitsTypes reports whether calls cannot be sent because the types of the log are not known yet.
 func (s *Session) waits() bool { return s.types == "" && s.Typed }
 
-// setNext moves next.
+// setNext sets next and updates inFlightBytes.
 func (s *Session) setNext(to int) {
 	for ; s.next < to; s.next++ {
 		s.flying += len(s.calls[s.next].item.Payload)
@@ -210,15 +209,15 @@ func (s *Session) setNext(to int) {
 	}
 }
 
-// goBack has calls sent again.
+// rewind schedules the calls from index to onward for resending.
 func (s *Session) goBack(to int) {
 	s.setNext(min(s.next, to))
 	s.attempt++
 	s.flight.forget()
 }
 
-// Settle ends the call of the given number, which is the oldest: the log holds it, and it is about to be applied here.
-// It returns what the driver waits for, nil if it does not.
+// Commit removes the oldest call, which has the given sequence number and is about to be applied locally. It returns
+// the call, or nil if the driver is not waiting for it.
 func (s *Session) Settle(number uint64) *Call {
 	s.moved = s.Of.Now()
 	if len(s.calls) == 0 || number != s.base {
@@ -248,7 +247,8 @@ func (s *Session) Settle(number uint64) *Call {
 	return c.call
 }
 
-// Skip ends the calls up to the given number: a state that was installed contains them, and their answers are not known.
+// Skip removes the calls up to the given sequence number, because an installed snapshot contains them. Their results
+// are unknown.
 func (s *Session) Skip(number uint64) {
 	for len(s.calls) > 0 && s.base <= number {
 		if c := s.Settle(s.base); c != nil {
@@ -258,11 +258,11 @@ func (s *Session) Skip(number uint64) {
 	s.base = max(s.base, number+1)
 }
 
-// Lost reports whether the log, which has calls up to a number, does not know the session any more: the group has
-// forgotten it, or the history that it was part of was not taken over.
+// Lost reports whether the log has lost the session, given the session's last sequence number in the log. That happens
+// if the group has expired the session or has not merged the session's history.
 func (s *Session) Lost(number uint64) bool { return s.base > 1 && number+1 < s.base }
 
-// Renew begins a new session, for the calls that were never sent. What became of the others cannot be told.
+// Renew starts a new session with the calls that were never sent. The other calls fail with FailedUnknown.
 func (s *Session) Renew(id uint64) {
 	for i := range s.calls {
 		if s.calls[i].sent {
@@ -277,22 +277,23 @@ func (s *Session) Renew(id uint64) {
 	}
 }
 
-// Part notes that this member leaves a history before its end: that may take the calls that were sent to it.
+// LeaveHistory records that this member leaves a history that continues, and that may therefore still commit the sent
+// calls.
 func (s *Session) Part() {
 	for i := range s.calls {
 		s.calls[i].apart = s.calls[i].sent
 	}
 }
 
-// Unsend has calls count as never sent, since the present history has ended without them. Those that an earlier one may
-// have taken still count as sent.
+// MarkUnsent marks calls as never sent, because the current history has terminated without them. Calls that an earlier
+// history may have accepted remain marked as sent.
 func (s *Session) Unsend() {
 	for i := range s.calls {
 		s.calls[i].sent = s.calls[i].apart
 	}
 }
 
-// End ends all calls: those that were sent to a leader, and those that were not.
+// FailAll fails all calls, with one failure for sent calls and another for unsent calls.
 func (s *Session) End(sent, unsent Failure) {
 	for i := range s.calls {
 		why := unsent
@@ -305,9 +306,10 @@ func (s *Session) End(sent, unsent Failure) {
 	s.calls, s.bytes, s.detached = nil, 0, Load{}
 }
 
+// Idle reports whether the session holds no calls.
 func (s *Session) Idle() bool { return len(s.calls) == 0 }
 
-// Flush sends calls that another leader does not have yet.
+// Flush forwards unsent calls to a remote leader, as far as the send window allows.
 func (s *Session) Flush(leader id.PeerID, at Path) {
 	if len(s.calls) == 0 || leader == s.Self || s.waits() {
 		return
@@ -333,13 +335,13 @@ func (s *Session) Flush(leader id.PeerID, at Path) {
 	}
 }
 
-// forward returns a message for the calls from next on. Without any it asks whether those before have arrived.
+// forward returns a message for the calls from next onward. Without items, the message is a probe.
 func (s *Session) forward() *wire.Forward {
 	return &wire.Forward{HistoryID: s.Of.HistoryID(), Member: s.Of.Member(), Session: s.ID, First: s.base + uint64(s.next), Attempt: s.attempt}
 }
 
-// Enqueue puts the calls in line where this member leads. have is the number of the last one that the log and the line
-// hold.
+// Enqueue adds the calls to this member's own leader queue. have is the session's last sequence number in the log and
+// the queue.
 func (s *Session) Enqueue(q *Queue, have uint64) {
 	s.setNext(int(min(have+1-s.base, uint64(len(s.calls)))))
 	if s.next >= len(s.calls) {
@@ -358,13 +360,13 @@ func (s *Session) Enqueue(q *Queue, have uint64) {
 	}
 }
 
-// Acked ends the feeds among the calls from number first on, which the leader's log has; the first of them has the
-// given user index.
+// Acked completes the Feed calls among the given range of sequence numbers, which the leader has appended. at is the
+// user index of the first call in the range.
 func (s *Session) Acked(first, calls uint64, at Index) {
 	s.moved = s.Of.Now()
 	for n := first; n < first+calls && n < s.base+uint64(len(s.calls)); n++ {
 		if n < s.base {
-			return // applied meanwhile, so the counts before are gone; applying has ended the calls
+			return // already applied, so the command counts are gone; applying completes the calls
 		}
 		c := &s.calls[n-s.base]
 		if c.feed && c.call != nil {
@@ -376,16 +378,16 @@ func (s *Session) Acked(first, calls uint64, at Index) {
 	}
 }
 
-// Missed sends calls again from a number on, since the leader lacks them. It reports that for every message that came
-// after the loss; the first time counts.
+// OnExpect resends calls from the first call that the leader is missing. The leader sends an Expect for every message
+// after the loss, and only the first Expect has an effect.
 func (s *Session) Missed(m *wire.Expect) {
 	if m.Attempt == s.attempt && m.Next >= s.base && m.Next-s.base < uint64(s.next) {
 		s.goBack(int(m.Next - s.base))
 	}
 }
 
-// Tick asks the leader for calls that made no progress. If none takes calls, since the given time, it ends those that
-// have waited too long.
+// Tick probes the leader if calls make no progress. If accepting is false, no leader has accepted calls since the given
+// time, and Tick fails the calls that have timed out.
 func (s *Session) Tick(leader id.PeerID, takes bool, since time.Duration) {
 	if takes {
 		if leader != s.Self && s.next > 0 && s.Of.Now()-s.moved >= progressMost {

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// lone is a member that has bonds to some peers, and nothing else of a member.
+// fakeMember is a Member that records the messages sent to its bonded peers.
 type lone struct {
 	now   time.Duration
 	bonds []id.PeerID
@@ -51,7 +51,7 @@ func newSession(calls int, peers ...id.PeerID) (*Session, *lone) {
 	return &s, m
 }
 
-// forwarded returns the calls that were sent since the last time, by number.
+// forwarded returns the sequence numbers of the calls that were sent since its last call.
 func (m *lone) forwarded() (numbers []uint64) {
 	for _, e := range m.sent {
 		f := e.Message.(*wire.Forward)
@@ -89,13 +89,13 @@ func TestCallsAreSentOncePerPath(t *testing.T) {
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent on the same path", m.forwarded(), []uint64{4})
 	if c := s.Settle(1); c == nil || string(c.Payload) != "1" {
-		t.Errorf("the log has call 1, and the driver hears of %+v", c)
+		t.Errorf("Commit(1) = %+v, want the first call", c)
 	}
 	s.Flush(leader, Path{Term: 2})
 	expect(t, "sent on another path", m.forwarded(), []uint64{2, 3, 4})
 }
 
-// A leader that lacks calls gets them again from there on, once for each loss.
+// Calls are resent from the first call that the leader is missing, once per loss.
 func TestMissedCallsAreSentAgain(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
@@ -106,18 +106,17 @@ func TestMissedCallsAreSentAgain(t *testing.T) {
 	s.Missed(lost)
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent after a loss", m.forwarded(), []uint64{3, 4})
-	s.Missed(lost) // it was said of each message that came after the loss
+	s.Missed(lost) // the leader reports the loss for each later message
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent after the same loss", m.forwarded(), []uint64(nil))
 	for _, next := range []uint64{0, 5, 1 << 60} {
 		s.Missed(&wire.Expect{Next: next, Attempt: s.attempt})
 	}
 	s.Flush(leader, Path{Term: 1})
-	expect(t, "sent after losses that cannot be", m.forwarded(), []uint64(nil))
+	expect(t, "sent after impossible losses", m.forwarded(), []uint64(nil))
 }
 
-// Without a leader calls fail once the patience of the group has run out: those that were sent may have happened, and
-// keep their number.
+// Without a leader, calls fail after Patience. Sent calls have an unknown outcome and keep their sequence numbers.
 func TestCallsGiveUp(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
@@ -126,18 +125,18 @@ func TestCallsGiveUp(t *testing.T) {
 	s.Submit(&Call{Count: 1})
 	m.now = s.Patience - time.Second
 	s.Tick(id.PeerID{}, false, 0)
-	expect(t, "before the time", m.outcomes(), []Failure(nil))
+	expect(t, "before the timeout", m.outcomes(), []Failure(nil))
 	m.now = s.Patience
 	s.Tick(id.PeerID{}, false, 0)
-	expect(t, "after it", m.outcomes(), []Failure{FailedOffline, FailedUnknown, FailedUnknown})
-	expect(t, "what stays in the session", []int{len(s.calls), s.detached.Calls, s.detached.Bytes}, []int{2, 2, 2})
+	expect(t, "after the timeout", m.outcomes(), []Failure{FailedOffline, FailedUnknown, FailedUnknown})
+	expect(t, "calls left in the session", []int{len(s.calls), s.detached.Calls, s.detached.Bytes}, []int{2, 2, 2})
 	if s.Settle(1) != nil || s.Settle(2) != nil || !s.Idle() || s.bytes != 0 || s.detached != (Load{}) {
-		t.Errorf("after the log has both calls: %+v", s)
+		t.Errorf("after both calls were committed: %+v", s)
 	}
 }
 
-// A log that has forgotten the session gets a new one. What was sent in the old one has an unknown outcome, and the
-// rest is sent again.
+// If the log has lost the session, a new session starts. Sent calls have an unknown outcome, and the other calls are
+// sent in the new session.
 func TestForgottenSession(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
@@ -146,7 +145,7 @@ func TestForgottenSession(t *testing.T) {
 	s.Settle(1)
 	s.Submit(&Call{Count: 1, Payload: []byte("new")})
 	if s.Lost(1) || !s.Lost(0) {
-		t.Fatalf("lost with the call in the log %v, without it %v", s.Lost(1), s.Lost(0))
+		t.Fatalf("Lost(1) = %v, Lost(0) = %v, want false and true", s.Lost(1), s.Lost(0))
 	}
 	s.Renew(6)
 	expect(t, "outcomes", m.outcomes(), []Failure{FailedUnknown, FailedUnknown})
@@ -158,8 +157,8 @@ func TestForgottenSession(t *testing.T) {
 	expect(t, "sent in the new session", m.forwarded(), []uint64{1})
 }
 
-// Calls that a member has written for the types of one history can be read in any other one, also if the member never got
-// as far in the log as to find these types there.
+// Calls that were encoded for the types of one history can be decoded in any other history, even if the member has not
+// seen those types in that history's log.
 func TestCallsForAnotherHistory(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
@@ -169,7 +168,7 @@ func TestCallsForAnotherHistory(t *testing.T) {
 	s.Follow(types)
 	s.Submit(&Call{Count: 1, Payload: append(types.Head("2"), "call"...), Types: types})
 	s.Flush(leader, Path{Leader: 2})
-	s.Follow("") // the next leader has not said which types there are
+	s.Follow("") // the types of the next leader are not known yet
 	s.SpellOut()
 	head, call := wire.CutHead(s.calls[0].item.Payload)
 	if written, ok := wire.Types("").Add("1").TypeOf(head); !ok || written != "2" || string(call) != "call" {
@@ -181,12 +180,12 @@ func TestSessionLimits(t *testing.T) {
 	t.Parallel()
 	s, m := newSession(0)
 	s.MaxPendingCalls, s.MaxPendingBytes, s.MaxEntryBytes = 3, 10, 20
-	for _, size := range []int{21, 12, 1} { // one call alone may exceed the limit of all
+	for _, size := range []int{21, 12, 1} { // a single call may exceed MaxPendingBytes
 		s.Submit(&Call{Count: 1, Payload: make([]byte, size)})
 	}
 	expect(t, "by size", m.outcomes(), []Failure{FailedTooLarge, FailedOverloaded})
 	s.End(FailedUnknown, FailedClosed)
-	expect(t, "at the end", m.outcomes(), []Failure{FailedClosed})
+	expect(t, "after FailAll", m.outcomes(), []Failure{FailedClosed})
 	for range 4 {
 		s.Submit(&Call{Count: 1})
 	}
@@ -201,7 +200,7 @@ func newQueue(peers ...id.PeerID) (*Queue, *lone) {
 	return q, m
 }
 
-// drain puts all that waits into entries, and returns the calls in them by session and number.
+// drain encodes all queued calls into entries, and returns the calls as "session:number".
 func (q *Queue) drain(t interface{ Fatalf(string, ...any) }) (calls []string, entries int, at []Index) {
 	for ; len(q.runs) > 0; entries++ {
 		data, runs, part := q.Entry(0)
@@ -225,7 +224,7 @@ func forwardOf(session, first uint64, calls, size int) *wire.Forward {
 	return m
 }
 
-// A leader takes each call of a session once, and in order, whatever is sent twice or lost on the way.
+// A leader accepts each call of a session once and in order, despite duplicate and lost messages.
 func TestQueueTakesEachCallOnce(t *testing.T) {
 	t.Parallel()
 	from := id.PeerID{2}
@@ -238,17 +237,17 @@ func TestQueueTakesEachCallOnce(t *testing.T) {
 	expect(t, "calls", calls, []string{"7:1", "7:2", "7:3"})
 	expect(t, "user indices", at, []Index{1, 5})
 	if len(m.sent) != 1 || m.sent[0].Message.(*wire.Expect).Next != 4 {
-		t.Errorf("after a gap the sender hears %+v", m.sent)
+		t.Errorf("after a gap the sender received %+v", m.sent)
 	}
 	q.Take(from, forwardOf(7, 3, 2, 1))
 	calls, _, _ = q.drain(t)
-	expect(t, "calls behind those in the log", calls, []string{"7:4"})
+	expect(t, "calls that continue the log", calls, []string{"7:4"})
 	if q.bytes != 0 || len(q.lasts) != 0 || !q.Idle() {
 		t.Errorf("an empty queue has %d bytes, numbers %v", q.bytes, q.lasts)
 	}
 }
 
-// An entry takes what fits, and a run that does not is continued in the next one.
+// Entries respect the size limit, and a run that does not fit continues in the next entry.
 func TestEntriesAreBounded(t *testing.T) {
 	t.Parallel()
 	from := id.PeerID{2}
@@ -266,7 +265,7 @@ func TestEntriesAreBounded(t *testing.T) {
 	expect(t, "user indices", at, []Index{1, 7, 13, 19, 21})
 }
 
-// A leader that does not know the end of its log yet keeps what comes, up to a limit. A full queue takes nothing more.
+// A leader defers a limited number of messages until it knows the tail of its log. A full queue drops further calls.
 func TestQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	from := id.PeerID{2}
@@ -276,7 +275,7 @@ func TestQueueIsBounded(t *testing.T) {
 		q.Take(from, forwardOf(7, 1, 1, 1))
 	}
 	if early := q.Reset(End{Calls: member.NewSessions(0)}); len(early) != earlyMost || q.Fresh {
-		t.Errorf("%d came early, fresh %v", len(early), q.Fresh)
+		t.Errorf("%d messages deferred, TailUnknown %v", len(early), q.Fresh)
 	}
 	for n := range uint64(70) {
 		q.Take(from, forwardOf(7, n+1, 1, 1<<20))
@@ -285,6 +284,6 @@ func TestQueueIsBounded(t *testing.T) {
 		t.Errorf("%d bytes in %d runs", q.bytes, len(q.runs))
 	}
 	if len(m.sent) != 0 {
-		t.Errorf("a full queue asks for more: %+v", m.sent[0])
+		t.Errorf("a full queue requested more calls: %+v", m.sent[0])
 	}
 }

@@ -6,56 +6,56 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Outcomes is what became of calls and reads.
+// Outcomes holds the results of calls and reads.
 type Outcomes struct {
 	Acked  []Ack
 	Failed []Failed
 	Reads  []ReadReady
 }
 
-// Call is one local Execute or Feed: Count commands, encoded back to back in Payload as the host's codec wants them.
-// The engine looks only at what Payload begins with, see [wire.Types]. A call is atomic in the log: its commands occupy
-// consecutive user indices. The host must not change a Call after Submit and before its end.
+// Call is one local Execute or Feed. Payload holds Count commands in the driver's encoding, and the engine reads only
+// its type prefix; see [wire.Types]. A call is atomic in the log, so its commands have consecutive user indices. The
+// driver must not modify a Call between Submit and its completion.
 type Call struct {
 	Count   int
-	Payload []byte        // of a Feed: never to be changed; of others: not before the call has ended
-	Types   wire.Types    // that Payload was written for; set by the engine if the call fails with FailedOutdated
-	Feed    bool          // done when the leader has appended it, or applied here if that is known first
-	Since   time.Duration // clock when its caller made it, zero: when it is submitted
-	Trace   *wire.Trace   // nil: the call is not traced
+	Payload []byte        // the payload of a Feed must not be modified even after completion
+	Types   wire.Types    // types that Payload is encoded for; updated by the engine on FailedOutdated
+	Feed    bool          // complete the call when the leader has appended it, or when it is applied if that is sooner
+	Since   time.Duration // time at which the call was made; zero means the time of Submit
+	Trace   *wire.Trace   // nil if the call is not traced
 	Host    any           // the driver's own data, returned with the call
 }
 
-// Failure says why a call ended without being applied here.
+// Failure is the reason why a call finished without being applied on this member.
 type Failure uint8
 
 const (
-	// NotApplied outcomes: the call never entered a log and never will.
+	// With the following failures, the call was not applied and never will be.
 	FailedOffline    Failure = iota + 1 // no leader within Patience
 	FailedTooLarge                      // exceeds MaxEntryBytes
 	FailedOverloaded                    // the session window is full
 	FailedCancelled                     // Cancel came before it was sent
 	FailedClosed                        // the group closed before it was sent
-	FailedFenced                        // the log takes no commands any more, see Fence
-	FailedOutdated                      // the payload is to be written again, for the call's Types
-	// FailedUnknown: the call was sent; it may have been applied, or still be applied, at most once.
+	FailedFenced                        // the log no longer accepts commands
+	FailedOutdated                      // the payload must be re-encoded for the call's Types
+	// FailedUnknown means that the call was sent. It may have been applied or may still be applied, at most once.
 	FailedUnknown
 )
 
 // Index is a user index: the number of commands in a log prefix. The first command has index 1.
 type Index = uint64
 
-// Load is a number of calls and the bytes of their payloads.
+// Load is a number of calls and the total size of their payloads in bytes.
 type Load struct{ Calls, Bytes int }
 
-// Ack ends a Feed call: the leader has appended it at user indices First to First+Count-1. They are final unless
-// leadership changes before the commit.
+// Ack completes a Feed call that the leader has appended at user indices First to First+Count-1. The indices are final
+// unless the leader changes before the commit.
 type Ack struct {
 	Call  *Call
 	First Index
 }
 
-// Failed ends a call without effect known here.
+// Failed reports a failed call.
 type Failed struct {
 	Call   *Call
 	Reason Failure
@@ -65,15 +65,15 @@ type Failed struct {
 type Read struct {
 	Host any // the driver's own data, returned with the read
 
-	// Unanswered says that the driver has asked for the read by itself, and had no answer in time. The next round then
-	// asks all voters.
+	// DirectTimedOut reports that the driver tried to confirm the read itself and received no response in time. The
+	// next round then includes all voters.
 	Unanswered bool
 
 	since time.Duration
 }
 
-// ReadReady answers a read: the local state serves it once RaftIndex is applied. OK is false when no leader
-// confirmed it within Patience.
+// ReadReady is the result of a read. The local state can serve the read once RaftIndex is applied. OK is false if no
+// leader confirmed the read within Patience.
 type ReadReady struct {
 	Read      *Read
 	OK        bool

@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// alarm wakes the loop at a time that the engine has asked for, see [core.Output].Again. The engine asks with each strong
-// read, and nearly always needs it no more a moment later. So a timer that runs is left alone, and looks at its end for
-// what was asked for last: that is cheaper than to set it for each read.
+// wakeTimer calls a function at a deadline, such as [core.Output].FlushAt. The engine sets a deadline for each strong
+// read and almost always clears it soon afterward. Resetting a timer that often is expensive, so a running timer is
+// left alone and checks the latest deadline when it fires.
 type alarm struct {
 	now  func() time.Duration
-	wake func() // called by a goroutine of the timer
+	wake func() // called on the timer's goroutine
 
 	mu    sync.Mutex    // guards all following fields
-	at    time.Duration // clock of the wake, zero: there is none
-	timer *time.Timer   // nil before the first alarm
-	runs  bool          // the timer does
+	at    time.Duration // time of the next wakeup; zero if there is none
+	timer *time.Timer   // nil until the first deadline is set
+	runs  bool          // whether timer is running
 	over  bool
 }
 
-// set replaces the time of the wake, zero for none.
+// set replaces the deadline. Zero clears it.
 func (a *alarm) set(at time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -28,7 +28,7 @@ func (a *alarm) set(at time.Duration) {
 	}
 }
 
-// startLocked has the timer run until the time of the wake.
+// startLocked starts the timer if there is a deadline.
 func (a *alarm) startLocked() {
 	a.runs = a.at != 0 && !a.over
 	switch wait := a.at - a.now(); {
@@ -40,7 +40,7 @@ func (a *alarm) startLocked() {
 	}
 }
 
-// ring is the end of the timer.
+// fire calls wake if the deadline has passed, and restarts the timer otherwise.
 func (a *alarm) ring() {
 	a.mu.Lock()
 	due := a.at != 0 && a.at <= a.now() && !a.over
@@ -54,7 +54,7 @@ func (a *alarm) ring() {
 	}
 }
 
-// end has no wake follow.
+// stop cancels all future wakeups.
 func (a *alarm) end() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

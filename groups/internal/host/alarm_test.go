@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// The loop is woken at the time that was asked for last, and not for those before.
+// The timer fires at the latest deadline and ignores earlier deadlines.
 func TestAlarm(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -30,7 +30,7 @@ func TestAlarm(t *testing.T) {
 		at := now()
 		a.set(at + 2*time.Millisecond)
 		a.set(0)
-		expect("taken back")
+		expect("cleared")
 		at = now()
 		a.set(at + 2*time.Millisecond)
 		a.set(0)
@@ -44,7 +44,7 @@ func TestAlarm(t *testing.T) {
 	})
 }
 
-// An engine that asks for it is flushed again although nothing happens.
+// The engine is flushed at its deadline even if no event occurs.
 func TestEngineIsFlushedAgain(t *testing.T) {
 	t.Parallel()
 	var g *Group

@@ -10,49 +10,49 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// order is something for the applier to do: put the machine back to its beginning, or apply a run.
+// applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.
 type order struct {
 	reset   bool
-	keep    *transfer.FinalState // for a reset: takes the state first
+	keep    *transfer.FinalState // for a reset: if not nil, captures the state before the reset
 	epoch   uint64
 	run     core.Apply
-	fetched *transfer.Prepared // for a run that installs a snapshot
-	between *between           // instead of a run
+	fetched *transfer.Prepared // the snapshot that run installs, if any
+	between *between           // if not nil, replaces run
 }
 
 // Limits of the applier.
 const (
-	applyChunk = 512       // commands applied under one hold of the machine's lock
-	backlogMax = 256 << 10 // bytes applied before the engine is woken to hear of it
+	applyChunk = 512       // commands applied while the state machine's lock is held
+	backlogMax = 256 << 10 // bytes applied before the engine is woken for a progress report
 )
 
-// orders is what waits for the machine, and how far the machine has come. The engine bounds it: what it hands out it
-// counts until it is told that it is applied.
+// applyQueue holds the tasks for the applier and tracks its progress. The queue is bounded by the engine, which counts
+// delivered entries until they are reported as applied.
 //
-// Group.mu guards all of it, and is held while a method is called.
+// Group.mu guards all fields and must be held to call the methods.
 type orders struct {
-	queue []order // in the order in which they are carried out
-	spare []order // empty, the next queue
+	queue []order // in execution order
+	spare []order // empty slice that becomes tasks after the next dequeue
 
-	applying bool // a goroutine is the applier, or has been asked to be
-	closed   bool // the machine is not called any more
+	applying bool // whether an applier is running or about to start
+	closed   bool // whether the state machine must not be called anymore
 
-	epoch    uint64 // counts the histories that the engine has been part of
-	applied  uint64 // raft index of the present history up to which the machine has applied
-	reported uint64 // what of it the engine knows
-	backlog  int    // bytes applied since the engine was last told
-	eager    bool   // the engine waits for progress: it is offline, or the member leaves
+	epoch    uint64 // incremented each time the engine enters a new history
+	applied  uint64 // raft index of the last applied entry in the current history
+	reported uint64 // value of applied that was last reported to the engine
+	backlog  int    // bytes applied since that report
+	eager    bool   // report progress immediately, because the member is offline or leaving
 }
 
-// add puts orders behind those that wait.
+// add appends tasks to the queue. It discards them if the queue is closed.
 func (o *orders) add(next ...order) {
 	if !o.closed {
 		o.queue = append(o.queue, next...)
 	}
 }
 
-// claim makes the caller's side responsible for an applier. It returns false if there is one already, and if nothing
-// waits.
+// claim reports whether the caller must run an applier. It returns false if an applier is already running or the queue
+// is empty.
 func (o *orders) claim() bool {
 	if o.applying || o.closed || len(o.queue) == 0 {
 		return false
@@ -61,8 +61,8 @@ func (o *orders) claim() bool {
 	return true
 }
 
-// take returns what waits, and takes back the orders that it returned before, if any, for their memory. If nothing waits
-// it returns nil, and the caller is the applier no more.
+// dequeue removes and returns all tasks. done is the result of the previous call, or nil, and its memory is reused. If
+// the queue is empty, dequeue returns nil and the caller stops being the applier.
 func (o *orders) take(done []order) []order {
 	if done != nil {
 		o.spare = done[:0]
@@ -76,46 +76,47 @@ func (o *orders) take(done []order) []order {
 	return next
 }
 
-// passed notes that all up to a raft index of a history is applied.
+// markApplied records that all entries up to a raft index are applied. It ignores earlier epochs.
 func (o *orders) passed(epoch, index uint64) {
 	if epoch == o.epoch {
 		o.applied = index
 	}
 }
 
-// due reports whether the engine must hear at once of what was applied. Otherwise it hears of it with whatever comes
-// next, at the latest with the next tick.
+// reportDue reports whether the engine needs the applied index immediately. Otherwise the engine receives it with the
+// next event, or with the next tick at the latest.
 func (o *orders) due() bool {
 	return o.applied != o.reported && (o.eager || o.backlog >= backlogMax)
 }
 
-// report returns the raft index up to which the machine has applied. The caller tells the engine.
+// markReported returns the applied raft index, which the caller must pass to the engine.
 func (o *orders) report() uint64 {
 	o.reported, o.backlog = o.applied, 0
 	return o.applied
 }
 
-// begin notes that the engine is in another history, whose raft indices start again, and returns the number of that.
+// nextEpoch records that the engine has entered a new history, in which raft indices restart. It returns the new epoch.
 func (o *orders) begin() (epoch uint64) {
 	o.epoch++
 	o.applied, o.reported = 0, 0
 	return o.epoch
 }
 
-// end drops what waits, and has nothing carried out any more.
+// close discards all pending and future tasks.
 func (o *orders) end() {
 	o.closed, o.queue = true, nil
 }
 
-// applier is the part of a group that calls the machine. All its methods run on the goroutine that is the applier, see
-// the package comment.
+// applier is the part of a group that calls the state machine. Its methods run on the applier goroutine; see the
+// package comment.
 type applier struct {
 	*Group
 
-	entered *wire.Ancestry // the history that the machine knows to be in, nil before the first
+	entered *wire.Ancestry // last value passed to SetHistory; nil before the first call
 }
 
-// run carries out what waits. It returns true if the caller is to be the loop, which tells the engine.
+// run executes tasks until the queue is empty. It returns true if the caller must become the loop to report progress to
+// the engine.
 func (a *applier) run() (again bool) {
 	var done []order
 	for {
@@ -139,7 +140,7 @@ func (a *applier) run() (again bool) {
 	}
 }
 
-// carryOut does one order. It returns false if the group failed.
+// execute runs one task. It returns false if the group has failed.
 func (a *applier) carryOut(o *order) bool {
 	if o.between != nil {
 		o.between.run(a.Group)
@@ -166,14 +167,14 @@ func (a *applier) carryOut(o *order) bool {
 		return false
 	}
 	a.progress.restart()
-	if a.State().Online { // in the new history, and there was nothing to wait for
+	if a.State().Online { // already caught up with the new history
 		a.present()
 	}
 	return true
 }
 
-// applyRun applies one run in pieces, so that queries get their turn, and settles the calls in it. It returns false if
-// the group failed.
+// applyRun applies a batch and completes its local calls. It splits the batch so that queries can run in between. It
+// returns false if the group has failed.
 func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	items := run.Items
 	for len(items) > 0 {
@@ -204,7 +205,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		a.mu.Lock()
 		if a.orders.closed {
 			a.mu.Unlock()
-			return false // it took so long that no caller waits any more
+			return false // the group stopped during Apply, so no caller is waiting
 		}
 		a.orders.backlog += bytes
 		if local {
@@ -221,7 +222,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		a.progress.advance(user)
 		a.meter.applied(commands, user)
 		if local {
-			a.present() // callers see what their own commands did
+			a.present() // callers must be able to read their own writes
 			a.settleApplied(piece)
 		}
 		if failure != nil {
@@ -240,7 +241,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	return true
 }
 
-// settleApplied answers the calls among items that were applied.
+// completeApplied completes the local calls among the applied items.
 func (a *applier) settleApplied(items []core.Item) {
 	now := a.svc.now()
 	for i := range items {
@@ -257,8 +258,9 @@ func (a *applier) settleApplied(items []core.Item) {
 	}
 }
 
-// blame adds to the panic of the machine at which of the items' commands it was. It returns the items before that, which
-// were applied, and how many commands were, up to which index: more than those of the items if one was applied in part.
+// locatePanic finds the command at which the state machine panicked and records it in failure. It returns the items
+// that were applied completely, the number of applied commands, and the index of the last applied command. The last two
+// results include a partly applied item.
 func (a *applier) blame(failure error, items []core.Item) (before []core.Item, commands int, user core.Index) {
 	at := a.machine.Blame(failure, items)
 	n := 0
@@ -272,8 +274,8 @@ func (a *applier) blame(failure error, items []core.Item) (before []core.Item, c
 	return items[:n], commands, at - 1
 }
 
-// install replaces the machine by one that was fetched, or that an earlier life has saved. It returns false if the group
-// failed.
+// install replaces the state with a snapshot that was fetched or that a previous run saved. It returns false if the
+// group has failed.
 func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	var err error
 	if in.Saved != 0 {
@@ -292,15 +294,15 @@ func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	return true
 }
 
-// between is something to do between two runs of commands.
+// applierCall is a function that the applier calls between two batches of commands.
 type between struct {
 	do      func()
-	err     error // the panic of do
+	err     error // set if do panicked
 	claimed atomic.Bool
 	done    chan struct{}
 }
 
-// run calls do, unless no caller waits for it any more.
+// run calls do unless the caller has stopped waiting.
 func (b *between) run(g *Group) {
 	if b.claimed.CompareAndSwap(false, true) {
 		b.err = g.contain(b.do)
@@ -308,8 +310,8 @@ func (b *between) run(g *Group) {
 	}
 }
 
-// Between has the applier call do between two runs of commands, and returns when it has. If ctx or the group ends
-// before, do is not called.
+// RunOnApplier calls do on the applier, between two batches of commands, and waits for it to return. If ctx is done or
+// the group stops first, do is not called.
 func (g *Group) Between(ctx context.Context, do func()) error {
 	b := &between{do: do, done: make(chan struct{})}
 	g.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// runsOf returns orders for runs that end at these raft indices.
+// runsOf returns tasks for batches that end at the given raft indices.
 func runsOf(indices ...uint64) (out []order) {
 	for _, i := range indices {
 		out = append(out, order{run: core.Apply{RaftIndex: i}})
@@ -22,36 +22,36 @@ func indicesOf(all []order) (out []uint64) {
 	return out
 }
 
-// One applier at a time takes all orders that wait, in order, and is the applier until there are none. The memory of the
-// orders is used in turns, never while they are carried out.
+// A single applier dequeues all tasks in order until the queue is empty. The memory of tasks is not reused while they
+// are executed.
 func TestOrdersAreTakenInOrder(t *testing.T) {
 	t.Parallel()
 	var o orders
 	if o.claim() {
-		t.Error("an applier for no orders")
+		t.Error("claim succeeded on an empty queue")
 	}
 	o.add(runsOf(1, 2)...)
 	if !o.claim() || o.claim() {
-		t.Error("there must be one applier")
+		t.Error("claim must succeed exactly once")
 	}
 	var done []order
 	next := uint64(3)
 	for want := []uint64{1, 2}; next < 50; want = []uint64{next - 2, next - 1} {
 		got := o.take(done)
-		o.add(runsOf(next, next+1)...) // while the applier is at those that it took
+		o.add(runsOf(next, next+1)...) // while the applier executes the dequeued tasks
 		next += 2
 		if !slices.Equal(indicesOf(got), want) {
-			t.Fatalf("took %v, want %v", indicesOf(got), want)
+			t.Fatalf("dequeued %v, want %v", indicesOf(got), want)
 		}
 		clear(got)
 		done = got
 	}
 	if done = o.take(done); len(done) != 2 || o.take(done) != nil || o.applying {
-		t.Error("the applier did not end with the last order")
+		t.Error("the applier did not exit after the last task")
 	}
 }
 
-// The engine hears at once of what it waits for, and otherwise when much was applied.
+// Progress is reported immediately if the engine is waiting for it, and otherwise after many bytes.
 func TestEngineHearsOfProgress(t *testing.T) {
 	t.Parallel()
 	var o orders
@@ -64,27 +64,27 @@ func TestEngineHearsOfProgress(t *testing.T) {
 	o.eager = true
 	check("nothing was applied", false)
 	o.passed(0, 5)
-	check("the engine waits", true)
+	check("eager", true)
 	o.eager = false
-	check("it does not", false)
+	check("not eager", false)
 	o.backlog = backlogMax
-	check("much was applied", true)
+	check("many bytes applied", true)
 	if at := o.report(); at != 5 {
 		t.Errorf("reported %d, want 5", at)
 	}
-	check("it was told", false)
+	check("after the report", false)
 
 	old := o.epoch
 	if o.begin() == old || o.report() != 0 {
-		t.Error("another history begins at an index of the one before")
+		t.Error("the new epoch kept the index of the old epoch")
 	}
 	o.passed(old, 9)
 	if at := o.report(); at != 0 {
-		t.Errorf("a run of the history before moved the index to %d", at)
+		t.Errorf("a batch of the old epoch moved the index to %d", at)
 	}
 }
 
-// After the end nothing is carried out, whatever is added.
+// A closed queue returns no tasks, including tasks that are added later.
 func TestOrdersEnd(t *testing.T) {
 	t.Parallel()
 	var o orders
@@ -95,6 +95,6 @@ func TestOrdersEnd(t *testing.T) {
 	o.end()
 	o.add(runsOf(3)...)
 	if left := o.take(taken); left != nil || o.applying || len(o.queue) > 0 || o.claim() {
-		t.Errorf("%d orders are left after the end, applying %v", len(left)+len(o.queue), o.applying)
+		t.Errorf("%d tasks are left after close, applying %v", len(left)+len(o.queue), o.applying)
 	}
 }

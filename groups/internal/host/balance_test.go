@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Whichever node led which groups at first, nodes that act one after the other, in any order, come to rest soon, each
-// with at most its part and the slack, and none hands a group over after that.
+// From any initial distribution, balancing converges quickly, and no node then leads more than its share plus the
+// slack.
 func TestBalance(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -31,13 +31,13 @@ func TestBalance(t *testing.T) {
 		still := 0
 		for round := 0; still < len(nodes); round++ {
 			if round > 500 {
-				t.Fatal("they do not come to rest")
+				t.Fatal("balancing does not converge")
 			}
 			self := nodes[round%len(nodes)]
 			moves := balance(self, seats)
 			for _, m := range moves {
 				if seats[m.seat].leader != self || m.to == self {
-					t.Fatalf("%v gives away %v", self, m)
+					t.Fatalf("%v planned the invalid transfer %v", self, m)
 				}
 				seats[m.seat].leader = m.to
 			}
@@ -51,13 +51,13 @@ func TestBalance(t *testing.T) {
 		}
 		for _, n := range nodes {
 			if float64(leads[n]) > share+max(balanceSlack, share/8)+0.5 {
-				t.Errorf("%v leads %d groups, its part is %.1f", n, leads[n], share)
+				t.Errorf("%v leads %d groups, its share is %.1f", n, leads[n], share)
 			}
 		}
 	})
 }
 
-// A node leaves few groups, those that may not be moved, and those that no other node can lead, where they are.
+// A node transfers nothing if it has few groups, if its groups are not movable, or if no other node is a better leader.
 func TestBalanceLeavesAlone(t *testing.T) {
 	t.Parallel()
 	a, b, c := id.PeerID{1}, id.PeerID{2}, id.PeerID{3}
@@ -73,7 +73,7 @@ func TestBalanceLeavesAlone(t *testing.T) {
 		"no other node":     many(60, seat{leader: a, voters: []id.PeerID{a}, movable: true}),
 		"led by others":     many(60, seat{leader: b, voters: []id.PeerID{a, b, c}, movable: true}),
 		"nothing known":     many(60, seat{}),
-		"the successor too": append(many(20, seat{leader: a, voters: []id.PeerID{a, b}, movable: true}), many(20, seat{leader: b, voters: []id.PeerID{b, c}})...),
+		"successor is busy": append(many(20, seat{leader: a, voters: []id.PeerID{a, b}, movable: true}), many(20, seat{leader: b, voters: []id.PeerID{b, c}})...),
 	} {
 		if moves := balance(a, seats); len(moves) != 0 {
 			t.Errorf("%s: %v", name, moves)

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// leaderBeats returns the Beats of a real engine that leads.
+// leaderHeartbeatState returns the HeartbeatState of a real engine that is the leader.
 func leaderBeats(t *testing.T) core.HeartbeatState {
 	t.Helper()
 	log, err := logstore.Memory().Open(id.ID{}, nil)
@@ -29,7 +29,7 @@ func leaderBeats(t *testing.T) core.HeartbeatState {
 	var out core.Output
 	for now := Tick; out.Heartbeats == (core.HeartbeatState{}); now += Tick {
 		if now > time.Minute {
-			t.Fatal("the engine does not lead")
+			t.Fatal("the engine did not become the leader")
 		}
 		e.Tick(now)
 		e.Flush(now, &out)
@@ -48,9 +48,9 @@ func stepWaitsForMutex() bool {
 	return false
 }
 
-// The loop replaces the Beats before it sends the messages of the same flush. Otherwise the member could confirm a read of
-// the old leader after it has voted for a new one. The test holds the mutex that guards the Beats, so nothing may be sent.
-// It is not parallel, because it inspects all goroutines.
+// The loop installs the HeartbeatState before it sends the messages of the same flush. Otherwise the member could
+// confirm a read for the old leader after voting for a new leader. The test holds the mutex that guards the
+// HeartbeatState, so nothing may be sent. It does not run in parallel, because it inspects all goroutines.
 func TestBeatsAreReplacedBeforeSending(t *testing.T) {
 	var g *Group
 	beats, locked := leaderBeats(t), make(chan struct{})
@@ -69,7 +69,7 @@ func TestBeatsAreReplacedBeforeSending(t *testing.T) {
 	<-locked
 	for end := time.Now().Add(time.Minute); !stepWaitsForMutex(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Error("the loop does not replace the Beats")
+			t.Error("the loop did not install the HeartbeatState")
 			break
 		}
 	}
@@ -77,6 +77,6 @@ func TestBeatsAreReplacedBeforeSending(t *testing.T) {
 	g.mu.Unlock()
 	<-r.done
 	if sent := g.meter.dropped.Get(); early != 0 || sent != 1 {
-		t.Errorf("%d of %d messages were sent before the Beats were replaced", early, sent)
+		t.Errorf("%d of %d messages were sent before the HeartbeatState was installed", early, sent)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// BenchmarkDo is the driver's own cost per call, on an engine that commits at once.
+// BenchmarkDo measures the driver's overhead per call, with an engine that commits immediately.
 func BenchmarkDo(b *testing.B) {
 	for _, senders := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(senders), func(b *testing.B) {

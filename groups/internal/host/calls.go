@@ -15,53 +15,53 @@ import (
 // ErrUnconfirmed reports that no leader confirmed a strong read in time.
 var ErrUnconfirmed = errors.New("no leader confirmed the read")
 
-// Call is one Execute or Feed under way. Its owner fills in Count, Payload, Types and Feed of the embedded core.Call,
-// runs it with [Group.Do] and reads the outcome fields afterwards.
+// Call is an Execute or Feed in flight. Its owner sets Count, Payload, Types and Feed of the embedded core.Call, passes
+// it to [Group.Do], and then reads the outcome.
 //
-// Two sides hold a Call: the caller that waits for it and the engine that works on it. Whichever ends first claims it;
-// the caller may use the Call again only if Do returned reusable.
+// The waiting caller and the engine both reference the Call, and the first side to finish sets the outcome. The caller
+// may reuse the Call only if Do returned true.
 type Call struct {
 	core.Call
 
-	// Results is the owner's place for what the machine answers, and Rejected for its refusal to apply the call; only
-	// the applier and the owner touch them.
+	// Results receives the state machine's results, and Rejected its reason for rejecting the call. Only the applier
+	// and the owner access them.
 	Results  any
 	Rejected error
 
-	// The outcome, valid after Do.
+	// The following fields hold the outcome. They are valid after Do returns.
 	First   core.Index   // user index of the first command, if Failure is zero
-	Failure core.Failure // zero: applied here, or appended for a Feed
-	Cause   error        // more about Failure, may be nil
+	Failure core.Failure // zero if the call was applied locally, or appended for a Feed
+	Cause   error        // details of Failure; may be nil
 
-	done    chan struct{} // capacity one: a token once the outcome is set
-	settled atomic.Bool   // the goroutine that sets it may set the outcome
+	done    chan struct{} // buffered; receives a value once the outcome is set
+	settled atomic.Bool   // the goroutine that sets this flag sets the outcome
 
-	// given is why the driver gave the call up, nil if it did not. The group's mutex guards it until the call has left
-	// the window.
+	// abortCause is the reason why the driver aborted the call, or nil. Group.mu guards it until the call has left the
+	// window.
 	given error
 
-	// Guarded by the group's mutex.
-	held       bool  // counted in the window
-	inLine     bool  // waits to be let into the window
+	// Group.mu guards the following fields.
+	held       bool  // whether the window counts the call
+	inLine     bool  // whether the call is waiting for room in the window
 	weight     int   // bytes counted in the window
-	prev, next *Call // in the window's list
+	prev, next *Call // links of the window's list
 }
 
-// NewCall returns a Call that can be run once, and again whenever Do returns reusable.
+// NewCall returns a new Call.
 func NewCall() *Call {
 	c := &Call{done: make(chan struct{}, 1)}
 	c.Host = c
 	return c
 }
 
-// reset makes the call ready for another run.
+// reset prepares the call for reuse.
 func (c *Call) reset() {
 	c.Call = core.Call{Count: c.Count, Payload: c.Payload, Types: c.Types, Feed: c.Feed, Trace: c.Trace, Host: c}
 	c.First, c.Failure, c.Cause, c.Rejected, c.given = 0, 0, nil, nil, nil
 	c.settled.Store(false)
 }
 
-// settle claims the call and hands its outcome to the caller. It reports false if another goroutine was first.
+// complete sets the outcome and wakes the caller. It returns false if the call is already complete.
 func (c *Call) settle(first core.Index, failure core.Failure, cause error) bool {
 	if !c.settled.CompareAndSwap(false, true) {
 		return false
@@ -71,9 +71,10 @@ func (c *Call) settle(first core.Index, failure core.Failure, cause error) bool 
 	return true
 }
 
-// Do submits the call and waits for its outcome. On a member that is stuck it waits no longer than the group's
-// patience. If ctx ends first the call is withdrawn when it was not sent yet, and left to itself otherwise; Failure
-// tells which. Do returns whether the Call may be used again: the engine may still hold one whose wait was given up.
+// Do submits the call and waits for its outcome. On a stuck member it waits for at most Config.Patience. If ctx is done
+// first, the call is canceled if it has not been sent, and continues without its caller otherwise; Failure
+// distinguishes the two cases. Do reports whether the Call may be reused, which is false as long as the engine may
+// reference it.
 func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 	c.reset()
 	g.gathering.callers.Add(1)
@@ -86,41 +87,41 @@ func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 		case <-c.done:
 		case <-ctx.Done():
 			g.cancel(c)
-			// The loop answers at once, whatever the state of the group.
+			// The loop responds immediately in any state of the group.
 			<-c.done
 			if c.Failure != 0 && c.Cause == nil {
 				c.Cause = context.Cause(ctx)
 			}
-			// The loop, or another copy of the cancellation, may still point to the call.
+			// The loop or a pending cancellation may still reference the call.
 			return false
 		}
 	}
-	// A Feed is answered before it is committed: until then the engine may have to send it again.
+	// A Feed completes before it is committed, and until then the engine may have to resend it.
 	return c.Failure == 0 && !c.Feed && c.given == nil
 }
 
-// Read is one strong read under way.
+// Read is a strong read in flight.
 type Read struct {
 	core.Read
-	Span *Span // nil: the read is not traced
+	Span *Span // nil if the read is not traced
 
 	ok        bool
-	cause     error // why not, if that is known
+	cause     error // reason why ok is false; nil if unknown
 	began     time.Duration
 	raftIndex uint64
-	round     uint64        // direct round that waits for the caller to run; zero: none
-	done      chan struct{} // capacity one
+	round     uint64        // direct round that waits for the caller to resume; zero if none
+	done      chan struct{} // buffered; receives a value once the outcome is set
 	settled   atomic.Bool
 }
 
-// NewRead returns a Read that can be run once, and again whenever Await returns reusable.
+// NewRead returns a new Read.
 func NewRead() *Read {
 	r := &Read{done: make(chan struct{}, 1)}
 	r.Host = r
 	return r
 }
 
-// settle claims the read and hands its outcome to the caller, if the caller still waits.
+// complete sets the outcome and wakes the caller, unless the read is already complete.
 func (r *Read) settle(ok bool, cause error) {
 	if r.settled.CompareAndSwap(false, true) {
 		r.ok, r.cause = ok, cause
@@ -128,7 +129,7 @@ func (r *Read) settle(ok bool, cause error) {
 	}
 }
 
-// unconfirmed returns why a read was not confirmed.
+// unconfirmedError returns the error for a read that was not confirmed.
 func (g *Group) unconfirmed() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -138,10 +139,9 @@ func (g *Group) unconfirmed() error {
 	return ErrUnconfirmed
 }
 
-// Await waits until the local state is recent enough for a linearizable read that starts now. It fails with
-// [ErrUnconfirmed] when no leader confirmed that within the patience of the group, with [ErrStuck] when this member
-// cannot get so far, with the cause of the end when the group ended, and with the cause of ctx. The Read may be used
-// again if reusable.
+// AwaitRead blocks until the local state can serve a linearizable read that starts now. It returns [ErrUnconfirmed] if
+// no leader confirms the read within Config.Patience, and [transfer.ErrStuck] if this member cannot catch up. If the
+// group stops or ctx is done, it returns the cause. reusable reports whether r may be reused.
 func (g *Group) Await(ctx context.Context, r *Read) (reusable bool, err error) {
 	r.ok, r.cause, r.raftIndex, r.round, r.began = false, nil, 0, 0, g.svc.now()
 	r.settled.Store(false)
@@ -168,21 +168,22 @@ func (g *Group) Await(ctx context.Context, r *Read) (reusable bool, err error) {
 	}
 }
 
-// progress is how far the machine has applied the log, and who waits for it to get further.
+// progress tracks the applied index and the callers that are waiting for it.
 type progress struct {
-	user atomic.Uint64 // user index applied, as callers see it
+	user atomic.Uint64 // applied user index that is visible to callers
 
 	mu      sync.Mutex    // guards all following fields
-	machine core.Index    // user index applied; lower than user only while behind
-	behind  bool          // the machine began a new state, and callers still see the one before
-	epoch   uint64        // counts the histories that this member has been part of
-	raft    uint64        // raft index applied in the present history
-	waiters indexHeap     // for user indices
-	reads   readHeap      // for raft indices
-	falls   chan struct{} // closed when callers see the state that follows a restart
+	machine core.Index    // applied user index of the state machine; less than user only while rebuilding
+	behind  bool          // the state machine was reset, and callers still see the old state
+	epoch   uint64        // see applyQueue.epoch
+	raft    uint64        // applied raft index in the current history
+	waiters indexHeap     // callers waiting for a user index
+	reads   readHeap      // reads waiting for a raft index
+	falls   chan struct{} // closed when the state after a reset becomes visible; created on demand
 }
 
-// position returns the user index applied and a channel that is closed when callers see a new state.
+// position returns the applied user index and a channel that is closed when the state after the next reset becomes
+// visible.
 func (p *progress) position() (core.Index, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -192,9 +193,9 @@ func (p *progress) position() (core.Index, <-chan struct{}) {
 	return p.user.Load(), p.falls
 }
 
-// begin notes that the engine has begun another history: raft indices start again from here. What was decided in the
-// history before may still be applied; after that comes restart. It returns the reads that waited for indices which will
-// not come.
+// enterEpoch records that the engine has entered a new history, in which raft indices restart. Entries of the old
+// history may still be applied until reset is called. enterEpoch returns the reads that were waiting for indices of the
+// old history.
 func (p *progress) begin(epoch uint64) []*Read {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,16 +204,16 @@ func (p *progress) begin(epoch uint64) []*Read {
 	return reads
 }
 
-// restart notes that the machine is empty again. Callers see the state before until present is called, or until the new
-// one has come as far.
+// reset records that the state machine is empty again. Callers see the old state until publish is called or the new
+// state reaches the same index.
 func (p *progress) restart() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.machine, p.behind = 0, p.user.Load() > 0
 }
 
-// present has callers see what the machine has, even if that is less than they saw before. It returns false if they do
-// already.
+// publish makes the state machine's index visible to callers, even if it is lower than before. It returns false if the
+// index was already visible.
 func (p *progress) present() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -224,7 +225,7 @@ func (p *progress) present() bool {
 	return true
 }
 
-// presented ends a restart for callers: they see the new state. The caller holds mu.
+// finishRebuildLocked notifies callers that the new state is visible.
 func (p *progress) presented() {
 	p.behind = false
 	if p.falls != nil {
@@ -233,14 +234,14 @@ func (p *progress) presented() {
 	}
 }
 
-// indexWait is a call that waits for a user index.
+// indexWaiter is a caller that is waiting for a user index.
 type indexWait struct {
 	index   core.Index
-	reached chan struct{} // closed when it is applied
-	place   int           // in the heap, -1 when out of it
+	reached chan struct{} // closed when index is applied
+	place   int           // position in the heap; -1 after removal
 }
 
-// advance notes that the machine has applied up to the user index.
+// advance records that the state machine has applied all commands up to a user index.
 func (p *progress) advance(user core.Index) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -256,7 +257,8 @@ func (p *progress) advance(user core.Index) {
 	}
 }
 
-// passed notes that the machine has applied all up to a raft index of a history.
+// markApplied records that all entries up to a raft index are applied, and completes the reads that were waiting for
+// it.
 func (p *progress) passed(epoch, raft uint64) {
 	p.mu.Lock()
 	if epoch == p.epoch {
@@ -272,7 +274,7 @@ func (p *progress) passed(epoch, raft uint64) {
 	}
 }
 
-// expire fails the reads that have waited since before the given clock reading.
+// expire fails the waiting reads that started at or before the given time.
 func (p *progress) expire(before time.Duration, cause error) {
 	p.mu.Lock()
 	var late []*Read
@@ -291,7 +293,7 @@ func (p *progress) expire(before time.Duration, cause error) {
 	}
 }
 
-// await registers for a user index; nil means that it is applied already.
+// addWaiter registers a waiter for a user index. It returns nil if the index is already applied.
 func (p *progress) await(index core.Index) *indexWait {
 	if p.user.Load() >= index {
 		return nil
@@ -306,7 +308,7 @@ func (p *progress) await(index core.Index) *indexWait {
 	return w
 }
 
-// forget takes back a registration.
+// removeWaiter unregisters a waiter.
 func (p *progress) forget(w *indexWait) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -315,7 +317,7 @@ func (p *progress) forget(w *indexWait) {
 	}
 }
 
-// serve settles the read once its raft index is applied.
+// serve completes the read once the given raft index is applied.
 func (p *progress) serve(r *Read, raft uint64) {
 	p.mu.Lock()
 	if p.raft < raft {

@@ -13,14 +13,14 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A fetch that fails makes a member stuck only as long as it lacks what the fetch was for: if the log has brought that
-// meanwhile, calls are applied though nothing else ever is.
+// A failed fetch makes a member stuck only while the member lacks the entries that the snapshot covers. If the log has
+// delivered them, calls succeed even without further progress.
 func TestFailedFetchThatIsNotNeeded(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
 		has   uint64
 		stuck bool
-	}{"lacks it": {has: 49, stuck: true}, "has it": {has: 50}} {
+	}{"entries missing": {has: 49, stuck: true}, "entries present": {has: 50}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// ConflictNames returns the short names of the histories in s.Conflicts, nil if there are none.
+// ConflictNames returns the short names of the histories in s.Conflicts, or nil if there are none.
 func (s *State) ConflictNames() (names []string) {
 	for _, c := range s.Conflicts {
 		names = append(names, HistoryName(c.HistoryID))
@@ -19,8 +19,8 @@ func (s *State) ConflictNames() (names []string) {
 	return names
 }
 
-// Merge merges this member's history with the conflicting one that has the given short name, and waits until they have
-// merged. If it fails, outcome says whether there may be an effect.
+// Merge merges this member's history with the conflicting history that has the given short name, and waits for the
+// merge to finish. On error, outcome reports whether the request may have taken effect.
 func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string) (outcome core.Failure, err error) {
 	s := g.State()
 	names := s.ConflictNames()
@@ -42,14 +42,14 @@ func (s *Service) Merge(ctx context.Context, group id.ID, history string) error 
 		}
 		outcome, err := g.Merge(ctx, nil, history)
 		if outcome == core.FailedUnknown {
-			return fmt.Errorf("the merge may have begun: %w", err)
+			return fmt.Errorf("the merge may have started: %w", err)
 		}
 		return err
 	}
 	return fmt.Errorf("the node is not in group %s", group.Short())
 }
 
-// bootstrapPeers returns the peers at the addresses that the node was configured with, as far as they are known.
+// bootstrapPeers returns the node's bootstrap peers. The ID of a peer is zero if it is not known yet.
 func (s *Service) bootstrapPeers() (peers []id.PeerID) {
 	for _, c := range s.node.Disc.Status().Contacts {
 		if c.Origin == "bootstrap" {
@@ -59,7 +59,7 @@ func (s *Service) bootstrapPeers() (peers []id.PeerID) {
 	return peers
 }
 
-// reportConflicts logs each conflict when it begins and when it ends.
+// reportConflicts logs each conflict when it appears and when it disappears.
 func (l *loop) reportConflicts(before, after *State) {
 	was, now := before.ConflictNames(), after.ConflictNames()
 	for _, name := range now {

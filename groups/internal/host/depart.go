@@ -14,30 +14,31 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// parting is how a member goes.
+// departure selects how a member stops.
 type parting uint8
 
 const (
-	retire parting = iota + 1 // it will be back as itself: the membership stays
-	leave                     // its process ends, whatever the others say
-	resign                    // it goes if the others agree
-	stay                      // it takes that wish back
+	retire parting = iota + 1 // the member will restart, so it keeps its membership
+	leave                     // the member exits even if the group does not acknowledge it
+	resign                    // the member leaves only if the group acknowledges it
+	stay                      // cancels departRequest
 )
 
-// ErrLastCopy reports that the last member that had the state of a group in memory is gone. Package groups documents it.
+// ErrLastCopy reports that the last member with the in-memory state of a group has left. Package groups documents it.
 var ErrLastCopy = node.ErrLastCopy
 
-// errStays is wrapped by the error of a resign that the others did not agree to: the member is one still.
+// errStillMember is wrapped by the error of a leave request that the group did not acknowledge.
 var errStays = errors.New("not acknowledged, this node is still a member")
 
-// errNotLeft is wrapped by the error of a departure that came after the group had ended on this node.
-var errNotLeft = errors.New("the group failed on this node, so the others were not told")
+// errNotLeft is wrapped by the error of a departure from a group that had already failed on this node.
+var errNotLeft = errors.New("the group failed on this node, so the other members were not notified")
 
-// handOverPause is how long the engine may say nothing of a member that takes the state over before that counts as over.
+// handoverTimeout is how long a departure waits for a state handover that makes no progress.
 const handOverPause = 2 * time.Second
 
-// depart takes no new calls, lets those under way end, gives up leadership and, as how says, membership. It returns when
-// that is done or the group is over, or when ctx has ended and no other member is taking the state over.
+// depart rejects new calls, finishes the calls in flight, transfers leadership and, depending on how, gives up the
+// membership. It returns when that is done or the group has stopped. It also returns when ctx is done, unless another
+// member is still receiving the state.
 func (g *Group) depart(ctx context.Context, how parting) error {
 	g.mu.Lock()
 	g.leaving = true
@@ -73,7 +74,7 @@ func (g *Group) depart(ctx context.Context, how parting) error {
 	}
 }
 
-// takenOver reports whether another member is about to have the state, and makes progress.
+// handoverActive reports whether another member is receiving the state and making progress.
 func (g *Group) takenOver() bool {
 	at := time.Duration(g.handingOver.Load())
 	return at != 0 && g.svc.now()-at < handOverPause
@@ -85,22 +86,23 @@ func after(d time.Duration) <-chan struct{} {
 	return c
 }
 
-// departed looks at what a departure leaves behind.
+// checkDataLoss runs after a departure. It returns an error that wraps ErrLastCopy if the remaining members do not have
+// the state.
 func (g *Group) departed(how parting) error {
 	s := g.State()
 	switch {
 	case how == retire || g.cfg.Engine.Durable || s.Committed == 0:
 		return nil
 	case g.abandoned:
-		g.log.Warn("the last member that had the state has left: commands are lost", "commands", s.Committed)
+		g.log.Warn("the last member with the state has left: commands are lost", "commands", s.Committed)
 		return fmt.Errorf("groups: close %s: %w: %s lost", g.cfg.label(), ErrLastCopy, humanize.Count(s.Committed, "command"))
 	case len(s.Members) == 1 && s.Role == core.RoleLeader:
-		g.log.Info("the group ends with its last member; it was in memory", "commands", s.Committed)
+		g.log.Info("the last member of an in-memory group has left; the state is discarded", "commands", s.Committed)
 	}
 	return nil
 }
 
-// remain takes the wish to leave back. The others may have agreed meanwhile.
+// cancelLeave cancels a leave request. It returns nil if the group has acknowledged the request in the meantime.
 func (g *Group) remain(cause error) error {
 	g.mu.Lock()
 	g.mail.in.part = stay
@@ -119,7 +121,7 @@ func (g *Group) remain(cause error) error {
 	return fmt.Errorf("groups: leave %s: %w: %w", g.cfg.label(), errStays, cause)
 }
 
-// notLeft says why a group that is over has not been left.
+// notLeftError returns the error for a departure that was interrupted because the group stopped.
 func (g *Group) notLeft(how parting) error {
 	cause := g.End()
 	if how == retire || how == leave && cause == ErrClosed {
@@ -132,21 +134,22 @@ func (g *Group) notLeft(how parting) error {
 	return fmt.Errorf("groups: leave %s: %s: %w: %w", g.cfg.label(), what, errNotLeft, cause)
 }
 
-// leftBefore returns nil if the group, which is out of service, was left, and an error if the membership stays.
+// closedLeaveError returns the result of Leave on a closed group: nil if the member has left, and an error if it has
+// kept its membership.
 func (g *Group) leftBefore() error {
 	if !g.kept {
 		return nil
 	}
-	return fmt.Errorf("groups: leave %s: the group was closed before, the membership and the log are kept: %w", g.cfg.label(), ErrClosed)
+	return fmt.Errorf("groups: leave %s: the group is already closed, so the membership and the log are kept: %w", g.cfg.label(), ErrClosed)
 }
 
-// departGrace bounds how long the last Close of a group waits for the others to acknowledge the departure; stopGrace
-// comes on top. It does not count while a member that stays takes the state over.
+// departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace is
+// added to it. The timeout does not apply while another member is receiving the state.
 const departGrace = 4 * time.Second
 
-// claim makes the caller the one that takes the group out of service. If another call is at it, claim waits for the end
-// of that. It returns false if the group is out of service, if unused is set and there are handles, or if ctx has
-// ended.
+// claimClose gives the caller the exclusive right to close the group. If another call holds that right, claimClose
+// waits for it. It returns false if the group is already closed, if ctx is done, or if onlyUnused is set and the group
+// has handles.
 func (s *Service) claim(ctx context.Context, m *membership, unused bool) bool {
 	for {
 		s.mu.Lock()
@@ -170,7 +173,7 @@ func (s *Service) claim(ctx context.Context, m *membership, unused bool) bool {
 	}
 }
 
-// unclaim gives that up: the group stays in service.
+// abortClose undoes claimClose and leaves the group running.
 func (s *Service) unclaim(m *membership) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +182,7 @@ func (s *Service) unclaim(m *membership) {
 	m.gone = make(chan struct{})
 }
 
-// parts returns how the member goes when the program is through with it.
+// closeMode returns how the member departs when the application closes the group.
 func (g *Group) parts() parting {
 	if g.cfg.Engine.Durable {
 		return retire
@@ -187,9 +190,9 @@ func (g *Group) parts() parting {
 	return leave
 }
 
-// Release gives back what one Join took. The last one departs from the group, or, if its log is durable, stops in a way
-// that it can come back from, and waits for that: for a few seconds, or while a member that stays is taking the state
-// over. The only errors are ErrMachineBusy and ErrLastCopy.
+// Release releases the reference from one Join. Releasing the last reference leaves the group, or shuts the member down
+// if its log is durable. Release waits for that for up to departTimeout, or longer while another member is receiving
+// the state. The only errors are ErrMachineBusy and ErrLastCopy.
 func (s *Service) Release(g *Group) error {
 	s.mu.Lock()
 	m := s.groups[g.cfg.ID]
@@ -210,10 +213,12 @@ func (s *Service) Release(g *Group) error {
 	return nil
 }
 
-// Leave departs from the group for all handles, and forgets a durable log. If the others do not agree before ctx ends it
-// returns an error, and this node is a member still. A group that has failed is closed: its log may be the only one that
-// holds what was acknowledged, and the others were not told, so that stays and an error says it. gone reports whether
-// the group is out of service.
+// Leave leaves the group on behalf of all handles and deletes a durable log. If the group does not acknowledge the
+// departure before ctx is done, Leave returns an error and the node remains a member. gone reports whether the group is
+// closed on this node.
+//
+// If the group has failed, Leave closes it, keeps the log and returns an error. The other members were not notified,
+// and the log may hold the only copy of acknowledged commands.
 func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	s.mu.Lock()
 	m := s.groups[g.cfg.ID]
@@ -231,9 +236,10 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	return !errors.Is(err, errStays), err
 }
 
-// leave takes the group out of service: departure within ctx, then engine and machine, bonds, entry, log. A member that
-// resigns stays if the others do not agree. The caller has claimed m, or nothing else can reach it. If the program's own
-// code does not return in time the rest is done once it does, by a goroutine that outlives the call.
+// closeGroup departs within ctx, stops the engine and the state machine, closes the bonds, updates the peer entry and
+// closes the log. With departRequest, the group keeps running if the departure is not acknowledged. The caller must
+// have claimed m or hold the only reference to it. If application code does not return in time, a background goroutine
+// finishes the cleanup later.
 func (s *Service) leave(ctx context.Context, m *membership, how parting) error {
 	g := m.group
 	err := g.depart(ctx, how)
@@ -243,7 +249,7 @@ func (s *Service) leave(ctx context.Context, m *membership, how parting) error {
 	}
 	keep := how == retire || errors.Is(err, errNotLeft)
 	g.kept = keep && g.cfg.Engine.Durable
-	ended := g.stop(ctx) // before the bonds end, so that the others hear that this member is gone for good
+	ended := g.stop(ctx) // before the bonds close, so that the peers learn that this member has stopped
 	s.withdraw(g, s.mesh.Remove)
 	if !keep {
 		s.node.Agent.SetExpectedMembers(g.cfg.ID, nil)
@@ -254,7 +260,7 @@ func (s *Service) leave(ctx context.Context, m *membership, how parting) error {
 		}
 		g.closeLog()
 		if !keep {
-			g.forgetSnapshots() // which the log may need while it exists
+			g.forgetSnapshots() // after the log, which may depend on them
 			g.forgetRest()
 		}
 	}
@@ -267,7 +273,8 @@ func (s *Service) leave(ctx context.Context, m *membership, how parting) error {
 	return errors.Join(err, fmt.Errorf("groups: close %s: %w", g.cfg.label(), ErrMachineBusy))
 }
 
-// linger leaves a group that is over to itself until the program's own code returns. Its log stays open until then.
+// releaseLater calls release in the background once the application code of a stopped group has returned. The log stays
+// open until then.
 func (s *Service) linger(m *membership, ended <-chan struct{}, release func()) {
 	m.group.log.Warn("group closed, but a state machine call is still running; the log is released when it returns")
 	s.mu.Lock()
@@ -286,7 +293,7 @@ func (s *Service) linger(m *membership, ended <-chan struct{}, release func()) {
 	}()
 }
 
-// withdraw ends the bonds of a group and takes it off the peer entry.
+// withdraw removes a group from the peer entry and closes its bonds.
 func (s *Service) withdraw(g *Group, end func(id.ID)) {
 	if err := s.node.Agent.RemoveGroups(g.cfg.ID); err != nil {
 		s.log.Warn("cannot withdraw a group from the peer entry", "group", g.cfg.label(), "err", err)
@@ -303,10 +310,10 @@ func (s *Service) forget(m *membership) {
 	s.metrics.forget(m.group.meter)
 }
 
-// inactive counts a group no more among those that the node takes part in.
+// markInactive removes a group from the gauge of active groups.
 func (s *Service) inactive(g *Group) { g.inactive.Do(s.metrics.active.Dec) }
 
-// retire withdraws a group that failed; its membership stays until its handles are closed. It does not block.
+// withdrawFailed withdraws a failed group in the background. The membership remains until all handles are closed.
 func (s *Service) retire(g *Group) {
 	s.inactive(g)
 	s.mu.Lock()
@@ -317,8 +324,8 @@ func (s *Service) retire(g *Group) {
 	s.wg.Go(func() { s.withdraw(g, s.mesh.Fail) })
 }
 
-// Close departs from all groups, or stops those with a durable log, within ctx and waits for everything the service
-// started, except for code of the program that does not return; see ErrMachineBusy.
+// Close departs from all groups within ctx; members with a durable log keep their membership. It waits for all
+// goroutines of the service, except those that are blocked in application code; see ErrMachineBusy.
 func (s *Service) Close(ctx context.Context) error {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -333,7 +340,8 @@ func (s *Service) Close(ctx context.Context) error {
 				return
 			}
 			err := s.leave(ctx, m, m.group.parts())
-			if err != nil && (!errors.Is(err, errNotLeft) || errors.Is(err, ErrMachineBusy)) { // the program did not ask to leave
+			// the application did not ask to leave
+			if err != nil && (!errors.Is(err, errNotLeft) || errors.Is(err, ErrMachineBusy)) {
 				mu.Lock()
 				errs = append(errs, err)
 				mu.Unlock()
@@ -349,7 +357,7 @@ func (s *Service) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Kill stops everything at once.
+// Kill stops all groups immediately, without notifying the peers.
 func (s *Service) Kill() {
 	all := s.shut()
 	s.stopTicker()
@@ -364,7 +372,7 @@ func (s *Service) Kill() {
 			}
 			ended := m.group.kill()
 			if !s.claim(context.Background(), m, false) {
-				return // the call that took it out of service closed the log
+				return // the call that closed the group has closed the log
 			}
 			m.group.kept = m.group.cfg.Engine.Durable
 			switch {
@@ -381,7 +389,7 @@ func (s *Service) Kill() {
 	s.dismiss()
 }
 
-// dismiss ends the workers, once no group has work for them but those that the program's own code keeps.
+// closeWorkers closes the worker pool. It waits for the workers unless one of them is blocked in application code.
 func (s *Service) dismiss() {
 	s.mu.Lock()
 	linger := false
@@ -392,7 +400,7 @@ func (s *Service) dismiss() {
 	s.workers.close(!linger)
 }
 
-// shut refuses further joins and returns the memberships there are.
+// startClosing rejects further joins and returns all memberships.
 func (s *Service) shut() []*membership {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -406,17 +414,17 @@ func (s *Service) shut() []*membership {
 
 const (
 	removalPatience = 10 * time.Second
-	removalEvery    = 250 * time.Millisecond // the leader is asked again, which it may have to be when it changes
+	removalEvery    = 250 * time.Millisecond // the request is repeated in case the leader changes
 )
 
-// Remove has the group take out a peer that is not connected, or whose disk is stalled, and waits until this member sees
-// that it has. If it fails, sent says that a leader may have been asked, so that it may still happen.
+// Remove removes a peer that is disconnected or whose disk is stalled, and waits until this member has applied the
+// removal. On error, sent reports whether the request may have reached a leader and may still take effect.
 func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID) (sent bool, err error) {
 	late := time.NewTimer(removalPatience)
 	defer late.Stop()
-	failure := errors.New("no majority of the voters is healthy without the peer, or the leader is connected to it")
+	failure := errors.New("there is no healthy quorum without the peer, or the leader is connected to it")
 	var history core.HistoryID
-	var meant []core.MemberID // what the peer was when the leader was first asked in this history: it may join again at once
+	var meant []core.MemberID // the peer's member IDs at the first request in this history; it may rejoin with a new ID
 	for {
 		s := g.State()
 		is, stalled := s.memberships(peer)
@@ -428,13 +436,13 @@ func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID
 		case s.Ended != nil:
 			return sent, s.Ended
 		case s.bonded(peer) && !stalled && (remains || !sent):
-			return sent, errors.New("the peer is connected: a live member leaves by itself")
-		case remains || !s.Online: // one that has just moved or is catching up does not know all members
+			return sent, errors.New("the peer is connected: a running member must leave on its own")
+		case remains || !s.Online: // an offline member may not know all members
 		case sent:
 			g.log.Info("the member was removed by request", "peer", peer)
 			return true, nil
 		default:
-			return false, errors.New("the peer is no member")
+			return false, errors.New("the peer is not a member")
 		}
 		_, err := g.Ask(ctx, done, &core.Request{Kind: core.RequestRemove, Peer: peer})
 		if _, unanswered := errors.AsType[*Unanswered](err); unanswered {
@@ -463,7 +471,7 @@ func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID
 	}
 }
 
-// memberships returns as which members the group has a peer, and whether its disk is stalled.
+// memberIDs returns the member IDs of a peer, and whether its disk is stalled.
 func (s *State) memberships(peer id.PeerID) (is []core.MemberID, stalled bool) {
 	for i := range s.Members {
 		if m := &s.Members[i]; m.Peer == peer {

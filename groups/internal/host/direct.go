@@ -8,34 +8,36 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// directPatience is how long the answer to a direct round may take before the engine gets the reads.
+// directTimeout is how long a direct round waits for its response before the engine takes over the reads.
 const directPatience = time.Millisecond
 
-// direct has the strong reads of callers on the leader confirmed without the engine, see [core.Beats].Ask. There is one
-// round at a time. Reads that begin meanwhile share the next one: the answer to this one may be older than they are.
+// directReads confirms strong reads on the leader without the engine; see [core.HeartbeatState.StartRound]. One round
+// is in flight at a time. Reads that start during a round wait for the next round, because the response may have been
+// sent before they started.
 //
-// Callers that were served together read again one after the other. So the next round begins when the last of them has
-// run, and not with the answer: otherwise they would split into two halves, and each read would wait for two rounds.
+// Callers that were served together tend to read again in quick succession. The next round therefore starts when the
+// last of them has resumed, not when the response arrives. Otherwise the callers would split into two alternating sets,
+// and each read would wait for two rounds.
 //
-// Both lists are bounded by the number of callers, and by what they begin and cancel within directPatience.
+// Both lists are bounded by the number of callers plus the reads that they cancel within directTimeout.
 type direct struct {
-	alarm alarm // gives the engine the reads that were not confirmed in time; guards itself
+	alarm alarm // fires at deadline; has its own lock
 
-	// Guarded by the group's mutex.
+	// Group.mu guards the following fields.
 
-	reads    []*Read // of the round under way; empty if there is none
-	next     []*Read // that wait for the next round
-	waking   int     // callers that the last round has served, and that have not run since
+	reads    []*Read // reads of the round in flight; empty if there is none
+	next     []*Read // reads waiting for the next round
+	waking   int     // callers served by the last round that have not resumed yet
 	question *wire.Raft
-	asked    *bond.Bond    // that the question went over
-	rounds   uint64        // begun so far
-	index    uint64        // raft index for the reads
-	due      time.Duration // clock when the engine gets all reads that still wait
+	asked    *bond.Bond    // bond on which request was sent
+	rounds   uint64        // number of rounds started
+	index    uint64        // raft index that the reads must wait for
+	due      time.Duration // time at which the engine takes over all waiting reads
 }
 
-// confirmLocked has a read confirmed: by a direct round if there can be one, or else by the engine.
+// confirmLocked confirms a read with a direct round if possible, and with the engine otherwise.
 func (g *Group) confirmLocked(r *Read) {
-	if r.Span != nil { // only the engine notes when a read is confirmed
+	if r.Span != nil { // only the engine records the time of confirmation
 		g.mail.in.reads = append(g.mail.in.reads, r)
 		g.kickLocked()
 		return
@@ -44,8 +46,8 @@ func (g *Group) confirmLocked(r *Read) {
 	g.askLocked()
 }
 
-// askLocked begins the next round if reads wait for it and the one before is over. If there can be none, the engine gets
-// the reads.
+// startRoundLocked starts the next round if reads are waiting and the previous round has finished. If no direct round
+// is possible, it passes the reads to the engine.
 func (g *Group) askLocked() {
 	d := &g.direct
 	if len(d.next) == 0 || len(d.reads) > 0 || d.waking > 0 {
@@ -69,8 +71,8 @@ func (g *Group) askLocked() {
 	}
 }
 
-// answeredLocked serves the reads of the round if a message answers its question. It returns false if the message is for
-// the engine.
+// handleDirectResponseLocked serves the reads of the current round if m is its response. It returns false if the
+// message is for the engine.
 func (g *Group) answeredLocked(from *bond.Bond, m *wire.Raft) bool {
 	if !core.IsDirectResponse(m) {
 		return false
@@ -79,21 +81,21 @@ func (g *Group) answeredLocked(from *bond.Bond, m *wire.Raft) bool {
 	if len(d.reads) == 0 || from != d.asked || !g.beats.Confirms(d.question, m) {
 		return true
 	}
-	if len(d.reads) > 1 { // the last caller to run begins the next round, and is not in it
+	if len(d.reads) > 1 { // the last caller to resume starts the next round and is not part of it
 		d.waking = len(d.reads)
 	}
 	for _, r := range d.reads {
 		if d.waking > 0 {
 			r.round = d.rounds
 		}
-		g.progress.serve(r, d.index) // under the lock, so that the read is asked again if the group continues in another history
+		g.progress.serve(r, d.index) // with the lock held, so that a change of history resubmits the read
 	}
 	d.reads = recycle(d.reads)
 	g.askLocked()
 	return true
 }
 
-// woke notes that the caller of a read has run, which a round has served with others.
+// callerResumed records that a caller that shared the given round with other callers has resumed.
 func (g *Group) woke(round uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -103,8 +105,8 @@ func (g *Group) woke(round uint64) {
 	}
 }
 
-// giveUp ends the last round if it is due by the given clock reading: its answer is late, or one of its callers has
-// cancelled or still waits for the machine.
+// expireRound aborts the last round if its deadline is not after now. That happens if the response is late, or if a
+// caller has canceled its read or is still waiting for the state machine.
 func (g *Group) giveUp(by time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -113,7 +115,7 @@ func (g *Group) giveUp(by time.Duration) {
 	}
 }
 
-// leaveToEngineLocked ends the round under way, if there is one, and puts all reads that wait into the mailbox.
+// fallBackToEngineLocked aborts the round in flight, if any, and moves all waiting reads to the mailbox.
 func (g *Group) leaveToEngineLocked() {
 	d := &g.direct
 	for _, r := range d.reads {

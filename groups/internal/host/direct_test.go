@@ -12,12 +12,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// ofRound returns a message of a direct round.
+// roundMessage returns a message of a direct round.
 func ofRound(typ raftpb.MessageType, round uint64) *wire.Raft {
 	return &wire.Raft{Msg: &raftpb.Message{Type: &typ, Context: binary.LittleEndian.AppendUint64(nil, 1<<63|round)}}
 }
 
-// The engine gets a read whose direct round is not answered in time, once, and not one that has begun since.
+// When a direct round times out, the engine receives its read exactly once. The deadline of an earlier round has no
+// effect.
 func TestUnansweredRead(t *testing.T) {
 	t.Parallel()
 	asked := make(chan *core.Read, 2)
@@ -33,20 +34,20 @@ func TestUnansweredRead(t *testing.T) {
 	g.mu.Lock()
 	g.direct.reads, g.direct.due = []*Read{r}, due
 	g.mu.Unlock()
-	g.giveUp(due - 1) // the alarm of a read before
+	g.giveUp(due - 1) // the timer of an earlier round
 	g.giveUp(due)
 	g.giveUp(due)
 	if got := <-asked; got != &r.Read || !got.Unanswered {
-		t.Errorf("the engine was asked for %+v", got)
+		t.Errorf("the engine received %+v", got)
 	}
 	<-r.done
 	if !r.ok || len(asked) > 0 {
-		t.Errorf("the read was served: %v; the engine was asked again: %d times", r.ok, len(asked))
+		t.Errorf("the read was served: %v; duplicate reads in the engine: %d", r.ok, len(asked))
 	}
 }
 
-// The answer to a direct round serves the read, also if it comes with other messages. Those over another bond, or to
-// another round, do not.
+// The response to a direct round serves the read, even if it arrives with other messages. Responses on another bond or
+// to another round do not.
 func TestAnsweredRead(t *testing.T) {
 	t.Parallel()
 	answer, before := ofRound(raftpb.MsgHeartbeatResp, 2), ofRound(raftpb.MsgHeartbeatResp, 1)
@@ -62,22 +63,22 @@ func TestAnsweredRead(t *testing.T) {
 		g.Receive(asked, []wire.Message{before}, 1)
 		g.Receive(new(bond.Bond), []wire.Message{answer}, 1)
 		if r.settled.Load() {
-			t.Errorf("%s: the read was served without its answer", name)
+			t.Errorf("%s: the read was served without its response", name)
 		}
 		g.Receive(asked, msgs, 1)
 		if !r.settled.Load() || !r.ok {
-			t.Errorf("%s: the answer has not served the read", name)
+			t.Errorf("%s: the response did not serve the read", name)
 		}
 	}
 }
 
-// A read that begins during a round is not served by its answer. It is asked for when the callers of that round have run,
-// or when the round is due.
+// A read that starts during a round is not served by that round. It proceeds when the callers of that round have
+// resumed or the round times out.
 func TestReadDuringARound(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(g *Group){
-		"all callers run":   func(g *Group) { g.woke(2) },
-		"one has cancelled": func(g *Group) { g.giveUp(g.direct.due) },
+		"all callers resume": func(g *Group) { g.woke(2) },
+		"a caller cancels":   func(g *Group) { g.giveUp(g.direct.due) },
 	} {
 		asked := make(chan *core.Read, 1)
 		e := &lineEngine{}
@@ -95,9 +96,9 @@ func TestReadDuringARound(t *testing.T) {
 		g.read(late)
 		g.Receive(to, []wire.Message{ofRound(raftpb.MsgHeartbeatResp, 2)}, 1)
 		if !first.settled.Load() || !second.settled.Load() || first.round != 2 || second.round != 2 {
-			t.Fatalf("%s: the answer has not served the reads of its round", name)
+			t.Fatalf("%s: the response did not serve the reads of its round", name)
 		}
-		g.woke(1) // a caller of the round before
+		g.woke(1) // a caller of the previous round
 		g.woke(2)
 		g.mu.Lock()
 		if late.settled.Load() || len(d.next) != 1 {
@@ -106,7 +107,7 @@ func TestReadDuringARound(t *testing.T) {
 		g.mu.Unlock()
 		end(g)
 		if got := <-asked; got != &late.Read || got.Unanswered { // this engine allows no direct rounds
-			t.Errorf("%s: the engine was asked for %+v", name, got)
+			t.Errorf("%s: the engine received %+v", name, got)
 		}
 	}
 }

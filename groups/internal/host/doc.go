@@ -1,60 +1,58 @@
-// Package host drives groups on a node: it feeds the consensus engine of each group from a mailbox, sends what the
-// engine wants sent over the peer links of package bond, has committed commands applied, and answers callers.
+// Package host drives the groups of a node. For each group it passes events from a mailbox to the consensus engine,
+// sends the engine's messages over the bonds of package bond, applies committed commands to the state machine, and
+// responds to callers.
 //
 //	callers, links, ticker, store -> mailbox -> loop -> engine
 //	                                              |-> messages to other members
-//	                                              |-> answers, events, State
-//	                                              |-> orders -> applier -> machine
+//	                                              |-> responses, events, State
+//	                                              |-> applyQueue -> applier -> state machine
 //
 // # Goroutines
 //
-// A group has two things to do, and at most one goroutine for each:
+// A group has two roles, and at most one goroutine in each role:
 //
-//   - The loop calls the engine. It exists while something is in the mailbox.
-//   - The applier calls the machine. It exists while something is in orders, so a slow machine cannot keep the engine
-//     from its elections.
+//   - The loop calls the engine. It runs while the mailbox is not empty.
+//   - The applier calls the state machine. It runs while the apply queue is not empty, so a slow state machine cannot
+//     delay leader election.
 //
-// A group without work has no goroutine. Both are lent by the workers of the node. When the mailbox is empty and no
-// applier runs, the goroutine that was the loop becomes the applier, and the other way round when the engine must hear
-// at once of what was applied: with a goroutine of its own for each, the driver needs a quarter more instructions for a
-// call. That happens in workAsLoop and workAsApplier only.
+// An idle group has no goroutine, and a busy group borrows them from the node's worker pool. When the mailbox is empty
+// and no applier is running, the loop's goroutine becomes the applier. It becomes the loop again if the engine needs
+// the applied index immediately. Without this reuse, the driver executes a quarter more instructions per call.
+// Goroutines switch roles only in workAsLoop and workAsApplier.
 //
-// So the receiver of a method says where it runs:
+// The receiver of a method shows where the method runs:
 //
-//	*loop                     on the loop, which alone uses the fields of loop
-//	*applier, *between        on the applier, which alone uses the fields of applier
-//	*Group                    anywhere; what ends in Locked is called with Group.mu held
-//	*mailbox, *window, *orders, *batch    under Group.mu; a batch that was taken is the loop's
-//	*Service                  anywhere; tickEvery and balance on the ticker of the node
-//	driver                    on the goroutines of package transfer, and on the loop
+//	*loop                       on the loop, which owns the fields of loop
+//	*applier, *applierCall      on the applier, which owns the fields of applier
+//	*Group                      on any goroutine; methods ending in Locked require Group.mu
+//	*mailbox, *window           with Group.mu held
+//	*applyQueue, *batch         with Group.mu held; the loop owns a batch once it has drained it
+//	*Service                    on any goroutine; runTicker and balance on the node's ticker
+//	transferDriver              on the goroutines of package transfer and on the loop
 //
-// [State] is immutable, so any goroutine may read it at any time. What a method of *Group is given as a State need not be the
-// present one.
+// [State] is immutable, so any goroutine may read it. A method of Group that takes a State also accepts an outdated
+// State.
 //
 // # Files
 //
-//	service.go    the groups of a node: joining, settings
-//	group.go      one group: its parts, calls that come in, its end
-//	mailbox.go    what waits for the engine; window.go bounds the calls in it
-//	loop.go       the loop: a batch to the engine, and what follows; gather.go has calls share a batch
-//	applier.go    orders, and the applier that carries them out
-//	machine.go    the machine, and calls of it that are slow
-//	workers.go    the goroutines that groups share; alarm.go wakes the loop when the engine has asked for it
-//	calls.go      calls and reads as their callers see them, and how far the machine is
-//	direct.go     strong reads without the engine
-//	peers.go      what the mesh reports: bonds, messages, ends of processes
-//	rest.go       ticks, and groups at rest
-//	balance.go    spreads leaders over nodes
-//	state.go      what is known of a group, for programs and other nodes
-//	why.go        the reasons as text: why it is offline, what else is wrong, what keeps it from being founded
-//	events.go     events, and what the log says of changes
-//	alone.go      warns of a member that waits on a node without peers
-//	history.go    merges and lost majorities; questions to the engine
-//	policy.go     common settings, types of commands, predecessors
-//	snapshots.go  snapshots: written, fetched, begun with
-//	storage.go    the log and what else the store has
-//	depart.go     leaving a group, closing it, removing others
-//	metrics.go    the series of groups
-//	time.go       the group's time
-//	trace.go      spans of calls
+//	service.go                  the groups of a node: configuration and joining
+//	group.go, leave.go          the life cycle of a group; leaving, and removing other members
+//	mailbox.go, window.go       the engine's input queue, and the limit on calls in flight
+//	loop.go, batching.go        the event loop
+//	applier.go                  the apply queue and the applier
+//	statemachine.go             the state machine interface, and detection of slow calls
+//	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
+//	calls.go, direct.go         calls, strong reads and the applied index
+//	peers.go                    events from the mesh
+//	quiesce.go, balance.go      ticks, idle groups and leader balancing
+//	state.go, reasons.go        status, and the reasons why a group is offline
+//	events.go, isolation.go     events and log messages
+//	history.go, conflict.go     merges, quorum loss and administrative requests
+//	policy.go                   replicated settings, command types and predecessors
+//	snapshots.go                the connection to package transfer
+//	storage.go, note.go         the log and the group's note in the store
+//	inventory.go, offline.go    stored groups that are not joined; stores of stopped nodes
+//	nameclash.go, normalize.go  groups with similar names and different IDs
+//	metrics.go, trace.go        metrics and spans
+//	time.go                     group time
 package host

@@ -7,8 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The engine hears which members have ended with a process: those whose hellos came from that incarnation, whether they
-// are read before or after the end is known.
+// When a process exits, the engine receives the nonces from the hellos of that incarnation, whether they arrived before
+// or after the exit was known.
 func TestMembersOfAProcess(t *testing.T) {
 	t.Parallel()
 	e := &lineEngine{t: t}
@@ -17,31 +17,31 @@ func TestMembersOfAProcess(t *testing.T) {
 	check := func(what string, want ...uint64) {
 		t.Helper()
 		if !slices.Equal(e.over, want) {
-			t.Errorf("%s: %v are over, want %v", what, e.over, want)
+			t.Errorf("%s: exited nonces %v, want %v", what, e.over, want)
 		}
 		e.over = nil
 	}
 	g.loop.heard(lifeOf{one, 10}, 100)
-	g.loop.heard(lifeOf{one, 10}, 101) // it left the group and joined again
+	g.loop.heard(lifeOf{one, 10}, 101) // the peer left the group and rejoined
 	g.loop.heard(lifeOf{two, 10}, 200)
 	g.loop.processEnded(lifeOf{one, 9})
-	check("a former life")
+	check("earlier incarnation")
 	g.loop.processEnded(lifeOf{one, 10})
-	check("this life", 100, 101)
+	check("current incarnation", 100, 101)
 	g.loop.processEnded(lifeOf{one, 10})
 	check("again")
 	g.loop.heard(lifeOf{one, 10}, 102)
-	check("a hello that was on its way", 102)
+	check("hello in flight", 102)
 	g.loop.heard(lifeOf{one, 11}, 103)
 	g.loop.heard(lifeOf{one, 10}, 104)
-	check("the next life")
+	check("next incarnation")
 	g.loop.processEnded(lifeOf{two, 11})
 	g.loop.heard(lifeOf{two, 11}, 201)
-	check("a life that was not heard of before its end", 201)
+	check("exit before the first hello", 201)
 	for i := range 2 * livesMost {
 		g.loop.heard(lifeOf{id.PeerID{3, byte(i), byte(i >> 8)}, 1}, 1)
 	}
 	if len(g.loop.lives) > livesMost {
-		t.Errorf("%d lives are remembered", len(g.loop.lives))
+		t.Errorf("%d processes are remembered", len(g.loop.lives))
 	}
 }

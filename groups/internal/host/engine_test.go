@@ -22,13 +22,13 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// lineEngine is an engine that commits what it is given, in order, as fast as gate lets it. It checks that it is never
-// called concurrently.
+// fakeEngine commits all submitted calls in order, as fast as gate allows. It checks that it is never called
+// concurrently.
 type lineEngine struct {
 	t  testing.TB
-	mu sync.Mutex // taken with TryLock: contention is a fault
+	mu sync.Mutex // acquired with TryLock; contention fails the test
 
-	// gate, if set, is asked at each Flush how many of the waiting calls may be committed.
+	// gate, if set, returns how many of the waiting calls a Flush may commit.
 	gate func(waiting int) int
 	// before, if set, runs at the start of each Flush.
 	before func(*core.Output)
@@ -106,7 +106,7 @@ func (e *lineEngine) HandleRequest(_ time.Duration, q *core.Request) {
 	e.answers = append(e.answers, core.Response{Request: q, Failure: "no"})
 }
 
-// Cancel knows only what has not been committed; a call counts as sent if its payload is "sent".
+// Cancel cancels an uncommitted call. A call with the payload "sent" counts as sent and is not canceled.
 func (e *lineEngine) Cancel(_ time.Duration, c *core.Call) {
 	defer e.enter()()
 	for i, have := range e.calls {
@@ -161,22 +161,23 @@ func (e *lineEngine) Flush(_ time.Duration, out *core.Output) {
 	e.reads = nil
 }
 
-// sumMachine adds up single-byte commands and checks that Apply is never concurrent. Its results are the sums.
+// sumMachine counts commands and returns the running total as the result. It checks that Apply is never called
+// concurrently.
 type sumMachine struct {
 	t    testing.TB
 	busy sync.Mutex
 
-	hook func(item core.Item) // before each item
+	hook func(item core.Item) // if set, called before each item
 
 	at    core.Item
 	sum   uint64
-	log   []uint64 // sender and number of each item, if payloads are 16 bytes
+	log   []uint64 // sender and number of each item with a 16-byte payload
 	reset int
 }
 
 func (m *sumMachine) Apply(items []core.Item, _ uint64) {
 	if !m.busy.TryLock() {
-		m.t.Error("the machine is called concurrently")
+		m.t.Error("the state machine is called concurrently")
 		return
 	}
 	defer m.busy.Unlock()
@@ -200,7 +201,7 @@ func (m *sumMachine) Blame(failure error, _ []core.Item) core.Index {
 	return m.at.First
 }
 
-// testPanic is a panic of a machine.
+// testPanic is the error for a panic in a state machine.
 type testPanic struct {
 	value any
 	at    core.Index
@@ -215,7 +216,7 @@ func (m *sumMachine) Present() {}
 
 func (*sumMachine) Enter(*wire.Ancestry) {}
 
-// newTestGroup returns a group on the engine, with a service that has no node.
+// newTestGroup returns a group that uses the given engine, in a service without a node.
 func newTestGroup(t testing.TB, e *lineEngine, m *sumMachine, cfg GroupConfig) *Group {
 	t.Helper()
 	e.t, m.t = t, t
@@ -233,7 +234,7 @@ func openTestGroup(t testing.TB, e *lineEngine, m Machine, cfg GroupConfig, save
 		peers:     func() int { return 1 },
 		strangers: func() string { return "" },
 		obstacles: func(*loop) []core.Obstacle { return nil },
-		closing:   true, // so that a failed group is not withdrawn from a mesh that is not there
+		closing:   true, // there is no mesh from which a failed group could be withdrawn
 	}
 	cfg.ID = id.Of("group")
 	cfg.Panicked, cfg.Describe = panicked, func(error) []any { return nil }

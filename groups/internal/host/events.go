@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// EventKind tells events apart.
+// EventKind is the type of an [Event].
 type EventKind uint8
 
 // The kinds of events. Package groups documents them.
@@ -73,28 +73,28 @@ func (k EventKind) String() string {
 	return "unknown event"
 }
 
-// Event is something that happened to a group.
+// Event describes a change in a group.
 type Event struct {
 	Kind   EventKind
 	At     time.Time
-	Peer   id.PeerID // the peer it is about, zero when there is none
+	Peer   id.PeerID // peer that the event concerns; zero if none
 	Reason string
-	Missed int // for Lagged
+	Missed int // for Lagged: number of dropped events
 
-	// For Merged, Divergence and Forked: short names of the histories, as Status has them, and how many commands it is
-	// about.
+	// From, Into and Commands are set for Merged, Divergence and Forked. They hold the short names of the histories and
+	// the number of affected commands.
 	From, Into string
 	Commands   int
 
-	Lost  []id.PeerID // for QuorumLost and Forked: the voters that are missing
-	Lossy bool        // for Forked: commands that were acknowledged may be missing
+	Lost  []id.PeerID // for QuorumLost and Forked: the missing voters
+	Lossy bool        // for Forked: whether acknowledged commands may be missing
 }
 
-// eventsBuffer is how many events wait for a subscriber at most.
+// maxQueuedEvents limits the queue of a subscriber.
 const eventsBuffer = 256
 
-// eventHub hands events to subscribers, each through a bounded queue. A subscriber that falls behind loses the oldest
-// events and is told how many.
+// eventHub delivers events to subscribers through bounded queues. A subscriber that falls behind loses the oldest
+// events and receives a Lagged event with their number.
 type eventHub struct {
 	mu     sync.Mutex // guards all following fields
 	subs   map[*subscriber]struct{}
@@ -104,7 +104,7 @@ type eventHub struct {
 type subscriber struct {
 	queue  []Event
 	missed int
-	ready  chan struct{} // capacity one
+	ready  chan struct{} // buffered; signaled when an event is queued or the hub is closed
 }
 
 func (h *eventHub) emit(ev Event) {
@@ -137,7 +137,7 @@ func (s *subscriber) wake() {
 	}
 }
 
-// end emits the last events. Subscribers read what is queued and then end.
+// close emits the final events. Subscriptions stop once their queues are drained.
 func (h *eventHub) end(last ...Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -150,7 +150,7 @@ func (h *eventHub) end(last ...Event) {
 	}
 }
 
-// take returns the next event that is queued, or a report of what was missed before it.
+// next returns the subscriber's next event, which is a Lagged event if events were dropped.
 func (h *eventHub) take(s *subscriber) (ev Event, ok, closed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -167,9 +167,10 @@ func (h *eventHub) take(s *subscriber) (ev Event, ok, closed bool) {
 	return ev, true, h.closed
 }
 
-// Events returns what happens from now on, until ctx ends, done is closed or the group is over; what came before the
-// end is still delivered. Breaking off a loop loses nothing, the next one continues where it stopped. Only one loop may
-// run at a time. A subscription that is not read takes bounded memory until ctx ends or the group is over.
+// Events subscribes to the events that occur after the call. The sequence stops when ctx is done, done is closed or the
+// group stops; earlier events are still delivered. Breaking out of a loop loses no events, and the next loop continues
+// with the next event. Only one loop may run at a time. An unread subscription holds a bounded amount of memory until
+// ctx is done or the group stops.
 func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event] {
 	h := &g.events
 	s := &subscriber{ready: make(chan struct{}, 1)}
@@ -207,13 +208,13 @@ func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event
 	}
 }
 
-// report tells what changed between two states.
+// report emits events and log messages for the differences between two states.
 func (l *loop) report(before, after *State) {
 	if before.BootstrapBlocked != after.BootstrapBlocked {
 		if after.BootstrapBlocked {
-			l.log.Warn("no group founded", "reason", after.Reason)
+			l.log.Warn("bootstrap blocked", "reason", after.Reason)
 		} else {
-			l.log.Info("no obstacle to founding the group is left, or the group was found")
+			l.log.Info("bootstrap unblocked: the obstacles are gone, or the group already exists")
 		}
 	}
 	if before.Leader != after.Leader {
@@ -261,9 +262,9 @@ func (l *loop) report(before, after *State) {
 			l.log.Info("member demoted", "peer", m.Peer)
 		case m.Reachable != was.Reachable && m.ID != after.Member:
 			if m.Reachable {
-				l.log.Log(context.Background(), memberLevel(&m), "member is back", "peer", m.Peer, "voter", m.Voter)
+				l.log.Log(context.Background(), memberLevel(&m), "member reachable again", "peer", m.Peer, "voter", m.Voter)
 			} else {
-				l.log.Log(context.Background(), memberLevel(&m), "member cannot be reached", "peer", m.Peer, "voter", m.Voter)
+				l.log.Log(context.Background(), memberLevel(&m), "member unreachable", "peer", m.Peer, "voter", m.Voter)
 			}
 		}
 	}
@@ -275,7 +276,8 @@ func (l *loop) report(before, after *State) {
 	}
 }
 
-// memberLevel is that of news of a member. Observers, such as a command that reads a collection, come and go all the time.
+// memberLevel returns the log level for changes of a member. Observers, such as a CLI command that reads a collection,
+// join and leave frequently, so they are logged at debug level.
 func memberLevel(m *core.Member) slog.Level {
 	if m.Preference == core.Observer {
 		return slog.LevelDebug
@@ -283,26 +285,26 @@ func memberLevel(m *core.Member) slog.Level {
 	return slog.LevelInfo
 }
 
-// Untaken is commands that a merge did not take over as they are.
+// DivergenceRecord holds the commands that a merge did not reapply unchanged.
 type Untaken struct {
 	core.Event
-	State *transfer.FinalState // nil if the items are all there is
+	State *transfer.FinalState // final state of the losing history; nil if Items is complete
 }
 
-// Bounds of what is kept of merges.
+// Limits on the retained divergence records.
 const (
-	divergedMost = 16 // histories whose commands are kept for the application
-	statesMost   = 2  // and whose states are, since each may be large
+	divergedMost = 16 // records kept for the application
+	statesMost   = 2  // records that keep their state, which may be large
 )
 
-// divergences is the latest commands that merges did not take over, oldest first. The zero value is ready for use.
+// divergences holds the most recent divergence records, oldest first. The zero value is ready for use.
 type divergences struct {
 	mu    sync.Mutex // guards all following fields
 	all   []*Untaken
 	ended bool
 }
 
-// add takes in another one, and gives up the oldest that are too many.
+// add appends a record and evicts the oldest records and states beyond the limits.
 func (d *divergences) add(u *Untaken) {
 	d.mu.Lock()
 	var dropped []*Untaken
@@ -324,7 +326,7 @@ func (d *divergences) add(u *Untaken) {
 	dropStates(dropped)
 }
 
-// dropStates releases views, which is the program's own code.
+// dropStates releases the states of the records. That runs application code.
 func dropStates(all []*Untaken) {
 	for _, u := range all {
 		if u.State != nil {
@@ -333,7 +335,7 @@ func dropStates(all []*Untaken) {
 	}
 }
 
-// end gives up all states. The commands stay.
+// close releases all states but keeps the commands.
 func (d *divergences) end() {
 	d.mu.Lock()
 	d.ended = true
@@ -342,14 +344,14 @@ func (d *divergences) end() {
 	dropStates(all)
 }
 
-// list returns all that there are.
+// list returns all records.
 func (d *divergences) list() []*Untaken {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.all)
 }
 
-// stateToKeep returns what the reset of a flush has to leave behind, nil if nothing.
+// stateToKeep returns a FinalState if the events require the state to be captured before the reset, and nil otherwise.
 func (l *loop) stateToKeep(news []core.Event) *transfer.FinalState {
 	for i := range news {
 		if news[i].Kind == core.EventDivergence && news[i].State {
@@ -359,11 +361,11 @@ func (l *loop) stateToKeep(news []core.Event) *transfer.FinalState {
 	return nil
 }
 
-// Members in memory have no vote where others are on disk (package member). What differs from that is easily lost, so the
-// log says it.
+// In-memory members do not vote if other members are durable; see package member. A group that deviates from this rule
+// loses its quorum easily, so the following functions log warnings.
 
-// reportVotes warns of members in memory that have a vote beside members on disk, and keep it. The leader reports it,
-// and the member itself, since a leader of v0.2 does not.
+// warnVolatileVoters warns about in-memory members that keep a vote although there are durable voters. Both the leader
+// and the member itself warn, because a v0.2 leader does not.
 func (l *loop) reportVotes(before, after *State) {
 	if len(before.Members) == 0 || !slices.ContainsFunc(after.Members, votesOnDisk) {
 		return
@@ -376,13 +378,13 @@ func (l *loop) reportVotes(before, after *State) {
 		}
 		voted := slices.ContainsFunc(before.Members, func(x core.Member) bool { return x.ID == m.ID && x.Voter })
 		if voted && (hadDisk || !own || !l.cfg.Engine.VoteInMemory) {
-			continue // that is known, or it is about to give its vote up
+			continue // already reported, or the member is about to lose its vote
 		}
-		l.log.Warn("a member in memory has a vote beside members on disk: if several such processes end at once, the group may have no majority", "peer", m.Peer)
+		l.log.Warn("an in-memory member votes alongside durable members: if several such processes exit at once, the group may lose its quorum", "peer", m.Peer)
 	}
 }
 
-// reportFewVotes warns when the members on disk have taken over the votes of others and are so few that none may fail.
+// warnFewVoters warns when only durable members are left to vote and they are too few to tolerate a failure.
 func (l *loop) reportFewVotes(before, after *State) {
 	if after.Voters > 2 || after.Voters >= before.Voters || after.Leader != l.svc.node.ID() {
 		return
@@ -399,12 +401,12 @@ func (l *loop) reportFewVotes(before, after *State) {
 	if after.Voters+inMemory < 3 {
 		return
 	}
-	who := "only this member votes, since it alone keeps the group on disk: while it is down"
+	who := "only this member votes, because no other member stores the group on disk: while it is down"
 	if after.Voters == 2 {
-		who = "only the two members that keep the group on disk vote: while one of them is down"
+		who = "only the two members that store the group on disk vote: while one of them is down"
 	}
-	l.log.Warn(who+" the group takes no commands. "+
-		"Keep the group on disk on other members too, or start them with groups.VoteInMemory()", "in_memory", inMemory)
+	l.log.Warn(who+", the group accepts no commands. "+
+		"Store the group on disk on other members too, or start them with groups.VoteInMemory()", "in_memory", inMemory)
 }
 
 func votesOnDisk(m core.Member) bool { return m.Voter && m.Durable }

@@ -5,34 +5,35 @@ import (
 	"time"
 )
 
-// Limits of gathering.
+// Limits of the batcher.
 const (
-	yieldMost = time.Millisecond // a yield that takes longer waits for other work than calls
-	yieldWary = 8                // yields after such a one, during which another such one stops them
-	yieldRest = 100              // how many times as long there is no yield then
+	yieldMost = time.Millisecond // a longer yield indicates that unrelated work is using the processors
+	yieldWary = 8                // a second long yield within this many yields suspends yielding
+	yieldRest = 100              // yielding is suspended for this multiple of the long yield
 )
 
-// gathering has calls that come one after the other share a round of the loop, and with it a log entry and its messages.
+// batcher lets calls that arrive in quick succession share one iteration of the loop, and thus one log entry and its
+// messages.
 //
-// Callers that were answered together call again one after the other. If the loop took the mailbox as soon as the first
-// of them has called, the others would wait for the next round. So while several callers wait, the loop lets other
-// goroutines run before it takes the mailbox.
+// Callers that were served together tend to call again in quick succession. If the loop drained the mailbox after the
+// first of these calls, the others would wait for the next iteration. So while several callers are active, the loop
+// yields before it drains the mailbox.
 //
-// If the program keeps all processors busy, the loop gets one back only when the scheduler takes it from that work, after
-// ten milliseconds and more. Then the loop does without yields for a while, so that they take a hundredth of its time at
-// most. A single long yield is no sign of that: the garbage collector causes some, and so do hundreds of callers.
+// If the application keeps all processors busy, a yield lasts until the scheduler preempts that work, which takes 10 ms
+// or more. The loop then stops yielding for a while, so that yields take at most 1% of its time. A single long yield
+// does not trigger this backoff, because garbage collection or hundreds of callers can also cause it.
 type gathering struct {
-	callers atomic.Int32 // in Do and Await, also those that were answered and have not run since
+	callers atomic.Int32 // goroutines in Do and AwaitRead, including those that have yet to resume
 
-	// Owned by the loop.
+	// The loop owns the following fields.
 
 	now   func() time.Duration
 	yield func()        // lets other goroutines run
-	after time.Duration // clock before which there is no yield
-	wary  int           // yields that are left of yieldWary
+	after time.Duration // yielding is suspended until this time
+	wary  int           // remaining yields of the current probationYields
 }
 
-// gather yields if that may bring more calls. The loop calls it before it takes the mailbox.
+// maybeYield yields if that may add calls to the batch. The loop calls it before it drains the mailbox.
 func (g *gathering) gather() {
 	if g.callers.Load() < 2 {
 		return

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Calls that come while the loop yields share its round with those before.
+// Calls that arrive while the loop yields join the current batch.
 func TestCallsShareARound(t *testing.T) {
 	t.Parallel()
 	rounds := make(chan int, 8)
@@ -20,7 +20,7 @@ func TestCallsShareARound(t *testing.T) {
 	}}
 	g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 	var callers sync.WaitGroup
-	g.gathering.callers.Add(1) // stands for another one that is about to call
+	g.gathering.callers.Add(1) // simulates a second caller
 	g.gathering.yield = sync.OnceFunc(func() {
 		callers.Go(func() { g.Do(context.Background(), newTestCall("second")) })
 		for inWindow(g) < 2 {
@@ -30,7 +30,7 @@ func TestCallsShareARound(t *testing.T) {
 	g.Do(t.Context(), newTestCall("first"))
 	callers.Wait()
 	if got := <-rounds; got != 2 {
-		t.Errorf("the first round had %d calls, want 2", got)
+		t.Errorf("the first batch had %d calls, want 2", got)
 	}
 	g.gathering.callers.Add(-1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -42,7 +42,7 @@ func TestCallsShareARound(t *testing.T) {
 	}
 }
 
-// One caller waits for no yield. Where yields take long there are few of them.
+// The loop does not yield for a single caller, and yields rarely if yields are slow.
 func TestYields(t *testing.T) {
 	t.Parallel()
 	var clock, takes time.Duration
@@ -63,14 +63,14 @@ func TestYields(t *testing.T) {
 		t.Errorf("%d yields in 50,000 rounds", got)
 	}
 	if got := rounds(2, 10*time.Millisecond); got < 5 || got > 11 {
-		t.Errorf("%d yields of 10 ms in 10 s, want a hundredth of the time", got)
+		t.Errorf("%d yields of 10 ms in 10 s, want 1%% of the time", got)
 	}
 	if got := rounds(2, 100*time.Microsecond); got < 40_000 {
 		t.Errorf("%d yields after the processors are free again", got)
 	}
 }
 
-// A long yield now and then, as during a garbage collection, does not stop them.
+// An occasional long yield, such as during garbage collection, does not trigger the backoff.
 func TestOneLongYield(t *testing.T) {
 	t.Parallel()
 	var clock time.Duration

@@ -16,13 +16,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Calls of many goroutines are all applied, each goroutine's in its order, and each gets its own result; the pooled Call
-// objects never mix up.
+// Calls from many goroutines are all applied, in order per goroutine. Each call receives its own result, although Call
+// objects are reused.
 func TestCallsAreAppliedInOrder(t *testing.T) {
 	t.Parallel()
 	const senders, each = 32, 200
 	m := &sumMachine{}
-	g := newTestGroup(t, &lineEngine{}, m, GroupConfig{MaxCalls: 8}) // so that most calls stand in line
+	g := newTestGroup(t, &lineEngine{}, m, GroupConfig{MaxCalls: 8}) // so that most calls are queued
 	results := make([][]uint64, senders)
 	var wg sync.WaitGroup
 	for s := range senders {
@@ -37,7 +37,7 @@ func TestCallsAreAppliedInOrder(t *testing.T) {
 				}
 				results[s] = append(results[s], *c.Results.(*uint64))
 				if c.First != *c.Results.(*uint64) {
-					t.Errorf("index %d, but the result is of command %d", c.First, *c.Results.(*uint64))
+					t.Errorf("index %d, but the result belongs to command %d", c.First, *c.Results.(*uint64))
 				}
 			}
 		})
@@ -56,18 +56,18 @@ func TestCallsAreAppliedInOrder(t *testing.T) {
 	for s, r := range results {
 		for i := 1; i < len(r); i++ {
 			if r[i] <= r[i-1] {
-				t.Fatalf("results of sender %d go back: %d after %d", s, r[i], r[i-1])
+				t.Fatalf("results of sender %d decrease: %d after %d", s, r[i], r[i-1])
 			}
 		}
 	}
 }
 
-// A group that has nothing to do keeps no goroutine busy.
+// An idle group has no goroutine.
 func TestIdleGroupHasNoGoroutine(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, &lineEngine{}, &sumMachine{}, GroupConfig{})
 	g.Do(t.Context(), newTestCall("x"))
-	g.wg.Wait() // returns only if loop and applier have ended by themselves
+	g.wg.Wait() // returns only after the loop and the applier have exited
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.mail.looping || g.orders.applying {
@@ -75,7 +75,7 @@ func TestIdleGroupHasNoGoroutine(t *testing.T) {
 	}
 }
 
-// A machine that is slow does not keep the engine from its work.
+// A slow state machine does not block the engine.
 func TestSlowMachineDoesNotStopTheEngine(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
@@ -113,7 +113,7 @@ func TestCancel(t *testing.T) {
 	}{
 		{name: "before it was sent", payload: "x", window: 8, want: core.FailedCancelled},
 		{name: "after it was sent", payload: "sent", window: 8, want: core.FailedUnknown},
-		{name: "while it stands in line", payload: "sent", window: 1, fill: true, want: core.FailedCancelled},
+		{name: "while it is queued", payload: "sent", window: 1, fill: true, want: core.FailedCancelled},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -130,7 +130,7 @@ func TestCancel(t *testing.T) {
 			time.AfterFunc(10*time.Millisecond, func() { cancel(reason) })
 			c := newTestCall(tc.payload)
 			if g.Do(ctx, c) {
-				t.Error("a cancelled call must not be used again")
+				t.Error("a cancelled call must not be reused")
 			}
 			if c.Failure != tc.want || !errors.Is(c.Cause, reason) {
 				t.Errorf("failure %d cause %v, want %d and the context's cause", c.Failure, c.Cause, tc.want)
@@ -147,9 +147,7 @@ func inWindow(g *Group) int {
 	return g.mail.window.calls
 }
 
-// A call that has stood in line for the group's patience fails as overloaded, the one in the window does not.
-//
-// defects: 30
+// A call that is queued for Config.Patience fails as overloaded, but the call in flight does not.
 func TestLineExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -166,30 +164,30 @@ func TestLineExpires(t *testing.T) {
 		g.tick(0, new(bond.Round))
 		synctest.Wait()
 		if second.settled.Load() {
-			t.Fatal("the call in line failed too early")
+			t.Fatal("the queued call failed too early")
 		}
 		time.Sleep(200 * time.Millisecond)
 		g.tick(0, new(bond.Round))
 		synctest.Wait()
 		if !second.settled.Load() || second.Failure != core.FailedOverloaded {
-			t.Fatalf("the call in line: settled %v, failure %d, want overloaded", second.settled.Load(), second.Failure)
+			t.Fatalf("the queued call: completed %v, failure %d, want overloaded", second.settled.Load(), second.Failure)
 		}
 		if first.settled.Load() {
-			t.Fatal("the call in the window is the engine's to judge")
+			t.Fatal("the driver failed a call in flight")
 		}
 		g.stop(context.Background())
 		wg.Wait()
 	})
 }
 
-// A call in line does not fail while those before it are committed, however long that takes.
+// A queued call does not time out as long as earlier calls are being committed.
 func TestMovingLineDoesNotExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const every = 2 * time.Second
 		begin := time.Now()
 		committed := 0
-		g := newTestGroup(t, &lineEngine{gate: func(n int) int { // one call each time
+		g := newTestGroup(t, &lineEngine{gate: func(n int) int { // commits one call per interval
 			if n = min(n, int(time.Since(begin)/every)-committed); n > 0 {
 				committed++
 				return 1
@@ -213,8 +211,7 @@ func TestMovingLineDoesNotExpire(t *testing.T) {
 	})
 }
 
-// Calls whose outcome is known, and that the engine's session still holds, take up room in the window: the next call
-// waits until there is some.
+// Completed calls that the engine's session still holds count toward the window, so the next call waits for room.
 func TestDetachedCallsTakeRoom(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -227,7 +224,7 @@ func TestDetachedCallsTakeRoom(t *testing.T) {
 		wg.Go(func() { g.Do(context.Background(), c) })
 		synctest.Wait()
 		if c.settled.Load() || inLine(g) != 1 {
-			t.Fatalf("the call does not wait in line: settled %v, failure %d", c.settled.Load(), c.Failure)
+			t.Fatalf("the call is not queued: completed %v, failure %d", c.settled.Load(), c.Failure)
 		}
 		held.Calls = 1
 		g.tick(0, new(bond.Round))
@@ -238,9 +235,7 @@ func TestDetachedCallsTakeRoom(t *testing.T) {
 	})
 }
 
-// A panic of the machine ends the group with everybody told why, and nothing else.
-//
-// defects: 32
+// A panic in the state machine stops the group, and all pending calls fail with that panic as their cause.
 func TestPanicInApply(t *testing.T) {
 	t.Parallel()
 	m := &sumMachine{}
@@ -259,7 +254,7 @@ func TestPanicInApply(t *testing.T) {
 		}
 	}}
 	g := newTestGroup(t, e, m, GroupConfig{MaxCalls: 3})
-	calls := []*Call{newTestCall("a"), newTestCall("poison"), newTestCall("b"), newTestCall("in line")}
+	calls := []*Call{newTestCall("a"), newTestCall("poison"), newTestCall("b"), newTestCall("queued")}
 	var wg sync.WaitGroup
 	for i, c := range calls {
 		wg.Go(func() { g.Do(context.Background(), c) })
@@ -279,11 +274,12 @@ func TestPanicInApply(t *testing.T) {
 			t.Errorf("call %d: failure %d cause %v, want the panic", i, c.Failure, c.Cause)
 		}
 	}
-	if got := calls[3].Failure; got != core.FailedClosed && got != core.FailedUnknown { // it may have followed the first one
-		t.Errorf("the call in line: failure %d, want closed or unknown", got)
+	// it may have been admitted after the first call
+	if got := calls[3].Failure; got != core.FailedClosed && got != core.FailedUnknown {
+		t.Errorf("the queued call: failure %d, want closed or unknown", got)
 	}
 	if got := calls[2].Failure; got != core.FailedUnknown {
-		t.Errorf("the call behind the poison: failure %d, want unknown", got)
+		t.Errorf("the call after the poison: failure %d, want unknown", got)
 	}
 	<-g.over
 	if s := g.State(); s.Ended == nil || s.Online || s.Reason == "" {
@@ -302,9 +298,7 @@ func inLine(g *Group) int {
 	return len(g.mail.window.line) - g.mail.window.first
 }
 
-// A panic of the engine, or its Fatal verdict, ends the group too.
-//
-// defects: 32
+// A panic or a fatal error in the engine stops the group.
 func TestEngineFailure(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken invariant")
@@ -327,7 +321,7 @@ func TestEngineFailure(t *testing.T) {
 	}
 }
 
-// stop has applied what is decided before it returns, and fails the rest.
+// stop applies the committed calls before it returns, and fails the other calls.
 func TestStop(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
@@ -338,7 +332,7 @@ func TestStop(t *testing.T) {
 	g := newTestGroup(t, e, m, GroupConfig{})
 	calls := []*Call{newTestCall("a"), newTestCall("b"), newTestCall("c")}
 	var wg sync.WaitGroup
-	g.mu.Lock() // let all of them into one flush
+	g.mu.Lock() // so that all calls share one flush
 	for _, c := range calls {
 		wg.Go(func() { g.Do(context.Background(), c) })
 	}
@@ -363,10 +357,10 @@ func TestStop(t *testing.T) {
 	if applied+failed != 3 || core.Index(applied) != g.Applied() {
 		t.Fatalf("%d calls succeeded and %d failed as closed, %d commands were applied", applied, failed, g.Applied())
 	}
-	g.stop(context.Background()) // again: harmless
+	g.stop(context.Background()) // a second stop is harmless
 }
 
-// A strong read waits until what the engine said is applied.
+// A strong read waits until its read index is applied.
 func TestReadWaitsForApply(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
@@ -391,9 +385,7 @@ func TestReadWaitsForApply(t *testing.T) {
 	}
 }
 
-// A peer whose messages pile up makes its own reader wait, and no other.
-//
-// defects: 30
+// A peer with too many unread messages blocks only its own reader.
 func TestReceiveBackpressure(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -409,16 +401,16 @@ func TestReceiveBackpressure(t *testing.T) {
 		var third atomic.Bool
 		wg.Go(func() {
 			g.Receive(a, []wire.Message{nil}, unreadMax-1)
-			g.Receive(a, []wire.Message{nil}, 2) // still below the budget when it comes
+			g.Receive(a, []wire.Message{nil}, 2) // the limit is not reached yet
 			g.Receive(a, []wire.Message{nil}, 1)
 			third.Store(true)
 		})
 		synctest.Wait()
 		if third.Load() {
-			t.Fatal("the reader was not held back")
+			t.Fatal("the reader was not blocked")
 		}
-		g.Receive(b, []wire.Message{nil}, 1) // another peer's is not
-		g.bury(ErrClosed)                    // and the end of the group lets it go
+		g.Receive(b, []wire.Message{nil}, 1) // another peer is not blocked
+		g.bury(ErrClosed)                    // stopping the group unblocks the reader
 		wg.Wait()
 		close(stuck)
 	})
@@ -445,13 +437,11 @@ func TestWaitApplied(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := len(g.progress.waiters); n != 0 {
-		t.Fatalf("%d waiters are left behind", n)
+		t.Fatalf("%d waiters were leaked", n)
 	}
 }
 
-// A subscriber that does not keep up sees the newest events and how many it missed.
-//
-// defects: 30
+// A subscriber that falls behind receives the newest events and the number of dropped events.
 func TestEventsLag(t *testing.T) {
 	t.Parallel()
 	g := newTestGroup(t, &lineEngine{}, &sumMachine{}, GroupConfig{})
@@ -465,7 +455,7 @@ func TestEventsLag(t *testing.T) {
 	for ev := range evs {
 		got = append(got, ev)
 	}
-	// The end of the group is an event as well, and pushes out one more.
+	// The final event displaces one more event.
 	if len(got) != eventsBuffer+1 || got[0].Kind != Lagged || got[0].Missed != extra+1 {
 		t.Fatalf("%d events, the first is %+v", len(got), got[0])
 	}
@@ -474,7 +464,7 @@ func TestEventsLag(t *testing.T) {
 	}
 }
 
-// A caller that gets an answer, a failure or an event finds the state that goes with it.
+// The state is updated before a caller receives the corresponding response, failure or event.
 func TestStateIsThereFirst(t *testing.T) {
 	t.Parallel()
 	var term atomic.Uint64
@@ -492,7 +482,7 @@ func TestStateIsThereFirst(t *testing.T) {
 	g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var heard atomic.Uint64 // the lowest term that the state showed at an event
+	var heard atomic.Uint64 // lowest term in the state at any event
 	heard.Store(1 << 60)
 	events := g.Events(ctx, nil)
 	var wg sync.WaitGroup
@@ -515,6 +505,6 @@ func TestStateIsThereFirst(t *testing.T) {
 	cancel()
 	wg.Wait()
 	if heard.Load() == 0 {
-		t.Error("an event came before the state that goes with it")
+		t.Error("an event was emitted before its state was published")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 )
 
-// HistoryName returns the short name of a history, as it is shown to people.
+// HistoryName returns the short display name of a history, or an empty string for the zero ID.
 func HistoryName(g core.HistoryID) string {
 	if g == (core.HistoryID{}) {
 		return ""
@@ -20,26 +20,27 @@ func HistoryName(g core.HistoryID) string {
 	return fmt.Sprintf("%x", g[:5])
 }
 
-// outageSettles is how long a majority must be missing before the log reports it. One that is missing for a moment, as
-// members stop in order, is no matter for an operator.
+// outageLogDelay is how long quorum loss must last before it is logged. Brief quorum loss is normal while members shut
+// down.
 const outageSettles = time.Second
 
-// outage is a time without a majority. The zero value is none.
+// outage is a period of quorum loss. The zero value means that there is a quorum.
 type outage struct {
 	since  time.Duration
 	reason string
 	told   bool
 }
 
-// watchOutage is called with each tick.
+// checkOutage runs on each tick and logs lasting quorum loss.
 func (l *loop) watchOutage(now time.Duration) {
 	if o := &l.outage; o.since != 0 && !o.told && now-o.since >= outageSettles && !l.State().Fenced {
 		o.told = true
-		l.log.Warn("the group has no majority", "reason", o.reason)
+		l.log.Warn("the group has no quorum", "reason", o.reason)
 	}
 }
 
-// tell passes on news about the group's history. state is that of a history that has just given way.
+// handleHistoryEvent logs and emits an event about the group's history. state is the final state of a history that has
+// just lost a merge, or nil.
 func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 	ev := Event{
 		From: HistoryName(n.From), Into: HistoryName(n.Into), Commands: int(n.Commands), Reason: n.Reason, Lost: n.Lost, Lossy: n.Lossy,
@@ -49,11 +50,11 @@ func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 	case core.EventAbsorbed:
 		ev.Kind = Merged
 		l.meter.merges.Inc()
-		log.Log(context.Background(), mergeLevel(n), "another history of the group was merged into this one: its commands were applied after those that were here", "commands", n.Commands)
+		log.Log(context.Background(), mergeLevel(n), "another history of the group was merged into this one: its commands were applied after the commands of this history", "commands", n.Commands)
 	case core.EventMerged:
 		ev.Kind = Merged
 		l.meter.merges.Inc()
-		log.Log(context.Background(), mergeLevel(n), "this history of the group was merged into another one: its commands were applied after those that were there", "commands", n.Commands)
+		log.Log(context.Background(), mergeLevel(n), "this history of the group was merged into another one: its commands were applied after the commands of the other history", "commands", n.Commands)
 	case core.EventDivergence:
 		ev.Kind, ev.Commands = Divergence, 0
 		for _, it := range n.Items {
@@ -70,9 +71,9 @@ func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 		ev.Kind = Forked
 		l.meter.forks.Inc()
 		if n.Lossy {
-			log.Warn("the group continues without its lost majority; acknowledged commands may be missing", "reason", n.Reason, "commands", n.Commands)
+			log.Warn("the group continues without its lost quorum; acknowledged commands may be missing", "reason", n.Reason, "commands", n.Commands)
 		} else {
-			log.Info("the group continues without the members that have ended; no command is lost", "reason", n.Reason, "commands", n.Commands)
+			log.Info("the group continues without the members that have exited; no command is lost", "reason", n.Reason, "commands", n.Commands)
 		}
 		l.endOutage()
 	case core.EventQuorumLost:
@@ -85,15 +86,15 @@ func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 	case core.EventQuorumRestored:
 		ev.Kind = QuorumRegained
 		if l.outage.told {
-			l.log.Info("the group has a majority again")
+			l.log.Info("the group has a quorum again")
 		}
 		l.endOutage()
 	}
 	l.events.emit(ev)
 }
 
-// mergeLevel is that of a warning if the history that gave way had commands: they took effect in another order than
-// they were acknowledged.
+// mergeLevel returns the log level of a merge. It is a warning if the losing history had commands, because they took
+// effect in a different order than they were acknowledged in.
 func mergeLevel(n *core.Event) slog.Level {
 	if n.Commands > 0 {
 		return slog.LevelWarn
@@ -106,11 +107,11 @@ func (l *loop) endOutage() {
 	l.outage = outage{}
 }
 
-// Diverged returns the latest news of commands that were not taken over, oldest first.
+// Divergences returns the most recent divergence records, oldest first.
 func (g *Group) Diverged() []*Untaken { return g.divergences.list() }
 
-// Ask puts a question to the engine and waits for the answer. It fails like WaitState; the engine may still act on the
-// question then.
+// Request passes a request to the engine and waits for the response. If it stops waiting for one of the reasons of
+// WaitState, it returns a *NoResponseError, and the engine may still act on the request.
 func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) (*core.Plan, error) {
 	answer := make(chan core.Response, 1)
 	q.Host = answer
@@ -121,7 +122,8 @@ func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) 
 	case a := <-answer:
 		if a.Failure != "" {
 			if s := g.State(); s.Reason != "" {
-				a.Failure = strings.Replace(a.Failure, s.Reason, g.quorumReason(s, nil).Text, 1) // the engine knows less about it
+				// add the details that the engine lacks
+				a.Failure = strings.Replace(a.Failure, s.Reason, g.quorumReason(s, nil).Text, 1)
 			}
 			return a.Plan, errors.New(a.Failure)
 		}
@@ -135,7 +137,7 @@ func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) 
 	}
 }
 
-// put hands a question to the loop. It fails if there will be no answer.
+// enqueueRequest passes a request to the loop. It returns an error if the group is leaving or has stopped.
 func (g *Group) put(q *core.Request) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,7 +149,7 @@ func (g *Group) put(q *core.Request) error {
 	return nil
 }
 
-// Unanswered is why the wait for an answer ended before there was one.
+// NoResponseError reports that the wait for a response was interrupted.
 type Unanswered struct{ Cause error }
 
 func (e *Unanswered) Error() string { return e.Cause.Error() }

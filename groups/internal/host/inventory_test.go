@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// heldStore is a durable store that holds groups.
+// listingStore is a durable store that lists a fixed set of groups.
 type heldStore struct {
 	logstore.Store
 	held []id.ID
@@ -21,8 +21,8 @@ type heldStore struct {
 func (*heldStore) Durable() bool              { return true }
 func (s *heldStore) Groups() ([]id.ID, error) { return s.held, nil }
 
-// At every start groups of the store that the program does not join are logged, also if the one that is joined was
-// there before; but not while the program may still join them.
+// Stored groups that the application does not join are logged at every start, even if the joined group is not new. They
+// are not logged before orphanDelay.
 func TestGroupsThatAreNotJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right, wrong := id.Of("right"), id.Of("wrong")
@@ -40,7 +40,7 @@ func TestGroupsThatAreNotJoined(t *testing.T) {
 			}
 			g := &Group{svc: s, cfg: GroupConfig{Storage: store}}
 			if text := g.orphans(); text != "" {
-				t.Errorf("noted at once: %q", text)
+				t.Errorf("note before the delay: %q", text)
 			}
 			s.tellOrphans(context.Background(), store)
 			if told := strings.Contains(log.String(), "level=WARN") && strings.Contains(log.String(), right.Short()); told != c.told {

@@ -13,28 +13,29 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// Machine is the typed state machine as the driver sees it. Apply is called by one goroutine at a time.
+// StateMachine is the driver's view of the typed state machine. Apply is called by one goroutine at a time.
 type Machine interface {
-	// Apply applies the items in order. For an item with a Call it leaves the results in the Call's Results, or the
-	// reason why they were refused in Rejected.
+	// Apply applies the items in order. For an item with a Call, it sets the Call's Results or Rejected.
 	Apply(items []core.Item, term uint64)
 
-	// Blame returns the index of the command at which the last Apply, of these items, panicked, or of the first of
-	// those that were applied at once, and notes in the failure which they are. Those before it were applied.
+	// LocatePanic returns the index of the command at which the last Apply of these items panicked, and records it in
+	// failure. If several commands were applied as a batch, it returns the index of the first of them. All earlier
+	// commands were applied.
 	Blame(failure error, items []core.Item) core.Index
 
-	// Reset begins a new state. Weak reads see the one before until the new one has come as far, or until Present.
+	// Reset starts a new, empty state. Weak reads see the old state until the new state reaches the same index or
+	// Publish is called.
 	Reset()
 
-	// Enter says of which history the state is from now on: after Reset, before anything is applied or installed, and
-	// when the group continues in another history with the same state.
+	// SetHistory sets the history that the state belongs to. It is called after Reset, before anything is applied or
+	// installed, and when the group continues in another history with the same state.
 	Enter(history *wire.Ancestry)
 
-	// Present has weak reads see the new state from now on. It does not block.
+	// Publish makes the new state visible to weak reads. It does not block.
 	Present()
 }
 
-// contain calls code of the program and returns a panic in it as an error.
+// guard calls application code and converts a panic into an error.
 func (g *Group) contain(call func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -45,27 +46,27 @@ func (g *Group) contain(call func()) (err error) {
 	return nil
 }
 
-// present has callers see the machine's new state, if they still see the one from before a reset.
+// publishReset makes the new state visible to callers if they still see the state from before a reset.
 func (g *Group) present() {
 	if g.progress.present() {
 		g.machine.Present()
 	}
 }
 
-// slowAfter is how long one call of the state machine may last until it is told.
+// slowCallThreshold is the duration after which a state machine call is reported as slow.
 const slowAfter = 5 * time.Second
 
-// CallKind is a call of the state machine.
+// CallKind is the type of a state machine call.
 type CallKind uint8
 
-// What a machine may be at.
+// The kinds of state machine calls.
 const (
-	Applying    CallKind = iota + 1 // a command
-	Batching                        // a batch of commands
-	Yielding                        // waits for its queries, to apply a command
-	Viewing                         // makes a snapshot
-	Restoring                       // takes in a piece of a state
-	Remembering                     // reads its own saved state
+	Applying    CallKind = iota + 1 // applying a command
+	Batching                        // applying a batch of commands
+	Yielding                        // waiting for queries to finish before applying a command
+	Viewing                         // taking a snapshot
+	Restoring                       // restoring a chunk of a fetched snapshot
+	Remembering                     // restoring a snapshot from the local store
 )
 
 var callTexts = [...]string{
@@ -77,30 +78,30 @@ var callTexts = [...]string{
 	Remembering: "the state machine's Restore has been reading the saved state as of command %d",
 }
 
-// MachineCall is the state machine call in progress. The caller of the machine sets it, and the ticker checks it: a
-// call that is under way at one tick after the other is a slow one. That costs one store for each call.
+// CallTracker records the state machine call in progress. The caller of the state machine sets it, and the loop samples
+// it on each tick to detect slow calls. That costs one atomic store per call.
 type MachineCall struct{ word atomic.Uint64 }
 
-// Set notes that a call begins, for the index.
+// Set records the start of a call. index identifies the command or chunk.
 func (d *MachineCall) Set(what CallKind, index core.Index) {
 	d.word.Store(uint64(what)<<56 | uint64(index))
 }
 
-// Done notes that it has ended.
+// Done records that the call has returned.
 func (d *MachineCall) Done() { d.word.Store(0) }
 
-// Observed is an optional interface of a [Machine].
+// Tracked is an optional interface of a [StateMachine] that enables the detection of slow calls.
 type Observed interface {
 	MachineCall() *MachineCall
 }
 
-// Slow is a call of the state machine that has lasted for long. It is immutable.
+// SlowCall describes a state machine call that has exceeded slowCallThreshold. It is immutable.
 type Slow struct {
 	What  string
-	Since time.Duration // clock, to a tick
+	Since time.Duration // start time, accurate to one tick
 }
 
-// slowWatch is what the loop has seen of a MachineCall.
+// slowCallMonitor samples a CallTracker.
 type slowWatch struct {
 	of    *MachineCall
 	word  uint64
@@ -108,7 +109,8 @@ type slowWatch struct {
 	told  bool
 }
 
-// look returns a call that is slow, nil if there is none. told says that it was so before, and ended what was and is not.
+// sample returns the slow call in progress, or nil. logged reports whether an earlier sample has already returned that
+// call. finished is a slow call that has returned since the last sample, or nil.
 func (w *slowWatch) look(now time.Duration) (slow *Slow, told bool, ended *Slow) {
 	was := Slow{w.text(), w.since}
 	if word := w.of.word.Load(); word != w.word {
@@ -133,14 +135,14 @@ func (w *slowWatch) text() string {
 	return fmt.Sprintf(callTexts[what], w.word&(1<<56-1))
 }
 
-// watchMachine is called with each tick.
+// checkSlowCalls runs on each tick. It logs slow calls and updates the state and the metrics.
 func (l *loop) watchMachine(now time.Duration) {
 	var all []Slow
 	longest := time.Duration(0)
 	for i := range l.watches {
 		slow, told, ended := l.watches[i].look(now)
 		if ended != nil {
-			l.log.Info("a slow call of the state machine has ended", "what", ended.What, "took", (now - ended.Since).Round(Tick))
+			l.log.Info("a slow state machine call has returned", "what", ended.What, "took", (now - ended.Since).Round(Tick))
 		}
 		if slow == nil {
 			continue
@@ -157,7 +159,7 @@ func (l *loop) watchMachine(now time.Duration) {
 	}
 }
 
-// Slow says which calls of the state machine have lasted for long, empty if none.
+// DescribeSlowCalls describes the slow state machine calls in s. It returns an empty string if there are none.
 func (g *Group) Slow(s *State) string {
 	var texts []string
 	for _, x := range s.Slow {

@@ -10,37 +10,38 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// unreadMax is how many bytes of one peer's messages wait in a mailbox before the reader of its link does.
+// maxUnreadBytes limits the bytes of one peer's messages in a mailbox. Beyond it, the reader of that peer's link
+// blocks.
 const unreadMax = 4 << 20
 
-// mailbox is what waits for the engine. The loop takes all of it at once and hands it to the engine before it asks what
-// follows, so whatever came in together is answered together.
+// mailbox is the engine's input queue. The loop drains it completely before each flush, so events that arrive together
+// are processed as one batch.
 //
-// It is bounded: calls by the window, messages by a budget of bytes per peer at which the peer's reader waits, reads and
-// cancellations by the number of callers that wait, the rest is a flag each.
+// The mailbox is bounded. Calls are limited by the window, messages by maxUnreadBytes per peer, and reads and
+// cancellations by the number of waiting callers. Most other events are flags.
 //
-// Group.mu guards all of it, and is held while a method is called.
+// Group.mu guards all fields and must be held to call the methods.
 type mailbox struct {
-	in     batch  // what came in since the loop last took something
-	window window // calls that are under way, and those that wait to be let in
+	in     batch  // events since the last drain
+	window window // calls in flight and queued calls
 
-	unread  map[*bond.Bond]int // bytes of the messages in the batch, by the bond that they came over
-	readers int                // readers of links that wait for room
-	room    sync.Cond          // signalled when they may look again
+	unread  map[*bond.Bond]int // bytes of the messages in the batch, per bond
+	readers int                // number of link readers that are waiting for room
+	room    sync.Cond          // signaled when there may be room
 
-	looping bool // a goroutine is the loop, or has been asked to be
-	closed  bool // the engine is not called any more: nothing is taken in
+	looping bool // whether a loop is running or about to start
+	closed  bool // whether the mailbox rejects all events
 }
 
-// init makes the mailbox ready for use.
+// init prepares the mailbox for use.
 func (m *mailbox) init(mu sync.Locker, maxCalls, maxBytes int) {
 	m.room.L = mu
 	m.unread = make(map[*bond.Bond]int)
 	m.window = window{maxCalls: maxCalls, maxBytes: maxBytes}
 }
 
-// claim makes the caller's side responsible for a loop. It returns false if there is one already, and if the engine is
-// not called any more.
+// claim reports whether the caller must run a loop. It returns false if a loop is already running or the mailbox is
+// closed.
 func (m *mailbox) claim() bool {
 	if m.looping || m.closed {
 		return false
@@ -49,8 +50,8 @@ func (m *mailbox) claim() bool {
 	return true
 }
 
-// take exchanges what waits for the empty batch, and lets readers go on. If nothing waits it returns false, and the
-// caller is the loop no more.
+// drain swaps the pending events with the empty batch b and unblocks the readers. If there are no events, it returns
+// false and the caller stops being the loop.
 func (m *mailbox) take(b *batch) bool {
 	if m.closed || m.in.empty() {
 		m.looping = false
@@ -66,7 +67,7 @@ func (m *mailbox) take(b *batch) bool {
 	return true
 }
 
-// submit takes in a call, or puts it in line and returns false.
+// submit adds a call to the batch. If the window is full, it queues the call and returns false.
 func (m *mailbox) submit(c *Call) bool {
 	if !m.window.admit(c) {
 		return false
@@ -75,15 +76,15 @@ func (m *mailbox) submit(c *Call) bool {
 	return true
 }
 
-// letIn takes in calls from the line, as far as the window allows. It returns false if there are none.
+// admitQueued moves queued calls to the batch as far as the window allows. It reports whether it moved any.
 func (m *mailbox) letIn() bool {
 	before := len(m.in.calls)
 	m.in.calls = m.window.advance(m.in.calls)
 	return len(m.in.calls) > before
 }
 
-// receive takes in messages of size bytes that came over a bond. While too much from there is unread it waits. It returns
-// false if nothing is taken in any more.
+// receive adds messages with a total size in bytes that arrived on a bond. It blocks while that bond exceeds
+// maxUnreadBytes, and returns false if the mailbox is closed.
 func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
 	for m.unread[b] >= unreadMax && !m.closed {
 		m.readers++
@@ -100,14 +101,14 @@ func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
 	return true
 }
 
-// close has nothing taken in any more, and lets readers go on. Calls stay until end.
+// close rejects further events and unblocks the readers. Calls remain until closeAndDrain.
 func (m *mailbox) close() {
 	m.closed = true
 	m.room.Broadcast()
 }
 
-// end closes the mailbox and returns the calls in it: those that the engine has not been given, those in the window,
-// which may include the former, and those in line.
+// closeAndDrain closes the mailbox and returns its calls: the calls that were not passed to the engine, all calls in
+// the window, and the queued calls. The second list may include the first.
 func (m *mailbox) end() (unsent, held, line []*Call) {
 	m.close()
 	unsent, m.in.calls = m.in.calls, nil
@@ -115,33 +116,33 @@ func (m *mailbox) end() (unsent, held, line []*Call) {
 	return unsent, held, line
 }
 
-// batch is what the engine is told of in one round of the loop.
+// batch holds the events for one iteration of the loop.
 type batch struct {
-	peers   []peerEvent // in the order in which they happened
-	beats   []peerEvent // heartbeats that can wait for anything else, the last of each bond; they wake no loop
+	peers   []peerEvent // in the order in which they occurred
+	beats   []peerEvent // latest deferred heartbeat of each bond; they do not start a loop
 	calls   []*Call
 	cancels []*Call
 	reads   []*Read
 	bulk    []transfer.Event
 	asks    []*core.Request
 	listed  []id.PeerID
-	relist  bool   // listed is to be taken over
-	stored  uint64 // batches of the log up to here are safe, if it is not zero
-	failed  error  // why later ones will not be
+	relist  bool   // whether listed is set
+	stored  uint64 // sequence number of the last durable log batch; zero if unchanged
+	failed  error  // reason why later log batches will not become durable
 	tick    bool
-	wake    bool // the engine is to be flushed: it should hear of progress of the applier now, or has asked for it
+	wake    bool // flush the engine, because of its deadline or the applier's progress
 	part    parting
 	fence   bool
 	stop    bool
 }
 
-// peerEvent is something that a bond reports, or the end of a peer's process.
+// peerEvent is an event on a bond, or the exit of a peer's process.
 type peerEvent struct {
 	kind   peerEventKind
 	closed bool // for peerDown
 	bond   *bond.Bond
 	msg    wire.Message // for peerMessage
-	ended  lifeOf       // for peerEnded, which has no bond
+	ended  lifeOf       // for peerExited, which has no bond
 }
 
 type peerEventKind uint8
@@ -159,7 +160,7 @@ func (b *batch) empty() bool {
 		!b.relist && !b.tick && !b.wake && b.part == 0 && !b.fence && !b.stop
 }
 
-// keepBeat keeps a heartbeat for the engine in place of the last one from that bond.
+// deferHeartbeat stores a heartbeat for the engine and replaces the previous heartbeat from the same bond.
 func (b *batch) keepBeat(ev peerEvent) {
 	for i := range b.beats {
 		if b.beats[i].bond == ev.bond {
@@ -170,7 +171,7 @@ func (b *batch) keepBeat(ev peerEvent) {
 	b.beats = append(b.beats, ev)
 }
 
-// reset empties the batch and keeps its slices, unless a burst has made them large.
+// reset empties the batch. It keeps the slices for reuse unless a burst has made them large.
 func (b *batch) reset() {
 	b.peers = recycle(b.peers)
 	b.beats = recycle(b.beats)
@@ -184,7 +185,7 @@ func (b *batch) reset() {
 	b.tick, b.wake, b.part, b.fence, b.stop = false, false, 0, false, false
 }
 
-// keepSlots is the largest slice that is kept to be used again.
+// maxRecycledCap is the largest capacity of a slice that is kept for reuse.
 const keepSlots = 4096
 
 func recycle[T any](s []T) []T {

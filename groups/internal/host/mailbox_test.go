@@ -10,31 +10,31 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// newTestMailbox returns a mailbox with a window of so many calls, and the mutex that guards it.
+// newTestMailbox returns a mailbox with a window of maxCalls calls, and the mutex that guards it.
 func newTestMailbox(maxCalls int) (*mailbox, *sync.Mutex) {
 	m, mu := new(mailbox), new(sync.Mutex)
 	m.init(mu, maxCalls, 1<<20)
 	return m, mu
 }
 
-// One loop at a time takes all that waits, in order, and is the loop until nothing does.
+// A single loop drains all events in order until the mailbox is empty.
 func TestMailboxIsTakenWhole(t *testing.T) {
 	t.Parallel()
 	m, _ := newTestMailbox(8)
 	if !m.claim() || m.claim() {
-		t.Fatal("there must be one loop")
+		t.Fatal("claim must succeed exactly once")
 	}
 	calls := []*Call{newTestCall("a"), newTestCall("b"), newTestCall("c")}
 	for _, c := range calls {
 		if !m.submit(c) {
-			t.Fatal("the window has room")
+			t.Fatal("a call was queued although the window has room")
 		}
 	}
 	var b batch
 	if !m.take(&b) || !slices.Equal(b.calls, calls) {
-		t.Errorf("took %d calls, want 3 in order", len(b.calls))
+		t.Errorf("drained %d calls, want 3 in order", len(b.calls))
 	}
-	m.in.tick = true // while the loop is at the batch
+	m.in.tick = true // while the loop processes the batch
 	if m.claim() {
 		t.Error("a second loop was started")
 	}
@@ -43,29 +43,29 @@ func TestMailboxIsTakenWhole(t *testing.T) {
 		t.Errorf("the second batch has %d calls, tick %v", len(b.calls), b.tick)
 	}
 	b.reset()
-	m.in.keepBeat(peerEvent{bond: new(bond.Bond)}) // which is no reason to go on
+	m.in.keepBeat(peerEvent{bond: new(bond.Bond)}) // does not keep the loop running
 	if m.take(&b) || !m.claim() {
-		t.Error("the loop did not end with the last batch")
+		t.Error("the loop did not exit after the last batch")
 	}
 }
 
-// Calls beyond the window stand in line, and are let in, in order, as those before them are released.
+// Calls beyond the window are queued, and are admitted in order as earlier calls are released.
 func TestMailboxIsFull(t *testing.T) {
 	t.Parallel()
 	m, _ := newTestMailbox(2)
 	calls := []*Call{newTestCall("a"), newTestCall("b"), newTestCall("c"), newTestCall("d")}
 	for i, c := range calls {
 		if in := m.submit(c); in != (i < 2) {
-			t.Errorf("call %d: taken in %v", i, in)
+			t.Errorf("call %d: admitted %v", i, in)
 		}
 	}
 	if m.letIn() {
-		t.Error("a call was let into a full window")
+		t.Error("a call was admitted to a full window")
 	}
 	for _, c := range calls[:2] {
 		m.window.release(c)
 		if !m.letIn() {
-			t.Error("no call was let in")
+			t.Error("no call was admitted")
 		}
 	}
 	if !slices.Equal(m.in.calls, calls) {
@@ -73,7 +73,7 @@ func TestMailboxIsFull(t *testing.T) {
 	}
 }
 
-// The reader of a peer's messages waits while too many of them are unread, until the loop has taken them.
+// The reader of a link blocks while too many of its messages are unread, until the loop drains them.
 func TestMailboxHoldsReadersBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -94,23 +94,22 @@ func TestMailboxHoldsReadersBack(t *testing.T) {
 		var b batch
 		mu.Lock()
 		if m.take(&b); len(b.peers) != 2 || b.peers[0].bond != peer || b.peers[1].bond != other {
-			t.Errorf("took %d messages, want one of each peer", len(b.peers))
+			t.Errorf("drained %d messages, want one from each peer", len(b.peers))
 		}
 		mu.Unlock()
 		wg.Wait()
 		if len(m.in.peers) != 1 {
-			t.Errorf("%d messages wait, want the second one of the first peer", len(m.in.peers))
+			t.Errorf("%d messages are waiting, want the first peer's second message", len(m.in.peers))
 		}
 	})
 }
 
-// Nothing is taken in by a mailbox that is closed. Each call that is in it at the end comes out once, by where it was, and
-// readers that wait for room go on.
+// Closing a mailbox returns its calls by category and unblocks the readers. A closed mailbox accepts no events.
 func TestMailboxCloses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m, mu := newTestMailbox(2)
-		given, waits, stands := newTestCall("given"), newTestCall("waits"), newTestCall("stands")
+		given, waits, stands := newTestCall("drained"), newTestCall("admitted"), newTestCall("queued")
 		m.submit(given)
 		var b batch
 		m.take(&b)
@@ -124,7 +123,7 @@ func TestMailboxCloses(t *testing.T) {
 			return m.receive(peer, []wire.Message{nil}, unreadMax)
 		}
 		if !receive() {
-			t.Error("the first message was not taken in")
+			t.Error("the first message was rejected")
 		}
 		late := make(chan bool, 1)
 		go func() { late <- receive() }()
@@ -137,10 +136,10 @@ func TestMailboxCloses(t *testing.T) {
 		unsent, held, line := m.end()
 		mu.Unlock()
 		if <-late {
-			t.Error("a message was taken in after the end")
+			t.Error("a message was accepted after close")
 		}
 		if !slices.Equal(unsent, []*Call{waits}) || len(held) != 2 || !slices.Contains(held, given) || !slices.Equal(line, []*Call{stands}) {
-			t.Errorf("%d calls were not given to the engine, %d in the window, %d in line; want 1, 2 and 1", len(unsent), len(held), len(line))
+			t.Errorf("%d calls unsent, %d in the window, %d queued; want 1, 2 and 1", len(unsent), len(held), len(line))
 		}
 		if m.claim() || m.take(&b) {
 			t.Error("a closed mailbox has a loop")
@@ -148,7 +147,7 @@ func TestMailboxCloses(t *testing.T) {
 	})
 }
 
-// A burst does not keep its memory, and of each bond only the last heartbeat is kept.
+// A batch releases the memory of a burst, and keeps only the latest heartbeat of each bond.
 func TestBatchIsBounded(t *testing.T) {
 	t.Parallel()
 	var b batch

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/metric"
 )
 
-// metrics are the series of all groups of a node. Every series has the constant label network. Those of a group are plain
-// numbers until they are read, see metric.Set: a node may have thousands of groups.
+// metrics holds the metrics of all groups of a node. Every series has the constant label "network". A node may have
+// thousands of groups, so per-group values are plain numbers until they are collected; see metric.Set.
 type metrics struct {
 	active      prometheus.Gauge
 	resting     prometheus.Gauge
@@ -29,27 +29,27 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	part := metric.Of(reg, "groups", network)
 	m := &metrics{
-		active:      part.Gauge("active", "Groups that this process takes part in."),
+		active:      part.Gauge("active", "Groups that this process is a member of."),
 		resting:     part.Gauge("resting", "Idle groups of this process, for which only shared heartbeats are exchanged."),
-		pulses:      part.Counter("pulses_sent_total", "Heartbeats of groups at rest, and answers to them."),
-		pulseFrames: part.Counter("pulse_frames_sent_total", "Frames that carried the heartbeats of groups at rest and the answers to them, one per peer and time."),
-		handedOver:  part.Counter("leaderships_handed_over_total", "Groups whose leadership this process gave away since it led too many."),
+		pulses:      part.Counter("pulses_sent_total", "Heartbeats and heartbeat responses of idle groups."),
+		pulseFrames: part.Counter("pulse_frames_sent_total", "Frames that carried the heartbeats and heartbeat responses of idle groups; each frame covers all groups shared with one peer."),
+		handedOver:  part.Counter("leaderships_handed_over_total", "Leadership transfers that this process started because it led too many groups."),
 		groups:      metric.Register(part, groupSeries(part)),
 	}
 	return m, part.Err()
 }
 
-// group returns the numbers of a group, which are shown until forget.
+// group registers and returns the metrics of a group. They are exported until unregister is called.
 func (m *metrics) group(name string, group id.ID) *groupMetrics {
 	g := new(groupMetrics)
 	m.groups.Add(metric.Thing{Name: metric.Label(name, group), ID: group.Short()}, g)
 	return g
 }
 
-// forget drops the series of a group that is over.
+// unregister removes the series of a stopped group.
 func (m *metrics) forget(g *groupMetrics) { m.groups.Remove(g) }
 
-// groupMetrics are the numbers of one group.
+// groupMetrics holds the metrics of one group. The help strings in groupSeries document the fields.
 type groupMetrics struct {
 	bonds, committed, voters, nonVoters, size, online metric.Number
 	leads, behind, expected                           metric.Number
@@ -65,17 +65,17 @@ type groupMetrics struct {
 	heldBack, conflicts                      metric.Number
 	slow, disk                               metric.Number // seconds
 
-	clock atomic.Pointer[groupClock] // nil once the group is over
+	clock atomic.Pointer[groupClock] // nil once the group has stopped
 
 	calls     [len(outcomes)]metric.Number
 	latency   histogram
 	fetchTime histogram
 
 	refusalsMu sync.Mutex
-	refusals   map[string]uint64 // bonds by reason; guarded by refusalsMu
+	refusals   map[string]uint64 // rejected bonds by reason; guarded by rejectionsMu
 }
 
-// outcomes of calls.
+// outcomes maps the outcomes of calls to label values.
 var outcomes = [...]struct {
 	failure core.Failure
 	label   string
@@ -96,34 +96,34 @@ func (m *groupMetrics) traffic() bond.Traffic {
 	return bond.Traffic{Sent: counter{&m.sent}, SentBytes: counter{&m.sentBytes}, Received: counter{&m.received}, ReceivedBytes: counter{&m.receivedBytes}}
 }
 
-// counter is a number as package bond counts with it.
+// counter adapts a metric.Number to bond.Counter.
 type counter struct{ *metric.Number }
 
 func (c counter) Add(x float64) { c.Number.Add(int(x)) }
 
-// refused counts a bond that was.
+// countRejection counts a rejected bond.
 func (m *groupMetrics) refused(reason string) {
 	m.refusalsMu.Lock()
 	defer m.refusalsMu.Unlock()
-	if m.refusals == nil { // few groups ever refuse a bond
+	if m.refusals == nil { // most groups never reject a bond
 		m.refusals = make(map[string]uint64)
 	}
 	m.refusals[reason]++
 }
 
-// applied counts commands that the machine has applied, up to the index.
+// countApplied counts applied commands and sets the applied index.
 func (m *groupMetrics) applied(commands int, index core.Index) {
 	m.commands.Add(commands)
 	m.committed.Set(int64(index))
 }
 
-// done counts a call that was applied here.
+// countSuccess counts a call that was applied locally, and records its latency.
 func (m *groupMetrics) done(d time.Duration) {
 	m.failed(0)
 	m.latency.observe(d, callFirst)
 }
 
-// failed counts a call that was not.
+// countOutcome counts a call by its outcome. Zero means success.
 func (m *groupMetrics) failed(f core.Failure) {
 	for i := range outcomes {
 		if outcomes[i].failure == f {
@@ -132,7 +132,7 @@ func (m *groupMetrics) failed(f core.Failure) {
 	}
 }
 
-// end shows that the group is over, for a cause other than ErrClosed because it failed.
+// markStopped resets the gauges of a stopped group. Any cause other than ErrClosed counts as a failure.
 func (m *groupMetrics) end(cause error) {
 	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.unwelcome, &m.heldBack, &m.conflicts, &m.slow, &m.disk} {
 		n.Set(0)
@@ -141,7 +141,7 @@ func (m *groupMetrics) end(cause error) {
 	m.broken.Set(oneIf(cause != ErrClosed))
 }
 
-// status follows the engine.
+// updateStatus updates the metrics from a new engine status.
 func (m *groupMetrics) status(before, after *core.Status) {
 	if before.Leader != after.Leader && !after.Leader.IsZero() {
 		m.leaders.Inc()
@@ -162,7 +162,7 @@ func (m *groupMetrics) status(before, after *core.Status) {
 	m.conflicts.Set(int64(len(after.Conflicts)))
 }
 
-// expendable returns how many of the voters that are here, and whose disks work, may fail before the group takes no commands.
+// expendable returns how many of the reachable voters with working disks can fail before the group loses its quorum.
 func expendable(s *core.Status) int {
 	here := 0
 	for _, m := range s.Members {
@@ -184,16 +184,16 @@ func oneIf(is bool) int64 {
 	return 0
 }
 
-// Histograms have buckets each twice as wide as the one before.
+// Each histogram bucket is twice as wide as the previous bucket.
 const (
 	buckets    = 20
-	callFirst  = 25 * time.Microsecond // upper bound of the first bucket of calls
-	fetchFirst = time.Millisecond      // and of fetches
+	callFirst  = 25 * time.Microsecond // upper bound of the first bucket for calls
+	fetchFirst = time.Millisecond      // upper bound of the first bucket for fetches
 )
 
 // histogram counts durations. The zero value is ready for use.
 type histogram struct {
-	counts [buckets + 1]atomic.Uint64 // the last is for what is beyond all bounds
+	counts [buckets + 1]atomic.Uint64 // the last bucket has no upper bound
 	sum    atomic.Int64
 }
 
@@ -210,50 +210,50 @@ func (h *histogram) observe(d, first time.Duration) {
 // groupSeries describes the series that every group has.
 func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 	s := metric.NewSet[groupMetrics](part, "group")
-	s.Largest("bonds", "Peers of the group with a proven link.", func(m *groupMetrics) *metric.Number { return &m.bonds })
-	s.Largest("applied_index", "Index of the last command applied here.", func(m *groupMetrics) *metric.Number { return &m.committed })
+	s.Largest("bonds", "Peers with an established bond in the group.", func(m *groupMetrics) *metric.Number { return &m.bonds })
+	s.Largest("applied_index", "Index of the last command applied on this member.", func(m *groupMetrics) *metric.Number { return &m.committed })
 	s.Largest("voters", "Voting members.", func(m *groupMetrics) *metric.Number { return &m.voters })
-	s.Largest("voters_expendable", "Voters that may fail before the group takes no commands.", func(m *groupMetrics) *metric.Number { return &m.expendable })
+	s.Largest("voters_expendable", "Voters that can fail before the group loses its quorum.", func(m *groupMetrics) *metric.Number { return &m.expendable })
 	s.Largest("learners", "Members without a vote.", func(m *groupMetrics) *metric.Number { return &m.nonVoters })
 	s.Largest("members", "Members.", func(m *groupMetrics) *metric.Number { return &m.size })
-	s.Largest("members_expected", "Members that the group was told to count on when it began, 1 if it was not told.", func(m *groupMetrics) *metric.Number { return &m.expected })
-	s.Largest("online", "1 while the group takes commands here.", func(m *groupMetrics) *metric.Number { return &m.online })
+	s.Largest("members_expected", "Expected number of members in the group's policy; 1 by default.", func(m *groupMetrics) *metric.Number { return &m.expected })
+	s.Largest("online", "1 while the group accepts commands on this member.", func(m *groupMetrics) *metric.Number { return &m.online })
 	s.Largest("leads", "1 while this member leads the group.", func(m *groupMetrics) *metric.Number { return &m.leads })
-	s.Largest("entries_behind", "Entries of the log that the leader has committed and this member has not applied, as of a second ago.", func(m *groupMetrics) *metric.Number { return &m.behind })
-	s.Largest("failed", "1 while the group is over here because it failed and the program still has a handle of it.", func(m *groupMetrics) *metric.Number { return &m.broken })
+	s.Largest("entries_behind", "Log entries that the leader has committed and this member has not applied, as of a second ago.", func(m *groupMetrics) *metric.Number { return &m.behind })
+	s.Largest("failed", "1 if the group has failed on this node and the program still has a handle to it.", func(m *groupMetrics) *metric.Number { return &m.broken })
 	s.Largest("log_entries", "Entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logEntries })
 	s.Largest("log_bytes", "Bytes of the entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logBytes })
-	s.Largest("quorum_lost", "1 while there is no majority of voters.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
-	s.Largest("stuck", "1 while this member cannot get the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
-	s.Largest("machine_slow_seconds", "For how long the present call of the state machine has lasted, 0 unless that is longer than 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
-	s.Largest("disk_stalled_seconds", "For how long the disk of the group's log has confirmed no write though some wait, 0 unless that is longer than 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
-	s.Largest("own_ticket_refused", "1 while the validators of the group refuse this node's own ticket.", func(m *groupMetrics) *metric.Number { return &m.unwelcome })
-	s.Largest("upgrade_unfinished", "1 while members with an older program keep the group from taking all commands of the newest one.", func(m *groupMetrics) *metric.Number { return &m.heldBack })
+	s.Largest("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
+	s.Largest("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
+	s.Largest("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
+	s.Largest("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
+	s.Largest("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.unwelcome })
+	s.Largest("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.heldBack })
 	s.Largest("history_conflicts", "Connected histories of the group that were bootstrapped separately on disk and do not merge.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
 	s.Counter("messages_sent_total", "Group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sent })
 	s.Counter("messages_received_total", "Group messages received.", func(m *groupMetrics) *metric.Number { return &m.received })
 	s.Counter("sent_bytes_total", "Bytes of group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sentBytes })
 	s.Counter("received_bytes_total", "Bytes of group messages received.", func(m *groupMetrics) *metric.Number { return &m.receivedBytes })
-	s.Counter("elections_total", "Candidacies of this member.", func(m *groupMetrics) *metric.Number { return &m.elections })
-	s.Counter("leader_changes_total", "Changes of the leader as seen by this member.", func(m *groupMetrics) *metric.Number { return &m.leaders })
-	s.Counter("commands_applied_total", "Commands applied here, from all members.", func(m *groupMetrics) *metric.Number { return &m.commands })
-	s.Counter("lease_reads_total", "Strong queries that this member answered by its lease, without asking the others.", func(m *groupMetrics) *metric.Number { return &m.leaseReads })
-	s.Counter("messages_dropped_total", "Messages not sent because the link was full or gone.", func(m *groupMetrics) *metric.Number { return &m.dropped })
-	s.Counter("snapshots_installed_total", "States fetched from other members and taken over.", func(m *groupMetrics) *metric.Number { return &m.installed })
-	s.Counter("snapshot_fetches_failed_total", "Fetches of the state that failed.", func(m *groupMetrics) *metric.Number { return &m.fetchesFailed })
-	s.Counter("snapshot_sent_bytes_total", "Bytes of state sent to members that fetch it.", func(m *groupMetrics) *metric.Number { return &m.stateSent })
-	s.Counter("snapshot_received_bytes_total", "Bytes of state fetched from other members.", func(m *groupMetrics) *metric.Number { return &m.stateReceived })
-	s.Counter("snapshots_diverged_total", "Snapshots that differ from what the group agreed on.", func(m *groupMetrics) *metric.Number { return &m.diverged })
-	s.Counter("merges_total", "Histories of the group that became one, as seen by this member.", func(m *groupMetrics) *metric.Number { return &m.merges })
-	s.Counter("forks_total", "Times that this member continued without a lost majority.", func(m *groupMetrics) *metric.Number { return &m.forks })
-	s.Counter("diverged_commands_total", "Commands of merged histories that were not taken over as they are.", func(m *groupMetrics) *metric.Number { return &m.untaken })
+	s.Counter("elections_total", "Leader elections in which this member was a candidate.", func(m *groupMetrics) *metric.Number { return &m.elections })
+	s.Counter("leader_changes_total", "Leader changes seen by this member.", func(m *groupMetrics) *metric.Number { return &m.leaders })
+	s.Counter("commands_applied_total", "Commands applied on this member, from all members.", func(m *groupMetrics) *metric.Number { return &m.commands })
+	s.Counter("lease_reads_total", "Strong queries that this member served from its lease, without contacting other members.", func(m *groupMetrics) *metric.Number { return &m.leaseReads })
+	s.Counter("messages_dropped_total", "Messages dropped because the link was full or closed.", func(m *groupMetrics) *metric.Number { return &m.dropped })
+	s.Counter("snapshots_installed_total", "Snapshots fetched from other members and installed.", func(m *groupMetrics) *metric.Number { return &m.installed })
+	s.Counter("snapshot_fetches_failed_total", "Failed snapshot fetches.", func(m *groupMetrics) *metric.Number { return &m.fetchesFailed })
+	s.Counter("snapshot_sent_bytes_total", "Snapshot bytes sent to other members.", func(m *groupMetrics) *metric.Number { return &m.stateSent })
+	s.Counter("snapshot_received_bytes_total", "Snapshot bytes fetched from other members.", func(m *groupMetrics) *metric.Number { return &m.stateReceived })
+	s.Counter("snapshots_diverged_total", "Snapshots whose hash differs from the hash that the group agreed on.", func(m *groupMetrics) *metric.Number { return &m.diverged })
+	s.Counter("merges_total", "Merges of the group's histories seen by this member.", func(m *groupMetrics) *metric.Number { return &m.merges })
+	s.Counter("forks_total", "Times that this member continued in a forked history after quorum loss.", func(m *groupMetrics) *metric.Number { return &m.forks })
+	s.Counter("diverged_commands_total", "Commands of merged histories that were not reapplied unchanged.", func(m *groupMetrics) *metric.Number { return &m.untaken })
 
 	calls := s.Desc("calls_total", "Calls of this member by outcome.", "outcome")
-	latency := s.Desc("call_duration_seconds", "Time from submitting a call to its commands being applied here.")
-	fetches := s.Desc("snapshot_fetch_duration_seconds", "Time from the beginning of a fetch of the state to the machine being ready.")
-	snapshots := s.Desc("snapshots_written_total", "Snapshots of the state written for members that may need it, by outcome.", "outcome")
-	refused := s.Desc("bonds_refused_total", "Bonds refused, by reason.", "reason")
-	ahead := s.Desc("time_ahead_seconds", "By how much the group's time is ahead of this node's clock, negative if it is behind.")
+	latency := s.Desc("call_duration_seconds", "Time from submitting a call until its commands are applied on this member.")
+	fetches := s.Desc("snapshot_fetch_duration_seconds", "Time from the start of a snapshot fetch until the state machine is restored.")
+	snapshots := s.Desc("snapshots_written_total", "Snapshots written, by outcome.", "outcome")
+	refused := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
+	ahead := s.Desc("time_ahead_seconds", "Offset of the group's time from this node's clock; negative if the group's time is behind.")
 	s.Each = func(is metric.Thing, ms []*groupMetrics, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{is.Name, is.ID}, labels...)...)
@@ -283,7 +283,8 @@ func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 	return s
 }
 
-// aheadOf returns the largest difference between the time of a group and the node's clock, if the group's time is known.
+// maxClockOffset returns the offset, in seconds, between group time and the node's clock that has the largest
+// magnitude. known is false if no group time is known.
 func aheadOf(ms []*groupMetrics) (ahead float64, known bool) {
 	for _, m := range ms {
 		if c := m.clock.Load(); c != nil {
@@ -295,7 +296,7 @@ func aheadOf(ms []*groupMetrics) (ahead float64, known bool) {
 	return ahead, known
 }
 
-// refusalsOf adds up the refused bonds by reason.
+// sumRejections sums the rejected bonds by reason.
 func refusalsOf(ms []*groupMetrics) map[string]uint64 {
 	sum := make(map[string]uint64)
 	for _, m := range ms {

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// values returns the series of a group that are not zero, as name{outcome} and value.
+// values returns the nonzero series of a group, each as its name, label values and value.
 func values(t *testing.T, reg *prometheus.Registry, group string) (out []string) {
 	t.Helper()
 	families, err := reg.Gather()
@@ -56,7 +56,7 @@ func testMetrics(t testing.TB, reg prometheus.Registerer, network string) *metri
 	return m
 }
 
-// Two networks of one name in a process share their series; what is forgotten is gone.
+// Two networks with the same name in one process share their series, and unregistered groups disappear from them.
 func TestGroupMetrics(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
@@ -86,12 +86,12 @@ func TestGroupMetrics(t *testing.T) {
 		"calls_totalapplied 1", "commands_applied_total 3", "snapshots_written_totalfailed 1",
 	}
 	if got := values(t, reg, group.Short()); !slices.Equal(got, want) {
-		t.Errorf("after one was forgotten: got  %q\nwant %q", got, want)
+		t.Errorf("after one was unregistered: got  %q\nwant %q", got, want)
 	}
 	a.forget(x)
 	x.refused("late")
 	if got := values(t, reg, group.Short()); len(got) > 0 {
-		t.Errorf("after both were forgotten: %q", got)
+		t.Errorf("after both were unregistered: %q", got)
 	}
 	if got := values(t, reg, id.Of("other").Short()); !slices.Equal(got, []string{"leader_changes_total 1"}) {
 		t.Errorf("the other group shows %q", got)

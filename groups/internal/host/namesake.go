@@ -10,40 +10,40 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A member that is restarted with another secret or other validators computes another group id, finds no group, and
-// bootstraps an empty one. The only visible sign of that mistake is a namesake: a group with the same name and another
-// id. Programs may have namesakes on purpose, so a namesake causes a warning. It prevents the bootstrap only while the
-// member's key is being changed, because such a key states that the group exists.
+// A member that is restarted with a different secret or different validators computes a different group ID, finds no
+// group, and bootstraps an empty one. The only visible sign of that mistake is a name clash: a group with the same name
+// and a different ID. Name clashes can be intentional, so they normally cause only a warning. A clash blocks the
+// bootstrap while the member's key is being changed, because such a key implies that the group exists.
 
-// namesakeNoteTime is how long the status repeats the warning about a namesake.
+// clashWarningTTL is how long the status includes the warning about a name clash.
 const namesakeNoteTime = time.Hour
 
 const namesakeAdvice = "if its secret or ticket validators were changed, pass the original values to CreatedWith"
 
-// namesake is a group that a peer is in and this node is not.
+// nameClash is a group that has the same name as a local group, and that a peer has joined but this node has not.
 type namesake struct {
 	peer  id.PeerID
 	group id.ID
 }
 
-// namesakeIndex has the groups that peers are in and this node is not, by name. All unjoined members of a node read it
-// with each tick.
+// groupNameIndex indexes, by name, the groups that peers have joined and this node has not. All unjoined members of a
+// node read it on each tick.
 type namesakeIndex struct {
 	mu      sync.Mutex
 	catalog discovery.Catalog // from which byName was built
 	builtAt time.Duration
 	byName  map[string][]peerGroups
 
-	warned sync.Map // default group names about which the log has a warning
+	warned sync.Map // default group names for which a warning was logged
 }
 
-// peerGroups is the groups of one peer that have the same name.
+// peerGroups lists the groups of one peer that have the same name.
 type peerGroups struct {
 	peer   discovery.PeerInfo
 	groups []id.ID
 }
 
-// named returns the groups with a name. The result must not be modified.
+// lookup returns the groups with the given name. The result must not be modified.
 func (x *namesakeIndex) named(name string, catalog discovery.Catalog, now time.Duration) []peerGroups {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -70,14 +70,15 @@ func (x *namesakeIndex) named(name string, catalog discovery.Catalog, now time.D
 	return x.byName[name]
 }
 
-// has reports whether this node is in a group. Its entry in the catalog can lag behind.
+// hasGroup reports whether this node is in a group. Unlike the node's peer entry, the result is never stale.
 func (s *Service) has(group id.ID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.groups[group] != nil
 }
 
-// findNamesake returns a namesake of the group. It skips peers that are in both groups, which is intentional.
+// findNameClash returns a group that clashes with this group. It skips peers that are in both groups, because their
+// clash is intentional.
 func (l *loop) findNamesake() (namesake, bool) {
 	for _, x := range l.svc.namesakes.named(l.cfg.Name, l.svc.node.Disc.Catalog(), l.svc.now()) {
 		if x.peer.HasGroup(l.cfg.ID) {
@@ -92,7 +93,7 @@ func (l *loop) findNamesake() (namesake, bool) {
 	return namesake{}, false
 }
 
-// intended reports whether this node or the peer has joined both groups since the namesake was found.
+// isIntentional reports whether this node or the peer has joined both groups since the clash was found.
 func (l *loop) intended(x namesake) bool {
 	p, known := l.svc.node.Disc.Catalog().Get(x.peer)
 	return l.svc.has(x.group) || known && p.HasGroup(x.group) && p.HasGroup(l.cfg.ID)
@@ -103,20 +104,20 @@ func (l *loop) describeNamesake(x namesake) string {
 		l.svc.node.Names.Describe(x.peer), l.cfg.Name, x.group.Short(), l.cfg.ID.Short())
 }
 
-// namesakeWatch is the search for namesakes that a new member runs until it has joined or bootstrapped the group.
+// clashSearch is the search for name clashes that a new member runs until it has joined or bootstrapped the group.
 type namesakeWatch struct {
-	since time.Duration // when the member was started; zero: the search has ended
-	found namesake      // the latest one, which is kept when its peer restarts
+	since time.Duration // start time of the member; zero once the search is finished
+	found namesake      // latest clash; kept when its peer restarts
 }
 
-// namesakeNote is a warning that the status repeats.
+// clashWarning is a warning that the status includes until it expires.
 type namesakeNote struct {
 	text  string
 	until time.Duration
 }
 
-// watchNamesakes is called with each tick, before the engine can bootstrap the group. It warns once if the member has seen a
-// namesake and has not found its own group within the bootstrap delay.
+// checkNameClash runs on each tick, before the engine can bootstrap the group. It warns once if the member has seen a
+// name clash and has not found its own group within the bootstrap delay.
 func (l *loop) watchNamesakes(now time.Duration) {
 	w := &l.namesakes
 	if w.since == 0 {
@@ -137,12 +138,12 @@ func (l *loop) watchNamesakes(now time.Duration) {
 	if l.cfg.Named {
 		l.namesakeNote.Store(&namesakeNote{text, now + namesakeNoteTime})
 	} else if _, again := l.svc.namesakes.warned.LoadOrStore(l.cfg.Name, true); again {
-		return // all groups with the same type of state machine have this name
+		return // all groups with the same state machine type share this name
 	}
 	l.log.Warn(text)
 }
 
-// namesakeWarning returns the warning of watchNamesakes while it is recent.
+// nameClashNote returns the warning of checkNameClash, or an empty string if there is none or it has expired.
 func (g *Group) namesakeWarning() string {
 	if n := g.namesakeNote.Load(); n != nil && g.svc.now() < n.until {
 		return n.text
@@ -150,7 +151,8 @@ func (g *Group) namesakeWarning() string {
 	return ""
 }
 
-// namesakeObstacle returns why a member whose key is being changed must not bootstrap the group, or an empty string.
+// nameClashObstacle returns the reason why a member whose key is being changed must not bootstrap the group, or an
+// empty string.
 func (l *loop) namesakeObstacle() string {
 	if !l.cfg.Named || !l.cfg.KeyChanging || l.awaits {
 		return ""

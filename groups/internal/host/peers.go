@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// directory shows the catalog of the network to the mesh.
+// directory adapts the node's catalog to bond.Directory.
 type directory struct{ *discovery.Discovery }
 
 var _ bond.Directory = directory{}
@@ -26,11 +26,11 @@ func (d directory) Members(group id.ID) iter.Seq[discovery.PeerInfo] {
 // Local implements bond.Directory.
 func (d directory) Local() discovery.PeerInfo { return d.Catalog().Local() }
 
-// seekVoters has discovery look for the voters that have their log on disk. Such a voter comes back as itself, also
-// after a goodbye, and until then the others may need it for a majority.
+// announceVoters asks discovery to keep looking for the durable voters. Such a voter returns with the same identity,
+// even after a graceful shutdown, and the group may need it for a quorum.
 func (l *loop) seekVoters(s *core.Status) {
 	if len(s.Members) == 0 {
-		return // an unjoined member does not know them
+		return // an unjoined member does not know the voters
 	}
 	var voters []id.PeerID
 	for _, m := range s.Members {
@@ -44,30 +44,29 @@ func (l *loop) seekVoters(s *core.Status) {
 	}
 }
 
-// The transport reports that a peer's process has ended, the engine wants to know which members ended with it. What
-// joins the two are the hellos: each came over a connection to one incarnation of the peer, which lived in one process,
-// and names the nonce of the engine that said it. Hellos that are still on their way when the process ends are followed
-// up likewise.
+// The transport reports that a peer's process has exited, but the engine needs to know which members ran in that
+// process. Hellos provide the mapping: each hello arrives on a connection to one incarnation of a peer, and carries the
+// boot nonce of the engine that sent it. Hellos that arrive after the exit are handled in the same way.
 
-// lifeOf is one incarnation of a peer.
+// incarnationID identifies one incarnation of a peer.
 type lifeOf struct {
 	peer        id.PeerID
 	incarnation transport.Incarnation
 }
 
-// peerLife is the latest incarnation of a peer that was heard of.
+// peerProcess describes the latest known incarnation of a peer.
 type peerLife struct {
 	incarnation transport.Incarnation
-	nonces      []uint64 // of its engines, one for each time that it joined the group
+	nonces      []uint64 // boot nonces of its engines, one for each time it joined the group
 	over        bool
 }
 
 const (
-	livesMost  = 1024 // peers of which that is remembered, beyond those that there is a bond to
+	livesMost  = 1024 // beyond this limit, the entries of peers without a bond are evicted
 	noncesMost = 16
 )
 
-// life returns what is known of an incarnation of a peer, nil if a later one is known.
+// process returns the record of an incarnation, or nil if a later incarnation is known.
 func (l *loop) life(of lifeOf) *peerLife {
 	x := l.lives[of.peer]
 	if x != nil && x.incarnation >= of.incarnation {
@@ -84,7 +83,7 @@ func (l *loop) life(of lifeOf) *peerLife {
 	return x
 }
 
-// heard notes which engine a peer runs.
+// recordNonce records the boot nonce of an engine that a peer runs.
 func (l *loop) heard(of lifeOf, nonce uint64) {
 	x := l.life(of)
 	if x == nil || slices.Contains(x.nonces, nonce) {
@@ -99,7 +98,7 @@ func (l *loop) heard(of lifeOf, nonce uint64) {
 	}
 }
 
-// processEnded tells the engine which members have ended with a peer's process.
+// processExited reports to the engine which members ran in a process that has exited.
 func (l *loop) processEnded(of lifeOf) {
 	x := l.life(of)
 	if x == nil || x.over {
@@ -111,13 +110,13 @@ func (l *loop) processEnded(of lifeOf) {
 	}
 }
 
-// Group is a bond.Sink: the mesh reports through these methods.
+// The mesh reports events to a Group through the following methods.
 var _ bond.Sink = (*Group)(nil)
 
-// Up reports a bond that is ready to carry messages.
+// Up implements bond.Sink.
 func (g *Group) Up(b *bond.Bond) { g.happened(peerEvent{kind: peerUp, bond: b}) }
 
-// Down reports the end of a bond.
+// Down implements bond.Sink.
 func (g *Group) Down(b *bond.Bond, closed bool) {
 	g.happened(peerEvent{kind: peerDown, bond: b, closed: closed})
 }
@@ -126,21 +125,21 @@ func (g *Group) happened(ev peerEvent) {
 	g.post(func(b *batch) { b.peers = append(b.peers, ev) })
 }
 
-// Ended reports the end of a peer's process.
+// ProcessExited implements bond.Sink.
 func (g *Group) Ended(peer id.PeerID, life transport.Incarnation) {
 	g.happened(peerEvent{kind: peerEnded, ended: lifeOf{peer, life}})
 }
 
-// Receive hands in messages that came over a bond, size bytes in all. When too much from that peer is unread it waits:
-// the reader of the link stops reading, which slows down that peer for all groups it shares with this node, and no
-// other one.
+// Receive implements bond.Sink. It blocks while the mailbox holds too many bytes from the peer. That stops the reader
+// of the link and applies backpressure to all groups shared with that peer, but not to other peers.
 func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
 	if len(msgs) == 1 && g.beat(b, msgs[0]) {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for i := 0; i < len(msgs) && len(g.direct.reads) > 0; i++ { // the answer may come with other messages; the engine ignores it
+	// a direct response may arrive with other messages; the engine ignores it
+	for i := 0; i < len(msgs) && len(g.direct.reads) > 0; i++ {
 		if x, is := msgs[i].(*wire.Raft); is {
 			g.answeredLocked(b, x)
 		}
@@ -150,19 +149,19 @@ func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
 	}
 }
 
-// Listed reports which peers the catalog lists as members.
+// Listed implements bond.Sink.
 func (g *Group) Listed(peers []id.PeerID) {
 	g.post(func(b *batch) { b.listed, b.relist = peers, true })
 }
 
-// Refused reports that a bond could not be made, or had to be given up.
+// Rejected implements bond.Sink.
 func (g *Group) Refused(peer id.PeerID, r bond.Refusal) {
 	g.meter.refused(r.Code.Label())
 	g.events.emit(Event{Kind: PeerRefused, Peer: peer, Reason: r.String()})
 	g.log.Warn("no bond", "peer", peer, "reason", r.String())
 }
 
-// Judged implements bond.Sink.
+// OwnTicketChecked implements bond.Sink.
 func (g *Group) Judged(refusal string) {
 	g.state.change(func(s *State) {
 		s.Refused = refusal

@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Configure has the group take over the parts of a policy that are wished for, and waits until this member has applied
-// the change. resolve is for a wish for core.MergeResolve. If it fails, outcome says whether there may be an effect.
+// Configure applies an update to the group's policy and waits until this member has applied the change. resolve is
+// required if the update selects core.MergeResolve. On error, outcome reports whether the update may have taken effect.
 func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.PolicyUpdate, resolve func([]core.Item) []core.Resolved) (outcome core.Failure, err error) {
 	outcome, err = g.request(ctx, done, &core.Request{Kind: core.RequestPolicy, Update: w, Resolve: resolve})
 	if err == nil {
@@ -25,8 +25,8 @@ func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.Poli
 	return outcome, err
 }
 
-// request gives the engine a question that can be withdrawn, waits for the answer, and withdraws the question when ctx
-// ends. If it fails, outcome says whether there may be an effect.
+// cancelableRequest passes a request to the engine and waits for the response. It cancels the request when ctx is done.
+// On error, outcome reports whether the request may have taken effect.
 func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Request) (outcome core.Failure, err error) {
 	answer := make(chan core.Response, 1)
 	q.Host = answer
@@ -57,14 +57,15 @@ func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Reque
 	}
 }
 
-// granted notes that the group has what this member wished for, so that what it was started with does not count any more.
+// recordPolicy records a successful update, which supersedes the policy that this member was started with.
 func (g *Group) granted(w core.PolicyUpdate) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.wish = core.PolicyUpdate{Parts: g.wish.Parts | w.Parts, Policy: w.ApplyTo(g.wish.Policy)}
 }
 
-// unmet returns which parts of the group's policy are others than this member was started with, also as text.
+// policyDiff returns the parts in which the group's policy differs from the policy that this member requested, and a
+// description of the difference.
 func (g *Group) unmet(s *State) (core.Parts, string) {
 	if !s.Policy.Valid() {
 		return 0, ""
@@ -80,10 +81,10 @@ func (g *Group) unmet(s *State) (core.Parts, string) {
 		PolicyText(w.Policy, parts), PolicyText(s.Policy, parts))
 }
 
-// allParts of a policy.
+// allParts selects all parts of a policy.
 const allParts = core.PartExpect | core.PartMaxVoters | core.PartMerge | core.PartAvailable
 
-// PolicyText names parts of a policy as the options of package groups do.
+// FormatPolicy formats parts of a policy with the names of the options in package groups.
 func PolicyText(p core.Policy, parts core.Parts) string {
 	var out []string
 	if parts&core.PartExpect != 0 {
@@ -107,7 +108,8 @@ func PolicyText(p core.Policy, parts core.Parts) string {
 	return strings.Join(out, ", ")
 }
 
-// impatient says that this member would give its leader up too soon; empty if it would not.
+// describeExtendedTimeout explains that this member uses the election timeout wait instead of its own. It returns an
+// empty string if wait is zero.
 func (g *Group) impatient(wait time.Duration) string {
 	if wait == 0 {
 		return ""
@@ -116,7 +118,7 @@ func (g *Group) impatient(wait time.Duration) string {
 		g.cfg.Engine.ElectionTimeout, wait)
 }
 
-// reportPolicy logs changes of the policy, and once what the group does not have as this member was started.
+// reportPolicy logs changes of the policy. It also logs, once, how the policy differs from the requested policy.
 func (l *loop) reportPolicy(before, after *State) {
 	if after.ExtendedTimeout != 0 && after.ExtendedTimeout != l.patient {
 		l.patient = after.ExtendedTimeout
@@ -130,7 +132,7 @@ func (l *loop) reportPolicy(before, after *State) {
 		l.compared = true
 		switch parts, text := l.unmet(after); parts {
 		case 0:
-		case core.PartExpect: // counts only while a group begins
+		case core.PartExpect: // only matters during the bootstrap
 			l.log.Info(text)
 		default:
 			l.log.Warn(text)
@@ -138,12 +140,12 @@ func (l *loop) reportPolicy(before, after *State) {
 		return
 	}
 	if before.HistoryID == after.HistoryID && settings(before.Policy) != settings(after.Policy) && before.Online {
-		l.log.Info("the group has other settings", "settings", PolicyText(after.Policy, allParts))
+		l.log.Info("the group's settings changed", "settings", PolicyText(after.Policy, allParts))
 	}
 }
 
-// NextType returns the type of the newest program that a member runs, if the group does not take all of its commands
-// yet; empty otherwise.
+// NextType returns the command type of the newest program among the members, if the group does not accept all commands
+// of that type yet. Otherwise it returns an empty string.
 func (g *Group) NextType(s *State) (next string) {
 	c, inForce := &g.cfg.Engine, s.Policy.Types.Last()
 	newer := func(t string) {
@@ -163,7 +165,8 @@ func (g *Group) NextType(s *State) (next string) {
 	return next
 }
 
-// Lacks says why a member keeps commands of a type from being taken, empty if it does not.
+// UpgradeBlocker returns the reason why a member prevents the group from accepting commands of type next, or an empty
+// string if it does not.
 func (g *Group) Lacks(s *State, who id.PeerID, next string) string {
 	if next == "" {
 		return ""
@@ -186,8 +189,8 @@ func (g *Group) Lacks(s *State, who id.PeerID, next string) string {
 	}
 }
 
-// HeldBack says in words which members keep the group from taking all commands of this member's program, empty if it
-// does.
+// UpgradeBlockers describes the members that prevent the group from accepting all commands of this member's program. It
+// returns an empty string if the group accepts them all.
 func (g *Group) HeldBack(s *State) string {
 	if c, inForce := &g.cfg.Engine, s.Policy.Types.Last(); inForce == "" || inForce == c.Type || c.Covers(inForce, c.Type) == nil {
 		return ""
@@ -195,7 +198,7 @@ func (g *Group) HeldBack(s *State) string {
 	return g.lacking(s, g.cfg.Engine.Type)
 }
 
-// lacking says in words which members keep commands of a type from being taken.
+// describeBlockers describes the members that prevent the group from accepting commands of type next.
 func (g *Group) lacking(s *State, next string) string {
 	var who []string
 	for _, m := range s.Members {
@@ -209,7 +212,7 @@ func (g *Group) lacking(s *State, next string) string {
 	return strings.Join(who, ", ")
 }
 
-// upgrading says what a rolling upgrade waits for, in the same words on all members.
+// upgradeNote describes what a rolling upgrade is waiting for. The message is the same on all members.
 func (g *Group) upgrading(s *State) string {
 	if who := g.lacking(s, g.NextType(s)); who != "" {
 		return "the group does not accept all commands of the newest program yet: " + who
@@ -217,31 +220,31 @@ func (g *Group) upgrading(s *State) string {
 	return ""
 }
 
-// followTypes logs which type of commands is in force from now on, and has the store say it.
+// recordType logs a change of the active command type and writes the new type to the store.
 func (l *loop) followTypes(before, after *State) {
 	now := after.Policy.Types.Last()
 	if now == "" || before.Policy.Types.Last() == now {
 		return
 	}
-	l.log.Info("the group takes commands of this type", "type", now, "after", after.Committed)
+	l.log.Info("command type activated", "type", now, "after", after.Committed)
 	if l.store == nil || l.cfg.InForce == nil {
 		return
 	}
 	if err := keepSchema(l.store, l.cfg.InForce(now)); err != nil {
-		l.log.Warn("cannot write down the type of the commands", "err", err)
+		l.log.Warn("cannot store the command type", "err", err)
 	}
 }
 
-// settings returns the parts of a policy that people set.
+// settings returns the user-configurable parts of a policy.
 func settings(p core.Policy) core.Policy {
 	p.Types, p.Revision = "", 0
 	return p
 }
 
-// While a program with another machine is rolled out, a node with the new program is a member of two groups: of the new
-// one, which begins when enough nodes have that program, and of its predecessor, which takes commands until then.
+// During the rollout of a program with a new state machine, an upgraded node is a member of two groups. The new group
+// starts once enough nodes are upgraded, and its predecessor accepts commands until then.
 
-// predecessor returns the group whose state this one takes over, nil if this node is not in it.
+// predecessor returns the group whose state this group takes over, or nil if this node is not in it.
 func (g *Group) predecessor() *Group {
 	if g.cfg.Predecessor.IsZero() {
 		return nil
@@ -254,12 +257,12 @@ func (g *Group) predecessor() *Group {
 	return nil
 }
 
-// Ready reports whether a roll-out may continue with the next node: the group is online here, or cannot be before more
-// nodes have the new program, and this node does its part in the predecessor, or more nodes know the group by its new
-// id.
+// Ready reports whether a rolling restart may continue with the next node. That is true if the group is online on this
+// node, if it needs more upgraded nodes while this node is online in the predecessor, or if it needs more nodes with
+// its new ID.
 func (g *Group) Ready(s *State) bool { return s.Online || g.awaitsProgram(s) || g.awaitsMove(s) }
 
-// awaitsProgram reports whether the group has not begun because its predecessor is still in use.
+// awaitsUpgrade reports whether the group has not started because its predecessor is still in use.
 func (g *Group) awaitsProgram(s *State) bool {
 	if s.Ended != nil || s.Role != core.RoleUnjoined {
 		return false
@@ -268,7 +271,7 @@ func (g *Group) awaitsProgram(s *State) bool {
 	return old != nil && old.State().Online
 }
 
-// whyAwaiting says for how many nodes the group waits.
+// upgradeReason reports how many more upgraded nodes the group needs.
 func (g *Group) whyAwaiting(s *State) reason.Reason {
 	if more := g.cfg.Engine.Expect/2 - len(s.Bonds); more > 0 {
 		return reason.Newf(status.CodeUpgradePending,
@@ -277,8 +280,8 @@ func (g *Group) whyAwaiting(s *State) reason.Reason {
 	return reason.New(status.CodeBootstrapping, "enough nodes have the new program: the group is about to start")
 }
 
-// succeeded reports whether this node is in a group that takes over the state of this one. If it is not, it has the
-// earlier program.
+// hasSuccessor reports whether this node is in a group that takes over the state of this group. If it is not, the node
+// runs the earlier program.
 func (g *Group) succeeded() bool {
 	for _, other := range g.svc.live(nil) {
 		if other.cfg.Predecessor == g.cfg.ID {
@@ -288,8 +291,8 @@ func (g *Group) succeeded() bool {
 	return false
 }
 
-// Fence has the group take no commands any more, and returns when it does not. It fails when ctx or the group ends
-// before; the group may be fenced all the same.
+// Fence makes the group reject all further commands, and waits until the fence is committed. It returns an error if ctx
+// is done or the group stops first; the fence may still take effect.
 func (g *Group) Fence(ctx context.Context) error {
 	if !g.post(func(b *batch) { b.fence = true }) {
 		g.mu.Lock()
@@ -300,5 +303,5 @@ func (g *Group) Fence(ctx context.Context) error {
 	return err
 }
 
-// Unjoined reports whether this node was part of no history of the group when it joined.
+// Unjoined reports whether the log held no history of the group when this node joined.
 func (g *Group) Unjoined() bool { return g.unjoined }

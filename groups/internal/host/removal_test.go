@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A removal has not happened because this member moves to another history, or begins anew, and knows of no members there
-// yet. The leader is asked again until the peer is out there as well.
+// Remove does not report success while this member changes histories and does not know the members yet. It repeats the
+// request until the peer is also removed from the new history.
 func TestRemovalThroughAMove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestRemovalThroughAMove(t *testing.T) {
 		g.tick(0, new(bond.Round))
 		synctest.Wait()
 		if sent, err := g.Remove(t.Context(), nil, peer); !sent || err != nil || asked != len(then) {
-			t.Errorf("after %d questions: sent %v, %v", asked, sent, err)
+			t.Errorf("after %d requests: sent %v, %v", asked, sent, err)
 		}
 	})
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// When the engine begins another history, what was decided in the old one is applied first, then the machine starts
-// afresh; raft indices of the two never mix, and a watch sees the index go back.
+// When the engine enters a new history, the commands of the old history are applied before the state machine is reset.
+// Raft indices of the two histories are never mixed, and watchers are notified of the reset.
 func TestReset(t *testing.T) {
 	t.Parallel()
 	m := &sumMachine{}
@@ -42,7 +42,7 @@ func TestReset(t *testing.T) {
 	<-held
 
 	reset := true
-	e.enter()() // the loop is idle: nothing else touches the engine
+	e.enter()() // the loop is idle, so nothing else uses the engine
 	e.before = func(out *core.Output) {
 		if reset {
 			reset = false
@@ -69,14 +69,14 @@ func TestReset(t *testing.T) {
 	g.tick(0, new(bond.Round))
 	g.wg.Wait()
 	if e.applied != e.raft {
-		t.Errorf("the engine was told that %d is applied, its history ends at %d", e.applied, e.raft)
+		t.Errorf("the engine's applied index is %d, want %d", e.applied, e.raft)
 	}
 }
 
-// snapshotMachine reads its state from snapshots.
+// snapshotMachine is a sumMachine that can install snapshots.
 type snapshotMachine struct {
 	*sumMachine
-	installed []string // what each snapshot held, and how often the machine had been reset by then
+	installed []string // content of each installed snapshot
 }
 
 func (m *snapshotMachine) View() (transfer.View, error) { return nil, io.ErrUnexpectedEOF }
@@ -91,8 +91,8 @@ func (m *snapshotMachine) Install(state any, _ core.Index) {
 	}
 }
 
-// A member that comes back from a snapshot, and finds in its log that it was removed, begins anew in the same breath: the
-// snapshot is read first, even though the engine drops it at once.
+// A member may restart from a snapshot and learn in the same flush that it was removed. The snapshot is installed
+// before the reset, even though the engine drops it immediately.
 func TestResetAfterSavedImage(t *testing.T) {
 	t.Parallel()
 	store := lastingImages{memoryImages(t)}
@@ -131,7 +131,7 @@ func TestResetAfterSavedImage(t *testing.T) {
 	}
 }
 
-// savedState is the engine's part of a snapshot.
+// savedState returns the engine's part of a snapshot.
 func savedState() *core.State {
 	policy := wire.Policy{Expect: 1, MaxVoters: 1}
 	ancestry := wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{{ID: 1}}, Policy: policy}
@@ -150,7 +150,7 @@ func memoryImages(t *testing.T) logstore.Images {
 	return log.Images()
 }
 
-// lastingImages say that they outlive the process.
+// durableImages is an in-memory snapshot store that claims to be durable.
 type lastingImages struct{ logstore.Images }
 
 func (lastingImages) Lasting() bool { return true }

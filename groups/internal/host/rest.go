@@ -8,18 +8,20 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Most groups of a node that has many are at rest most of the time: their engines are not called, and the ticker and the
-// readers of the links do what is left to do, see [core.Rest]. All groups send their pulses at the same ticks, so
-// that those to one peer go in one frame.
+// On a node with many groups, most groups are quiescent most of the time. Their engines are not called, and the ticker
+// and the link readers exchange pulses for them; see [core.Quiescence]. All groups send their pulses on the same ticks,
+// so the pulses for one peer share a frame.
 
-// byItself is what the driver may answer without the engine, until the next Flush.
+// fastPath is the state with which the driver handles heartbeats and reads without the engine. It is valid until the
+// next Flush.
 type byItself struct {
 	beats core.HeartbeatState
 	lease core.Lease
-	asks  *bond.Bond // to the peer that beats.Ask is for, nil if there is none
+	asks  *bond.Bond // bond to heartbeats.DirectPeer; nil if there is none
 }
 
-// restLocked lets the engine rest if it may. The caller is the loop, about to end, and the mailbox is empty.
+// quiesceLocked quiesces the engine if the last flush allowed it. The loop calls it when the mailbox is empty, just
+// before it exits.
 func (l *loop) restLocked() {
 	x := l.resting
 	l.resting = nil
@@ -37,14 +39,14 @@ func (l *loop) restLocked() {
 	l.rest = x
 	l.svc.metrics.resting.Inc()
 
-	// Slices that were kept to be used again are not worth it now.
+	// An idle group does not need the slices that were kept for reuse.
 	l.mail.in, l.taken, l.out, l.decided = batch{}, batch{}, core.Output{}, nil
 	if l.orders.spare = nil; len(l.orders.queue) == 0 {
 		l.orders.queue = nil
 	}
 }
 
-// wakeLocked ends the rest and returns it, nil if there was none.
+// wakeLocked leaves the quiescent state and returns it. It returns nil if the group was not quiescent.
 func (g *Group) wakeLocked() *core.Quiescence {
 	x := g.rest
 	if x != nil {
@@ -55,7 +57,7 @@ func (g *Group) wakeLocked() *core.Quiescence {
 	return x
 }
 
-// tick is called by the node's ticker, at its turn number turn. Pulses that are due go into the round.
+// tick is called by the node's ticker with the tick number turn. It adds the pulses that are due to pulses.
 func (g *Group) tick(turn int, round *bond.Round) {
 	g.mu.Lock()
 	if g.mail.closed {
@@ -81,8 +83,8 @@ func (g *Group) tick(turn int, round *bond.Round) {
 	}
 }
 
-// beat deals with a heartbeat, or the response to one, without waking the engine, if [core.Beats] allows that. It
-// returns false if the message is for the mailbox.
+// handleHeartbeat handles a heartbeat or heartbeat response without waking the engine, if [core.HeartbeatState] allows
+// that. It returns false if the message must go to the mailbox.
 func (g *Group) beat(b *bond.Bond, m wire.Message) bool {
 	x, is := m.(*wire.Raft)
 	if !is {
@@ -98,7 +100,7 @@ func (g *Group) beat(b *bond.Bond, m wire.Message) bool {
 		return true
 	}
 	answer, later := g.beats.Handle(b.Peer(), x)
-	if later && (g.rest == nil || !g.rest.MarkAlive(b.Peer())) { // for an engine at rest it is a pulse
+	if later && (g.rest == nil || !g.rest.MarkAlive(b.Peer())) { // a quiescent engine treats it as a pulse
 		g.mail.in.keepBeat(peerEvent{kind: peerMessage, bond: b, msg: m})
 	}
 	g.mu.Unlock()
@@ -131,10 +133,10 @@ func (g *Group) Pulsed(b *bond.Bond, m wire.Pulsed) {
 	g.Receive(b, []wire.Message{&m}, pulseSize)
 }
 
-// pulseSize is what a pulse counts in a mailbox.
+// pulseSize is the size in bytes that a pulse counts for in a mailbox.
 const pulseSize = 64
 
-// tickEvery runs the ticker of the node.
+// runTicker ticks all groups of the node until done is closed.
 func (s *Service) tickEvery(ticks <-chan time.Time, done <-chan struct{}) {
 	var all []*Group
 	var round bond.Round

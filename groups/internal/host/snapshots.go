@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// driver is a group as the transfer of its snapshots uses it. It implements transfer.Driver.
+// transferDriver adapts a Group to transfer.Driver.
 type driver struct{ g *Group }
 
 func (d driver) Now() time.Duration             { return d.g.svc.now() }
@@ -59,8 +59,8 @@ func (d driver) Moved(sent, received int) {
 	d.g.meter.stateReceived.Add(received)
 }
 
-// readable returns the snapshots of a group that a peer may read: one that is bonded, so one that has proven to know
-// the group's key.
+// snapshotsFor returns the snapshots of a group if the peer may read them, and nil otherwise. Only bonded peers may,
+// because they have proven that they know the group key.
 func (s *Service) readable(group id.ID, peer id.PeerID) *transfer.Snapshots {
 	s.mu.Lock()
 	m := s.groups[group]
@@ -85,7 +85,7 @@ func (s *State) bonded(peer id.PeerID) bool {
 	return false
 }
 
-// snapshotEvent hands an event to the engine, and shows it.
+// handleSnapshotEvent passes an event to the engine and updates the state and the metrics.
 func (l *loop) snapshotEvent(ev *transfer.Event) {
 	now, e := l.svc.now(), l.engine
 	switch ev.Kind {
@@ -108,13 +108,14 @@ func (l *loop) snapshotEvent(ev *transfer.Event) {
 	}
 }
 
-// Unwritten says that this member could not write out its state when others needed it. It is immutable.
+// SnapshotFailure reports that this member could not write a snapshot. It is immutable.
 type Unwritten struct {
-	Since time.Duration // clock of the first failure in a row
-	Err   error         // of the latest
+	Since time.Duration // time of the first of the consecutive failures
+	Err   error         // latest error
 }
 
-// snapshotWritten records how the writing of a snapshot ended. Members that may wait for it are told of a failure.
+// snapshotWritten records the result of writing a snapshot. It reports a failure to the peers, which may be waiting for
+// the snapshot.
 func (l *loop) snapshotWritten(err error) {
 	old := l.State().Unwritten
 	if err == nil {
@@ -138,14 +139,14 @@ func (l *loop) snapshotWritten(err error) {
 	}
 }
 
-// followFetch starts what the engine wants to be fetched, in place of what is being fetched.
+// startFetch starts the fetch that the engine requested, if any, and cancels the fetch in progress.
 func (l *loop) followFetch(order *core.Fetch) {
 	if order != nil && l.snapshots.Fetch(*order) {
 		l.catchUp.FetchBegins(order.Index)
 	}
 }
 
-// fetched shows how a fetch ended.
+// fetchFinished reports the result of a fetch.
 func (l *loop) fetched(ev *transfer.Event) {
 	switch {
 	case errors.Is(ev.Err, context.Canceled):
@@ -164,7 +165,7 @@ func (l *loop) fetched(ev *transfer.Event) {
 	}
 }
 
-// forgetSnapshots removes all snapshots of a group that was left.
+// deleteSnapshots deletes all snapshots after the node has left the group.
 func (g *Group) forgetSnapshots() {
 	if g.store == nil || !g.cfg.Engine.Durable {
 		return
@@ -174,20 +175,20 @@ func (g *Group) forgetSnapshots() {
 	}
 }
 
-// Calls that are made on a member that is stuck are not sent, so that it is known that they had no effect, and none
-// waits for longer than the patience of the group. See [transfer.CatchUp].
+// A stuck member does not send new calls, so they are known to have no effect, and they fail after Config.Patience. See
+// [transfer.CatchUp].
 
-// StuckCall is the failure of a call that was not sent, since the member is stuck.
+// FailedStuck is the failure of a call that was not sent because the member is stuck.
 const StuckCall core.Failure = 101
 
-// applies reports whether something that is decided is not applied yet.
+// applyPending reports whether committed entries are waiting to be applied.
 func (g *Group) applies() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.orders.applying || len(g.orders.queue) > 0
 }
 
-// watchCatchUp is called with each tick. It fails calls of a stuck member after the patience of the group.
+// checkCatchUp runs on each tick. It fails the calls and reads of a stuck member after Config.Patience.
 func (l *loop) watchCatchUp(now time.Duration) {
 	cause := l.catchUp.Tick(now, &l.State().Status, l.applies)
 	if cause == nil {
@@ -206,7 +207,7 @@ func (l *loop) watchCatchUp(now time.Duration) {
 	}
 }
 
-// showStuck makes it known that the member is stuck, or, with nil, that it is not.
+// setStuck records that the member is stuck or, if s is nil, that it has recovered.
 func (l *loop) showStuck(s *transfer.Stuck) {
 	before, _ := l.state.change(func(st *State) {
 		st.Stuck = s
@@ -226,7 +227,7 @@ func (l *loop) showStuck(s *transfer.Stuck) {
 	}
 }
 
-// expiredLocked returns the calls in line that have waited for too long, and what they fail with.
+// expireQueuedLocked removes the queued calls that have timed out, and returns them with their failure.
 func (g *Group) expiredLocked(now time.Duration) (late []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
 	if !g.mail.window.shut {
@@ -245,24 +246,24 @@ func (g *Group) expiredLocked(now time.Duration) (late []*Call, failure core.Fai
 	return late, StuckCall, s.Err()
 }
 
-// prepareSeed decides whether a history that this member founds begins with a state. Only a store that has nothing of the
-// group can have a backup for it.
+// prepareSeed determines whether a history that this member bootstraps has an initial state, and reports whether the
+// store holds a backup. A store can hold a backup only if it has no other data of the group.
 func prepareSeed(cfg *GroupConfig, log logstore.Log) (pending bool, err error) {
 	backup, err := transfer.OpenBackup(log.Images())
 	if err != nil {
-		return false, fmt.Errorf("groups: the backup that %s is to begin with: %w", cfg.label(), err)
+		return false, fmt.Errorf("groups: open the backup of %s: %w", cfg.label(), err)
 	}
 	if backup != nil {
 		backup.Close()
 		if cfg.Begin == nil {
-			return false, fmt.Errorf("groups: %s is to begin with a backup: %w", cfg.label(), transfer.ErrNotSnapshotter)
+			return false, fmt.Errorf("groups: start %s from a backup: %w", cfg.label(), transfer.ErrNotSnapshotter)
 		}
 	}
 	cfg.Engine.HasSeed = cfg.StartFrom || backup != nil
 	return backup != nil, nil
 }
 
-// seedEnded shows why there is no state to begin with.
+// seedFinished records the error from reading the initial state, or clears it.
 func (l *loop) seedEnded(err error) {
 	text := ""
 	if err != nil {
@@ -273,19 +274,19 @@ func (l *loop) seedEnded(err error) {
 	}
 }
 
-// begun gives up the backup in the store once it is safe that this member is in a history, which it is when that is
-// online.
+// discardSeed deletes the backup from the store once the member is online, because its membership in a history is then
+// durable.
 func (l *loop) begun(s *core.Status) {
 	if !l.awaits || !s.Online {
 		return
 	}
 	l.awaits = false
 	if !s.Ancestry.Seeded() {
-		l.log.Warn("the group exists already: the state that this member was given to begin it with is not used")
+		l.log.Warn("the group already exists: this member's initial state is not used")
 	}
 	if l.pending {
 		if err := l.snapshots.DropBackup(); err != nil {
-			l.log.Warn("cannot delete a backup that is not needed any more", "err", err)
+			l.log.Warn("cannot delete an obsolete backup", "err", err)
 		}
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// StoredApart reports whether a store has a group under the id typed that must keep that id, because the id normalized
-// belongs to another group of this node. The result is the same for each call, and the first one logs a warning.
+// KeepsTypedID reports whether a store holds a group under the ID typed, and that group must keep this ID because the
+// ID normalized belongs to another group of this node. Repeated calls return the same result, and the first call logs a
+// warning.
 func (s *Service) StoredApart(store logstore.Store, name string, typed, normalized id.ID) (bool, error) {
 	v := &s.stores
 	v.mu.Lock()

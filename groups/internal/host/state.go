@@ -20,36 +20,36 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// State is what is known of a group at one moment: what the engine knows, and what only the driver does. It is immutable.
-// Package groups makes a groups.Status of it for programs, and describe a status.Group for other nodes; both have the
-// reasons and notes of why.go.
+// State is an immutable view of a group at one point in time. It embeds the engine's status and adds what only the
+// driver knows. Package groups converts it to a groups.Status, and Group.describe converts it to a status.Group. Both
+// use the reasons and notes in reasons.go.
 type State struct {
 	core.Status
-	LedSince time.Duration // clock when the present leader was first known
-	Bonds    []BondInfo    // by peer id
-	Ended    error         // why the group is over on this node, nil while it is not
+	LedSince time.Duration // time at which the current leader became known
+	Bonds    []BondInfo    // sorted by peer ID
+	Ended    error         // why the group has stopped on this node; nil while it runs
 
-	Refused   string          // why the group's validators refuse this node's own entry, empty while they do not
-	Stuck     *transfer.Stuck // nil unless the member cannot get the state of the group
-	Unwritten *Unwritten      // nil unless it cannot write out its own
-	NoSeed    string          // why the state that the group is to begin with cannot be read, empty if it can
-	Differs   string          // how what it wrote out differs from what the group agreed on, empty if it does not
-	Slow      []Slow          // calls of the machine that have lasted for long
+	Refused   string          // why the group's validators reject this node's ticket, or empty
+	Stuck     *transfer.Stuck // nil unless the member cannot fetch the group's state
+	Unwritten *Unwritten      // nil unless the member cannot write a snapshot
+	NoSeed    string          // why the initial state cannot be read, or empty
+	Differs   string          // how the member's snapshot differs from the agreed snapshot, or empty
+	Slow      []Slow          // slow state machine calls in progress
 
-	next chan struct{} // closed when another state replaces this one
+	next chan struct{} // closed when a newer State replaces this State
 }
 
-// BondInfo describes a bond that is up.
+// BondInfo describes an established bond.
 type BondInfo struct {
 	Peer  id.PeerID
 	Since time.Time
-	Type  string // of the commands of its program
+	Type  string // command type of the peer's program
 }
 
-// stateBoard shows the present state and wakes those who wait for another one.
+// stateHolder publishes the current State and wakes the goroutines that are waiting for a change.
 type stateBoard struct {
 	now atomic.Pointer[State]
-	mu  sync.Mutex // serialises changes
+	mu  sync.Mutex // serializes updates
 }
 
 func (b *stateBoard) init() {
@@ -59,7 +59,8 @@ func (b *stateBoard) init() {
 	})
 }
 
-// change replaces the state by a copy that edit has changed, and returns both. It does nothing once the group is over.
+// update replaces the state with a copy that edit has modified, and returns both states. It does nothing once the group
+// has stopped.
 func (b *stateBoard) change(edit func(*State)) (before, after *State) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,7 +76,7 @@ func (b *stateBoard) change(edit func(*State)) (before, after *State) {
 	return before, &s
 }
 
-// end is the last change. It returns the state before it. done runs before any other change can be tried.
+// markStopped performs the final update and returns the previous state. It calls done while other updates are excluded.
 func (b *stateBoard) end(now time.Duration, cause error, done func()) (before *State) {
 	before, _ = b.change(func(s *State) {
 		if s.Online {
@@ -93,14 +94,14 @@ func (b *stateBoard) end(now time.Duration, cause error, done func()) (before *S
 	return before
 }
 
-// State returns the present state.
+// State returns the current state.
 func (g *Group) State() *State { return g.state.now.Load() }
 
-// Over returns a channel that is closed when the group is over.
+// Done returns a channel that is closed when the group has stopped.
 func (g *Group) Over() <-chan struct{} { return g.over }
 
-// WaitState returns the first state, starting with the present one, for which ok returns true. It fails when ctx ends,
-// when done is closed, and when the group is over.
+// WaitState returns the first state, starting with the current state, for which ok returns true. It returns an error if
+// ctx is done, done is closed or the group stops.
 func (g *Group) WaitState(ctx context.Context, done <-chan struct{}, ok func(*State) bool) (*State, error) {
 	for {
 		s := g.state.now.Load()
@@ -120,10 +121,10 @@ func (g *Group) WaitState(ctx context.Context, done <-chan struct{}, ok func(*St
 	}
 }
 
-// Applied returns the user index up to which the machine has applied.
+// Applied returns the user index of the last applied command.
 func (g *Group) Applied() core.Index { return g.progress.user.Load() }
 
-// WaitApplied returns when the machine has applied up to the user index. It fails like WaitState.
+// WaitApplied blocks until the given user index is applied. It fails like WaitState.
 func (g *Group) WaitApplied(ctx context.Context, done <-chan struct{}, index core.Index) error {
 	w := g.progress.await(index)
 	if w == nil {
@@ -142,11 +143,12 @@ func (g *Group) WaitApplied(ctx context.Context, done <-chan struct{}, index cor
 	}
 }
 
-// Position returns the user index applied and a channel that is closed when it goes back.
+// Position returns the applied user index and a channel that is closed when the state is replaced after a reset, which
+// may decrease the index.
 func (g *Group) Position() (core.Index, <-chan struct{}) { return g.progress.position() }
 
-// WaitMoved returns when the user index applied has gone back since the Position that from and falls are of, or, if
-// forward, when it is higher than from. It fails like WaitState.
+// WaitIndexChange takes the results of Position. It blocks until the state is replaced after a reset or, if forward is
+// set, until the applied index exceeds from. It fails like WaitState.
 func (g *Group) WaitMoved(ctx context.Context, done <-chan struct{}, from core.Index, falls <-chan struct{}, forward bool) error {
 	var higher <-chan struct{}
 	if forward {
@@ -171,7 +173,7 @@ func (g *Group) WaitMoved(ctx context.Context, done <-chan struct{}, from core.I
 	}
 }
 
-// Time turns a reading of the driver's clock, as it occurs in a State, into a time. Zero stays zero.
+// Time converts a monotonic time from a State to wall time. It converts zero to the zero Time.
 func (g *Group) Time(at time.Duration) time.Time {
 	if at == 0 {
 		return time.Time{}
@@ -179,7 +181,7 @@ func (g *Group) Time(at time.Duration) time.Time {
 	return g.svc.start.Add(at)
 }
 
-// publish shows a new status of the engine, and tells events and metrics what changed.
+// publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
 	before, after := l.state.change(func(s *State) {
@@ -188,7 +190,7 @@ func (l *loop) publish(status *core.Status) {
 			s.LedSince = now
 		}
 		s.Status = *status
-		l.meter.status(&before, status) // here, so that it cannot come after the last change
+		l.meter.status(&before, status) // inside update, so that it cannot run after markStopped
 		l.meter.heldBack.Set(oneIf(l.upgrading(s) != ""))
 	})
 	if before == after {
@@ -201,7 +203,7 @@ func (l *loop) publish(status *core.Status) {
 	l.seekVoters(status)
 	l.begun(status)
 	if status.Fenced && !before.Fenced && l.succeeded() {
-		l.svc.metrics.forget(l.meter) // it is not needed any more: no alarm may be about it
+		l.svc.metrics.forget(l.meter) // the group is obsolete and must not trigger alerts
 	}
 	l.mu.Lock()
 	l.orders.eager = !status.Online || l.leaving
@@ -209,7 +211,7 @@ func (l *loop) publish(status *core.Status) {
 	l.report(before, after)
 }
 
-// bondsChanged shows the bonds that are up.
+// bondsChanged publishes the established bonds.
 func (l *loop) bondsChanged() {
 	infos := make([]BondInfo, 0, len(l.bonds))
 	for peer, b := range l.bonds {
@@ -223,7 +225,7 @@ func (l *loop) bondsChanged() {
 	})
 }
 
-// Describe adds the groups of this node to its status, those that are offline first and those that were replaced last.
+// Describe adds the groups to the node's status. Offline groups come first and replaced groups last.
 func (s *Service) Describe(n *status.Node) {
 	for _, g := range s.live(nil) {
 		n.Groups = append(n.Groups, g.describe())
@@ -277,7 +279,8 @@ func (g *Group) describe() status.Group {
 	return out
 }
 
-// Descent is how a history became part of another one: merged, or left for a [wire.Reason].
+// Descent describes how an ancestor is related to a history. Zero means that it was merged, and other values are the
+// [wire.Reason] of a fork.
 type Descent uint8
 
 var descents = [...]string{
@@ -285,7 +288,7 @@ var descents = [...]string{
 	wire.Restored: "a state that it was given",
 }
 
-// String returns the descent in words.
+// String describes the descent. The result is the "how" field of the JSON status.
 func (d Descent) String() string {
 	if int(d) < len(descents) {
 		return descents[d]
@@ -293,7 +296,7 @@ func (d Descent) String() string {
 	return fmt.Sprintf("descent %d", uint8(d))
 }
 
-// Lineage returns the histories that a history goes back to, the latest first, and how each became part of it.
+// Lineage yields the ancestors of a history, newest first, each with its descent.
 func Lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) iter.Seq2[status.Ancestor, Descent] {
 	return func(yield func(status.Ancestor, Descent) bool) {
 		one := func(history core.HistoryID, commands core.Index, how Descent, lossy bool) bool {
@@ -312,9 +315,9 @@ func Lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) iter.Seq2[s
 	}
 }
 
-// RoleText returns the role of this member as people read it. The engine has one role for all members without a vote.
-// Here a learner is one that gets the state, or is about to get a vote; an observer never votes, and a spare takes the
-// vote of a voter that is lost.
+// RoleName returns the displayed role of this member. The engine has a single role for all non-voters, which RoleName
+// splits into three. An observer never votes, a spare can replace a lost voter, and a learner is catching up or about
+// to become a voter.
 func (g *Group) RoleText(s *State) string {
 	if s.Role != core.RoleLearner {
 		return s.Role.String()

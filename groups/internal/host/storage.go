@@ -23,12 +23,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// relay hands what a log reports to its group, which is made after the log.
+// persistNotifier forwards the durability notifications of a log to its group. It buffers them until the group exists,
+// because the log is opened first.
 type relay struct {
 	mu  sync.Mutex // guards all following fields
 	to  *Group
-	seq uint64 // of the latest report while there was no group
-	err error  // the first one
+	seq uint64 // highest sequence number reported before the group existed
+	err error  // first error reported before the group existed
 }
 
 func (r *relay) persisted(seq uint64, err error) {
@@ -43,7 +44,7 @@ func (r *relay) persisted(seq uint64, err error) {
 	}
 }
 
-// connect has the group hear what was reported so far, and all that will be.
+// connect delivers the buffered and all future notifications to the group.
 func (r *relay) connect(g *Group) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,7 +53,7 @@ func (r *relay) connect(g *Group) {
 	}
 }
 
-// persisted is called by the store when batches of the group's log are safe, or will not be.
+// persisted is called by the store when log batches up to seq are durable, or with an error if they never will be.
 func (g *Group) persisted(seq uint64, err error) {
 	g.post(func(b *batch) {
 		b.stored = max(b.stored, seq)
@@ -62,8 +63,7 @@ func (g *Group) persisted(seq uint64, err error) {
 	})
 }
 
-// forgetLog makes the log of a group that this node has left empty, so that it does not come back as a member that the
-// others have removed.
+// deleteLog empties the log after the node has left the group, so that the node does not restart as a removed member.
 func (g *Group) forgetLog() {
 	if g.store == nil || !g.cfg.Engine.Durable {
 		return
@@ -75,7 +75,7 @@ func (g *Group) forgetLog() {
 	}
 }
 
-// closeLog ends the use of the log, once the engine is not called any more.
+// closeLog closes the log. The engine must have stopped.
 func (g *Group) closeLog() {
 	if g.store == nil {
 		return
@@ -85,8 +85,8 @@ func (g *Group) closeLog() {
 	}
 }
 
-// checkSchema asks whether the commands in the log are those of the program, and returns what the log is to say of
-// them. A log with nothing in it says nothing.
+// checkSchema checks that the commands in the log match the program, and returns the schema to store. The schema of an
+// empty log is ignored.
 func checkSchema(cfg *GroupConfig, log logstore.Log) ([]byte, error) {
 	if cfg.Schema == nil {
 		return nil, nil
@@ -98,7 +98,8 @@ func checkSchema(cfg *GroupConfig, log logstore.Log) ([]byte, error) {
 	return cfg.Schema(stored)
 }
 
-// keepSchema has the log say of its commands what checkSchema returned, before anything else is written to it.
+// storeSchema writes the schema to the log if it differs from the stored schema. At startup it must precede all other
+// writes.
 func keepSchema(log logstore.Log, schema []byte) error {
 	if schema == nil || bytes.Equal(schema, log.Schema()) {
 		return nil
@@ -107,7 +108,7 @@ func keepSchema(log logstore.Log, schema []byte) error {
 	return err
 }
 
-// watchDisk is called with each tick.
+// checkDisk runs on each tick and updates the metric for a stalled disk.
 func (l *loop) watchDisk(now time.Duration) {
 	stalled := time.Duration(0)
 	if since := l.State().DiskStalled; since != 0 {
@@ -116,8 +117,7 @@ func (l *loop) watchDisk(now time.Duration) {
 	l.meter.disk.Set(int64(stalled.Seconds()))
 }
 
-// reportStalls logs which disks confirm no writes, and which do again: this member's own, and, if it leads, those of
-// others.
+// reportStalls logs when the local disk stalls and recovers. The leader also logs stalled disks of other members.
 func (l *loop) reportStalls(before, after *State) {
 	switch was, is := before.DiskStalled != 0, after.DiskStalled != 0; {
 	case is && !was:
@@ -136,23 +136,23 @@ func (l *loop) reportStalls(before, after *State) {
 	}
 }
 
-// A group whose key, machine signature or validators were changed is another group, and begins with nothing, while the
-// store still holds what the old one had. The inventories of the stores that a node uses tell of that.
+// Changing the key, the state machine signature or the validators creates a new, empty group, while the store keeps the
+// data of the old group. An inventory detects such orphaned groups.
 
-// settleTime is how long a program has after its first Join to join all groups of a store before those that are left are
-// told of. A group of which the store had nothing tells at once.
+// orphanDelay is how long an application has after its first Join to join all groups in a store. The remaining groups
+// are then reported as orphans. A group that is new to the store reports them immediately.
 const settleTime = 30 * time.Second
 
-// inventory is what a durable store held when the node first used it.
+// inventory lists the groups that a durable store held when the node first used it.
 type inventory struct {
 	store  logstore.Store
 	since  time.Time
 	held   []held
 	joined map[id.ID]bool
-	apart  map[id.ID]bool // results of Service.StoredApart
+	apart  map[id.ID]bool // results of Service.KeepsTypedID
 }
 
-// held is a group in a store, and what that says of it.
+// inventoryEntry is a group in a store, with its note.
 type held struct {
 	id   id.ID
 	note Note
@@ -160,7 +160,7 @@ type held struct {
 
 func (h held) String() string { return names.Label(h.note.Name, cmp.Or(h.note.ID, h.id).Short()) }
 
-// left returns the groups that this node has not joined.
+// orphans returns the groups that this node has not joined.
 func (v *inventory) left() (out []held) {
 	for _, g := range v.held {
 		if !v.joined[g.id] {
@@ -170,13 +170,14 @@ func (v *inventory) left() (out []held) {
 	return out
 }
 
-// inventories are those of a node's stores, hardly ever more than one.
+// inventories holds the inventories of a node's stores. There is rarely more than one.
 type inventories struct {
 	mu  sync.Mutex
 	all []*inventory
 }
 
-// open returns the inventory of a store, nil if it cannot tell what it holds, and whether this is its first use.
+// open returns the inventory of a store, or nil if the store cannot list its groups. first reports whether this is the
+// first use of the store. The caller must hold mu.
 func (v *inventories) open(store logstore.Store) (at *inventory, first bool, err error) {
 	l, ok := store.(logstore.Lister)
 	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
@@ -201,16 +202,15 @@ func (v *inventories) open(store logstore.Store) (at *inventory, first bool, err
 	return at, true, nil
 }
 
-// found is what a store had of a group when the node joined it.
+// lookupResult describes what a store held of a group when the node joined it.
 type found struct {
-	former []Former // ids under which the store may have it, besides the present one
-	first  bool     // it is the first group of the store that the node has joined
-	fresh  bool     // the store had nothing of it,
-	others []held   // but these, which the node has not joined
+	former []Former // earlier IDs under which the store may hold the group
+	first  bool     // this is the first group that the node has joined in this store
+	fresh  bool     // the store had no data of the group
+	others []held   // if fresh is set, the stored groups that the node has not joined
 }
 
-// join notes that a group is joined, and that its predecessor is accounted for, if it has one. former returns the ids
-// that it had before, see GroupConfig.
+// join marks a group and its predecessor, if any, as joined. former is GroupConfig.Former.
 func (v *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x found, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -245,7 +245,7 @@ func (v *inventories) join(store logstore.Store, group, predecessor id.ID, forme
 	return x, nil
 }
 
-// others returns the groups that a store holds and this node has not joined, and whether there was time to.
+// orphans returns the groups in a store that this node has not joined, and whether orphanDelay has passed.
 func (v *inventories) others(store logstore.Store) (left []held, settled bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -264,7 +264,7 @@ func (v *inventories) of(store logstore.Store) *inventory {
 	return nil
 }
 
-// tellOrphans warns, once there was time to join them, of the groups of a store that this node has not joined.
+// warnOrphans waits for orphanDelay and then logs the groups in a store that this node has not joined.
 func (s *Service) tellOrphans(ctx context.Context, store logstore.Store) {
 	timer := time.NewTimer(settleTime)
 	defer timer.Stop()
@@ -278,8 +278,8 @@ func (s *Service) tellOrphans(ctx context.Context, store logstore.Store) {
 	}
 }
 
-// orphans says that there are groups in the store that this node has not joined: at once if this one began with nothing,
-// else when there was time to join them.
+// orphanNote describes the stored groups that this node has not joined. It does so immediately if this group is new to
+// the store, and after orphanDelay otherwise.
 func (g *Group) orphans() string {
 	others, settled := g.svc.stores.others(g.cfg.Storage)
 	if len(others) == 0 || !g.fresh && !settled {
@@ -291,40 +291,39 @@ func (g *Group) orphans() string {
 	return "the store has no log of this group, but holds " + unjoined(others)
 }
 
-// unjoined says which groups this node has not joined, and what to do about them.
+// describeOrphans describes groups that this node has not joined and what to do about them.
 func unjoined(left []held) string {
 	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the state machine's signature and the ticket validators. "+
 		"To keep a group when its secret or validators change, pass the original values to CreatedWith. "+
-		"With the node stopped, mosaik group list shows these groups, and mosaik group delete removes an unneeded group",
+		"With the node stopped, mosaik store list shows these groups, and mosaik store delete removes an unneeded group",
 		humanize.Count(len(left), "group"), left[0])
 }
 
-// The id of a group depends on its key and on the rule by which ids are made. If one of them changes, a store has the
-// group under the id that it had before. Its log and snapshots stay there: from then on the store is asked for that id
-// at each start, and all else knows the group by its present one. So nothing is copied, and an interruption can lose
-// nothing.
+// A group's ID depends on its key and on the rule that derives IDs. If either changes, the store still holds the group
+// under its former ID. The log and the snapshots stay under that ID, and all other components use the current ID. No
+// data is copied, so an interruption cannot lose any.
 
-// Former is an id that a group had before.
+// Former is an earlier ID of a group.
 type Former struct {
 	ID id.ID
 
-	// Policy is the settings that were part of the id, zero if none were: then the log has them.
+	// Policy holds the settings that were part of the ID. It is zero if the settings are in the log.
 	Policy core.Policy
 }
 
-// storedGroup is a group in a store, under one of its ids.
+// storedGroup is the log of a group under one of its IDs.
 type storedGroup struct {
 	Former
 	log logstore.Log
 }
 
-// content is what a store has of a group under one id.
+// storedContent classifies what a store holds of a group under one ID.
 type content uint8
 
 const (
 	nothing  content = iota
-	promises         // to those that want to found a history
-	history          // or the knowledge of one that has removed this member, or a backup to begin with
+	promises         // only promises from a bootstrap ballot
+	history          // a history, the record of a removal from a history, or a backup
 )
 
 func (x *storedGroup) content() (content, error) {
@@ -341,7 +340,7 @@ func (x *storedGroup) content() (content, error) {
 	}
 }
 
-// isEmpty reports whether the group has never had a command, as far as the store shows. Its content is a history.
+// isEmpty reports whether the stored history has never had a command. The content must be storedHistory.
 func (x *storedGroup) isEmpty() (bool, error) {
 	backup, err := transfer.OpenBackup(x.log.Images())
 	if err != nil {
@@ -358,9 +357,9 @@ func (x *storedGroup) isEmpty() (bool, error) {
 	return s.Last > 0 && s.Commands == 0, nil
 }
 
-// openLog opens the log of a group under the id that the store has it under. A program that could not find the log may
-// have begun another one, so there can be several: the first that has commands counts, and others are those that have
-// some too.
+// openLog opens the log of a group under the ID that the store uses. There can be several logs, because a program that
+// did not find the old log may have started a new log. openLog returns the first log that has commands, and the IDs of
+// the other logs that have commands.
 func openLog(cfg *GroupConfig, former []Former, notify func(uint64, error)) (in *storedGroup, others []id.ID, err error) {
 	var all []*storedGroup
 	defer func() {
@@ -405,7 +404,7 @@ func openLog(cfg *GroupConfig, former []Former, notify func(uint64, error)) (in 
 	return cmp.Or(in, by[history][0]), others, nil
 }
 
-// idsOf returns all ids of a group, the present one first.
+// allIDs returns all IDs of a group, starting with the current ID.
 func idsOf(group id.ID, former []Former) []id.ID {
 	out := []id.ID{group}
 	for _, f := range former {
@@ -414,8 +413,8 @@ func idsOf(group id.ID, former []Former) []id.ID {
 	return out
 }
 
-// forgetRest removes what the store has of a group that this node has left, besides the log and the snapshots that were
-// in use: the note, and all that is there under other ids, which the next Join would find.
+// deleteLeftovers deletes the remaining data after the node has left the group: the note, and everything stored under
+// other IDs, which the next Join would otherwise find.
 func (g *Group) forgetRest() {
 	if !g.cfg.Engine.Durable {
 		return
@@ -432,11 +431,11 @@ func (g *Group) forgetRest() {
 		err = errors.Join(err, failed)
 	}
 	if err != nil {
-		g.log.Warn("cannot delete all that the store has of a group that was left", "err", err)
+		g.log.Warn("cannot delete all stored data of a group that was left", "err", err)
 	}
 }
 
-// OpenOffline reads what the log of a stopped member holds. Snapshots that cannot be used stay where they are.
+// OpenOffline reads the log of a stopped member. It does not delete unreadable snapshots.
 func OpenOffline(log logstore.Log) (*core.Offline, error) { return readOffline(log, nil) }
 
 func readOffline(log logstore.Log, take func(*core.Apply, *transfer.Saved) error) (*core.Offline, error) {
@@ -451,9 +450,9 @@ func readOffline(log logstore.Log, take func(*core.Apply, *transfer.Saved) error
 	return core.OpenOffline(log, saved.Engine(), random(), func(a *core.Apply) error { return take(a, saved) })
 }
 
-// ReadOffline is OpenOffline that hands out the state of the group: begin is called once, with what a machine has
-// written, and the index and the time of its last command, or with nil if all that there is are commands; then call is,
-// with each of those that follow.
+// ReadOffline is like OpenOffline but also replays the state of the group. It calls start once with the snapshot and
+// the index and time of its last command, or with a nil reader if there is no snapshot. It then calls call for each
+// later item.
 func ReadOffline(log logstore.Log, begin func(state io.Reader, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
 	begun := false
 	return readOffline(log, func(a *core.Apply, saved *transfer.Saved) error {
@@ -480,19 +479,19 @@ func ReadOffline(log logstore.Log, begin func(state io.Reader, index core.Index,
 	})
 }
 
-// keptImages are images that are only read.
+// readOnlyImages is a snapshot store that ignores deletions.
 type keptImages struct{ logstore.Images }
 
 func (keptImages) Drop(uint64) error { return nil }
 
-// ErrNotEmpty reports a store that has something of a group already.
-var ErrNotEmpty = errors.New("the store has the group already")
+// ErrNotEmpty reports that a store already holds data of a group.
+var ErrNotEmpty = errors.New("the store already has the group")
 
-// Restore returns a writer of the backup that a group of a stopped node is to begin with.
+// Restore returns a writer for the backup that a group will start from. The node must be stopped.
 func Restore(log logstore.Log) (logstore.ImageWriter, error) {
 	images := log.Images()
 	if !images.Lasting() {
-		return nil, errors.New("the store keeps nothing")
+		return nil, errors.New("the store is not durable")
 	}
 	list, err := images.List()
 	if err != nil {
@@ -504,8 +503,8 @@ func Restore(log logstore.Log) (logstore.ImageWriter, error) {
 	return images.Create(transfer.Backup)
 }
 
-// Forget removes everything that the store of a stopped node has of a group, and closes the log: first goes what makes
-// the node a member.
+// Forget deletes all data of a group from the store of a stopped node and closes the log. It deletes the membership
+// record first.
 func Forget(log logstore.Log) error {
 	images := log.Images()
 	b := logstore.Forget()
@@ -513,7 +512,7 @@ func Forget(log logstore.Log) error {
 	if _, _, err := log.Submit(b); err != nil {
 		return err
 	}
-	if err := log.Close(); err != nil { // which waits for it
+	if err := log.Close(); err != nil { // waits for the batch
 		return err
 	}
 	return transfer.Forget(images)

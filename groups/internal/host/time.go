@@ -8,28 +8,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/monotime"
 )
 
-// groupClock is the group's time as the engine knew it last, for callers to read.
+// groupClock publishes the engine's latest group clock to callers.
 type groupClock struct {
 	steady *monotime.Clock
 	at     atomic.Pointer[clock.Clock]
 }
 
-// reading returns what the node's clocks show.
+// reading reads the node's monotonic and wall clocks.
 func (c *groupClock) reading() clock.Reading {
 	now, wall := c.steady.Read()
 	return clock.Reading{Monotonic: now, Wall: clock.Time(max(wall.UnixNano(), 0))}
 }
 
-// follow takes over what the engine knows. A member that has lost touch, to begin again as a new one, goes by what it
-// knew.
+// update stores the engine's clock. A running clock is not replaced by a stopped clock, so a member that rejoins as a
+// new member keeps its previous estimate.
 func (c *groupClock) follow(now clock.Clock) {
 	if was := c.at.Load(); was == nil || *was != now && (now.Running() || !was.Running()) {
-		next := now // only what is kept needs memory of its own
+		next := now // copy, so that only a changed clock is allocated
 		c.at.Store(&next)
 	}
 }
 
-// now returns the group's time, and whether it is known: otherwise it is that of the latest command.
+// now returns the group time and whether it is known. If it is unknown, now returns the time of the latest command.
 func (c *groupClock) now() (t clock.Time, known bool) {
 	at := c.at.Load()
 	if at == nil {
@@ -42,7 +42,7 @@ func (c *groupClock) now() (t clock.Time, known bool) {
 	return at.Now(now), true
 }
 
-// ahead returns by how many seconds the group's time is ahead of the node's wall clock, and whether the group's time is
+// offset returns how many seconds the group time is ahead of the node's wall clock, and whether the group time is
 // known.
 func (c *groupClock) ahead() (seconds float64, known bool) {
 	at, now := c.at.Load(), c.reading()
@@ -52,7 +52,7 @@ func (c *groupClock) ahead() (seconds float64, known bool) {
 	return time.Duration(at.Now(now.Monotonic) - now.Wall).Seconds(), true
 }
 
-// Now returns the group's time as this member knows it, zero if it does not.
+// Now returns this member's estimate of the group time, or the zero Time if it has none.
 func (g *Group) Now() time.Time {
 	t, _ := g.clock.now()
 	return t.UTC()

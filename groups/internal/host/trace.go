@@ -12,20 +12,20 @@ import (
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
-// A call that is traced has up to three spans: of the call, and of the machine's part in it, both made by the caller's
-// goroutine, and that of the leader if that is another member. The loop and the applier only note times, since what the
-// program does with spans may block.
+// A traced call has up to three spans. The caller's goroutine creates the spans for the call and for its application to
+// the state machine, and a remote leader records a span for the commit. The loop and the applier only record
+// timestamps, because the application's span processors may block.
 
-// Limits of what a leader follows.
+// Limits on the calls that a leader traces.
 const (
-	tracesMost = 1024 // calls at a time; further ones get no span of the leader
+	tracesMost = 1024 // concurrent calls; further calls get no leader span
 	traceLimit = time.Minute
 )
 
-// Span is that of a call or a strong read of this member.
+// Span traces a local call or strong read.
 type Span struct {
-	*wire.Trace              // of the call; unused for a read
-	Confirmed   tracing.Mark // a read was confirmed by the leader
+	*wire.Trace              // timestamps of a call
+	Confirmed   tracing.Mark // time at which the leader confirmed a read
 
 	group *Group
 	ctx   context.Context
@@ -35,7 +35,7 @@ type Span struct {
 // Traces reports whether calls with this context are traced.
 func (g *Group) Traces(ctx context.Context) bool { return g.svc.node.Tracer.Traces(ctx) }
 
-// Begin begins a span with the name of what is done, and that of the group, unless the context has a better one.
+// StartSpan starts a span that is named after the operation and the group, unless the context provides a name.
 func (g *Group) Begin(ctx context.Context, what string, commands int) *Span {
 	name, attrs := tracing.Operation(ctx, what+" "+g.cfg.label())
 	attrs = append(attrs[:len(attrs):len(attrs)], attribute.String("mosaik.group", g.cfg.label()))
@@ -49,7 +49,7 @@ func (g *Group) Begin(ctx context.Context, what string, commands int) *Span {
 	return s
 }
 
-// End ends the span. kind is one of few texts for the error; empty: there was none.
+// End ends the span. kind is a low-cardinality name for err, and is empty if there was no error.
 func (s *Span) End(kind string, err error) {
 	s.group.traced.Add(-1)
 	s.Completed.Set()
@@ -70,7 +70,7 @@ func (s *Span) End(kind string, err error) {
 	s.span.End()
 }
 
-// onWire returns the trace of a call for its message; nil if the span is not sampled.
+// onWire returns the trace to send with a call, or nil if the span is not sampled.
 func (s *Span) onWire() *wire.Trace {
 	if s == nil || !s.IsSampled() {
 		return nil
@@ -78,10 +78,10 @@ func (s *Span) onWire() *wire.Trace {
 	return s.Trace
 }
 
-// Follow has a call noted in the span, which may be nil.
+// SetSpan attaches a span, which may be nil, to the call.
 func (c *Call) Follow(s *Span) { c.Trace = s.onWire() }
 
-// sent notes that a message with calls of this member has left for the leader.
+// traceSent records that a message with local calls was sent to the leader.
 func sent(m wire.Message) {
 	f, is := m.(*wire.Forward)
 	if !is || !f.Traced {
@@ -96,7 +96,7 @@ func sent(m wire.Message) {
 	}
 }
 
-// applied notes when the commands of items were applied.
+// traceApplied records when the commands of items were applied.
 func applied(items []core.Item, began time.Time) {
 	ended := time.Now()
 	for i := range items {
@@ -107,7 +107,7 @@ func applied(items []core.Item, began time.Time) {
 	}
 }
 
-// traceForward follows calls of another member, if this one is the leader.
+// traceForward starts tracing the calls that another member has forwarded to this leader.
 func (l *loop) traceForward(m *wire.Forward) {
 	if !m.Traced || l.svc.node.Tracer == nil {
 		return
@@ -126,8 +126,8 @@ func (l *loop) trace(t *wire.Trace) {
 	}
 }
 
-// followTraces notes what has become of calls with the last flush, and makes the leader's spans of those that are over for
-// it. It is called after each flush while there are any.
+// updateTraces records the progress of traced calls in the last flush, and records the leader's spans of finished
+// calls. It runs after each flush while any call is traced.
 func (l *loop) followTraces() {
 	committed := core.Index(0)
 	for _, run := range l.out.Apply {
@@ -147,7 +147,7 @@ func (l *loop) followTraces() {
 			t.Proposed.Set()
 		}
 		switch received := t.Received.Time(); {
-		case received.IsZero(): // an own call, which may come to be proposed here
+		case received.IsZero(): // a local call, which this member may yet propose
 			if t.Committed.Time().IsZero() && t.Completed.Time().IsZero() {
 				under = append(under, t)
 			}
@@ -155,7 +155,7 @@ func (l *loop) followTraces() {
 			l.recordTrace(t, "committed")
 		case !leads:
 			l.recordTrace(t, "leadership lost")
-		case time.Since(received) < traceLimit: // else the log had it already when it came
+		case time.Since(received) < traceLimit: // an older call was a duplicate of a call in the log
 			under = append(under, t)
 		}
 	}
@@ -163,7 +163,7 @@ func (l *loop) followTraces() {
 	l.traces = under
 }
 
-// recordTrace makes the leader's span of a call of another member.
+// recordTrace records the leader's span for a forwarded call.
 func (l *loop) recordTrace(t *wire.Trace, end string) {
 	began, now := t.Received.Time(), time.Now()
 	l.svc.node.Tracer.Record(tracing.Past{

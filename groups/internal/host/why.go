@@ -24,14 +24,14 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// whyMost bounds the refusals that are told in one line.
+// maxListed limits the number of peers that one message lists.
 const whyMost = 3
 
-// Why explains why the group is offline in state s. It returns an empty string if the group is online.
+// OfflineReason explains why the group is offline in state s. It returns an empty string if the group is online.
 func (g *Group) Why(s *State) string { return g.offlineReason(s).Text }
 
-// offlineReason extends the engine's reason with facts that only the host knows, such as rejected peers and slow state
-// machine calls. The code of the result identifies the root cause.
+// offlineReason extends the engine's reason with facts that only the driver knows, such as rejected peers and slow
+// state machine calls. The code of the result identifies the root cause.
 func (g *Group) offlineReason(s *State) reason.Reason {
 	if s.Ended != nil {
 		return reason.New(g.failureCode(s.Ended), s.Reason)
@@ -172,8 +172,8 @@ func (g *Group) quorumReason(s *State, refused []bond.PeerRefusal) reason.Reason
 	return reason.New(cmp.Or(next.Code, s.Code), b.String())
 }
 
-// outlook returns how the group regains its quorum. It does not advise a recovery while voters are running and are
-// rejected because of a ticket or a secret. The code is empty unless such a rejection is the cause.
+// quorumOutlook explains how the group will regain its quorum. It does not advise a recovery while voters are running
+// and are rejected because of a ticket or a secret. The code is empty unless such a rejection is the cause.
 func outlook(s *State, refused []bond.PeerRefusal) reason.Reason {
 	if s.Code != status.CodeQuorumLost {
 		return reason.Reason{Text: s.Outlook}
@@ -195,7 +195,7 @@ func outlook(s *State, refused []bond.PeerRefusal) reason.Reason {
 	return reason.Reason{Text: s.Outlook}
 }
 
-// deserted reports whether a peer is connected and in groups, but not in this one.
+// inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in this group.
 func (g *Group) deserted(peer id.PeerID) bool {
 	p, known := g.svc.node.Disc.Catalog().Get(peer)
 	return known && len(p.Groups()) > 0 && !p.HasGroup(g.cfg.ID) && g.svc.node.Host.Connected(peer)
@@ -250,12 +250,13 @@ func (s *Service) discoveryNote() reason.Reason {
 
 var preferences = map[core.Preference]string{core.Normal: "Normal", core.Reluctant: "Reluctant", core.Observer: "Observer"}
 
-// unwelcome says that the group's validators refuse this node itself.
+// ownTicketNote explains that the group's validators reject this node's ticket.
 func (s *State) unwelcome() string {
 	return "this node has no bonds, because the group's validators reject its ticket: " + s.Refused + "; " + remedy(link.CodeGroupNotAllowed)
 }
 
-// elsewhere returns how many peers are in groups and not in this one, zero if some are in this one.
+// peersInOtherGroups returns the number of peers that are only in other groups. It returns zero if any peer is in this
+// group.
 func (g *Group) elsewhere() int {
 	n := 0
 	for p := range g.svc.node.Disc.Catalog().Peers() {
@@ -269,8 +270,8 @@ func (g *Group) elsewhere() int {
 	return n
 }
 
-// absent is what discovery last said of peers that this node should know and does not. All groups that look for members
-// ask for it with each tick.
+// discoveryCache caches discovery's reports about peers that should be connected but are not. Every unjoined group
+// reads them on each tick.
 type absent struct {
 	mu         sync.Mutex
 	at         time.Duration
@@ -288,7 +289,7 @@ func (s *Service) absentees() (strangers []agent.SecretMismatch, unanswered []di
 	return a.strangers, a.unanswered
 }
 
-// apart says in words what is known to keep this node from voters that run, one sentence each.
+// separationCauses returns the known causes that separate this node from running voters.
 func (s *Service) apart(missing []core.Missing) (out reason.List) {
 	lacks := func(p id.PeerID) bool {
 		return slices.ContainsFunc(missing, func(m core.Missing) bool { return m.Peer == p })
@@ -299,25 +300,26 @@ func (s *Service) apart(missing []core.Missing) (out reason.List) {
 		out.Add(r.Code, r.Text)
 	}
 	for _, c := range unanswered {
-		if c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof && lacks(c.Addr.ID) && len(out) < whyMost { // strangers has those
+		// discoveryNote covers bad proofs
+		if c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof && lacks(c.Addr.ID) && len(out) < whyMost {
 			out.Add(c.ProblemCode(), c.Problem())
 		}
 	}
 	return out
 }
 
-// visitFor is for how long a node that is refused keeps others from founding groups if it does not come back. Nodes that are
-// to stay try again sooner, and a command such as "mosaik status" does not.
+// transientPeerTimeout is how long a rejected peer blocks bootstraps if it does not reconnect. Long-running nodes retry
+// sooner, but a command such as "mosaik status" does not retry.
 const visitFor = 10 * time.Second
 
-// visited reports whether a refused peer was here for a moment only.
+// isTransient reports whether a rejected peer was present only briefly.
 func visited(x *agent.SecretMismatch) bool {
 	return time.Since(x.Last) > visitFor && x.Last.Sub(x.Since) < visitFor
 }
 
-// obstacles returns what speaks against founding the group now, in the words that Status shows.
+// obstacles returns the current reasons not to bootstrap the group, as the status shows them.
 func (l *loop) obstacles() []core.Obstacle {
-	// Discovery is asked first: once it reports that it is done, the catalog lists the members that it has found.
+	// Query discovery first: once it reports that it is done, the catalog lists all members that it has found.
 	pending := l.svc.node.Agent.FirstRoundPending()
 	list := l.knownObstacles()
 	if pending != "" {
@@ -349,7 +351,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 	}
 	disc := l.svc.node.Disc
 	strangers, unanswered := l.svc.absentees()
-	address := make(map[id.PeerID]string) // as this node was told
+	address := make(map[id.PeerID]string) // as configured on this node
 	for _, c := range unanswered {
 		address[c.Addr.ID] = c.Address
 	}
@@ -387,9 +389,9 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
 		switch {
 		case denied && !l.cfg.ValidatorsMayDiffer:
-			// All members have the same validators: it is in no group with others, and founds none either.
+			// All members have the same validators, so this peer can neither join nor bootstrap a history.
 		case !l.cfg.Engine.Durable && l.svc.node.Agent.ExitedLocally(p.Addr()):
-			// What a member in memory had is gone with its process.
+			// The state of an in-memory member was lost with its process.
 		case denied:
 			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that the new validators accept",
 				disc.Describe(p.ID()), r)
@@ -413,8 +415,8 @@ func (l *loop) knownObstacles() []core.Obstacle {
 	})
 }
 
-// unbonded calls do with each peer that says to be in the group and has no bond with this node, and why, if that is
-// known.
+// forEachUnbonded calls do for each peer that lists the group and has no bond to this node. The rejection is nil if
+// none is known.
 func (l *loop) unbonded(do func(discovery.PeerInfo, *bond.PeerRefusal)) {
 	var refusals map[id.PeerID]*bond.PeerRefusal
 	for p := range l.svc.node.Disc.Catalog().InGroup(l.cfg.ID) {
@@ -431,7 +433,7 @@ func (l *loop) unbonded(do func(discovery.PeerInfo, *bond.PeerRefusal)) {
 	}
 }
 
-// remedy says what ends a refusal.
+// remedy returns the advice for a rejection code.
 func remedy(code link.Code) string {
 	switch code {
 	case link.CodeGroupNotAllowed:
@@ -445,18 +447,17 @@ func remedy(code link.Code) string {
 	}
 }
 
-// A store has groups by ids. So that people need not know those, it keeps a note about each group that the node has
-// joined:
+// A store identifies groups by ID. To show their names, it keeps a note for each group that the node has joined:
 //
-//	1, whether the group has been online on this node under its present id, that id, name
+//	version:1 online:1 id:32 name
 //
-// The first byte is the version. Releases up to v0.2 write no notes.
+// The version is 1. Releases up to v0.2 write no notes.
 
-// Note is what a store says of a group besides its log.
+// Note is the metadata that a store keeps about a group outside its log.
 type Note struct {
 	Name   string
-	ID     id.ID // as which nodes know the group; the store may have it under an id that it had before
-	Online bool  // it has been online on this node under that id
+	ID     id.ID // current ID of the group; the store may hold it under a former ID
+	Online bool  // whether the group has been online on this node under that ID
 }
 
 const noteHead = 1 + 1 + id.Size
@@ -470,7 +471,7 @@ func (n *Note) encode() []byte {
 	return append(append(b, n.ID[:]...), n.Name...)
 }
 
-// ReadNote returns what a store says of a group, the zero value if it says nothing that this version can read.
+// ReadNote returns the note of a group, or the zero value if the store has no note that this version can read.
 func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	book, ok := store.(logstore.Notebook)
 	if !ok {
@@ -483,12 +484,12 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	return Note{Name: string(b[noteHead:]), ID: id.ID(b[2:noteHead]), Online: b[1] == 1}, nil
 }
 
-// WriteNote has a store say that, if it can.
+// WriteNote stores the note of a group, if the store supports notes.
 func WriteNote(store logstore.Store, group id.ID, n Note) error {
 	return saveNote(store, group, n.encode())
 }
 
-// ForgetNote removes what a store says of a group.
+// ForgetNote deletes the note of a group.
 func ForgetNote(store logstore.Store, group id.ID) error { return saveNote(store, group, nil) }
 
 func saveNote(store logstore.Store, group id.ID, note []byte) error {
@@ -498,11 +499,11 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 	return nil
 }
 
-// introduce has the store keep the group's name and id, unless it does.
+// updateNote stores the group's name and ID if they have changed.
 func (g *Group) introduce() {
 	was, err := ReadNote(g.cfg.Storage, g.storedAs)
 	if err != nil {
-		g.log.Warn("cannot read the note about the group in the store", "err", err)
+		g.log.Warn("cannot read the group's note from the store", "err", err)
 		return
 	}
 	now := Note{Name: g.cfg.Name, ID: g.cfg.ID, Online: was.Online && was.ID == g.cfg.ID}
@@ -512,30 +513,30 @@ func (g *Group) introduce() {
 	}
 }
 
-// keepNote writes in the background, as a disk may be slow.
+// writeNoteAsync writes the note in the background, because the disk may be slow.
 func (g *Group) keepNote(n Note) {
 	g.note.Store(&n)
 	g.svc.background(func() {
 		g.noting.Lock()
 		defer g.noting.Unlock()
 		if err := WriteNote(g.cfg.Storage, g.storedAs, *g.note.Load()); err != nil {
-			g.log.Info("cannot write the note about the group into the store", "err", err)
+			g.log.Info("cannot write the group's note to the store", "err", err)
 		}
 	})
 }
 
-// While nodes are restarted one after the other with another key, or with a release that makes ids in another way, those
-// that have it and those that have not are members of one history and cannot see each other. The first wait until they
-// are a majority.
+// A rolling restart with a new key, or with a release that derives IDs differently, changes the group ID. Restarted
+// nodes and the remaining nodes then share a history but cannot bond. The restarted nodes wait until they form a
+// quorum.
 
-// moved notes that the group is online under its present id.
+// finishIDChange records that the group is online under its current ID.
 func (l *loop) moved() {
 	if l.moving.CompareAndSwap(true, false) {
 		l.keepNote(Note{Name: l.cfg.Name, ID: l.cfg.ID, Online: true})
 	}
 }
 
-// awaitsMove reports whether the group is offline since most nodes know it by the id that it had before.
+// awaitsIDChange reports whether the group is offline because most nodes still use its former ID.
 func (g *Group) awaitsMove(s *State) bool {
 	return g.moving.Load() && !s.Online && s.Ended == nil && len(s.Missing) > 0
 }

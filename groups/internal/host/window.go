@@ -6,25 +6,25 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// window bounds the calls of this member that are under way, by number and by bytes, so that the engine's own session
-// window is never exceeded. Further calls wait in line, in order; one that has waited for the group's patience fails as
-// overloaded, unless calls before it were committed meanwhile. The group's mutex guards it.
+// window limits this member's calls in flight by count and by size, so that the limits of the engine's session are
+// never exceeded. Further calls wait in a FIFO queue. A call that has waited for Config.Patience fails as overloaded,
+// unless earlier calls were committed during that time. Group.mu guards the window.
 type window struct {
 	maxCalls int
 	maxBytes int
 
 	calls int
 	bytes int
-	head  *Call // all calls let in and not released, in no particular order
+	head  *Call // unordered list of the calls in flight
 	line  []*Call
-	first int  // of line: those before it have left
-	shut  bool // nothing is let in
+	first int  // index of the first waiting call in queue
+	shut  bool // no calls are admitted, because the member is stuck
 
-	detached core.Load     // calls that were released, and that the engine's session still holds
-	moved    time.Duration // clock when calls were last committed
+	detached core.Load     // released calls that the engine's session still holds
+	moved    time.Duration // time at which calls were last committed
 }
 
-// admit lets the call in, or puts it in line and returns false.
+// admit adds the call to the window. If the window is full, it queues the call and returns false.
 func (w *window) admit(c *Call) bool {
 	if w.first < len(w.line) || !w.fits(c) {
 		c.inLine = true
@@ -52,11 +52,11 @@ func (w *window) take(c *Call) {
 	w.head = c
 }
 
-// release takes a call out whose work has ended. It must come before the call is settled, because its owner may use it
-// again at once.
+// release removes a finished call. It must be called before the call is completed, because the owner may reuse the call
+// immediately.
 func (w *window) release(c *Call) {
 	if !c.held {
-		return // drained
+		return // already removed by drain
 	}
 	c.held = false
 	w.calls--
@@ -72,8 +72,7 @@ func (w *window) release(c *Call) {
 	c.prev, c.next = nil, nil
 }
 
-// advance lets in as many of those in line as fit and appends them to out. Calls that were given up meanwhile are
-// dropped.
+// admitQueued admits as many queued calls as fit and appends them to out. It drops calls that were canceled.
 func (w *window) advance(out []*Call) []*Call {
 	for w.first < len(w.line) {
 		c := w.line[w.first]
@@ -102,7 +101,7 @@ func (w *window) pop() {
 	}
 }
 
-// expire removes from the line those that have waited since before the given clock reading and appends them to out.
+// expire removes the queued calls that were made at or before the given time and appends them to out.
 func (w *window) expire(before time.Duration, out []*Call) []*Call {
 	for w.first < len(w.line) {
 		c := w.line[w.first]
@@ -117,7 +116,7 @@ func (w *window) expire(before time.Duration, out []*Call) []*Call {
 	return out
 }
 
-// since returns the calls in the window that were made before the given clock reading, or then.
+// olderThan returns the calls in flight that were made at or before the given time.
 func (w *window) since(before time.Duration) (out []*Call) {
 	for c := w.head; c != nil; c = c.next {
 		if c.Since <= before {
@@ -127,7 +126,7 @@ func (w *window) since(before time.Duration) (out []*Call) {
 	return out
 }
 
-// drain empties the window and the line: everything in it is appended to in and waiting.
+// drain empties the window and returns the calls in flight and the queued calls.
 func (w *window) drain() (in, waiting []*Call) {
 	for c := w.head; c != nil; c = c.next {
 		in = append(in, c)

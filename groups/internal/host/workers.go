@@ -2,13 +2,12 @@ package host
 
 import "sync"
 
-// idleMost is how many goroutines without work a pool keeps.
+// maxIdleWorkers limits the number of idle goroutines in a pool.
 const idleMost = 16
 
-// workers is the pool of goroutines that run the loops and appliers of all groups of a node. It keeps a few without
-// work, with the stacks that they have grown: a new goroutine has a small stack, which is copied several times on its
-// way down into the engine, and that would cost a fifth of the time that a busy group has. The zero value is ready for
-// use.
+// workerPool runs the loops and appliers of all groups of a node. It keeps a few idle goroutines because their stacks
+// have already grown. The small stack of a new goroutine is copied several times on the way into the engine, which
+// would cost a busy group a fifth of its time. The zero value is ready for use.
 type workers struct {
 	wg sync.WaitGroup
 
@@ -17,7 +16,7 @@ type workers struct {
 	closed bool
 }
 
-// run has a goroutine do the job. It does not block.
+// run runs the job on an idle or a new goroutine. It does not block.
 func (c *workers) run(job func()) {
 	c.mu.Lock()
 	if last := len(c.idle) - 1; last >= 0 {
@@ -31,7 +30,7 @@ func (c *workers) run(job func()) {
 	c.wg.Go(func() { c.work(job) })
 }
 
-// work does jobs until there are none and enough others wait for one.
+// work runs jobs until the pool is closed or has enough idle goroutines.
 func (c *workers) work(job func()) {
 	jobs := make(chan func(), 1)
 	for more := true; more; job, more = <-jobs {
@@ -46,7 +45,7 @@ func (c *workers) work(job func()) {
 	}
 }
 
-// close ends the goroutines and, with wait, waits for the jobs under way. No job may be added after it.
+// close stops the idle goroutines and, if wait is set, waits for the running jobs. run must not be called afterward.
 func (c *workers) close(wait bool) {
 	c.mu.Lock()
 	c.closed = true

@@ -6,10 +6,10 @@ import (
 	"testing/synctest"
 )
 
-// Every job is done, whatever number of goroutines there are at the moment, and none is left after close.
+// The pool runs every job, keeps a bounded number of idle goroutines, and leaks none after close.
 func TestWorkersDoEveryJob(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) { // which fails if a goroutine stays behind
+	synctest.Test(t, func(t *testing.T) { // fails if a goroutine leaks
 		var c workers
 		var mu sync.Mutex
 		done := 0
@@ -26,22 +26,22 @@ func TestWorkersDoEveryJob(t *testing.T) {
 			close(gate)
 			synctest.Wait()
 			if idle := len(c.idle); idle != idleMost {
-				t.Fatalf("%d goroutines wait for work, want %d", idle, idleMost)
+				t.Fatalf("%d goroutines are idle, want %d", idle, idleMost)
 			}
 		}
 		if want := 10 * 3 * idleMost; done != want {
-			t.Fatalf("%d jobs were done, want %d", done, want)
+			t.Fatalf("%d jobs ran, want %d", done, want)
 		}
 		last := false
 		c.run(func() { last = true })
 		c.close(true)
 		if !last {
-			t.Fatal("close did not wait for the job under way")
+			t.Fatal("close did not wait for the running job")
 		}
 	})
 }
 
-// A job may ask for another one, as a loop does for an applier.
+// A job may start another job, as a loop does when it starts an applier.
 func TestJobStartsAnother(t *testing.T) {
 	t.Parallel()
 	var c workers

@@ -1,3 +1,4 @@
-// Package snap holds how snapshot state is cut, named and fetched: manifests, the frames of the streams on which chunks
-// travel, and the planner that decides what to ask which source for. It does no I/O and reads no clock.
+// Package snap defines how snapshots are split into chunks, identified and fetched. It contains the manifest, the
+// frames of the transfer protocol, and the plan that decides which chunk to request from which source. It does no I/O
+// and reads no clock.
 package snap

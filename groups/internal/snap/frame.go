@@ -7,33 +7,33 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Protocol is the protocol of the streams on which state travels. A stream belongs to one fetch: the side that opened it
-// asks, the other answers, one question at a time, each in one frame.
+// Protocol is the protocol of the streams that carry snapshots. A stream belongs to one fetch. The side that opened it
+// sends one request at a time, and the other side responds. Each message is one frame:
 //
-//	question   group:32 root:32 what:uvarint      what: 0 the manifest, n+1 chunk n
-//	answer     reply:byte bytes                   the bytes of what was asked for, if reply is Here
+//	request    group:32 root:32 part:uvarint      part is 0 for the manifest and n+1 for chunk n
+//	response   status:byte data                   data is present only with StatusOK
 const Protocol = "groups-state/1"
 
-// FrameMost bounds the body of a frame.
+// MaxFrameSize limits the body of a frame, in bytes.
 const FrameMost = max(ManifestMost, ChunkMost) + 64
 
-// Reply says what a member answers to a question.
+// Status is the status code of a response.
 type Reply byte
 
 const (
-	Here    Reply = iota // the bytes follow
-	NotYet               // it is being written: ask again soon
-	Unknown              // there is no snapshot with that root here
-	Refused              // the asker is not known as a member here, or asks too much at once
+	Here    Reply = iota // the requested data follows
+	NotYet               // a snapshot is still being written; retry soon
+	Unknown              // there is no snapshot with that root
+	Refused              // the requester is not a bonded member
 )
 
-// Request is what is asked for: the manifest, or a chunk.
+// Request selects the manifest or one chunk.
 type Request struct {
 	Manifest bool
 	Chunk    int
 }
 
-// Question is a request with whose state it is about.
+// RequestFrame is a Request on the wire, with the group and the root of the snapshot.
 type Question struct {
 	Group id.ID
 	Root  id.ID

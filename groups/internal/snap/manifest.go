@@ -10,11 +10,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Manifest describes a snapshot: the state cut into chunks of equal size, the last of which may be shorter, and the
-// hash of each. Members with equal state have equal manifests, provided that the state is written canonically.
+// Manifest describes a snapshot as a list of chunk hashes. All chunks have the same size, except that the last chunk
+// may be smaller. Members with equal states have equal manifests, provided that the state is encoded canonically.
 type Manifest struct {
-	Chunk  int    // bytes
-	Size   int64  // of all chunks
+	Chunk  int    // chunk size in bytes
+	Size   int64  // total size of all chunks in bytes
 	Engine []byte // the engine's own state, which is not part of the chunks
 	Hashes []Hash
 }
@@ -25,13 +25,13 @@ type Hash [32]byte
 // HashOf returns the hash of a chunk.
 func HashOf(chunk []byte) Hash { return blake3.Sum256(chunk) }
 
-// Bounds of a manifest.
+// Size limits in bytes.
 const (
-	ManifestMost = 16 << 20 // encoded bytes: state of about half a million chunks
+	ManifestMost = 16 << 20 // enough for about half a million chunks
 	ChunkMost    = 4 << 20
 )
 
-// ErrManifest reports bytes that are no manifest.
+// ErrManifest reports a malformed manifest.
 var ErrManifest = errors.New("snap: malformed manifest")
 
 const manifestVersion = 1
@@ -58,12 +58,12 @@ func (m *Manifest) Fields(c *wirefmt.Cursor) {
 	}
 }
 
-// Encode returns the manifest as bytes.
+// Encode returns the encoded manifest.
 func (m *Manifest) Encode() []byte {
 	return wirefmt.Append(make([]byte, 0, len(m.Engine)+len(m.Hashes)*len(Hash{})+32), m)
 }
 
-// DecodeManifest reads what Encode wrote.
+// DecodeManifest decodes the output of Encode. It returns ErrManifest for invalid input.
 func DecodeManifest(b []byte) (*Manifest, error) {
 	m := new(Manifest)
 	if len(b) > ManifestMost || wirefmt.Decode(b, m) != nil {
@@ -72,28 +72,28 @@ func DecodeManifest(b []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// RootOf returns the root of an encoded manifest, by which the group names the state.
+// RootOf returns the hash of an encoded manifest, which identifies the snapshot within the group.
 func RootOf(manifest []byte) id.ID { return id.ID(blake3.Sum256(manifest)) }
 
-// ChunkSize returns the length of a chunk.
+// ChunkSize returns the size of a chunk in bytes.
 func (m *Manifest) ChunkSize(chunk int) int {
 	return int(min(int64(m.Chunk), m.Size-int64(chunk)*int64(m.Chunk)))
 }
 
-// Cutter cuts a stream into chunks and writes each of them on in one piece.
+// Chunker splits a stream into chunks, hashes them, and forwards each chunk in a single write.
 type Cutter struct {
 	to  io.Writer
 	m   Manifest
-	buf []byte // the present chunk
+	buf []byte // incomplete chunk
 	err error
 }
 
-// NewCutter returns a Cutter that writes to w.
+// NewChunker returns a Chunker that writes chunks of the given size to w. engine becomes Manifest.Engine.
 func NewCutter(w io.Writer, chunk int, engine []byte) *Cutter {
 	return &Cutter{to: w, m: Manifest{Chunk: chunk, Engine: engine}}
 }
 
-// Write takes a part of the stream. It fails once writing a chunk has failed.
+// Write implements io.Writer. After a failed write of a chunk, all further calls fail.
 func (c *Cutter) Write(p []byte) (int, error) {
 	n := 0
 	for n < len(p) && c.err == nil {
@@ -122,7 +122,7 @@ func (c *Cutter) seal(chunk []byte) {
 	_, c.err = c.to.Write(chunk)
 }
 
-// Manifest ends the last chunk and returns the manifest of everything that was written.
+// Manifest flushes the last chunk and returns the manifest of all data that was written.
 func (c *Cutter) Manifest() (*Manifest, error) {
 	if len(c.buf) > 0 && c.err == nil {
 		c.seal(c.buf)

@@ -8,40 +8,40 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Plan decides, for one fetch, what to ask which source for. The manifest comes first, from any source; its hash must
-// be the root. Then chunks are asked for in order, one at a time from each source, so the fastest get the most to do.
-// The leader, which has other work, is asked only while fewer than two others serve.
+// Plan schedules the requests of one fetch. It first requests the manifest from any source and checks it against the
+// root. It then requests the chunks in order, with one request in flight per source, so faster sources serve more
+// chunks. The leader has other work, so it is used only while fewer than two other sources are available.
 //
-// A source that does not answer in time, or no longer has the state, is left alone for a while and then asked again.
-// One that answers with other data than requested is not asked again at all. What one source could not give is
-// requested from another. The fetch fails when nothing came for a long time, or when no source is left.
+// A source that times out or does not have the snapshot is retried with backoff. A source that sends wrong data is
+// banned. A failed request is passed to another source. The fetch fails if nothing arrives for Limits.StallTimeout or
+// if all sources are banned.
 //
-// Chunks are handed on in order. How far the plan runs ahead of what was taken is bounded, and so is the memory it needs.
+// Chunks are returned in order, and Limits.Window bounds how many are buffered. A Plan is not safe for concurrent use.
 type Plan struct {
 	root     id.ID
 	limits   Limits
-	sources  []*source // by preference: the leader last, else by peer
+	sources  []*source // sorted by peer ID, with the leader last
 	manifest *Manifest
 	raw      []byte
 
-	taken   int            // chunks handed on
-	next    int            // chunks never asked for begin here
-	again   []int          // chunks to ask for again, in order
-	arrived map[int][]byte // chunks that wait for those before them
-	done    int64          // bytes that have arrived
+	taken   int            // number of chunks returned by NextChunk
+	next    int            // first chunk that was never requested
+	again   []int          // chunks to request again, in order
+	arrived map[int][]byte // received chunks that NextChunk has not returned yet
+	done    int64          // bytes received
 
-	progress time.Duration // when something last arrived
+	progress time.Duration // time at which data last arrived
 	failed   error
 }
 
-// Limits of a plan. The zero value means the defaults.
+// Limits configures a Plan. Zero fields select the defaults.
 type Limits struct {
-	Window   int           // chunks asked for or arrived, and not taken; default 32
-	Answer   time.Duration // for one answer; default 10 s
-	Pause    time.Duration // before a source that failed is asked again, doubling up to 16 times; default 500 ms
-	Patience time.Duration // without anything arriving; default 30 s
+	Window   int           // limit on chunks that are in flight or buffered; default 32
+	Answer   time.Duration // timeout for one request; default 10 s
+	Pause    time.Duration // initial backoff, which doubles up to 16 times this value; default 500 ms
+	Patience time.Duration // time without data after which the fetch fails; default 30 s
 
-	Describe func(id.PeerID) string // how errors call a source; default: by its short id
+	Describe func(id.PeerID) string // formats a source for errors; default id.PeerID.Short
 }
 
 func (l Limits) withDefaults() Limits {
@@ -62,31 +62,31 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// source is a member to ask.
+// source is a member that can serve the snapshot.
 type source struct {
 	peer   id.PeerID
 	leader bool
-	here   bool // can be reached
+	here   bool // whether the member is reachable
 	banned bool
-	asked  *Request // under way
+	asked  *Request // request in flight, or nil
 	since  time.Duration
 	pause  time.Duration
-	until  time.Duration // not to be asked before
-	why    string        // the last failure
+	until  time.Duration // end of the backoff
+	why    string        // description of the last failure
 }
 
-// Ask is an order to send a request to a peer. The driver reports its end with Answer or Fail.
+// Assignment tells the driver to send a request to a peer. The driver reports the result with OnResponse or Fail.
 type Ask struct {
 	Peer id.PeerID
 	Request
 }
 
-// NewPlan returns the plan of a fetch that begins now. Sources come with SetSources.
+// NewPlan returns the plan for a fetch that starts now. Use SetSources to add sources.
 func NewPlan(now time.Duration, root id.ID, limits Limits) *Plan {
 	return &Plan{root: root, limits: limits.withDefaults(), arrived: make(map[int][]byte), progress: now}
 }
 
-// SetSources says who can be asked, and who of them leads. A source that is gone is asked again when it is back.
+// SetSources sets the reachable sources and the leader. A source that disappears is used again when it returns.
 func (p *Plan) SetSources(peers []id.PeerID, leader id.PeerID) {
 	for _, s := range p.sources {
 		s.here, s.leader = false, s.peer == leader
@@ -119,14 +119,14 @@ func (p *Plan) source(who id.PeerID) *source {
 	return nil
 }
 
-// Next returns what to ask now. The driver calls it whenever something has changed, and from time to time.
+// Next returns the requests to send now. The driver calls it after each change, and periodically.
 func (p *Plan) Next(now time.Duration) []Ask {
 	if p.failed != nil || p.Complete() {
 		return nil
 	}
 	for _, s := range p.sources {
 		if s.asked != nil && now-s.since >= p.limits.Answer {
-			p.lose(s, now, "no answer in time")
+			p.lose(s, now, "timed out")
 		}
 	}
 	if now-p.progress >= p.limits.Patience {
@@ -134,11 +134,11 @@ func (p *Plan) Next(now time.Duration) []Ask {
 		return nil
 	}
 	if len(p.sources) > 0 && !slices.ContainsFunc(p.sources, func(s *source) bool { return !s.banned }) {
-		p.failed = fmt.Errorf("snap: no source is left to fetch from%s", p.reasons())
+		p.failed = fmt.Errorf("snap: no usable source is left%s", p.reasons())
 		return nil
 	}
 	var asks []Ask
-	others := 0 // sources that serve, without the leader
+	others := 0 // usable sources other than the leader
 	for _, s := range p.sources {
 		if !s.leader && s.usable(now) {
 			others++
@@ -160,12 +160,12 @@ func (p *Plan) Next(now time.Duration) []Ask {
 
 func (s *source) usable(now time.Duration) bool { return s.here && !s.banned && now >= s.until }
 
-// want returns the next thing to ask for and books it.
+// nextRequest selects and reserves the next request. It returns false if there is none.
 func (p *Plan) want() (Request, bool) {
 	if p.manifest == nil {
 		for _, s := range p.sources {
 			if s.asked != nil {
-				return Request{}, false // one is enough
+				return Request{}, false // the manifest is already requested
 			}
 		}
 		return Request{Manifest: true}, true
@@ -182,23 +182,23 @@ func (p *Plan) want() (Request, bool) {
 	return Request{}, false
 }
 
-// Answer takes what a peer answered. bytes belong to the plan from then on.
+// OnResponse handles a peer's response. The plan takes ownership of bytes.
 func (p *Plan) Answer(now time.Duration, who id.PeerID, r Request, reply Reply, bytes []byte) {
 	s := p.source(who)
 	if s == nil || s.asked == nil || *s.asked != r {
-		return // too late, and asked for elsewhere
+		return // the request has timed out and was reassigned
 	}
 	switch reply {
 	case Here:
 	case NotYet:
-		p.lose(s, now, "still writes the state out")
+		p.lose(s, now, "is still writing the snapshot")
 		s.pause, s.until = 0, now+p.limits.Pause/4
 		return
 	case Unknown:
 		p.lose(s, now, "does not have the state")
 		return
 	default:
-		p.lose(s, now, "refuses")
+		p.lose(s, now, "rejected the request")
 		return
 	}
 	if r.Manifest {
@@ -220,14 +220,14 @@ func (p *Plan) Answer(now time.Duration, who id.PeerID, r Request, reply Reply, 
 	p.progress = now
 }
 
-// Fail says that a request could not be answered for a reason that lies in the connection.
+// Fail reports that a request failed because of a connection error.
 func (p *Plan) Fail(now time.Duration, who id.PeerID, r Request, why string) {
 	if s := p.source(who); s != nil && s.asked != nil && *s.asked == r {
 		p.lose(s, now, why)
 	}
 }
 
-// lose takes back what a source was asked for, and leaves it alone for a while.
+// backOff releases the source's request for reassignment and starts the source's backoff.
 func (p *Plan) lose(s *source, now time.Duration, why string) {
 	if r := s.asked; r != nil && !r.Manifest {
 		at, _ := slices.BinarySearch(p.again, r.Chunk)
@@ -244,7 +244,7 @@ func (p *Plan) ban(s *source, now time.Duration, why string) {
 	s.banned = true
 }
 
-// Take returns the next chunk in order, nil if it is not here yet.
+// NextChunk returns the next chunk in order, or nil if it has not arrived yet.
 func (p *Plan) Take() []byte {
 	c := p.arrived[p.taken]
 	if c != nil {
@@ -254,13 +254,13 @@ func (p *Plan) Take() []byte {
 	return c
 }
 
-// Complete reports whether all chunks were taken.
+// Complete reports whether NextChunk has returned all chunks.
 func (p *Plan) Complete() bool { return p.manifest != nil && p.taken == len(p.manifest.Hashes) }
 
-// Manifest returns the manifest, decoded and as it is encoded, nil before it is here.
+// Manifest returns the decoded and the encoded manifest, or nil if it has not arrived yet.
 func (p *Plan) Manifest() (*Manifest, []byte) { return p.manifest, p.raw }
 
-// Progress returns how many bytes of how many have arrived; the latter is zero while it is not known.
+// Progress returns the received and the total size in bytes. Both are zero until the manifest has arrived.
 func (p *Plan) Progress() (done, total int64) {
 	if p.manifest == nil {
 		return 0, 0
@@ -268,17 +268,17 @@ func (p *Plan) Progress() (done, total int64) {
 	return p.done, p.manifest.Size
 }
 
-// Err returns why the fetch has failed, nil while it has not.
+// Err returns the reason why the fetch has failed, or nil.
 func (p *Plan) Err() error { return p.failed }
 
-// reasons says what is wrong with each source.
+// describeFailures describes the last failure of each source.
 func (p *Plan) reasons() string {
 	text := ""
 	for _, s := range p.sources {
 		why := s.why
 		switch {
 		case !s.here:
-			why = "is gone"
+			why = "is unreachable"
 		case why == "":
 			continue
 		}

@@ -17,7 +17,7 @@ const second = time.Second
 
 func peer(n byte) id.PeerID { return id.PeerID{n} }
 
-// state is something to fetch.
+// testSnapshot is a snapshot to fetch.
 type state struct {
 	data []byte
 	m    *Manifest
@@ -32,7 +32,7 @@ func newState(t testing.TB, size, chunk int) *state {
 
 func (s *state) root() id.ID { return RootOf(s.raw) }
 
-// answer is what an honest source answers.
+// response returns the response of an honest source.
 func (s *state) answer(r Request) []byte {
 	if r.Manifest {
 		return bytes.Clone(s.raw)
@@ -50,7 +50,7 @@ func (s *state) plan(sources int, leader byte) *Plan {
 	return p
 }
 
-// give answers asks honestly.
+// serve responds honestly to the assignments.
 func (s *state) give(p *Plan, now time.Duration, asks ...Ask) {
 	for _, a := range asks {
 		p.Answer(now, a.Peer, a.Request, Here, s.answer(a.Request))
@@ -73,12 +73,12 @@ func asked(asks []Ask) string {
 func wantAsks(t *testing.T, what string, got []Ask, want string) []Ask {
 	t.Helper()
 	if asked(got) != want {
-		t.Fatalf("%s: asks %q, want %q", what, asked(got), want)
+		t.Fatalf("%s: assignments %q, want %q", what, asked(got), want)
 	}
 	return got
 }
 
-// Chunks come from all but the leader, one at a time from each, in order, and no further ahead than the window.
+// Chunks are requested in order from all sources except the leader, one at a time per source and within the window.
 func TestPlanSharesTheWork(t *testing.T) {
 	t.Parallel()
 	s := newState(t, 1000, 100)
@@ -87,21 +87,21 @@ func TestPlanSharesTheWork(t *testing.T) {
 	asks := wantAsks(t, "chunks", p.Next(0), "2:0 3:1")
 	wantAsks(t, "while both are busy", p.Next(0), "")
 	s.give(p, 0, asks[1])
-	s.give(p, 0, wantAsks(t, "the quicker one continues", p.Next(0), "3:2")...)
+	s.give(p, 0, wantAsks(t, "the faster source continues", p.Next(0), "3:2")...)
 	if p.Take() != nil {
-		t.Fatal("took a chunk before the first")
+		t.Fatal("a chunk was returned out of order")
 	}
 	s.give(p, 0, wantAsks(t, "to the end of the window", p.Next(0), "3:3")...)
 	wantAsks(t, "beyond the window", p.Next(0), "")
 	s.give(p, 0, asks[0])
 	wantAsks(t, "the window is full", p.Next(0), "")
 	if got := p.Take(); !bytes.Equal(got, s.data[:100]) {
-		t.Fatal("the first chunk is another")
+		t.Fatal("the first chunk has the wrong content")
 	}
 	wantAsks(t, "after a chunk was taken", p.Next(0), "2:4")
 }
 
-// With one other member only, the leader helps; alone, it does everything.
+// The leader serves chunks if there are fewer than two other sources.
 func TestPlanAsksTheLeaderLast(t *testing.T) {
 	t.Parallel()
 	s := newState(t, 1000, 100)
@@ -117,10 +117,10 @@ func TestPlanAsksTheLeaderLast(t *testing.T) {
 	s.give(p, 0, p.Next(0)...)
 	asks := wantAsks(t, "not the leader", p.Next(0), "2:0 3:1")
 	p.Answer(0, asks[0].Peer, asks[0].Request, Unknown, nil)
-	wantAsks(t, "the leader steps in", p.Next(0), "1:0")
+	wantAsks(t, "the leader takes over", p.Next(0), "1:0")
 }
 
-// Each kind of failure has its consequence, and what one could not give another is asked for.
+// Each kind of failure leads to a backoff or a ban, and the request is reassigned to another source.
 //
 // defects: 38
 func TestPlanCopesWithSources(t *testing.T) {
@@ -137,23 +137,23 @@ func TestPlanCopesWithSources(t *testing.T) {
 		s.give(p, 0, wantAsks(t, "the other", p.Next(0), "2:2")...)
 		s.give(p, 0, wantAsks(t, "the other", p.Next(0), "2:3")...)
 		wantAsks(t, "waits", p.Next(9*second), "")
-		wantAsks(t, "asks elsewhere", p.Next(10*second), "2:0")
+		wantAsks(t, "reassigned", p.Next(10*second), "2:0")
 		s.give(p, 10*second, asks[0]) // too late
 		if p.Take() != nil {
-			t.Fatal("took an answer that had been given up")
+			t.Fatal("a response was accepted after its timeout")
 		}
 		s.give(p, 10*second, Ask{peer(2), Request{Chunk: 0}})
 		for range 4 {
 			p.Take()
 		}
-		wantAsks(t, "asked again later", p.Next(12*second), "1:4 2:5")
+		wantAsks(t, "retried later", p.Next(12*second), "1:4 2:5")
 	})
 	t.Run("unknown", func(t *testing.T) {
 		p, asks := begin()
 		p.Answer(0, asks[0].Peer, asks[0].Request, Unknown, nil)
 		s.give(p, 0, asks[1])
 		s.give(p, 0, wantAsks(t, "elsewhere", p.Next(0), "2:0")...)
-		wantAsks(t, "not before its pause is over", p.Next(second/4), "2:2")
+		wantAsks(t, "during the backoff", p.Next(second/4), "2:2")
 		wantAsks(t, "again", p.Next(second), "1:3")
 	})
 	t.Run("not yet", func(t *testing.T) {
@@ -177,7 +177,7 @@ func TestPlanCopesWithSources(t *testing.T) {
 		s.give(p, 0, asks[1])
 		wantAsks(t, "elsewhere", p.Next(0), "2:0")
 	})
-	t.Run("gone and back", func(t *testing.T) {
+	t.Run("disconnects and returns", func(t *testing.T) {
 		p, asks := begin()
 		p.SetSources([]id.PeerID{peer(2)}, peer(9))
 		p.Fail(0, asks[0].Peer, asks[0].Request, "the stream broke")
@@ -194,19 +194,19 @@ func TestPlanCopesWithSources(t *testing.T) {
 		s.give(p, 0, wantAsks(t, "the other", p.Next(0), "2:m")...)
 		wantAsks(t, "without the first", p.Next(0), "2:0")
 	})
-	t.Run("unasked", func(t *testing.T) {
+	t.Run("unsolicited", func(t *testing.T) {
 		p, _ := begin()
 		p.Answer(0, peer(1), Request{Chunk: 7}, Here, s.answer(Request{Chunk: 7}))
 		p.Answer(0, peer(7), Request{Chunk: 0}, Here, s.answer(Request{Chunk: 0}))
 		p.Answer(0, peer(2), Request{Manifest: true}, Here, s.raw)
-		p.Fail(0, peer(7), Request{Chunk: 0}, "never was")
+		p.Fail(0, peer(7), Request{Chunk: 0}, "unknown source")
 		if done, _ := p.Progress(); done != 0 {
-			t.Fatalf("took %d bytes that were not asked for", done)
+			t.Fatalf("accepted %d bytes that were not requested", done)
 		}
 	})
 }
 
-// A fetch ends when nothing comes any more, with the reasons, and not before.
+// A fetch fails after StallTimeout and not earlier, and the error names the failure of each source.
 func TestPlanGivesUp(t *testing.T) {
 	t.Parallel()
 	s := newState(t, 1000, 100)
@@ -221,23 +221,23 @@ func TestPlanGivesUp(t *testing.T) {
 			t.Fatalf("after %v: %v", now, p.Err())
 		}
 		if now > 31*second {
-			t.Fatal("never gives up")
+			t.Fatal("the fetch does not time out")
 		}
 	}
-	for _, part := range []string{"0100000000 refuses", "0200000000 no answer in time"} {
+	for _, part := range []string{"0100000000 rejected the request", "0200000000 timed out"} {
 		if !strings.Contains(p.Err().Error(), part) {
-			t.Errorf("%q does not say %q", p.Err(), part)
+			t.Errorf("%q does not contain %q", p.Err(), part)
 		}
 	}
 	if asks := p.Next(32 * second); asks != nil {
-		t.Error("asks after the end", asks)
+		t.Error("assignments after the failure:", asks)
 	}
 
 	p = s.plan(1, 1)
 	a := p.Next(0)[0]
 	p.Answer(0, a.Peer, a.Request, Here, []byte("nonsense"))
 	if p.Next(0); p.Err() == nil {
-		t.Error("it continues when all sources lie")
+		t.Error("the fetch continues although all sources sent wrong data")
 	}
 }
 
@@ -251,9 +251,9 @@ func TestPlanOfNothing(t *testing.T) {
 	}
 }
 
-// TestPlanProperties runs plans against sources that come, go, stall, refuse and lie at random; one of them stays and is
-// honest, though slow. The plan must finish with the right bytes in order, with one request per source under way and no
-// more than a window of chunks in memory.
+// TestPlanProperties runs plans against sources that randomly connect, disconnect, stall, reject requests and send
+// wrong data. One source is always present and honest, but slow. The plan must return the right bytes in order, with at
+// most one request in flight per source and at most a window of chunks in memory.
 //
 // defects: 38
 func TestPlanProperties(t *testing.T) {
@@ -287,12 +287,12 @@ func TestPlanProperties(t *testing.T) {
 		now := time.Duration(0)
 		for step := 0; !p.Complete(); step++ {
 			if step > 20000 {
-				t.Fatal("does not end")
+				t.Fatal("the fetch does not finish")
 			}
 			now += time.Duration(rapid.IntRange(0, 200).Draw(t, "ms")) * time.Millisecond
 			for _, a := range p.Next(now) {
 				if _, is := busy[a.Peer]; is && now < 9*second {
-					t.Fatalf("asks %v twice", a.Peer)
+					t.Fatalf("two requests in flight to %v", a.Peer)
 				}
 				busy[a.Peer] = a.Request
 			}
@@ -334,7 +334,7 @@ func TestPlanProperties(t *testing.T) {
 					delete(busy, peer(byte(i)))
 					p.Answer(now, peer(byte(i)), r, Here, append(s.answer(r), 1))
 				}
-			case 3: // silence
+			case 3: // no response
 			default:
 				if is {
 					delete(busy, peer(byte(i)))
@@ -343,7 +343,7 @@ func TestPlanProperties(t *testing.T) {
 			}
 		}
 		if !bytes.Equal(got, data) {
-			t.Fatalf("%d bytes arrived, and not those that were sent", len(got))
+			t.Fatalf("the %d fetched bytes differ from the snapshot", len(got))
 		}
 	})
 }

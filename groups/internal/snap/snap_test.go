@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// cutUp returns the manifest of data that is written in pieces of the given sizes, again and again.
+// chunkData writes data to a Chunker, cycling through the given write sizes, and returns the manifest and the output.
 func cutUp(t testing.TB, data []byte, chunk int, pieces ...int) (*Manifest, []byte) {
 	t.Helper()
 	var out bytes.Buffer
@@ -47,7 +47,7 @@ func noise(n int) []byte {
 	return b
 }
 
-// How a machine cuts its writes must not matter for the root.
+// The root does not depend on the sizes of the state machine's writes.
 //
 // defects: 39
 func TestCutterIgnoresHowItIsWritten(t *testing.T) {
@@ -56,7 +56,7 @@ func TestCutterIgnoresHowItIsWritten(t *testing.T) {
 		data := noise(size)
 		whole, out := cutUp(t, data, 100, 1<<20)
 		if !bytes.Equal(out, data) {
-			t.Fatalf("%d bytes: something else came out", size)
+			t.Fatalf("%d bytes: the output differs from the input", size)
 		}
 		if whole.Size != int64(size) || len(whole.Hashes) != (size+99)/100 {
 			t.Fatalf("%d bytes: manifest of %d bytes in %d chunks", size, whole.Size, len(whole.Hashes))
@@ -68,7 +68,7 @@ func TestCutterIgnoresHowItIsWritten(t *testing.T) {
 		}
 		for _, pieces := range [][]int{{1}, {7}, {99, 102}, {100}, {250, 3}} {
 			if m, out := cutUp(t, data, 100, pieces...); RootOf(m.Encode()) != RootOf(whole.Encode()) || !bytes.Equal(out, data) {
-				t.Fatalf("%d bytes in pieces of %v have another root", size, pieces)
+				t.Fatalf("%d bytes in writes of %v have a different root", size, pieces)
 			}
 		}
 	}
@@ -92,7 +92,7 @@ func TestCutterFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Write(noise(1)); !errors.Is(err, errBroken) {
-		t.Fatal("it continues after a failure:", err)
+		t.Fatal("Write succeeded after a failure:", err)
 	}
 	if _, err := c.Manifest(); !errors.Is(err, errBroken) {
 		t.Fatal(err)
@@ -114,11 +114,11 @@ func TestManifestEncoding(t *testing.T) {
 	}
 	for i := range raw {
 		if _, err := DecodeManifest(raw[:i]); err == nil {
-			t.Fatalf("the first %d bytes are a manifest", i)
+			t.Fatalf("the first %d bytes were accepted as a manifest", i)
 		}
 	}
 	if _, err := DecodeManifest(append(raw, 0)); err == nil {
-		t.Error("a byte too many")
+		t.Error("a trailing byte was accepted")
 	}
 	for name, bad := range map[string]*Manifest{
 		"no chunk size":   {Chunk: 0, Size: 1, Hashes: make([]Hash, 1)},
@@ -132,7 +132,7 @@ func TestManifestEncoding(t *testing.T) {
 	}
 }
 
-// Members that run other versions of the program read these bytes, and manifests are on disk.
+// The encodings must not change, because other releases read them and manifests are stored on disk.
 func TestBytes(t *testing.T) {
 	t.Parallel()
 	m, _ := cutUp(t, noise(250), 200, 10)
@@ -185,10 +185,10 @@ func TestQuestionEncoding(t *testing.T) {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		if wirefmt.Decode(raw[:len(raw)-1], new(Question)) == nil {
-			t.Fatal("a byte too few")
+			t.Fatal("a truncated request was accepted")
 		}
 		if wirefmt.Decode(append(raw, 0), new(Question)) == nil {
-			t.Fatal("a byte too many")
+			t.Fatal("a trailing byte was accepted")
 		}
 	})
 }

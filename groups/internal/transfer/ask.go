@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// answer is the result of one request.
+// response is the result of one request.
 type answer struct {
 	peer  id.PeerID
 	what  snap.Request
@@ -23,10 +23,10 @@ type answer struct {
 	err   error
 }
 
-// answerMost is the deadline for an answer. The plan gives up earlier.
+// requestTimeout is the stream deadline for one request. The plan times out sooner.
 const answerMost = 15 * time.Second
 
-// ask passes a request to the goroutine of its peer.
+// dispatch passes a request to the goroutine for its peer.
 func (f *fetch) ask(a snap.Ask) {
 	requests := f.asks[a.Peer]
 	if requests == nil {
@@ -37,7 +37,7 @@ func (f *fetch) ask(a snap.Ask) {
 	select {
 	case requests <- a.Request:
 	default:
-		// The peer still works on a request that the plan has given up.
+		// The peer is still processing a request that the plan has abandoned.
 		f.wg.Go(func() {
 			f.tell(answer{peer: a.Peer, what: a.Request, err: errors.New("is busy with an earlier request")})
 		})
@@ -51,7 +51,7 @@ func (f *fetch) tell(a answer) {
 	}
 }
 
-// converse sends the requests for one peer, one after the other. It uses one stream until that fails.
+// runSource sends the requests for one peer sequentially. It reuses a stream until that stream fails.
 func (f *fetch) converse(peer id.PeerID, requests <-chan snap.Request) {
 	var s transport.Stream
 	var stop func() bool
@@ -89,7 +89,7 @@ func (f *fetch) converse(peer id.PeerID, requests <-chan snap.Request) {
 	}
 }
 
-// question sends one request and returns its answer.
+// roundTrip sends one request and returns the response.
 func (f *fetch) question(s transport.Stream, r snap.Request) (snap.Reply, []byte, error) {
 	q := wirefmt.Append(make([]byte, link.HeaderSize, questionFrame), &snap.Question{Group: f.group, Root: f.order.Root, Request: r})
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
@@ -102,7 +102,7 @@ func (f *fetch) question(s transport.Stream, r snap.Request) (snap.Reply, []byte
 	return f.readAnswer(s)
 }
 
-// readAnswer reads the frame of an answer. It reuses a buffer from the pool if it can.
+// readResponse reads a response frame, into a pooled buffer if possible.
 func (f *fetch) readAnswer(s io.Reader) (snap.Reply, []byte, error) {
 	var head [link.HeaderSize + 1]byte
 	if _, err := io.ReadFull(s, head[:]); err != nil {
@@ -129,4 +129,4 @@ func (f *fetch) readAnswer(s io.Reader) (snap.Reply, []byte, error) {
 	return reply, buf, nil
 }
 
-var errAnswer = errors.New("malformed answer")
+var errAnswer = errors.New("malformed response")

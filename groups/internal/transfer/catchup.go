@@ -12,44 +12,44 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// CatchUp detects that a member which lacks state does not get it.
+// CatchUp detects that a lagging member cannot obtain the group's state.
 //
-// A member needs the group's state if the others have removed the log entries that it lacks. It is stuck if
-// no other member can write that state, or its own machine cannot read it. The group continues without it,
-// and the member waits until a machine is fixed. It is no longer stuck once it can apply anything new.
+// A member needs a snapshot if the other members have compacted the log entries that it lacks. It is stuck if no other
+// member can write the snapshot or its own state machine cannot restore it. The group continues without the member,
+// which waits until a state machine is fixed. The member recovers as soon as it can apply anything new.
 //
-// The group loop owns a CatchUp.
+// The group's loop owns the CatchUp.
 type CatchUp struct {
 	driver   Driver
-	patience time.Duration // after which calls on a stuck member fail
-	entries  int           // maximum number of entries that the others keep in their logs
-	changed  func(*Stuck)  // reports that the member is stuck, or with nil that it is not
+	patience time.Duration // time after which calls on a stuck member fail
+	entries  int           // limit on the number of entries in the other members' logs
+	changed  func(*Stuck)  // called when the member is stuck, and with nil when it recovers
 
-	moved time.Duration // clock reading at the latest progress, or when there was nothing to wait for
-	done  int64         // received bytes of the current fetch
-	stuck *Stuck        // nil while the member is not
+	moved time.Duration // time of the last progress, or when there was last nothing to wait for
+	done  int64         // bytes received by the current fetch
+	stuck *Stuck        // nil unless the member is stuck
 
-	state  uint64 // raft index of the state that was last begun to be fetched; zero if the fetch failed
-	outrun int    // number of fetches in a row that were given up for a newer state
+	state  uint64 // raft index of the latest fetch; zero if that fetch failed
+	outrun int    // number of consecutive fetches that a newer snapshot superseded
 }
 
 // Limits of a [CatchUp].
 const (
-	// stuckAfter is how long a member that has a leader may be without progress or a reported failure until
-	// it counts as stuck. It is longer than a fetch waits for its sources.
+	// stuckTimeout is how long a member with a leader may go without progress or a reported failure before it counts as
+	// stuck. It is longer than the timeout of a fetch.
 	stuckAfter = 45 * time.Second
 
-	// outrunMost is how many fetches in a row may end with an outdated state until the member counts as
-	// stuck. One is normal: the member may have been offline in between.
+	// maxSuperseded is the number of consecutive superseded fetches at which the member counts as stuck. A single
+	// superseded fetch is normal, because the member may have been offline in between.
 	outrunMost = 2
 )
 
-// NewCatchUp returns the CatchUp of a member that has just joined. It calls changed from its methods.
+// NewCatchUp returns the CatchUp for a member that has just joined. Its methods call changed synchronously.
 func NewCatchUp(d Driver, patience time.Duration, entries int, changed func(*Stuck)) CatchUp {
 	return CatchUp{driver: d, patience: patience, entries: entries, changed: changed}
 }
 
-// Rested records that the group was idle until now, so there was nothing to wait for.
+// Woke records that the group was idle until now, so there was nothing to wait for.
 func (c *CatchUp) Rested(now time.Duration) { c.moved = now }
 
 // Advanced records that the member has new log entries.
@@ -60,7 +60,7 @@ func (c *CatchUp) Advanced() {
 	}
 }
 
-// FetchBegins records that a fetch of the state at a raft index begins, which another member has written.
+// FetchStarted records the start of a fetch of the snapshot at the given raft index.
 func (c *CatchUp) FetchBegins(index uint64) {
 	c.moved, c.done = c.driver.Now(), 0
 	switch old := c.stuck; {
@@ -75,8 +75,8 @@ func (c *CatchUp) FetchBegins(index uint64) {
 	c.checkOutrun(index)
 }
 
-// checkOutrun detects fetches that are slower than the log: a state was fetched, but the others had already
-// removed the entries that follow it, so a newer state is needed. That can repeat forever.
+// checkSuperseded detects fetches that are slower than log compaction. In that case, the entries after a snapshot are
+// gone by the time it is fetched, so a newer snapshot is needed. That can repeat forever.
 func (c *CatchUp) checkOutrun(index uint64) {
 	before := c.state
 	c.state = index
@@ -90,12 +90,12 @@ func (c *CatchUp) checkOutrun(index uint64) {
 	if index-before > uint64(c.entries) {
 		option = "MaxEntries"
 	}
-	c.FetchFailed(fmt.Errorf("groups: the others cut their logs before this member has the state that comes before, %d times in a row: "+
+	c.FetchFailed(fmt.Errorf("groups: the other members compacted their logs before this member had fetched the snapshot, %d times in a row: "+
 		"raise %s in the Retention of all members", c.outrun, option), index)
 	c.state = index
 }
 
-// FetchFailed records that a fetch of the state at a raft index failed.
+// FetchFailed records that the fetch of the snapshot at the given raft index failed.
 func (c *CatchUp) FetchFailed(err error, index uint64) {
 	s := c.next()
 	s.Own, s.upTo = err, index
@@ -103,7 +103,7 @@ func (c *CatchUp) FetchFailed(err error, index uint64) {
 	c.set(&s)
 }
 
-// next returns a copy of the current Stuck, or a new one, for the caller to modify.
+// cloneStuck returns a copy of the current Stuck, or a new Stuck, for the caller to modify.
 func (c *CatchUp) next() Stuck {
 	if c.stuck != nil {
 		return *c.stuck
@@ -111,8 +111,8 @@ func (c *CatchUp) next() Stuck {
 	return Stuck{Since: c.driver.Now(), driver: c.driver}
 }
 
-// Complained records that a peer cannot write its state. Only a member that waits for a state needs that.
-// applying is as for Tick.
+// PeerFailed records that a peer cannot write a snapshot. It has no effect unless this member is waiting for a
+// snapshot. For applying, see Tick.
 func (c *CatchUp) Complained(peer id.PeerID, text string, st *core.Status, applying func() bool) {
 	waits := !st.Online && st.Role != core.RoleUnjoined && st.Role != core.RoleLeader && !st.Leader.IsZero() && st.Fetch == nil && !applying()
 	if c.stuck == nil && !waits {
@@ -131,7 +131,7 @@ func (c *CatchUp) Complained(peer id.PeerID, text string, st *core.Status, apply
 	c.set(&s)
 }
 
-// PeerDown forgets the report of a peer.
+// PeerDown discards the failure that a peer reported.
 func (c *CatchUp) PeerDown(peer id.PeerID) {
 	of := func(x Complaint) bool { return x.Peer == peer }
 	if c.stuck == nil || !slices.ContainsFunc(c.stuck.Peers, of) {
@@ -146,7 +146,7 @@ func (c *CatchUp) PeerDown(peer id.PeerID) {
 	c.set(&s)
 }
 
-// printable replaces characters of a peer's text that must not be shown.
+// printable replaces the unprintable characters in a peer's message.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -156,9 +156,9 @@ func printable(text string) string {
 	}, strings.ToValidUTF8(text, "?"))
 }
 
-// Tick detects a member without progress and without a reported failure. If the member has been stuck for the
-// patience of the group, it returns the error with which waiting calls fail. applying reports whether
-// committed entries wait to be applied.
+// Tick detects a member that makes no progress although no failure was reported. Once the member has been stuck for the
+// call timeout, Tick returns the error with which waiting calls fail. applying reports whether committed entries are
+// waiting to be applied.
 func (c *CatchUp) Tick(now time.Duration, st *core.Status, applying func() bool) (late error) {
 	if st.Fetch != nil && st.Fetch.Done != c.done {
 		c.moved, c.done = now, st.Fetch.Done
@@ -171,7 +171,7 @@ func (c *CatchUp) Tick(now time.Duration, st *core.Status, applying func() bool)
 		c.moved = now
 	}
 	if s := c.stuck; s != nil && st.Online && (s.Own == nil || st.RaftIndex >= s.upTo) {
-		c.set(nil) // the log has the entries after all
+		c.set(nil) // the log has delivered the entries in the meantime
 	}
 	if hung := st.DiskStalled; c.stuck == nil && hung != 0 && now-hung >= c.patience {
 		s := c.next()
@@ -192,7 +192,7 @@ func (c *CatchUp) Tick(now time.Duration, st *core.Status, applying func() bool)
 	return c.stuck.Err()
 }
 
-// fetchProgressed records that the current fetch has received more.
+// fetchProgressed records that the current fetch has received more data.
 func (c *CatchUp) fetchProgressed() {
 	if c.stuck == nil {
 		return

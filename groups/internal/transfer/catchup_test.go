@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// clocked is a driver that has only a clock.
+// clockDriver is a Driver that implements only a clock.
 type clocked struct {
 	testMember
 	now time.Duration
@@ -20,7 +20,7 @@ func (c *clocked) Now() time.Duration { return c.now }
 
 const patience = 10 * time.Second
 
-// lagging is the status of a member that has a leader and lacks state.
+// lagging returns the status of a member that has a leader and lacks state.
 func lagging() *core.Status {
 	return &core.Status{Role: core.RoleFollower, Leader: id.PeerID{1}, RaftIndex: 1}
 }
@@ -38,7 +38,7 @@ func newObserved() *observed {
 	return o
 }
 
-// after lets time pass, and returns what Tick does.
+// after advances the clock and returns the result of Tick.
 func (o *observed) after(d time.Duration, st *core.Status) error {
 	o.clock.now += d
 	return o.Tick(o.clock.now, st, func() bool { return false })
@@ -46,8 +46,8 @@ func (o *observed) after(d time.Duration, st *core.Status) error {
 
 func (o *observed) isStuck() bool { return len(o.shown) > 0 && o.shown[len(o.shown)-1] != nil }
 
-// A member that gets neither log nor state, and hears of no failure, is stuck after a while, unless it applies
-// something long, leads or has no leader.
+// A member without progress and without a reported failure becomes stuck after stuckTimeout, unless it is online, is
+// applying commands, is the leader or has no leader.
 func TestStuckWithoutAKnownCause(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
@@ -72,12 +72,12 @@ func TestStuckWithoutAKnownCause(t *testing.T) {
 	o := newObserved()
 	o.clock.now += time.Hour
 	if o.Tick(o.clock.now, lagging(), func() bool { return true }); o.isStuck() {
-		t.Error("stuck while it applies something")
+		t.Error("stuck while commands are being applied")
 	}
 }
 
-// Calls fail once the member has been stuck for the patience of the group, with the cause, and no longer once it has
-// new entries.
+// Calls fail with the cause once the member has been stuck for the call timeout, and stop failing when new entries
+// arrive.
 func TestStuckCallsFail(t *testing.T) {
 	t.Parallel()
 	o, broken := newObserved(), errors.New("broken")
@@ -94,21 +94,21 @@ func TestStuckCallsFail(t *testing.T) {
 	}
 }
 
-// A member whose last fetch was not served is no longer stuck as soon as another one brings anything. If its own
-// machine was to blame, that another fetch brings something says nothing.
+// A member whose last fetch was not served recovers as soon as another fetch receives data. If its own state machine
+// failed, receiving data is not enough.
 func TestStuckUntilTheNextFetchBringsSomething(t *testing.T) {
 	t.Parallel()
 	missing := errors.New("missing")
 	for name, x := range map[string]struct {
 		failure error
 		stuck   bool
-	}{"not served": {&Unserved{missing}, false}, "its own fault": {missing, true}} {
+	}{"not served": {&Unserved{missing}, false}, "local failure": {missing, true}} {
 		o := newObserved()
 		o.FetchFailed(x.failure, 50)
 		o.FetchBegins(60)
 		o.after(0, lagging())
 		if !o.isStuck() || !errors.Is(o.shown[0].Err(), missing) {
-			t.Errorf("%s: recovered before there is anything", name)
+			t.Errorf("%s: recovered before any data arrived", name)
 		}
 		more := lagging()
 		more.Fetch = &core.FetchStatus{Done: 10, Total: 20}
@@ -118,7 +118,8 @@ func TestStuckUntilTheNextFetchBringsSomething(t *testing.T) {
 	}
 }
 
-// The others cut their logs faster than a member fetches the state: it says which option to raise until it is online.
+// If the other members compact their logs faster than a member fetches snapshots, the member names the option to raise
+// until it is online.
 func TestFetchesOutrunByTheLog(t *testing.T) {
 	t.Parallel()
 	for option, step := range map[string]uint64{"MaxBytes": 50, "MaxEntries": 500} {
@@ -128,10 +129,10 @@ func TestFetchesOutrunByTheLog(t *testing.T) {
 			index += step
 		}
 		fetch()
-		o.Advanced() // it has installed the state
+		o.Advanced() // the snapshot was installed
 		fetch()
 		if o.isStuck() {
-			t.Fatal("one fetch was outrun, and the member is stuck")
+			t.Fatal("stuck after a single superseded fetch")
 		}
 		advice := "raise " + option + " in the Retention"
 		for range 3 {
@@ -150,7 +151,8 @@ func TestFetchesOutrunByTheLog(t *testing.T) {
 	}
 }
 
-// What peers report is shown while they are there, made printable, and only to a member that waits for their state.
+// A peer's failure is sanitized, and is shown only while the peer is connected and this member is waiting for a
+// snapshot.
 func TestComplaints(t *testing.T) {
 	t.Parallel()
 	idle := func() bool { return false }
@@ -170,6 +172,6 @@ func TestComplaints(t *testing.T) {
 		t.Errorf("stuck: %v", o.stuck)
 	}
 	if o.PeerDown(two); o.isStuck() {
-		t.Error("stuck with none to blame")
+		t.Error("stuck although no peer has failed")
 	}
 }

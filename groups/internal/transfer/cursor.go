@@ -6,19 +6,19 @@ import (
 	"fmt"
 )
 
-// cursor reads chunks of a view that is too large to be stored. It writes the view into a chunkWriter, which
-// blocks at each requested chunk until the next request. Chunks can only be read in increasing order; earlier
-// ones need a new cursor.
+// cursor reads chunks from a view that is too large to store. It writes the view to a chunkWriter, which blocks after
+// each requested chunk until the next request. Chunks must be read in increasing order; an earlier chunk needs a new
+// cursor.
 type cursor struct {
 	next   int // the lowest chunk that can still be read
 	wants  chan chunkWant
 	chunks chan []byte
-	end    chan struct{} // closed when the view is written
-	err    error         // error of the view; valid after end
+	end    chan struct{} // closed when the view's WriteTo has returned
+	err    error         // error from the view; valid after done is closed
 	cancel context.CancelFunc
 }
 
-// chunkWant is a request for a chunk, with the buffer to append it to.
+// chunkRequest is a request for a chunk, with the buffer to append it to.
 type chunkWant struct {
 	chunk int
 	dst   []byte
@@ -26,8 +26,8 @@ type chunkWant struct {
 
 var errPassed = errors.New("groups: the view ended before the chunk")
 
-// newCursor starts to write a view in chunks of the given size. The view must not be released before close
-// returns. contain is [Driver.Contain].
+// newCursor starts writing a view in chunks of the given size. The view must not be released before close returns.
+// guard is [Driver.Guard].
 func newCursor(contain func(func()) error, view View, size int) *cursor {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &cursor{wants: make(chan chunkWant), chunks: make(chan []byte), end: make(chan struct{}), cancel: cancel}
@@ -68,10 +68,10 @@ func (c *cursor) failure() error {
 	if c.err == nil {
 		return errPassed
 	}
-	return fmt.Errorf("groups: write out a view: %w", c.err)
+	return fmt.Errorf("groups: write a view: %w", c.err)
 }
 
-// close stops the writing and waits for that.
+// close stops the writer and waits for it.
 func (c *cursor) close() {
 	c.cancel()
 	<-c.end
@@ -84,7 +84,7 @@ type chunkWriter struct {
 	size int
 	pos  int64
 	want chunkWant
-	held bool // want is a request that is not answered yet
+	held bool // whether request is waiting for its response
 }
 
 func (w *chunkWriter) Write(p []byte) (int, error) {
@@ -98,7 +98,7 @@ func (w *chunkWriter) Write(p []byte) (int, error) {
 		if at == w.want.chunk {
 			w.want.dst = append(w.want.dst, p[n:n+k]...)
 		} else if at < w.want.chunk {
-			// All that is left before the wanted chunk can be skipped at once.
+			// Skip all data before the requested chunk at once.
 			k = int(min(int64(len(p)-n), int64(w.want.chunk)*int64(w.size)-w.pos))
 		}
 		n += k
@@ -121,7 +121,7 @@ func (w *chunkWriter) wait() bool {
 	}
 }
 
-// give answers the request. It returns false if the cursor is closed.
+// respond delivers the requested chunk. It returns false if the cursor is closed.
 func (w *chunkWriter) give() bool {
 	w.held = false
 	select {
@@ -132,8 +132,7 @@ func (w *chunkWriter) give() bool {
 	}
 }
 
-// finish answers a request for the last chunk, which can be shorter. It returns false if a request remains
-// unanswered.
+// finish delivers the last chunk, which may be smaller than the others. It returns false if a request remains pending.
 func (w *chunkWriter) finish() bool {
 	off := int(w.pos % int64(w.size))
 	return !w.held || off > 0 && int(w.pos/int64(w.size)) == w.want.chunk && w.give()

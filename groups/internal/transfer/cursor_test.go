@@ -12,11 +12,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// pieces is a view that is written in pieces of random size.
+// fragmentedView is a view that issues writes of random sizes.
 type pieces struct {
 	data []byte
 	seed uint64
-	err  error // at the end
+	err  error // returned after all data is written
 }
 
 func (p *pieces) WriteTo(w io.Writer) (int64, error) {
@@ -33,7 +33,7 @@ func (p *pieces) WriteTo(w io.Writer) (int64, error) {
 
 func (*pieces) Release() {}
 
-// A cursor gives any ascending chunks, whatever is skipped, and however the view cuts its writes.
+// A cursor returns any ascending sequence of chunks, regardless of the sizes of the view's writes.
 //
 // defects: 42
 func TestCursorProperties(t *testing.T) {
@@ -91,7 +91,7 @@ func TestCursorOfBrokenView(t *testing.T) {
 	newCursor(contain, panics{}, 2).close() // before anything was read
 }
 
-// Views may be read by several at once.
+// Several cursors may read one view concurrently.
 func TestCursorsAreIndependent(t *testing.T) {
 	t.Parallel()
 	v := &pieces{data: bytes.Repeat([]byte("0123456789"), 100)}

@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// restore starts a goroutine in which the machine reads the chunks that are sent to feed. If the store is
-// durable, it also stores them. restored receives the result, once.
+// restore starts the goroutines that pass the chunks sent on feed to the state machine, and to the store if it is
+// durable. restored receives the result once.
 func (f *fetch) restore() (feed chan []byte, restored chan error) {
 	feed, restored = make(chan []byte, 1), make(chan error, 1)
 	r, w := io.Pipe()
@@ -18,10 +18,10 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 			err = p
 		}
 		if err != nil {
-			err = fmt.Errorf("the machine's Restore: %w", err)
+			err = fmt.Errorf("the state machine's Restore: %w", err)
 			r.CloseWithError(err)
 		} else {
-			io.Copy(io.Discard, r) // the machine may stop before the end of the stream
+			io.Copy(io.Discard, r) // the state machine may stop before the end of the stream
 		}
 		read <- err
 	})
@@ -32,7 +32,7 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 		} else {
 			w.Close()
 		}
-		f.driver.Restoring(f.given) // until the machine has read the last chunk
+		f.driver.Restoring(f.given) // until the state machine has read the last chunk
 		failed := <-read
 		f.driver.Restoring(0)
 		if failed != nil {
@@ -45,7 +45,7 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 	return feed, restored
 }
 
-// pump passes chunks to the machine, and to the store if that is durable, until feed is closed.
+// pump passes chunks to the state machine, and to the store if it is durable, until feed is closed.
 func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 	if !f.store.Lasting() {
 		for chunk := range feed {
@@ -76,7 +76,7 @@ func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 	return out.Commit(f.raw)
 }
 
-// give passes a chunk to the machine.
+// writeChunk passes a chunk to the state machine.
 func (f *fetch) give(w io.Writer, chunk []byte) error {
 	f.given++
 	f.driver.Restoring(f.given)
@@ -85,10 +85,10 @@ func (f *fetch) give(w io.Writer, chunk []byte) error {
 	return err
 }
 
-// fed returns an error if the feed ended before all chunks were sent.
+// checkComplete returns an error if feed was closed before all chunks were sent.
 func (f *fetch) fed() error {
 	if !f.complete {
-		return errors.New("groups: the fetch of the state was given up")
+		return errors.New("groups: the snapshot fetch was canceled")
 	}
 	return nil
 }

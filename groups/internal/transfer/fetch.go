@@ -11,38 +11,38 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// planEvery is the interval between two checks of the plan while no answer arrives.
+// planInterval is the interval at which the plan is checked while no response arrives.
 const planEvery = 100 * time.Millisecond
 
-// fetch loads the state with one root from other members into a fresh machine. It executes a plan, has one
-// stream to each member that it asks, and passes the chunks to the machine in order, as they arrive.
+// fetch loads one snapshot from other members into a new state machine. It executes a snap.Plan with one stream per
+// source, and passes the chunks to the state machine in order as they arrive.
 type fetch struct {
 	*Snapshots
 	Prepared
 	ctx    context.Context
 	cancel context.CancelFunc
-	done   chan answer // from the streams
+	done   chan answer // results from the runSource goroutines
 	asks   map[id.PeerID]chan snap.Request
 	wg     sync.WaitGroup
-	free   sync.Pool     // *[]byte of chunks
-	given  core.Index    // number of chunks passed to the machine; owned by pump
-	ended  chan struct{} // closed when the store gets no more of it
+	free   sync.Pool     // chunk buffers, as *[]byte
+	given  core.Index    // number of chunks passed to the state machine; owned by pump
+	ended  chan struct{} // closed when the fetch no longer writes to the store
 
 	complete bool // all chunks were sent to feed
 }
 
-// Prepared is a fetched state in a fresh machine. It is complete when [Fetched] is sent.
+// Prepared is a new state machine that holds a fetched snapshot. It is complete once [Fetched] is sent.
 type Prepared struct {
 	order    core.Fetch
-	name     uint64 // in the store
-	state    any    // the machine
+	name     uint64 // name of the snapshot in the store
+	state    any    // result of Snapshotter.Prepare
 	manifest *snap.Manifest
-	raw      []byte // the manifest, encoded
+	raw      []byte // encoded manifest
 }
 
-// Fetch starts the fetch that the engine has ordered and cancels the current one. [Fetched] reports its end.
-// Fetch returns false if the order is empty or the machine cannot read a state. The group loop calls it, as
-// well as Fetching and Prepared.
+// Fetch cancels the current fetch and starts the fetch that the engine requested. A [Fetched] event reports the result.
+// Fetch returns false if the request is empty or the state machine is not a Snapshotter. Only the group's loop may call
+// Fetch, Fetching and Prepared.
 func (s *Snapshots) Fetch(order core.Fetch) bool {
 	if s.fetch != nil {
 		s.fetch.giveUp()
@@ -77,7 +77,7 @@ func (s *Snapshots) Fetch(order core.Fetch) bool {
 	return true
 }
 
-// giveUp cancels the fetch and deletes what the store has of it.
+// abort cancels the fetch and deletes its data from the store.
 func (f *fetch) giveUp() {
 	f.cancel()
 	if f.store.Lasting() {
@@ -91,8 +91,8 @@ func (f *fetch) giveUp() {
 // Fetching reports whether a fetch is in progress or waits for Install.
 func (s *Snapshots) Fetching(fetch uint64) bool { return s.fetch != nil && s.fetch.order.ID == fetch }
 
-// Prepared returns the state of a completed fetch for Install, or nil if there is none. If the order gives it a
-// marker, it is one of the snapshots from now on: the engine may drop it before the machine is installed.
+// Prepared returns the result of a completed fetch for Install, or nil if there is none. If in has a marker, Prepared
+// also registers the snapshot, because the engine may drop it before it is installed.
 func (s *Snapshots) Prepared(in *core.Install) *Prepared {
 	if !s.Fetching(in.Fetch) {
 		return nil
@@ -105,15 +105,16 @@ func (s *Snapshots) Prepared(in *core.Install) *Prepared {
 	return p
 }
 
-// Install replaces the machine by a prepared one, whose state is as of a user index. The applier calls it.
+// Install replaces the state machine with a prepared state machine whose last command has the given user index. The
+// applier calls it.
 func (s *Snapshots) Install(p *Prepared, user core.Index) error {
 	if p == nil {
-		return errors.New("groups: a snapshot without its state")
+		return errors.New("groups: the snapshot to install is missing")
 	}
 	return s.driver.Contain(func() { s.machine.Install(p.state, user) })
 }
 
-// adopt adds a fetched and stored state to the snapshots that can be served.
+// adopt registers a fetched and stored snapshot, so that it can be served.
 func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 	data, err := s.store.Open(p.name)
 	if err != nil {
@@ -129,14 +130,14 @@ func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 	}
 }
 
-// Unserved reports a fetch that failed because no member served the state. This member is not the cause, so
-// the next fetch may succeed.
+// UnservedError reports that a fetch failed because no member served the snapshot. This member is not the cause, so the
+// next fetch may succeed.
 type Unserved struct{ error }
 
 // Unwrap returns the cause.
 func (e *Unserved) Unwrap() error { return e.error }
 
-// run fetches the state and returns the engine's part of it.
+// run fetches the snapshot and returns the engine's part of it.
 func (f *fetch) run() ([]byte, error) {
 	now := f.driver.Now
 	plan := snap.NewPlan(now(), f.order.Root, snap.Limits{Describe: f.driver.Describe})

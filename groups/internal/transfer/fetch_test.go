@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Answers are checked before anything is allocated for them.
+// Responses are validated before memory is allocated for them.
 func TestReadAnswer(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -18,19 +18,19 @@ func TestReadAnswer(t *testing.T) {
 		bytes []byte
 		reply snap.Reply
 		want  string
-		err   error // nil: any, if fails
+		err   error // expected error if fails is set
 		fails bool
 	}{
 		{name: "a chunk", bytes: []byte{0, 0, 0, 4, 0, 'a', 'b', 'c'}, want: "abc"},
-		{name: "an empty one", bytes: []byte{0, 0, 0, 1, 0}},
-		{name: "a refusal", bytes: []byte{0, 0, 0, 1, 3}, reply: snap.Refused},
+		{name: "an empty chunk", bytes: []byte{0, 0, 0, 1, 0}},
+		{name: "a rejection", bytes: []byte{0, 0, 0, 1, 3}, reply: snap.Refused},
 		{name: "nothing", fails: true, err: io.EOF},
 		{name: "half a header", bytes: []byte{0, 0, 0}, fails: true, err: io.ErrUnexpectedEOF},
 		{name: "half a chunk", bytes: []byte{0, 0, 0, 4, 0, 'a'}, fails: true, err: io.ErrUnexpectedEOF},
-		{name: "too long", bytes: []byte{255, 255, 255, 255, 0}, fails: true, err: &link.CloseError{Code: link.CodeFrameTooLarge}},
-		{name: "without a reply", bytes: []byte{0, 0, 0, 0, 0}, fails: true, err: errAnswer},
-		{name: "an unknown reply", bytes: []byte{0, 0, 0, 1, 4}, fails: true, err: errAnswer},
-		{name: "a refusal with bytes", bytes: []byte{0, 0, 0, 2, 3, 1}, fails: true, err: errAnswer},
+		{name: "too large", bytes: []byte{255, 255, 255, 255, 0}, fails: true, err: &link.CloseError{Code: link.CodeFrameTooLarge}},
+		{name: "without a status", bytes: []byte{0, 0, 0, 0, 0}, fails: true, err: errAnswer},
+		{name: "an unknown status", bytes: []byte{0, 0, 0, 1, 4}, fails: true, err: errAnswer},
+		{name: "a rejection with bytes", bytes: []byte{0, 0, 0, 2, 3, 1}, fails: true, err: errAnswer},
 	} {
 		reply, got, err := new(fetch).readAnswer(bytes.NewReader(c.bytes))
 		if c.fails {
@@ -43,7 +43,7 @@ func TestReadAnswer(t *testing.T) {
 	}
 }
 
-// A buffer that comes back is used again.
+// A buffer that is returned to the pool is reused.
 func TestReadAnswerReusesBuffers(t *testing.T) {
 	f := new(fetch)
 	frame := append([]byte{0, 16, 0, 1, 0}, make([]byte, 1<<20)...)

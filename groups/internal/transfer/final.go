@@ -7,29 +7,29 @@ import (
 )
 
 // ErrStateGone reports that the final state of a history was released.
-var ErrStateGone = errors.New("groups: the state of the losing history is not kept any more")
+var ErrStateGone = errors.New("groups: the state of the losing history is no longer available")
 
-// FinalState is the state of the machine at the end of a history that merged into another one.
+// FinalState is the last state of a history that was merged into another history. It is safe for concurrent use.
 type FinalState struct {
 	of    *Snapshots
-	taken chan struct{} // closed after Take or Drop
+	taken chan struct{} // closed after Capture or Drop
 
 	mu      sync.Mutex // guards all following fields
 	view    View
-	err     error // why there is no view
-	settled bool  // taken is closed
+	err     error // reason why view is unavailable
+	settled bool  // whether ready is closed
 	readers int
 }
 
-// Final returns the final state of the current history. The caller must call Take or Drop.
+// Final returns a FinalState for the current history. The caller must call Capture or Drop.
 func (s *Snapshots) Final() *FinalState { return &FinalState{of: s, taken: make(chan struct{})} }
 
-// Take takes a view of the machine. The applier calls it after the last entry of the history.
+// Capture takes a view of the state machine. The applier calls it after the last entry of the history.
 func (f *FinalState) Take() {
 	view, err := f.of.view()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.settled { // given up already
+	if f.settled { // already dropped
 		if view != nil {
 			f.of.release(view)
 		}
@@ -64,7 +64,7 @@ func (f *FinalState) releaseLocked() {
 	}
 }
 
-// WriteTo writes the state in the machine's format. It blocks until Take or Drop is called.
+// WriteTo writes the state in the state machine's format. It blocks until Capture or Drop is called.
 func (f *FinalState) WriteTo(w io.Writer) (n int64, err error) {
 	<-f.taken
 	f.mu.Lock()

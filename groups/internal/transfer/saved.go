@@ -11,14 +11,14 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// Saved holds the snapshots that the store of a member had when the member started.
+// Saved holds the snapshots that were in a member's store at startup.
 type Saved struct {
 	all    []*snapshot
 	engine []core.SavedSnapshot
 }
 
-// OpenSaved opens the snapshots in a store. It deletes those that cannot be read: the member then uses an
-// older one, or fetches the state from others.
+// OpenSaved opens the snapshots in a store. It deletes unreadable snapshots; the member then uses an older snapshot or
+// fetches one from other members.
 func OpenSaved(store logstore.Images, log *slog.Logger) (*Saved, error) {
 	saved := new(Saved)
 	if !store.Lasting() {
@@ -67,7 +67,8 @@ func load(store logstore.Images, index uint64) (*snapshot, *core.State, error) {
 // Engine returns the engine's part of the snapshots.
 func (s *Saved) Engine() []core.SavedSnapshot { return s.engine }
 
-// Open returns the machine's state at a marker, or nil if there is none. It is valid until Close.
+// Open returns the state machine's part of the snapshot with a marker, or nil if there is none. The reader is valid
+// until Close.
 func (s *Saved) Open(marker uint64) io.Reader {
 	for _, x := range s.all {
 		if x.marker == marker {
@@ -87,8 +88,7 @@ func (s *Saved) Close() {
 
 func content(data logstore.Image) io.Reader { return io.NewSectionReader(data, 0, data.Size()) }
 
-// Hold retains the snapshot at a marker until [Snapshots.Restore] has read it, even if the engine drops it
-// before.
+// Pin retains the snapshot with a marker until [Snapshots.Restore] has read it, even if the engine drops it first.
 func (s *Snapshots) Hold(marker uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +98,7 @@ func (s *Snapshots) Hold(marker uint64) {
 	}
 }
 
-// takeFirst returns a reader of the snapshot of Hold, or nil if there is none.
+// unpin returns a reader of the pinned snapshot, or nil if there is none.
 func (s *Snapshots) takeFirst() *reader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,16 +110,15 @@ func (s *Snapshots) takeFirst() *reader {
 	return &reader{snapshot: x, of: s}
 }
 
-// Restore installs the machine from the snapshot of Hold, whose state is as of a user index. The applier
-// calls it.
+// Restore installs the pinned snapshot, whose last command has the given user index. The applier calls it.
 func (s *Snapshots) Restore(user core.Index) error {
 	x := s.takeFirst()
 	if x == nil {
-		return errors.New("groups: the snapshot that the engine begins with is missing")
+		return errors.New("groups: the snapshot that the engine starts from is missing")
 	}
 	defer x.close()
 	if s.machine == nil {
-		return errors.New("groups: the state is in a snapshot, and the machine is not a Snapshotter")
+		return errors.New("groups: the state is in a snapshot, but the state machine is not a Snapshotter")
 	}
 	var err error
 	p := s.driver.Contain(func() {

@@ -11,17 +11,16 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Beginning is the initial state of a new history.
+// InitialState is the state that a new history starts with.
 type Beginning struct {
 	View  View
 	ID    id.ID // identifies the state
 	Index core.Index
 	Time  time.Time        // time of the last command
-	Now   func() time.Time // current time of the group that the state is from; nil if not known
+	Now   func() time.Time // returns the current time of the source group; nil if unknown
 }
 
-// Backup is the position of a backup in a store from which the group is to start. Snapshots have higher
-// positions.
+// Backup is the name in the store of a backup that the group will start from. Snapshots have higher names.
 const Backup = 0
 
 // OpenBackup returns the backup in a group's store, or nil if there is none.
@@ -39,7 +38,7 @@ func OpenBackup(store logstore.Images) (logstore.Image, error) {
 // DropBackup deletes the backup from the store.
 func (s *Snapshots) DropBackup() error { return s.store.Drop(Backup) }
 
-// Seed writes the initial snapshot of a new history. [Seeded] reports its end.
+// Seed writes the initial snapshot of a new history. A [Seeded] event reports the result.
 func (s *Snapshots) Seed(m *core.Marker) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	x := &snapshot{marker: m.ID, index: m.Index, cancel: cancel, whole: true}
@@ -47,7 +46,7 @@ func (s *Snapshots) Seed(m *core.Marker) {
 		cancel()
 		return
 	}
-	s.log.Info("reading the state that the group begins with")
+	s.log.Info("reading the initial state of the group")
 	s.work.Go(func() {
 		defer cancel()
 		state, now, err := s.writeSeed(ctx, x, m)
@@ -56,7 +55,7 @@ func (s *Snapshots) Seed(m *core.Marker) {
 		}
 		if err != nil {
 			s.Drop(m.ID)
-			s.log.Warn("cannot read the state that the group begins with", "err", err)
+			s.log.Warn("cannot read the initial state of the group", "err", err)
 			s.driver.Tell(Event{Kind: Seeded, ID: m.ID, Err: err})
 			return
 		}

@@ -16,17 +16,17 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Limits of the streams that carry state.
+// Limits on snapshot streams.
 const (
-	idleMost      = 30 * time.Second // time without a question, after which a stream is closed
-	writeMost     = 20 * time.Second // time to send one answer
-	streamsMost   = 64               // open streams of all peers
-	fromPeerMost  = 8                // open streams of one peer
-	usedEvery     = time.Second      // interval between two Used events of a snapshot
-	questionFrame = 128              // maximum size of a question, in bytes
+	idleMost      = 30 * time.Second // a stream without requests is closed after this time
+	writeMost     = 20 * time.Second // for one response
+	streamsMost   = 64               // open streams in total
+	fromPeerMost  = 8                // open streams per peer
+	usedEvery     = time.Second      // minimum interval between two Used events of a snapshot
+	questionFrame = 128              // in bytes
 )
 
-// Server serves state to other nodes, for all groups of this node.
+// Server serves the snapshots of all groups of this node to other nodes.
 type Server struct {
 	host   transport.Host
 	find   func(group id.ID, peer id.PeerID) *Snapshots
@@ -40,8 +40,8 @@ type Server struct {
 	closed  bool
 }
 
-// Serve starts a server. find returns the snapshots of a group, or nil if the peer may not read them: only
-// peers that have proven knowledge of the group's key may.
+// Serve starts a server. find returns the snapshots of a group, or nil if the peer may not read them. Only peers that
+// have proven that they know the group key may read them.
 func Serve(host transport.Host, find func(group id.ID, peer id.PeerID) *Snapshots) *Server {
 	b := &Server{host: host, find: find, streams: make(map[id.PeerID]int)}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
@@ -49,7 +49,7 @@ func Serve(host transport.Host, find func(group id.ID, peer id.PeerID) *Snapshot
 	return b
 }
 
-// Close ends all streams and waits for their handlers.
+// Close closes all streams and waits for their handlers.
 func (b *Server) Close() {
 	b.mu.Lock()
 	b.closed = true
@@ -84,7 +84,7 @@ func (b *Server) leave(peer id.PeerID) {
 	b.wg.Done()
 }
 
-// handle answers the questions of one stream.
+// handle serves one stream.
 func (b *Server) handle(s transport.Stream) {
 	if code := b.enter(s.Peer()); code != 0 {
 		s.Abort(code)
@@ -100,7 +100,7 @@ func (b *Server) handle(s transport.Stream) {
 	s.Close()
 }
 
-// answer answers questions until the stream ends, and returns the reason.
+// serve responds to requests until the stream fails or is closed, and returns the cause.
 func (b *Server) answer(s transport.Stream) error {
 	var question, answer []byte
 	var last lastRead
@@ -125,7 +125,7 @@ func (b *Server) answer(s transport.Stream) error {
 	}
 }
 
-// lastRead is the snapshot that a stream has read last.
+// readerCache holds the reader of the snapshot that a stream has read last.
 type lastRead struct{ *reader }
 
 func (l *lastRead) close() {
@@ -135,7 +135,7 @@ func (l *lastRead) close() {
 	}
 }
 
-// turn changes to the snapshot with a root, if it is another one.
+// open switches to the snapshot with the given root, unless it is already open.
 func (l *lastRead) turn(s *Snapshots, root id.ID) (reply snap.Reply) {
 	if l.reader != nil && l.of == s && l.root == root && l.current() {
 		return snap.Here
@@ -145,7 +145,7 @@ func (l *lastRead) turn(s *Snapshots, root id.ID) (reply snap.Reply) {
 	return reply
 }
 
-// lookUp appends the answer to a question to dst, as a frame.
+// appendResponse appends the response frame for a request to dst.
 func (b *Server) lookUp(dst []byte, peer id.PeerID, q snap.Question, last *lastRead) ([]byte, error) {
 	short := func(r snap.Reply) ([]byte, error) { return append(dst, 0, 0, 0, 1, byte(r)), nil }
 	s := b.find(q.Group, peer)
@@ -177,7 +177,7 @@ func (b *Server) lookUp(dst []byte, peer id.PeerID, q snap.Question, last *lastR
 	return dst, nil
 }
 
-// readFrame reads a frame into buf, which grows as needed. It fails if the frame is longer than most.
+// readFrame reads a frame into buf, which grows as needed. It fails if the frame is larger than limit.
 func readFrame(r io.Reader, buf []byte, most int) ([]byte, error) {
 	var head [link.HeaderSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -200,7 +200,7 @@ func readFrame(r io.Reader, buf []byte, most int) ([]byte, error) {
 	return buf, nil
 }
 
-// violated marks an error as a protocol violation of the peer.
+// protocolViolation marks an error as a protocol violation by the peer.
 func violated(err error) error {
 	return fmt.Errorf("%w: %w", &link.CloseError{Code: link.CodeProtocolViolation}, err)
 }

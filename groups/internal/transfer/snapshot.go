@@ -12,26 +12,26 @@ import (
 // snapshot is the state of a group at one marker in its log.
 type snapshot struct {
 	marker uint64
-	index  uint64             // its name in the store
-	cancel context.CancelFunc // stops the writing
-	whole  bool               // store it even if it is large
+	index  uint64             // name in the store
+	cancel context.CancelFunc // cancels the write
+	whole  bool               // store the snapshot even if it is large
 
-	// Set once the snapshot is written, with either data or view.
+	// The following fields are set once the snapshot is written. Either data or view is set.
 	root     id.ID
 	manifest *snap.Manifest
-	raw      []byte // the manifest, encoded
+	raw      []byte // encoded manifest
 	data     logstore.Image
 	view     View
 
 	readers int          // guarded by Snapshots.mu
-	dropped bool         // likewise; the last reader closes it
-	used    atomic.Int64 // clock reading at the latest Used event
+	dropped bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
+	used    atomic.Int64 // time of the latest Used event
 }
 
 // written reports whether the snapshot can be served.
 func (x *snapshot) written() bool { return x.manifest != nil }
 
-// close releases the resources of a snapshot.
+// free releases the resources of a snapshot.
 func (s *Snapshots) close(x *snapshot) {
 	if x.data != nil {
 		x.data.Close()
@@ -41,7 +41,7 @@ func (s *Snapshots) close(x *snapshot) {
 	}
 }
 
-// add adds a snapshot. It returns false after End.
+// add registers a snapshot. It returns false after Close.
 func (s *Snapshots) add(x *snapshot) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,17 +87,17 @@ func (s *Snapshots) releaseLocked(x *snapshot) {
 type reader struct {
 	*snapshot
 	of     *Snapshots
-	cursor *cursor // set if the snapshot is a view that was read
+	cursor *cursor // set once a chunk was read from view
 }
 
-// open returns a reader of the snapshot with a root, or the reply that says why there is none.
+// open returns a reader of the snapshot with the given root, or a status that explains why there is none.
 func (s *Snapshots) open(root id.ID) (*reader, snap.Reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	reply := snap.Unknown
 	for _, x := range s.byMarker {
 		if !x.written() {
-			reply = snap.NotYet // it may be this one
+			reply = snap.NotYet // the root of this snapshot is not known yet
 		} else if x.root == root {
 			x.readers++
 			return &reader{snapshot: x, of: s}, snap.Here
@@ -106,7 +106,7 @@ func (s *Snapshots) open(root id.ID) (*reader, snap.Reply) {
 	return nil, reply
 }
 
-// current reports whether the snapshot is still valid.
+// valid reports whether the snapshot has not been dropped.
 func (r *reader) current() bool {
 	r.of.mu.Lock()
 	defer r.of.mu.Unlock()

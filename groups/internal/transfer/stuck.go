@@ -10,34 +10,34 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// ErrStuck is the error of calls and strong queries on a member that is stuck, see [CatchUp].
+// ErrStuck is the error of calls and strong queries on a stuck member; see [CatchUp].
 var ErrStuck = errors.New("groups: this member cannot get the state of the group")
 
-// Stuck is the reason why a member does not get the group's state. It is immutable.
+// Stuck describes why a member cannot obtain the group's state. It is immutable.
 type Stuck struct {
-	Since time.Duration // clock reading at the first failure after the latest progress, or at that progress
+	Since time.Duration // time of the first failure since the last progress, or of that progress
 	Own   error         // error of the latest fetch; nil if none has failed
-	Peers []Complaint   // members that cannot write their state, in the order of their reports
+	Peers []Complaint   // members that cannot write a snapshot, in the order of their reports
 
 	disk bool   // this member's disk has stalled
-	upTo uint64 // raft index of the state that the latest fetch was for
+	upTo uint64 // raft index of the snapshot in the latest fetch
 
 	driver Driver
 }
 
-// Complaint is the report of a member that cannot write its state.
+// PeerFailure is a member's report that it cannot write a snapshot.
 type Complaint struct {
 	Peer id.PeerID
 	Text string
 }
 
-// complaintsTold is the maximum number of complaints in one text.
+// maxListedFailures limits the number of peer failures in one message.
 const complaintsTold = 3
 
 // String returns the reason and how long it has lasted.
 func (s *Stuck) String() string { return s.Text("") }
 
-// Text is String without the parts that told has already. told is a text that is shown before it.
+// Describe is like String but omits the facts that already appear in preceding, the message shown before it.
 func (s *Stuck) Text(told string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "no progress for %s", humanize.Span(s.driver.Now()-s.Since))

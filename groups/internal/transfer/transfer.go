@@ -1,9 +1,9 @@
-// Package transfer moves the state of a group between its machine, the disk and other members.
+// Package transfer moves the state of a group between its state machine, the disk and other members.
 //
-//   - [Snapshots] writes, stores and serves the snapshots of one group on this node, and fetches one from
-//     other members.
-//   - [Server] answers the requests of other nodes, for all groups of this node.
-//   - [CatchUp] detects that a member which lacks state does not get it.
+//   - [Snapshots] writes, stores and serves the snapshots of one group on this node, and fetches snapshots from other
+//     members.
+//   - [Server] responds to the requests of other nodes, for all groups of this node.
+//   - [CatchUp] detects that a lagging member cannot obtain the state.
 //
 // Package snap defines the format and plans a fetch. Package core decides when to take or fetch a snapshot.
 package transfer
@@ -22,69 +22,69 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// ErrNotSnapshotter reports a machine whose state cannot be written or read.
-var ErrNotSnapshotter = errors.New("groups: the machine is not a Snapshotter")
+// ErrNotSnapshotter reports a state machine that does not support snapshots.
+var ErrNotSnapshotter = errors.New("groups: the state machine is not a Snapshotter")
 
 // Snapshotter is a state machine whose state can be written and read.
 type Snapshotter interface {
 	// View returns an immutable view of the current state. The applier calls it between two calls of Apply.
 	View() (View, error)
 
-	// Prepare reads a state into a fresh machine and returns that. It runs concurrently with the current
+	// Prepare reads a state into a new state machine and returns it. It runs concurrently with the current state
 	// machine.
 	Prepare(r io.Reader) (prepared any, err error)
 
-	// Install replaces the current machine by a prepared one, whose state is as of a user index. The applier
-	// calls it.
+	// Install replaces the current state machine with a prepared state machine whose last command has the given user
+	// index. The applier calls it.
 	Install(prepared any, index core.Index)
 }
 
-// Driver is what [Snapshots] needs of the group on this node. Its methods are safe for concurrent use. They
-// do not block, except for Contain, Open and Begin.
+// Driver is the interface through which [Snapshots] reaches its group. Its methods are safe for concurrent use. Only
+// Guard, Open and InitialState may block.
 type Driver interface {
-	// Now returns the reading of the group's monotonic clock.
+	// Now returns the driver's monotonic time.
 	Now() time.Duration
 
-	// Contain calls code of the program. It returns an error if that panics.
+	// Guard calls application code and converts a panic into an error.
 	Contain(call func()) error
 
-	// Open opens a stream of the protocol [snap.Protocol] to a peer.
+	// Open opens a [snap.Protocol] stream to a peer.
 	Open(ctx context.Context, peer id.PeerID) (transport.Stream, error)
 
 	// Sources returns the members that can serve a snapshot, and the leader.
 	Sources() (peers []id.PeerID, leader id.PeerID)
 
-	// Describe returns the name of a peer for errors.
+	// Describe formats a peer for error messages.
 	Describe(peer id.PeerID) string
 
-	// Begin returns the initial state of a new history. It reads that from restored, a backup in the store,
-	// or if that is nil, from the source that the program gave.
+	// InitialState returns the initial state of a new history. It reads the backup in restored or, if restored is nil,
+	// the source that the application provided.
 	Begin(ctx context.Context, restored io.Reader) (*Beginning, error)
 
-	// Tell passes an event to the group loop. A snapshot causes a few events, and one per second while it is
+	// Notify passes an event to the group's loop. A snapshot causes a few events, plus one per second while it is being
 	// read.
 	Tell(ev Event)
 
-	// Restoring reports that the machine reads a chunk of the fetched state, counted from 1, or with 0 that
-	// it has finished.
+	// Restoring reports that the state machine is reading a chunk of a fetched snapshot. Chunks are counted from 1, and
+	// 0 means that the read has finished.
 	Restoring(piece core.Index)
 
-	// Moved counts bytes of state that were sent to other members and received from them.
+	// CountBytes counts snapshot bytes that were sent to and received from other members.
 	Moved(sent, received int)
 }
 
-// Event reports progress or the end of an operation on a snapshot to the engine.
+// Event reports the progress or the result of a snapshot operation to the engine.
 type Event struct {
 	Kind        EventKind
-	ID          uint64           // of the marker, or of the fetch
-	Root        id.ID            // for Written and Seeded; zero if that failed
+	ID          uint64           // marker ID or fetch ID
+	Root        id.ID            // for Written and Seeded; zero on failure
 	State       []byte           // for Fetched and Seeded: the engine's part
-	Now         func() time.Time // for Seeded: see Beginning
+	Now         func() time.Time // for Seeded: see InitialState
 	Done, Total int64            // for Progress, in bytes
-	Err         error            // for Written, Fetched and Seeded: why it failed
+	Err         error            // for Written, Fetched and Seeded; nil on success
 	Index       uint64           // for Fetched: raft index of the snapshot
 	Size        int64            // for Fetched, in bytes
-	Sources     int              // for Fetched: the members that were asked
+	Sources     int              // for Fetched: number of members that received requests
 	Took        time.Duration    // for Fetched
 }
 
@@ -92,39 +92,39 @@ type Event struct {
 type EventKind uint8
 
 const (
-	Written  EventKind = iota + 1 // Take has ended
-	Used                          // a member reads a snapshot; sent at most once per second
-	Progress                      // Fetch has received more of the state
-	Fetched                       // Fetch has ended
-	Seeded                        // Seed has ended
+	Written  EventKind = iota + 1 // Take has finished
+	Used                          // a member is reading a snapshot; sent at most once per second
+	Progress                      // Fetch has received more data
+	Fetched                       // Fetch has finished
+	Seeded                        // Seed has finished
 )
 
 // Snapshots manages the snapshots of one group on this node.
 //
-// If the store is durable, it holds all snapshots. Otherwise it holds small ones only. Of a large one, only
-// the hashes of its chunks are computed, so that a large state is not in memory twice: Snapshots keeps the
-// machine's view and writes that again for each stream that reads it.
+// A durable store holds all snapshots, but an in-memory store holds only small snapshots, so that a large state is not
+// in memory twice. For a large snapshot, Snapshots keeps the chunk hashes and the state machine's view, and rewrites
+// the view for each stream that reads it.
 type Snapshots struct {
 	driver  Driver
 	group   id.ID
-	machine Snapshotter // nil if the machine cannot write its state
+	machine Snapshotter // nil if the state machine does not support snapshots
 	store   logstore.Images
 	log     *slog.Logger
 
-	ctx  context.Context // ends with Stop
+	ctx  context.Context // canceled by Stop
 	stop context.CancelFunc
-	work sync.WaitGroup // goroutines that write and fetch
+	work sync.WaitGroup // goroutines that write or fetch snapshots
 
-	fetch *fetch // in progress, or waiting for Install; owned by the group loop
+	fetch *fetch // in progress or waiting for Install; owned by the group's loop
 
 	mu       sync.Mutex // guards all following fields
 	byMarker map[uint64]*snapshot
-	first    *snapshot // see Hold
+	first    *snapshot // see Pin
 	ended    bool
 }
 
-// New returns the snapshots of a group. It takes over saved, the snapshots in the store of this member, which
-// may be nil. m is nil if the machine is no [Snapshotter].
+// New returns the Snapshots of a group. It takes ownership of the snapshots in saved, which may be nil. m is nil if the
+// state machine is not a [Snapshotter].
 func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, log *slog.Logger, saved *Saved) *Snapshots {
 	s := &Snapshots{driver: d, group: group, machine: m, store: store, log: log}
 	s.ctx, s.stop = context.WithCancel(context.Background())
@@ -137,10 +137,10 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, log *slog.
 	return s
 }
 
-// Stop cancels all writing and fetching. It does not wait.
+// Stop cancels all writes and fetches without waiting for them.
 func (s *Snapshots) Stop() { s.stop() }
 
-// End is Stop, and releases all snapshots. Those in a durable store remain there.
+// Close calls Stop and releases all snapshots. Snapshots in a durable store are not deleted.
 func (s *Snapshots) End() {
 	s.stop()
 	s.mu.Lock()
@@ -155,5 +155,5 @@ func (s *Snapshots) End() {
 	}
 }
 
-// Wait waits until all writing and fetching has ended. No new operation may start meanwhile.
+// Wait waits for all writes and fetches to finish. No new operation may start during the call.
 func (s *Snapshots) Wait() { s.work.Wait() }

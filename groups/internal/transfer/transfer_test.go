@@ -17,13 +17,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// mark is the first marker of the tests.
+// firstMarker returns a marker with ID 1.
 func mark(index uint64) *core.Marker {
 	return &core.Marker{ID: 1, Index: index, Chunk: 1 << 20, State: []byte("engine")}
 }
 
-// A state that two members have written out arrives at a third one, whether they keep it as bytes or write it out
-// again. The third serves it in turn if its store lasts.
+// A third member fetches a snapshot from two members, whether they store it or rewrite it from a view. The third member
+// then serves the snapshot itself, because its store is durable.
 func TestFetch(t *testing.T) {
 	t.Parallel()
 	for name, size := range map[string]int{"small": 100, "large": keptBytes + 5<<20 + 17} {
@@ -42,24 +42,24 @@ func TestFetch(t *testing.T) {
 				for i, m := range []*testMember{c, d} {
 					order := core.Fetch{ID: uint64(i + 5), Index: 7, Root: written.Root}
 					if !m.snapshots.Fetch(order) {
-						t.Fatal("nothing is fetched")
+						t.Fatal("the fetch did not start")
 					}
 					ev := m.event(t, Fetched)
 					if ev.Err != nil || string(ev.State) != "engine" || ev.ID != order.ID || ev.Size != int64(size) || ev.Sources == 0 {
 						t.Fatalf("%+v", ev)
 					}
 					if m.snapshots.Prepared(&core.Install{Fetch: 99}) != nil {
-						t.Error("another fetch is prepared")
+						t.Error("Prepared returned a result for an unknown fetch")
 					}
 					in := &core.Install{Fetch: order.ID, UserIndex: 3, Marker: 1}
 					if m == d {
-						in.Marker = 0 // as the engine does for a store that does not last
+						in.Marker = 0 // as the engine does for an in-memory store
 					}
 					if err := m.snapshots.Install(m.snapshots.Prepared(in), in.UserIndex); err != nil {
 						t.Fatal(err)
 					}
 					if string(m.state) != state {
-						t.Errorf("%d bytes arrived, not those of the state", len(m.state))
+						t.Errorf("the %d fetched bytes differ from the state", len(m.state))
 					}
 					if m.snapshots.Install(m.snapshots.Prepared(in), in.UserIndex) == nil {
 						t.Error("installed twice")
@@ -73,7 +73,7 @@ func TestFetch(t *testing.T) {
 	}
 }
 
-// A fetch ends with the reason why it cannot succeed, and says whether this member is to blame.
+// A failed fetch reports its cause, and whether this member or its sources failed.
 func TestFetchFails(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
@@ -81,10 +81,10 @@ func TestFetchFails(t *testing.T) {
 		text     string
 		unserved bool
 	}{
-		"refused":      {func(source, _ *testMember) { source.refuses = true }, "refuses", true},
-		"dropped":      {func(source, _ *testMember) { source.snapshots.Drop(1) }, "does not have the state", true},
-		"cannot read":  {func(_, m *testMember) { m.fail = errors.New("unreadable") }, "the machine's Restore: panic: unreadable", false},
-		"member ended": {func(source, _ *testMember) { source.snapshots.End() }, "does not have the state", true},
+		"rejected":      {func(source, _ *testMember) { source.refuses = true }, "rejected the request", true},
+		"dropped":       {func(source, _ *testMember) { source.snapshots.Drop(1) }, "does not have the state", true},
+		"cannot read":   {func(_, m *testMember) { m.fail = errors.New("unreadable") }, "the state machine's Restore: panic: unreadable", false},
+		"source closed": {func(source, _ *testMember) { source.snapshots.End() }, "does not have the state", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
@@ -103,8 +103,7 @@ func TestFetchFails(t *testing.T) {
 	}
 }
 
-// A snapshot of an earlier history that is dropped late does not take the one along that the present history has at the
-// same raft index.
+// Dropping a snapshot of an earlier history does not delete the current history's snapshot at the same raft index.
 func TestSameIndexInAnotherHistory(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		store := lasting{memory(t)}
@@ -129,7 +128,7 @@ func TestSameIndexInAnotherHistory(t *testing.T) {
 	})
 }
 
-// A machine that cannot write out its state is reported, and takes nothing along.
+// A state machine that cannot take a snapshot is reported, and no view is leaked.
 func TestTakeFails(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		m := w.member("state", memory(t))
@@ -150,14 +149,14 @@ func TestTakeFails(t *testing.T) {
 	})
 }
 
-// The state at the end of a history can be read until it is given up, and a read that has begun then ends in order.
+// WriteTo waits for the final state of a history, which is readable until it is dropped.
 func TestFinalState(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		m := w.member("the end", memory(t))
 		final := m.snapshots.Final()
 		time.AfterFunc(time.Second, final.Take)
 		var got strings.Builder
-		if _, err := final.WriteTo(&got); err != nil || got.String() != "the end" { // it waits
+		if _, err := final.WriteTo(&got); err != nil || got.String() != "the end" { // blocks until Capture
 			t.Errorf("%q, %v", got.String(), err)
 		}
 		final.Drop()
@@ -167,8 +166,8 @@ func TestFinalState(t *testing.T) {
 	})
 }
 
-// What a member has written is there in its next life, also if the engine drops it before the machine has read it. What
-// is damaged is deleted.
+// A snapshot survives a restart, even if the engine drops it before the state machine has read it. Damaged snapshots
+// are deleted.
 func TestSaved(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		store := lasting{memory(t)}
@@ -212,12 +211,13 @@ func TestSaved(t *testing.T) {
 	})
 }
 
-// A fetched state does not stay in the store if the engine gives it up, whether the machine has it by then or not.
+// A fetched snapshot is deleted from the store when the engine abandons it, before or after it is prepared for
+// installation.
 func TestFetchedInVain(t *testing.T) {
 	t.Parallel()
 	for name, giveUp := range map[string]func(*Snapshots){
 		"before it is installed": func(s *Snapshots) { s.Fetch(core.Fetch{}) },
-		"while the machine lags": func(s *Snapshots) {
+		"while the applier lags": func(s *Snapshots) {
 			in := &core.Install{Fetch: 5, UserIndex: 3, Marker: 1}
 			p := s.Prepared(in)
 			s.Drop(in.Marker)

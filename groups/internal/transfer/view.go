@@ -13,10 +13,10 @@ type View interface {
 	Release()
 }
 
-// errNoView reports a machine that returned neither a view nor an error.
-var errNoView = errors.New("groups: the machine's Snapshot returned no view")
+// errNoView reports a state machine that returned neither a view nor an error.
+var errNoView = errors.New("groups: the state machine's Snapshot returned no view")
 
-// view returns a view of the machine. The applier calls it.
+// view returns a view of the state machine. The applier calls it.
 func (s *Snapshots) view() (v View, err error) {
 	if s.machine == nil {
 		return nil, ErrNotSnapshotter
@@ -33,7 +33,7 @@ func (s *Snapshots) view() (v View, err error) {
 // release releases a view.
 func (s *Snapshots) release(v View) { _ = s.driver.Contain(v.Release) }
 
-// WriteView writes a view to w until ctx ends. contain is [Driver.Contain].
+// WriteView writes a view to w, and fails once ctx is done. guard is [Driver.Guard].
 func WriteView(ctx context.Context, contain func(func()) error, v View, w io.Writer) (err error) {
 	if p := contain(func() { _, err = v.WriteTo(guardedWriter{ctx, w}) }); p != nil {
 		err = p
@@ -44,7 +44,7 @@ func WriteView(ctx context.Context, contain func(func()) error, v View, w io.Wri
 	return nil
 }
 
-// guardedWriter fails when its context has ended, which stops a view that is being written.
+// contextWriter fails once its context is done, which interrupts a view's WriteTo.
 type guardedWriter struct {
 	ctx context.Context
 	to  io.Writer

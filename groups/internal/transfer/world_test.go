@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
 var group = id.Of("group")
 
-// contain is what a driver does about panics of the program.
+// guard converts a panic into an error, as a driver does.
 func contain(call func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -37,7 +37,7 @@ func contain(call func()) (err error) {
 	return nil
 }
 
-// world is members that have no engines, on a simulated network in virtual time.
+// world is a simulated network in virtual time whose members have no engines.
 type world struct {
 	*testing.T
 	*simnet.Fabric
@@ -50,7 +50,7 @@ func inWorld(t *testing.T, fn func(*testing.T, *world)) {
 	synctest.Test(t, func(t *testing.T) { fn(t, &world{T: t, Fabric: simnet.New(simnet.Options{})}) })
 }
 
-// testMember is a driver whose machine has a text as its state.
+// testMember is a Driver and a Snapshotter whose state is a byte string.
 type testMember struct {
 	host      transport.Host
 	snapshots *Snapshots
@@ -58,10 +58,10 @@ type testMember struct {
 	events    chan Event
 
 	state    []byte
-	fail     error // of View and Prepare
+	fail     error // if set, View and Prepare fail
 	views    atomic.Int64
 	released atomic.Int64
-	refuses  bool // the others are not bonded
+	refuses  bool // treat all peers as unbonded
 	sent     atomic.Int64
 }
 
@@ -118,7 +118,7 @@ func (m *testMember) Open(ctx context.Context, peer id.PeerID) (transport.Stream
 }
 
 func (m *testMember) Begin(_ context.Context, restored io.Reader) (*Beginning, error) {
-	return nil, errors.New("no state to begin with")
+	return nil, errors.New("no initial state")
 }
 
 func (m *testMember) View() (View, error) {
@@ -149,7 +149,7 @@ func (m *testMember) Prepare(r io.Reader) (any, error) {
 
 func (m *testMember) Install(state any, _ core.Index) { m.state = state.([]byte) }
 
-// event returns the next event that is not about progress.
+// event returns the next event of the wanted kind. It skips Progress and Used events.
 func (m *testMember) event(t *testing.T, want EventKind) Event {
 	t.Helper()
 	for {
@@ -172,7 +172,7 @@ func memory(t *testing.T) logstore.Images {
 	return log.Images()
 }
 
-// lasting is a store in memory that says that its images outlive the process.
+// durableImages is an in-memory snapshot store that claims to be durable.
 type lasting struct{ logstore.Images }
 
 func (lasting) Lasting() bool { return true }

@@ -11,23 +11,24 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// keptBytes is the maximum size of a snapshot that is stored in memory. A larger one is written again for each member that
-// fetches it: memory for three copies of 1 GiB made a join ten times as long, most of it page faults.
+// maxInMemorySnapshot is the size in bytes of the largest snapshot that is stored in memory. A larger snapshot is
+// rewritten for each member that fetches it. Storing three copies of 1 GiB made a join ten times slower, mostly because
+// of page faults.
 const keptBytes = 8 << 20
 
-// newName returns the name of a snapshot in the store. That may still get one of an earlier history at the same raft
-// index, so it is not that.
+// newName returns a random name for a snapshot in the store. The raft index is not unique, because a snapshot of an
+// earlier history may have the same index.
 func newName() uint64 { return max(rand.Uint64(), Backup+1) }
 
-// Take takes a view of the machine for a marker and writes the snapshot in the background. [Written] reports
-// its end. The applier calls Take.
+// Take takes a view of the state machine for a marker and writes the snapshot in the background. A [Written] event
+// reports the result. The applier calls Take.
 func (s *Snapshots) Take(m *core.Marker) {
 	if s.machine == nil || s.ctx.Err() != nil {
 		return
 	}
 	view, err := s.view()
 	if err != nil {
-		s.driver.Tell(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the machine's Snapshot: %w", err)})
+		s.driver.Tell(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the state machine's Snapshot: %w", err)})
 		return
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -54,8 +55,7 @@ func (s *Snapshots) Take(m *core.Marker) {
 	})
 }
 
-// write writes the snapshot of a view. If the snapshot is too large to be stored, it keeps the view and
-// returns true.
+// write writes the snapshot of a view. If the snapshot is too large to store, write keeps the view and returns true.
 func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view View) (kept bool, err error) {
 	w, err := s.store.Create(x.index)
 	if err != nil {
@@ -101,10 +101,10 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 	return view != nil, nil
 }
 
-// boundedWriter writes to a snapshot until that is too large, and then discards everything.
+// boundedWriter writes a snapshot until it exceeds a limit, and then discards all of it.
 type boundedWriter struct {
 	to   logstore.ImageWriter
-	most int // bytes; zero: there is no limit
+	most int // in bytes; zero means no limit
 	size int
 	full bool
 }
