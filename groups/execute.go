@@ -81,10 +81,10 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 	}
 	switch consistency {
 	case Weak:
-		if err := g.host.End(); err != nil {
+		if err := g.host.Err(); err != nil {
 			return none, notApplied(op, err)
 		}
-		res, err := g.adapter.query(ctx, g.host.Over(), q)
+		res, err := g.adapter.query(ctx, g.host.Done(), q)
 		if err != nil {
 			return none, g.queryWaitError(op, err)
 		}
@@ -93,7 +93,7 @@ func (g *Group[C, Q, R]) Query(ctx context.Context, q Q, consistency Consistency
 		if !g.host.Traces(ctx) {
 			return g.strongQuery(ctx, op, q, nil)
 		}
-		span := g.host.Begin(ctx, "query", 0)
+		span := g.host.StartSpan(ctx, "query", 0)
 		res, err := g.strongQuery(ctx, op, q, span)
 		span.End(spanOutcome(err), err)
 		return res, err
@@ -111,7 +111,7 @@ func (g *Group[C, Q, R]) strongQuery(ctx context.Context, op string, q Q, span *
 		}
 		// The read index is valid only for the state machine that was current when it was confirmed. If the member was
 		// reset since then, by a merge or a removal, it needs a new read index.
-		res, ok, err := g.adapter.querySince(ctx, g.host.Over(), resets, q)
+		res, ok, err := g.adapter.querySince(ctx, g.host.Done(), resets, q)
 		if err != nil {
 			return none, g.queryWaitError(op, err)
 		}
@@ -126,7 +126,7 @@ func (g *Group[C, Q, R]) strongQuery(ctx context.Context, op string, q Q, span *
 
 // queryWaitError returns the error for a query that stopped waiting for the state machine because of cause.
 func (g *Group[C, Q, R]) queryWaitError(op string, cause error) error {
-	if end := g.host.End(); end != nil && sentinel.IsExactly(cause, ErrClosed) {
+	if end := g.host.Err(); end != nil && sentinel.IsExactly(cause, ErrClosed) {
 		cause = end
 	}
 	return g.annotateError(notApplied(op, cause))
@@ -136,7 +136,7 @@ func (g *Group[C, Q, R]) queryWaitError(op string, cause error) error {
 func (g *Group[C, Q, R]) awaitReadIndex(ctx context.Context, op string, span *host.Span) error {
 	r := g.pools.getRead()
 	r.Span = span
-	reusable, err := g.host.Await(ctx, r)
+	reusable, err := g.host.AwaitRead(ctx, r)
 	if reusable {
 		g.pools.reads.Put(r)
 	}
@@ -159,10 +159,10 @@ func (g *Group[C, Q, R]) annotateError(err error) error {
 	if errors.Is(e.cause, ErrStuck) {
 		return err // the cause already has the reason
 	}
-	if s := g.host.State(); !s.Online && s.Ended == nil && s.Reason != "" {
-		e.note = g.host.Why(s)
+	if s := g.host.State(); !s.Online && s.Err == nil && s.Reason != "" {
+		e.note = g.host.OfflineReason(s)
 	} else {
-		e.note = g.host.Slow(s)
+		e.note = g.host.DescribeSlowCalls(s)
 	}
 	return e
 }

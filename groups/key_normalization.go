@@ -14,7 +14,7 @@ func (o *options) keepSpelling(service *host.Service, key Key, signature id.ID) 
 	if unnormalized.IsZero() {
 		return key, nil
 	}
-	separate, err := service.StoredApart(o.storage, o.name, deriveGroupID(Key{secret: unnormalized}, signature, origin.validators), o.groupID(key, signature))
+	separate, err := service.KeepsTypedID(o.storage, o.name, deriveGroupID(Key{secret: unnormalized}, signature, origin.validators), o.groupID(key, signature))
 	if !separate {
 		return key, err
 	}

@@ -70,7 +70,7 @@ func panicAttrs(cause error) (attrs []any) {
 }
 
 // Blame implements host.Machine.
-func (a *adapter[C, Q, R]) Blame(failure error, items []core.Item) core.Index {
+func (a *adapter[C, Q, R]) LocatePanic(failure error, items []core.Item) core.Index {
 	index, count, command := a.panickedCommand(items)
 	if p, ok := errors.AsType[*PanicError](failure); ok {
 		p.Index, p.Count, p.Command = Index(index), count, command

@@ -70,7 +70,7 @@ func (g *Group[C, Q, R]) Configure(ctx context.Context, opts ...Option) error {
 	}
 	w := o.requestedPolicy()
 	if all := w.ApplyTo(core.Policy{Expect: 1, MaxVoters: 1}); !all.Valid() {
-		return notApplied(op, fmt.Errorf("%s: out of range", host.PolicyText(w.Policy, w.Parts)))
+		return notApplied(op, fmt.Errorf("%s: out of range", host.FormatPolicy(w.Policy, w.Parts)))
 	}
 	if o.forkAfter != 0 && o.forkAfter < g.consensus.ElectionTimeout {
 		return notApplied(op, fmt.Errorf("AvailabilityFirst: %v is less than the election timeout, %v", o.forkAfter, g.consensus.ElectionTimeout))
@@ -102,7 +102,7 @@ func (o *options) ignoredOptions(first *options) []string {
 	}
 	w, had := o.requestedPolicy(), first.requestedPolicy()
 	if parts := w.Diff(had.Policy); parts != 0 {
-		out = append(out, host.PolicyText(w.Policy, parts))
+		out = append(out, host.FormatPolicy(w.Policy, parts))
 	}
 	for _, name := range o.local {
 		switch name {

@@ -129,8 +129,8 @@ func (g *Group[C, Q, R]) fenceAndBackup(ctx context.Context) (io.ReadCloser, err
 	fenceCtx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	err := g.host.Fence(fenceCtx)
 	cancel()
-	if s := g.host.State(); err != nil && ctx.Err() == nil && s.Ended == nil {
-		return nil, fmt.Errorf("the earlier group is offline: %s", g.host.Why(s))
+	if s := g.host.State(); err != nil && ctx.Err() == nil && s.Err == nil {
+		return nil, fmt.Errorf("the earlier group is offline: %s", g.host.OfflineReason(s))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("groups: fence the earlier group: %w", err)

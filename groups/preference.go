@@ -60,7 +60,7 @@ func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(p)}); err != nil {
+	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(p)}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil

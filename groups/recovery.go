@@ -20,7 +20,7 @@ func (g *Group[C, Q, R]) LeadershipTransfer(ctx context.Context, to PeerID) erro
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
+	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestTransfer, Peer: to}); err != nil {
 		return fmt.Errorf("%s to %s: %w", op, g.host.Names().Describe(to), err)
 	}
 	return nil
@@ -99,7 +99,7 @@ func (g *Group[C, Q, R]) RecoveryPlan(ctx context.Context) (Plan, error) {
 	if err := g.checkUsable(ctx); err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
-	p, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestPlan})
+	p, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestPlan})
 	if err != nil {
 		return Plan{}, fmt.Errorf("%s: %w", op, err)
 	}
@@ -132,7 +132,7 @@ func (g *Group[C, Q, R]) Recover(ctx context.Context, p Plan) error {
 	if p.plan == nil {
 		return fmt.Errorf("%s: the plan was not returned by RecoveryPlan", op)
 	}
-	if _, err := g.host.Ask(ctx, g.done, &core.Request{Kind: core.RequestRecover, Plan: p.plan}); err != nil {
+	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestRecover, Plan: p.plan}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil
@@ -145,7 +145,7 @@ func survivor(s core.Survivor) Survivor {
 func missing(g *host.Group, all []core.Missing) []Missing {
 	var out []Missing
 	refused := make(map[PeerID]string)
-	for _, r := range g.Refusals() {
+	for _, r := range g.Rejections() {
 		refused[r.Peer] = r.String()
 	}
 	for _, m := range all {

@@ -65,7 +65,7 @@ func (bytesView) Release() {}
 func (a *adapter[C, Q, R]) View() (transfer.View, error) {
 	a.mu.lock() // Snapshot may modify the state to mark it as copy-on-write
 	defer a.mu.unlock()
-	a.call.Set(host.Viewing, core.Index(a.index))
+	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()
 	return a.machine.(Snapshotter).Snapshot()
 }

@@ -433,11 +433,11 @@ func TestSnapshotsRequireBond(t *testing.T) {
 	}
 	ask := func(s transport.Stream, group id.ID) {
 		t.Helper()
-		if _, err := s.Write(frame(wirefmt.Append(nil, &snap.Question{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
+		if _, err := s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{Group: group, Root: id.Random(), Request: snap.Request{Manifest: true}}))); err != nil {
 			t.Fatal(err)
 		}
 		got := make([]byte, 5)
-		if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, []byte{0, 0, 0, 1, byte(snap.Refused)}) {
+		if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, []byte{0, 0, 0, 1, byte(snap.StatusRejected)}) {
 			t.Fatalf("response %v, %v", got, err)
 		}
 	}
@@ -461,7 +461,7 @@ func TestSnapshotsRequireBond(t *testing.T) {
 	refused := 0
 	for range 12 {
 		s := open()
-		s.Write(frame(wirefmt.Append(nil, &snap.Question{})))
+		s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{})))
 		if _, err := io.ReadFull(s, make([]byte, 5)); err != nil {
 			refused++
 		}

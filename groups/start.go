@@ -60,7 +60,7 @@ func StartFrom(s Source) Option {
 
 // restorable is an adapter without its type parameters. Its state machine is a [Snapshotter].
 type restorable interface {
-	host.Machine
+	host.StateMachine
 	View() (transfer.View, error)
 
 	// bind sets the ids that the state machine receives in its ApplyContext, and returns the state machine.
@@ -69,8 +69,8 @@ type restorable interface {
 
 // initialStateLoader returns the function that package host calls to load the initial state of a history. The function
 // prefers a backup written by RestoreStore, if restored is not nil, over start.
-func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.Beginning, error) {
-	return func(ctx context.Context, restored io.Reader) (*transfer.Beginning, error) {
+func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.InitialState, error) {
+	return func(ctx context.Context, restored io.Reader) (*transfer.InitialState, error) {
 		if restored != nil {
 			return readBackup(ctx, restored, newRestorable(), own)
 		}
@@ -88,7 +88,7 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 }
 
 // readBackup restores a backup into a, applies its commands, and returns a view of the resulting state.
-func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (*transfer.Beginning, error) {
+func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (*transfer.InitialState, error) {
 	in, err := backup.NewReader(contextReader{ctx, from})
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 	if view == nil {
 		return nil, errors.New("the machine's Snapshot returned no view")
 	}
-	return &transfer.Beginning{View: view, ID: h.ID, Index: in.Last(), Time: latest}, nil
+	return &transfer.InitialState{View: view, ID: h.ID, Index: in.Last(), Time: latest}, nil
 }
 
 // checkReplay returns an error if this program's state machine must not apply the commands in a backup.

@@ -213,7 +213,7 @@ func (g *Group[C, Q, R]) Status() Status {
 	s := g.host.State()
 	next := g.host.NextType(s)
 	st := Status{
-		role:      g.host.RoleText(s),
+		role:      g.host.RoleName(s),
 		names:     g.host.Names(),
 		Group:     g.host.ID(),
 		Name:      g.host.Name(),
@@ -224,14 +224,14 @@ func (g *Group[C, Q, R]) Status() Status {
 		Online:    s.Online,
 		Replaced:  s.Fenced,
 		Ready:     g.host.Ready(s),
-		Reason:    g.host.Why(s),
+		Reason:    g.host.OfflineReason(s),
 		Since:     g.host.Time(s.Since),
 		Committed: g.Committed(),
 		Policy:    policyOf(&s.Policy),
 		Voters:    s.Voters,
 		Members:   members(g.host, s, next),
 		Bonds:     wantBonds(g.host, s),
-		Failed:    s.Ended,
+		Failed:    s.Err,
 		History:   host.HistoryName(s.HistoryID),
 		Lineage:   lineage(s.Absorbed, &s.Ancestry),
 		Conflicts: s.ConflictNames(),
@@ -245,7 +245,7 @@ func (g *Group[C, Q, R]) Status() Status {
 	}
 	st.LogEntries, st.LogBytes = int(s.LogLast+1-s.LogFirst), s.LogBytes
 	st.LogCut = s.LogCompacted
-	for _, r := range g.host.Refusals() {
+	for _, r := range g.host.Rejections() {
 		st.Refused = append(st.Refused, Refusal{Peer: r.Peer, Reason: r.String(), Since: r.Since, Retry: r.NextAttempt})
 	}
 	return st
@@ -264,7 +264,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 			Reachable:  m.Reachable,
 			LastSeen:   g.Time(m.LastSeen),
 			Stalled:    g.Time(m.Stalled),
-			Outdated:   g.Lacks(s, m.Peer, next) != "",
+			Outdated:   g.UpgradeBlocker(s, m.Peer, next) != "",
 		})
 	}
 	return out

@@ -36,13 +36,13 @@ func (w *When) wait(ctx context.Context, what string, ok func(*host.State) bool)
 
 // waitError returns the error of a failed wait, annotated with the relevant details of state s.
 func (w *When) waitError(what string, err error, s *host.State) error {
-	if s != nil && s.Online && len(s.Slow) > 0 {
-		return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Slow(s))
+	if s != nil && s.Online && len(s.SlowCalls) > 0 {
+		return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.DescribeSlowCalls(s))
 	}
-	if sentinel.IsExactly(err, ErrClosed) || s == nil || s.Ended != nil || s.Online {
+	if sentinel.IsExactly(err, ErrClosed) || s == nil || s.Err != nil || s.Online {
 		return fmt.Errorf("groups: wait until %s: %w", what, err)
 	}
-	return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.Why(s))
+	return fmt.Errorf("groups: wait until %s: %w (%s)", what, err, w.host.OfflineReason(s))
 }
 
 // Online waits until this member accepts commands: there is a leader, and this member has received all entries that the
@@ -65,7 +65,7 @@ func (w *When) Offline(ctx context.Context) error {
 // and be restarted.
 func (w *When) Failed(ctx context.Context) error {
 	s, err := w.host.WaitState(ctx, w.done, func(*host.State) bool { return false })
-	if s.Ended != nil && !sentinel.IsExactly(s.Ended, ErrClosed) {
+	if s.Err != nil && !sentinel.IsExactly(s.Err, ErrClosed) {
 		return nil
 	}
 	return w.waitError("the group fails", err, s)
@@ -157,7 +157,7 @@ func (w Watch) Reverted(ctx context.Context) (Index, error) {
 }
 
 func (w Watch) waitMoved(ctx context.Context, what string, forward bool) (Index, error) {
-	err := w.when.host.WaitMoved(ctx, w.when.done, w.from, w.reverted, forward)
+	err := w.when.host.WaitIndexChange(ctx, w.when.done, w.from, w.reverted, forward)
 	if err != nil {
 		return 0, w.when.waitError(what, err, w.when.host.State())
 	}

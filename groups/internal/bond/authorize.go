@@ -15,21 +15,21 @@ import (
 func (m *Mesh) checkTickets(check func(context.Context) bool) {
 	m.wg.Go(func() {
 		if check(m.ctx) {
-			m.nudge()
+			m.wake()
 		}
 	})
 }
 
 // OwnTicketPending reports whether the group's validators have yet to decide on this node's ticket.
-func (m *Mesh) Judging(group id.ID) bool {
+func (m *Mesh) OwnTicketPending(group id.ID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l := m.locals[group]
-	return l != nil && l.admission != nil && !l.decided
+	l := m.groups[group]
+	return l != nil && l.admission != nil && !l.ownTicketDecided
 }
 
 // admitLocked applies the current verdicts on all listed peers, and reports the verdict on this node to the sink.
-func (m *Mesh) admitLocked(l *local, now time.Time) {
+func (m *Mesh) admitLocked(l *localGroup, now time.Time) {
 	if l.admission == nil {
 		return
 	}
@@ -44,18 +44,18 @@ func (m *Mesh) admitLocked(l *local, now time.Time) {
 	if v.Decision == admission.Pending {
 		return
 	}
-	l.decided = true
-	if refusal := describe(v.Reason); refusal != l.judged {
-		l.judged = refusal
-		l.Sink.Judged(refusal)
+	l.ownTicketDecided = true
+	if rejection := truncateReason(v.Reason); rejection != l.ownRejection {
+		l.ownRejection = rejection
+		l.Sink.OwnTicketChecked(rejection)
 	}
 }
 
 // admitPeerLocked responds to a hello that was waiting for a verdict on the peer, and closes the bond if the peer is no
 // longer allowed.
-func (m *Mesh) admitPeerLocked(l *local, e discovery.PeerInfo, now time.Time) {
+func (m *Mesh) admitPeerLocked(l *localGroup, e discovery.PeerInfo, now time.Time) {
 	v := l.admission.Judge(e, now)
-	if r := l.refused[e.ID()]; v.Decision == admission.Allowed && r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote {
+	if r := l.rejected[e.ID()]; v.Decision == admission.Allowed && r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote {
 		r.NextAttempt = time.Time{} // the cause of the rejection is gone
 	}
 	x, ok := m.links.Get(e.ID())
@@ -69,31 +69,31 @@ func (m *Mesh) admitPeerLocked(l *local, e discovery.PeerInfo, now time.Time) {
 	switch {
 	case v.Decision == admission.Allowed:
 		if waits {
-			m.answerLocked(l, x, hello)
+			m.sendProofLocked(l, x, hello)
 		}
 	case x.bonds[l.Group] != nil, waits && v.Decision == admission.Denied:
-		m.refuseLocked(l, x, link.CodeGroupNotAllowed, v.Reason)
+		m.rejectLocked(l, x, link.CodeGroupNotAllowed, v.Reason)
 	}
 }
 
 // unlistLocked closes the bond to a peer whose entry no longer lists the group. It does nothing if the group has no
 // validators.
-func (m *Mesh) unlistLocked(l *local, who id.PeerID) {
-	if b := m.bondLocked(l, who); l.admission != nil && b != nil {
-		m.refuseLocked(l, b.mux, link.CodeGroupNotAllowed, "the peer no longer lists the group")
+func (m *Mesh) unlistLocked(l *localGroup, peer id.PeerID) {
+	if b := m.bondLocked(l, peer); l.admission != nil && b != nil {
+		m.rejectLocked(l, b.mux, link.CodeGroupNotAllowed, "the peer no longer lists the group")
 	}
 }
 
 // denialsLocked returns the listed peers whose tickets are not accepted. They may have no recorded rejection, because
 // no handshake starts if both sides deny each other.
-func (l *local) denialsLocked(now time.Time) (out []PeerRefusal) {
+func (l *localGroup) denialsLocked(now time.Time) (out []PeerRejection) {
 	if l.admission == nil {
 		return nil
 	}
 	for _, e := range l.listed {
 		if v := l.admission.Judge(e, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
-			r := Refusal{Code: link.CodeGroupNotAllowed, Reason: describe(v.Reason)}
-			out = append(out, PeerRefusal{Refusal: r, Peer: e.ID(), State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
+			r := Rejection{Code: link.CodeGroupNotAllowed, Reason: truncateReason(v.Reason)}
+			out = append(out, PeerRejection{Rejection: r, Peer: e.ID(), State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
 		}
 	}
 	return out

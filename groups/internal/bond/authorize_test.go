@@ -16,29 +16,29 @@ import (
 // issuer issues test tickets. Its validator panics on a ticket whose data is panicTicket.
 type issuer struct{ tickettest.Issuer }
 
-const panics = "panic"
+const panicTicket = "panic"
 
 func (i issuer) Validate(ctx context.Context, data []byte, s tickets.Subject) (tickets.Expiration, error) {
-	if string(data) == panics {
+	if string(data) == panicTicket {
 		panic("validator")
 	}
 	return i.Issuer.Validate(ctx, data, s)
 }
 
-var office = issuer{tickettest.New("bond test")}
+var testIssuer = issuer{tickettest.New("bond test")}
 
-func needTicket(l *Local) { l.Validators = []tickets.Validator{office} }
+func needTicket(l *GroupConfig) { l.Validators = []tickets.Validator{testIssuer} }
 
 // permit lists the node in the group with a ticket that expires after ttl.
-func (n *testNode) permit(group id.ID, life time.Duration) {
-	n.list(group, must(office.Issue(n.host.ID(), life)))
+func (n *testNode) permit(group id.ID, ttl time.Duration) {
+	n.list(group, must(testIssuer.Issue(n.host.ID(), ttl)))
 }
 
 // ownRejection returns the reason that was last passed to OwnTicketChecked.
-func told(s *testSink) string {
+func ownRejection(s *testSink) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.judged
+	return s.ownRejection
 }
 
 // Peers are bonded only while their tickets are accepted.
@@ -49,7 +49,7 @@ func TestTickets(t *testing.T) {
 		sinks := []*testSink{n0.join(g, needTicket), n1.join(g, needTicket), n2.join(g, needTicket), n3.join(g, needTicket)}
 		n0.permit(g, time.Hour)
 		n1.permit(g, time.Hour)
-		n3.list(g, tickets.Ticket{Class: office.Class(), Data: []byte(panics)})
+		n3.list(g, tickets.Ticket{Class: testIssuer.Class(), Data: []byte(panicTicket)})
 		w.within(5*time.Second, "the two nodes with tickets are bonded", bonded(sinks[0], sinks[1]))
 		time.Sleep(30 * time.Second)
 		for i, s := range sinks {
@@ -59,7 +59,7 @@ func TestTickets(t *testing.T) {
 			}
 		}
 		var reasons []string
-		for _, r := range n0.mesh.Refusals(g) {
+		for _, r := range n0.mesh.Rejections(g) {
 			reasons = append(reasons, r.String())
 			if r.Code != link.CodeGroupNotAllowed {
 				t.Errorf("rejection: %v", r)
@@ -70,10 +70,10 @@ func TestTickets(t *testing.T) {
 		}
 
 		// A node may have been checked before it had a ticket, so only the latest verdict counts.
-		if got := told(sinks[0]); got != "" {
+		if got := ownRejection(sinks[0]); got != "" {
 			t.Errorf("a node with a valid ticket got the rejection %q", got)
 		}
-		if got := told(sinks[3]); !strings.Contains(got, "panicked") {
+		if got := ownRejection(sinks[3]); !strings.Contains(got, "panicked") {
 			t.Errorf("a node whose ticket causes a panic got the rejection %q", got)
 		}
 
@@ -84,7 +84,7 @@ func TestTickets(t *testing.T) {
 		// Removing the ticket closes the bonds.
 		n1.list(g)
 		w.within(5*time.Second, "the second node is rejected and has the reason", func() bool {
-			return strings.Contains(told(sinks[1]), "no valid ticket") && sinks[0].bond(n1) == nil && sinks[1].bond(n0) == nil && sinks[0].bond(n2) != nil
+			return strings.Contains(ownRejection(sinks[1]), "no valid ticket") && sinks[0].bond(n1) == nil && sinks[1].bond(n0) == nil && sinks[0].bond(n2) != nil
 		})
 	})
 }
@@ -107,10 +107,10 @@ func TestTicketExpiry(t *testing.T) {
 			t.Fatalf("renewed in time: %d bonds, %d ups, %d downs", up, ups, downs)
 		}
 		w.within(40*time.Second, "the bond closes when the ticket expires", func() bool { return s0.bond(n1) == nil })
-		w.within(time.Second, "the ticket's owner is notified", func() bool { return strings.Contains(told(s1), "has expired") })
+		w.within(time.Second, "the ticket's owner is notified", func() bool { return strings.Contains(ownRejection(s1), "has expired") })
 		n1.permit(g, time.Hour)
 		w.within(5*time.Second, "a new ticket restores the bond", bonded(s0, s1))
-		if got := told(s1); got != "" {
+		if got := ownRejection(s1); got != "" {
 			t.Errorf("the ticket's owner still has the rejection %q", got)
 		}
 	})

@@ -46,10 +46,10 @@ const (
 //     secret, and is sent only to peers of level 1 or higher.
 //   - close rejects or closes a bond.
 //   - pulses carries the heartbeats of idle groups, and pulsed carries their responses.
-type kind byte
+type frameKind byte
 
 const (
-	kindPreface kind = iota
+	kindPreface frameKind = iota
 	kindPing
 	kindHello
 	kindProof
@@ -66,11 +66,11 @@ type helloFrame struct {
 }
 
 type proofFrame struct {
-	channel  uint32
-	answers  handshake.Nonce
-	mac      handshake.Proof
-	commands Commands
-	beside   handshake.Proof // proof of the second secret; zero if there is none
+	channel   uint32
+	nonce     handshake.Nonce
+	mac       handshake.Proof
+	commands  Commands
+	secondMAC handshake.Proof // proof of the second secret; zero if there is none
 }
 
 type closeFrame struct {
@@ -110,13 +110,13 @@ func (f *helloFrame) append(dst []byte) []byte {
 // Fields implements [wirefmt.Message].
 func (f *proofFrame) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &f.channel)
-	c.Array(f.answers[:])
+	c.Array(f.nonce[:])
 	c.Array(f.mac[:])
 	c.Array(f.commands.Fingerprint[:])
 	c.Text(&f.commands.Codec, maxCodecName)
 	c.Text(&f.commands.Type, MaxType)
-	if !c.Writes() && c.Left() > 0 || f.beside != (handshake.Proof{}) {
-		c.Array(f.beside[:])
+	if !c.Writes() && c.Left() > 0 || f.secondMAC != (handshake.Proof{}) {
+		c.Array(f.secondMAC[:])
 	}
 }
 
@@ -154,7 +154,7 @@ func decodePreface(body []byte) error {
 
 // decodePing returns the level in a ping, and whether the ping has one. It ignores trailing bytes, which later versions
 // may add.
-func decodePing(body []byte) (level uint32, told bool, err error) {
+func decodePing(body []byte) (level uint32, hasLevel bool, err error) {
 	if len(body) == 0 {
 		return 0, false, nil
 	}

@@ -29,7 +29,7 @@ func decodeClose(b []byte) (f closeFrame, err error) {
 
 var (
 	sampleHello = helloFrame{group: id.Of("g"), channel: 300, nonce: handshake.Nonce{1, 2, 3}}
-	sampleProof = proofFrame{channel: 7, answers: handshake.Nonce{4}, mac: handshake.Proof{5}, commands: Commands{"postcard/1", id.Of("f"), "{A u8}"}}
+	sampleProof = proofFrame{channel: 7, nonce: handshake.Nonce{4}, mac: handshake.Proof{5}, commands: Commands{"postcard/1", id.Of("f"), "{A u8}"}}
 	sampleClose = closeFrame{group: id.Of("g"), code: link.CodeGroupInvalidProof, reason: "because"}
 )
 
@@ -52,7 +52,7 @@ func TestFramesRoundTrip(t *testing.T) {
 	}
 }
 
-func TestFramesRefuseBadInput(t *testing.T) {
+func TestFramesRejectBadInput(t *testing.T) {
 	t.Parallel()
 	long := sampleProof
 	long.commands.Codec = strings.Repeat("x", maxCodecName+1)
@@ -94,7 +94,7 @@ func FuzzFrames(f *testing.F) {
 			return
 		}
 		// A decoded frame must survive a round trip.
-		switch body := b[1:]; kind(b[0]) {
+		switch body := b[1:]; frameKind(b[0]) {
 		case kindHello:
 			if v, err := decodeHello(body); err == nil {
 				if w, err := decodeHello(v.append(nil)[1:]); err != nil || w != v {
@@ -121,7 +121,7 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-func TestPulseFramesRefuseBadInput(t *testing.T) {
+func TestPulseFramesRejectBadInput(t *testing.T) {
 	t.Parallel()
 	x := new(mux)
 	x.channels.Store(new([]*Bond))

@@ -26,19 +26,19 @@ import (
 
 // startHandshakesLocked starts a handshake for each group that the peer lists and that has no bond to it, unless the
 // bond is in backoff.
-func (m *Mesh) greetLocked(x *mux, now time.Time) {
-	for _, l := range m.locals {
-		if _, listed := l.listed.of(x.Peer); listed && m.wantsLocked(l, x.Peer, now) {
-			m.helloLocked(l, x)
+func (m *Mesh) startHandshakesLocked(x *mux, now time.Time) {
+	for _, l := range m.groups {
+		if _, listed := l.listed.find(x.Peer); listed && m.attemptDueLocked(l, x.Peer, now) {
+			m.sendHelloLocked(l, x)
 		}
 	}
 }
 
 // sendHelloLocked starts a handshake from this side.
-func (m *Mesh) helloLocked(l *local, x *mux) *Bond {
+func (m *Mesh) sendHelloLocked(l *localGroup, x *mux) *Bond {
 	b := &Bond{
 		mesh:  m,
-		local: l,
+		group: l,
 		mux:   x,
 		nonce: handshake.NewNonce(),
 		in:    x.channelLocked(l.Group),
@@ -53,19 +53,19 @@ func (m *Mesh) helloLocked(l *local, x *mux) *Bond {
 func (m *Mesh) onHello(x *mux, f helloFrame) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if x.gone {
+	if x.closed {
 		return
 	}
-	l := m.locals[f.group]
+	l := m.groups[f.group]
 	if l == nil {
 		x.Control((&closeFrame{group: f.group, code: link.CodeGroupNotFound}).append)
 		return
 	}
-	switch e, listed := l.listed.of(x.Peer); {
+	switch e, listed := l.listed.find(x.Peer); {
 	case l.admission == nil:
-		m.answerLocked(l, x, f)
+		m.sendProofLocked(l, x, f)
 	case !listed:
-		m.refuseLocked(l, x, link.CodeUnknownPeer, "the peer's entry does not list the group yet")
+		m.rejectLocked(l, x, link.CodeUnknownPeer, "the peer's entry does not list the group yet")
 	default:
 		x.waiting[l.Group] = f
 		m.admitPeerLocked(l, e, time.Now())
@@ -73,7 +73,7 @@ func (m *Mesh) onHello(x *mux, f helloFrame) {
 }
 
 // sendProofLocked responds to the hello of a peer whose tickets are accepted.
-func (m *Mesh) answerLocked(l *local, x *mux, f helloFrame) {
+func (m *Mesh) sendProofLocked(l *localGroup, x *mux, f helloFrame) {
 	b := x.bonds[l.Group]
 	if b != nil && b.isUp.Load() {
 		// The stream is ordered, so a new hello follows all frames of the old bond: the peer has restarted the bond.
@@ -81,16 +81,16 @@ func (m *Mesh) answerLocked(l *local, x *mux, f helloFrame) {
 		b = nil
 	}
 	if b == nil {
-		b = m.helloLocked(l, x)
+		b = m.sendHelloLocked(l, x)
 	}
-	b.greeted = true
+	b.helloReceived = true
 	b.peerNonce = f.nonce
 	b.out = f.channel
-	mac, beside := prove(m.env.Network, l, m.self, x.Peer, b.nonce, b.peerNonce)
-	if x.level.Load() == 0 && beside != (handshake.Proof{}) {
-		mac, beside = beside, handshake.Proof{} // a level 0 peer accepts only one proof and has the old secret
+	mac, secondMAC := prove(m.env.Network, l, m.self, x.Peer, b.nonce, b.peerNonce)
+	if x.level.Load() == 0 && secondMAC != (handshake.Proof{}) {
+		mac, secondMAC = secondMAC, handshake.Proof{} // a level 0 peer accepts only one proof and has the old secret
 	}
-	x.Control((&proofFrame{channel: f.channel, answers: b.peerNonce, mac: mac, commands: l.Commands, beside: beside}).append)
+	x.Control((&proofFrame{channel: f.channel, nonce: b.peerNonce, mac: mac, commands: l.Commands, secondMAC: secondMAC}).append)
 }
 
 // onProof handles a peer's proof.
@@ -98,34 +98,34 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b := x.bondAt(f.channel)
-	if x.gone || b == nil || !b.greeted || b.isUp.Load() || f.answers != b.nonce {
+	if x.closed || b == nil || !b.helloReceived || b.isUp.Load() || f.nonce != b.nonce {
 		return // outdated proof
 	}
-	l := b.local
+	l := b.group
 	if !verify(&f, m.env.Network, l, x.Peer, m.self, b.peerNonce, b.nonce) {
-		m.refuseLocked(l, x, link.CodeGroupInvalidProof, "the peer does not know the group key")
+		m.rejectLocked(l, x, link.CodeGroupInvalidProof, "the peer does not know the group key")
 		return
 	}
-	if err := l.fits(f.commands); err != nil {
-		m.refuseLocked(l, x, link.CodeGroupSchemaMismatch, err.Error())
+	if err := l.checkCommands(f.commands); err != nil {
+		m.rejectLocked(l, x, link.CodeGroupSchemaMismatch, err.Error())
 		return
 	}
-	b.theirs = f.commands
-	b.theirs.Type = unique.Make(b.theirs.Type).Value() // most members have the same type
+	b.peerCommands = f.commands
+	b.peerCommands.Type = unique.Make(b.peerCommands.Type).Value() // most members have the same type
 	b.level = int(x.level.Load())
-	delete(l.refused, x.Peer)
+	delete(l.rejected, x.Peer)
 	b.since = time.Now()
 	b.isUp.Store(true)
 	l.Sink.Up(b)
 }
 
 // checkCommands returns an error if another member's commands cannot share a log with this member's commands.
-func (l *Local) fits(theirs Commands) error {
+func (l *GroupConfig) checkCommands(theirs Commands) error {
 	switch {
 	case theirs == l.Commands:
 		return nil
-	case l.Fit != nil:
-		return l.Fit(theirs)
+	case l.CheckCommands != nil:
+		return l.CheckCommands(theirs)
 	default:
 		return fmt.Errorf("commands are %q with schema %s here and %q with schema %s there",
 			l.Codec, l.Fingerprint.Short(), theirs.Codec, theirs.Fingerprint.Short())
@@ -133,50 +133,50 @@ func (l *Local) fits(theirs Commands) error {
 }
 
 // rejectLocked closes the bond or handshake, if any, notifies the peer and records the rejection.
-func (m *Mesh) refuseLocked(l *local, x *mux, code link.Code, reason string) {
-	reason = describe(reason)
+func (m *Mesh) rejectLocked(l *localGroup, x *mux, code link.Code, reason string) {
+	reason = truncateReason(reason)
 	x.Control((&closeFrame{group: l.Group, code: code, reason: reason}).append)
 	if b := x.bonds[l.Group]; b != nil {
 		m.downLocked(b, true, reason)
 	}
-	m.holdAgainstLocked(l, x.Peer, Refusal{Code: code, Reason: reason})
+	m.recordRejectionLocked(l, x.Peer, Rejection{Code: code, Reason: reason})
 }
 
 // onClose handles a frame with which the peer rejects or closes a bond.
 func (m *Mesh) onClose(x *mux, f closeFrame) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l := m.locals[f.group]
-	if x.gone || l == nil {
+	l := m.groups[f.group]
+	if x.closed || l == nil {
 		return
 	}
 	delete(x.waiting, f.group)
-	r := Refusal{Code: f.code, Reason: f.reason, Remote: true}
+	r := Rejection{Code: f.code, Reason: f.reason, Remote: true}
 	if b := x.bonds[f.group]; b != nil {
 		m.downLocked(b, true, r.String())
 	}
-	m.holdAgainstLocked(l, x.Peer, r)
+	m.recordRejectionLocked(l, x.Peer, r)
 }
 
 // recordRejectionLocked records a rejection and reports it to the sink unless it is a repetition.
-func (m *Mesh) holdAgainstLocked(l *local, who id.PeerID, r Refusal) {
-	m.quiet = false
+func (m *Mesh) recordRejectionLocked(l *localGroup, peer id.PeerID, r Rejection) {
+	m.settled = false
 	now := time.Now()
-	if old := l.refused[who]; old != nil && old.Code == link.CodeGroupFailed && r.Code == link.CodeGroupNotFound {
-		r = old.Refusal // keep the more specific cause
+	if old := l.rejected[peer]; old != nil && old.Code == link.CodeGroupFailed && r.Code == link.CodeGroupNotFound {
+		r = old.Rejection // keep the more specific cause
 	}
-	held := remember(l.refused[who], who, r, now)
-	l.refused[who] = held
-	if held.report(now) {
-		l.Sink.Refused(who, r)
+	record := nextRejection(l.rejected[peer], peer, r, now)
+	l.rejected[peer] = record
+	if record.shouldReport(now) {
+		l.Sink.Rejected(peer, r)
 	}
 }
 
 // expireHandshakesLocked rejects the handshakes that have timed out.
-func (m *Mesh) timeoutsLocked(x *mux, now time.Time) {
+func (m *Mesh) expireHandshakesLocked(x *mux, now time.Time) {
 	for _, b := range x.bonds {
 		if !b.isUp.Load() && now.Sub(b.since) > handshakeTimeout {
-			m.refuseLocked(b.local, x, link.CodeGroupTimeout, "the handshake timed out")
+			m.rejectLocked(b.group, x, link.CodeGroupTimeout, "the handshake timed out")
 		}
 	}
 }

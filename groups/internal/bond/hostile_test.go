@@ -17,7 +17,7 @@ import (
 )
 
 // rawStream opens a stream to a node from a new peer, on which the test writes frames directly.
-func (w *world) stranger(to *testNode) transport.Stream {
+func (w *world) rawStream(to *testNode) transport.Stream {
 	w.Helper()
 	digest := id.Of(w.Name() + " stranger")
 	h, err := w.NewHost(transport.Config{Network: testNetwork, Key: ed25519.NewKeyFromSeed(digest[:])})
@@ -84,7 +84,7 @@ func TestHostileInput(t *testing.T) {
 				n0, n1 := w.node(), w.node()
 				s0, s1 := n0.join(g, nil), n1.join(g, nil)
 				w.within(time.Second, "the honest bond is up", bonded(s0, s1))
-				s := w.stranger(n0)
+				s := w.rawStream(n0)
 				if len(tc.bytes) == 0 {
 					// The handler starts with the first byte.
 					tc.bytes = []byte{0}
@@ -100,10 +100,10 @@ func TestHostileInput(t *testing.T) {
 				if took := time.Since(begin); took > 31*time.Second {
 					t.Errorf("the link stayed open for %v", took)
 				}
-				if !s0.bond(n1).Send(note("still here")) {
+				if !s0.bond(n1).Send(textMessage("still here")) {
 					t.Error("the honest bond is down")
 				}
-				w.within(time.Second, "the honest bond works", func() bool { return len(s1.notes()) == 1 })
+				w.within(time.Second, "the honest bond works", func() bool { return len(s1.messages()) == 1 })
 				if up, ups, _, _ := s0.count(); up != 1 || ups != 1 {
 					t.Errorf("%d bonds, %d ups", up, ups)
 				}
@@ -115,20 +115,20 @@ func TestHostileInput(t *testing.T) {
 // A proof cannot be replayed, because it is bound to one pair of nonces and one pair of peer IDs.
 //
 // defects: 34
-func TestProofFitsOneHandshake(t *testing.T) {
+func TestProofCannotBeReplayed(t *testing.T) {
 	t.Parallel()
-	l := &local{Local: Local{Group: id.Of("g"), Secret: id.Of("secret")}}
+	l := &localGroup{GroupConfig: GroupConfig{Group: id.Of("g"), Secret: id.Of("secret")}}
 	a, b, c := id.PeerID{1}, id.PeerID{2}, id.PeerID{3}
 	na, nb := handshake.NewNonce(), handshake.NewNonce()
 	mac, _ := prove(testNetwork, l, a, b, na, nb)
-	verify := func(mac handshake.Proof, network id.ID, l *local, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) bool {
+	verify := func(mac handshake.Proof, network id.ID, l *localGroup, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) bool {
 		return verify(&proofFrame{mac: mac}, network, l, prover, verifier, proverNonce, verifierNonce)
 	}
 	if !verify(mac, testNetwork, l, a, b, na, nb) {
 		t.Fatal("the valid proof was rejected")
 	}
-	other := &local{Local: Local{Group: id.Of("other"), Secret: l.Secret}}
-	guess := &local{Local: Local{Group: l.Group, Secret: id.Of("guess")}}
+	other := &localGroup{GroupConfig: GroupConfig{Group: id.Of("other"), Secret: l.Secret}}
+	guess := &localGroup{GroupConfig: GroupConfig{Group: l.Group, Secret: id.Of("guess")}}
 	for name, ok := range map[string]bool{
 		"reflected":         verify(mac, testNetwork, l, b, a, nb, na),
 		"nonces swapped":    verify(mac, testNetwork, l, a, b, nb, na),
@@ -147,11 +147,11 @@ func TestProofFitsOneHandshake(t *testing.T) {
 }
 
 // A closed mesh rejects links with a close code.
-func TestClosedMeshRefuses(t *testing.T) {
+func TestClosedMeshRejectsLinks(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n := w.node()
 		n.mesh.Close()
-		s := w.stranger(n)
+		s := w.rawStream(n)
 		s.Write([]byte{0})
 		if _, err := io.Copy(io.Discard, s); err == nil {
 			t.Error("the link closed without a reason")
@@ -163,11 +163,11 @@ func TestClosedMeshRefuses(t *testing.T) {
 }
 
 // Reports are rate limited if a peer sends rejections with ever-changing codes.
-func TestRefusalsAreNotRepeated(t *testing.T) {
+func TestRejectionReportsAreRateLimited(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n := w.node()
 		sink := n.join(id.Of("g"), nil)
-		s := w.stranger(n)
+		s := w.rawStream(n)
 		if _, err := s.Write(frameOf(prefaceFrame{}.append(nil))); err != nil {
 			t.Fatal(err)
 		}
@@ -181,8 +181,8 @@ func TestRefusalsAreNotRepeated(t *testing.T) {
 			}
 		}
 		time.Sleep(500 * time.Millisecond)
-		if _, _, _, refused := sink.count(); refused == 0 || refused > 2 {
-			t.Errorf("%d of 1,000 rejections were reported", refused)
+		if _, _, _, rejected := sink.count(); rejected == 0 || rejected > 2 {
+			t.Errorf("%d of 1,000 rejections were reported", rejected)
 		}
 	})
 }

@@ -28,24 +28,24 @@ func TestLevels(t *testing.T) {
 		b.level = 0
 		b.Send(hello)
 		w.within(time.Second, "two hellos", func() bool {
-			return slices.Equal(s1.notes(), []string{"hello with condition 3", "hello with condition 0"})
+			return slices.Equal(s1.messages(), []string{"hello with condition 3", "hello with condition 0"})
 		})
 	})
 }
 
 // While a group changes its secret, members bond if they have any secret in common.
-func TestBesideSecret(t *testing.T) {
+func TestSecondSecret(t *testing.T) {
 	t.Parallel()
 	group, old, next := id.Of("g"), id.Of("old"), id.Of("next")
 	a, b := id.PeerID{1}, id.PeerID{2}
 	na, nb := handshake.NewNonce(), handshake.NewNonce()
-	member := func(secret, beside id.ID) *local {
-		return &local{Local: Local{Group: group, Secret: secret, Beside: beside}}
+	member := func(secret, second id.ID) *localGroup {
+		return &localGroup{GroupConfig: GroupConfig{Group: group, Secret: secret, SecondSecret: second}}
 	}
 	before, during, after := member(old, id.ID{}), member(next, old), member(next, id.ID{})
 	for _, c := range []struct {
 		name string
-		x, y *local
+		x, y *localGroup
 		meet bool
 	}{
 		{"before and during", before, during, true},
@@ -53,9 +53,9 @@ func TestBesideSecret(t *testing.T) {
 		{"during and after", during, after, true},
 		{"before and after", before, after, false},
 	} {
-		for _, pair := range [][2]*local{{c.x, c.y}, {c.y, c.x}} {
+		for _, pair := range [][2]*localGroup{{c.x, c.y}, {c.y, c.x}} {
 			var f proofFrame
-			f.mac, f.beside = prove(testNetwork, pair[0], a, b, na, nb)
+			f.mac, f.secondMAC = prove(testNetwork, pair[0], a, b, na, nb)
 			var there proofFrame
 			if err := wirefmt.Decode(f.append(nil)[1:], &there); err != nil || there != f {
 				t.Fatalf("%+v decodes as %+v, %v", f, there, err)

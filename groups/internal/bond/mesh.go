@@ -27,14 +27,14 @@ type Env struct {
 	Network   id.ID
 	Directory Directory
 	Logger    *slog.Logger
-	Pulses    Pulses
+	Pulses    PulseCounters
 }
 
 // Intervals and limits of a Mesh.
 const (
-	reconcileEvery   = 250 * time.Millisecond
-	handshakeTimeout = 5 * time.Second
-	sendBuffer       = 24 << 20 // bytes queued for a slow peer before messages are dropped
+	reconcileInterval = 250 * time.Millisecond
+	handshakeTimeout  = 5 * time.Second
+	sendBuffer        = 24 << 20 // bytes queued for a slow peer before messages are dropped
 )
 
 // Mesh manages all bonds of a node. It is safe for concurrent use.
@@ -42,37 +42,37 @@ type Mesh struct {
 	env  Env
 	self id.PeerID
 
-	kick   chan struct{} // buffered; wakes the loop
+	wakeup chan struct{} // buffered; wakes the loop
 	cancel context.CancelFunc
 	ctx    context.Context
 	wg     sync.WaitGroup // the loop and ticket checks
 
-	mu     sync.Mutex // guards all following fields and the mutable fields of localGroup, mux and Bond
-	locals map[id.ID]*local
-	links  *peerlink.Table[*mux]
-	quiet  bool // no bond is missing or rejected, so periodic reconciliation can skip the groups
-	closed bool
+	mu      sync.Mutex // guards all following fields and the mutable fields of localGroup, mux and Bond
+	groups  map[id.ID]*localGroup
+	links   *peerlink.Table[*mux]
+	settled bool // no bond is missing or rejected, so periodic reconciliation can skip the groups
+	closed  bool
 }
 
 // localGroup is the mesh's state for one group of this node.
-type local struct {
-	Local
-	listed  listing
-	order   []id.PeerID // IDs of the peers in listed; nil until the catalog is read
-	refused map[id.PeerID]*PeerRefusal
+type localGroup struct {
+	GroupConfig
+	listed    peerList
+	listedIDs []id.PeerID // IDs of the peers in listed; nil until the catalog is read
+	rejected  map[id.PeerID]*PeerRejection
 
-	admission *admission.Controller // nil if the group has no validators
-	self      discovery.PeerInfo    // this node's peer entry
-	decided   bool                  // whether the validators have decided on this node's ticket
-	judged    string                // reason last passed to Sink.OwnTicketChecked
+	admission        *admission.Controller // nil if the group has no validators
+	self             discovery.PeerInfo    // this node's peer entry
+	ownTicketDecided bool                  // whether the validators have decided on this node's ticket
+	ownRejection     string                // reason last passed to Sink.OwnTicketChecked
 }
 
 // peerList holds peer entries sorted by ID. It uses less memory than a map, which matters with thousands of groups.
-type listing []discovery.PeerInfo
+type peerList []discovery.PeerInfo
 
 // find returns the entry of a peer, and whether there is one.
-func (l listing) of(who id.PeerID) (discovery.PeerInfo, bool) {
-	i, ok := slices.BinarySearchFunc(l, who, func(e discovery.PeerInfo, who id.PeerID) int { return e.ID().Compare(who) })
+func (l peerList) find(peer id.PeerID) (discovery.PeerInfo, bool) {
+	i, ok := slices.BinarySearchFunc(l, peer, func(e discovery.PeerInfo, peer id.PeerID) int { return e.ID().Compare(peer) })
 	if !ok {
 		return discovery.PeerInfo{}, false
 	}
@@ -85,10 +85,10 @@ func Start(env Env) *Mesh {
 	m := &Mesh{
 		env:    env,
 		self:   env.Host.ID(),
-		kick:   make(chan struct{}, 1),
+		wakeup: make(chan struct{}, 1),
 		ctx:    ctx,
 		cancel: cancel,
-		locals: make(map[id.ID]*local),
+		groups: make(map[id.ID]*localGroup),
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,25 +100,25 @@ func Start(env Env) *Mesh {
 		Shared:   true,
 		Doubled:  link.CodeGroupAlreadyBonded,
 		Open:     m.open,
-		Changed:  m.nudge,
+		Changed:  m.wake,
 	})
 	m.wg.Go(m.loop)
 	return m
 }
 
 // Add adds a group to the mesh. The group must not be in the mesh already.
-func (m *Mesh) Add(l Local) {
+func (m *Mesh) Add(l GroupConfig) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
 		return
 	}
-	fresh := &local{Local: l, refused: make(map[id.PeerID]*PeerRefusal)}
+	fresh := &localGroup{GroupConfig: l, rejected: make(map[id.PeerID]*PeerRejection)}
 	if len(l.Validators) > 0 {
 		fresh.admission = admission.New(admission.Policy{Validators: l.Validators}, m.checkTickets)
 	}
-	m.locals[l.Group] = fresh
-	m.nudge()
+	m.groups[l.Group] = fresh
+	m.wake()
 }
 
 // Remove closes the bonds of a group and removes the group, without notifying its sink.
@@ -130,10 +130,10 @@ func (m *Mesh) Fail(group id.ID) { m.remove(group, link.CodeGroupFailed, "the gr
 func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.locals[group] == nil {
+	if m.groups[group] == nil {
 		return
 	}
-	delete(m.locals, group)
+	delete(m.groups, group)
 	for x := range m.links.All() {
 		delete(x.waiting, group)
 		if b := x.bonds[group]; b != nil {
@@ -146,33 +146,33 @@ func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
 }
 
 // Rejections returns the peers whose bonds for the group were rejected, sorted by peer ID.
-func (m *Mesh) Refusals(group id.ID) []PeerRefusal {
+func (m *Mesh) Rejections(group id.ID) []PeerRejection {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l := m.locals[group]
+	l := m.groups[group]
 	if l == nil {
 		return nil
 	}
-	var out []PeerRefusal
-	for _, r := range l.refused {
+	var out []PeerRejection
+	for _, r := range l.rejected {
 		out = append(out, *r)
 	}
 	for _, r := range l.denialsLocked(time.Now()) {
-		if l.refused[r.Peer] == nil {
+		if l.rejected[r.Peer] == nil {
 			out = append(out, r)
 		}
 	}
-	slices.SortFunc(out, func(a, b PeerRefusal) int { return a.Peer.Compare(b.Peer) })
+	slices.SortFunc(out, func(a, b PeerRejection) int { return a.Peer.Compare(b.Peer) })
 	return out
 }
 
 // Close flushes and closes all links, and waits for the goroutines of the mesh.
-func (m *Mesh) Close() { m.shut(true) }
+func (m *Mesh) Close() { m.shutdown(true) }
 
 // Kill is like Close but does not flush the links.
-func (m *Mesh) Kill() { m.shut(false) }
+func (m *Mesh) Kill() { m.shutdown(false) }
 
-func (m *Mesh) shut(flush bool) {
+func (m *Mesh) shutdown(flush bool) {
 	m.mu.Lock()
 	m.closed = true
 	m.mu.Unlock()
@@ -182,9 +182,9 @@ func (m *Mesh) shut(flush bool) {
 }
 
 // wake wakes the loop.
-func (m *Mesh) nudge() {
+func (m *Mesh) wake() {
 	select {
-	case m.kick <- struct{}{}:
+	case m.wakeup <- struct{}{}:
 	default:
 	}
 }
@@ -193,17 +193,17 @@ func (m *Mesh) nudge() {
 func (m *Mesh) loop() {
 	changed, stop := m.env.Directory.Watch()
 	defer stop()
-	defer m.env.Host.Watch(m.note)()
-	ticker := time.NewTicker(reconcileEvery)
+	defer m.env.Host.Watch(m.onTransportEvent)()
+	ticker := time.NewTicker(reconcileInterval)
 	defer ticker.Stop()
-	for list, try := true, true; ; {
-		m.reconcile(time.Now(), list, try)
-		list, try = false, false
+	for relist, force := true, true; ; {
+		m.reconcile(time.Now(), relist, force)
+		relist, force = false, false
 		select {
 		case <-changed:
-			list, try = true, true
-		case <-m.kick:
-			try = true
+			relist, force = true, true
+		case <-m.wakeup:
+			force = true
 		case <-ticker.C:
 		case <-m.ctx.Done():
 			return
@@ -212,37 +212,37 @@ func (m *Mesh) loop() {
 }
 
 // onTransportEvent notifies all groups when a peer's process has exited.
-func (m *Mesh) note(ev transport.Event) {
+func (m *Mesh) onTransportEvent(ev transport.Event) {
 	if ev.Kind != transport.PeerEnded {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, l := range m.locals {
-		l.Sink.Ended(ev.Peer, ev.Incarnation)
+	for _, l := range m.groups {
+		l.Sink.ProcessExited(ev.Peer, ev.Incarnation)
 	}
 }
 
 // reconcile opens and closes links and bonds to match the catalog. It rereads the catalog for all groups if relist is
 // set, and only for new groups otherwise. Unless force is set, it skips the groups while the mesh is settled.
-func (m *Mesh) reconcile(now time.Time, list, try bool) {
+func (m *Mesh) reconcile(now time.Time, relist, force bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
 		return
 	}
 	var due map[id.PeerID]bool
-	if try || !m.quiet {
-		due = m.dueLocked(now, list)
+	if force || !m.settled {
+		due = m.dueLocked(now, relist)
 	}
-	for who := range due {
-		m.links.Need(who, now)
+	for peer := range due {
+		m.links.Need(peer, now)
 	}
 	for x := range m.links.All() {
 		if len(due) > 0 {
-			m.greetLocked(x, now)
+			m.startHandshakesLocked(x, now)
 		}
-		m.timeoutsLocked(x, now)
+		m.expireHandshakesLocked(x, now)
 		if len(x.bonds) > 0 {
 			m.links.Keep(x.Peer, now)
 		}
@@ -251,30 +251,30 @@ func (m *Mesh) reconcile(now time.Time, list, try bool) {
 }
 
 // dueLocked returns the peers for which a bond is missing and an attempt is due.
-func (m *Mesh) dueLocked(now time.Time, list bool) map[id.PeerID]bool {
+func (m *Mesh) dueLocked(now time.Time, relist bool) map[id.PeerID]bool {
 	due := make(map[id.PeerID]bool)
-	quiet := true
-	for _, l := range m.locals {
-		if list || l.order == nil {
-			m.listLocked(l)
+	settled := true
+	for _, l := range m.groups {
+		if relist || l.listedIDs == nil {
+			m.relistLocked(l)
 		}
 		m.admitLocked(l, now)
-		for _, who := range l.order {
-			if m.wantsLocked(l, who, now) {
-				due[who] = true
+		for _, peer := range l.listedIDs {
+			if m.attemptDueLocked(l, peer, now) {
+				due[peer] = true
 			}
 		}
-		quiet = quiet && !l.tries() && l.admission == nil // verdicts change over time
+		settled = settled && !l.hasRetries() && l.admission == nil // verdicts change over time
 	}
-	m.quiet = quiet && len(due) == 0
+	m.settled = settled && len(due) == 0
 	return due
 }
 
 // hasRetries reports whether any rejected bond may be retried. Peers on which the group has failed are not retried
 // while they are unlisted.
-func (l *local) tries() bool {
-	for who, r := range l.refused {
-		if _, listed := l.listed.of(who); listed || r.Code != link.CodeGroupFailed {
+func (l *localGroup) hasRetries() bool {
+	for peer, r := range l.rejected {
+		if _, listed := l.listed.find(peer); listed || r.Code != link.CodeGroupFailed {
 			return true
 		}
 	}
@@ -282,60 +282,60 @@ func (l *local) tries() bool {
 }
 
 // relistLocked reads from the catalog which peers list the group. A changed entry clears the backoff for its peer.
-func (m *Mesh) listLocked(l *local) {
-	listed := listing(slices.SortedFunc(m.env.Directory.Members(l.Group), func(a, b discovery.PeerInfo) int { return a.ID().Compare(b.ID()) }))
+func (m *Mesh) relistLocked(l *localGroup) {
+	listed := peerList(slices.SortedFunc(m.env.Directory.Members(l.Group), func(a, b discovery.PeerInfo) int { return a.ID().Compare(b.ID()) }))
 	for _, e := range listed {
-		who := e.ID()
-		old, known := l.listed.of(who)
-		if r := l.refused[who]; !known && r != nil && r.Code == link.CodeGroupFailed {
-			delete(l.refused, who) // the peer has rejoined the group
+		peer := e.ID()
+		old, known := l.listed.find(peer)
+		if r := l.rejected[peer]; !known && r != nil && r.Code == link.CodeGroupFailed {
+			delete(l.rejected, peer) // the peer has rejoined the group
 		}
 		if known && old.Version() != e.Version() {
-			if r := l.refused[who]; r != nil {
+			if r := l.rejected[peer]; r != nil {
 				r.NextAttempt = time.Time{}
 			}
-			m.links.Retry(who)
+			m.links.Retry(peer)
 		}
 	}
 	for _, e := range l.listed {
-		if _, still := listed.of(e.ID()); !still {
+		if _, still := listed.find(e.ID()); !still {
 			m.unlistLocked(l, e.ID())
 		}
 	}
 	l.listed, l.self = listed, m.env.Directory.Local()
-	if l.order == nil || !slices.EqualFunc(listed, l.order, func(e discovery.PeerInfo, who id.PeerID) bool { return e.ID() == who }) {
-		l.order = make([]id.PeerID, len(listed))
+	if l.listedIDs == nil || !slices.EqualFunc(listed, l.listedIDs, func(e discovery.PeerInfo, peer id.PeerID) bool { return e.ID() == peer }) {
+		l.listedIDs = make([]id.PeerID, len(listed))
 		for i, e := range listed {
-			l.order[i] = e.ID()
+			l.listedIDs[i] = e.ID()
 		}
-		l.Sink.Listed(l.order)
-		for who, r := range l.refused {
+		l.Sink.Listed(l.listedIDs)
+		for peer, r := range l.rejected {
 			// Keep a few failures, because they explain why a peer is not listed.
-			if _, still := listed.of(who); !still && (r.Code != link.CodeGroupFailed || len(l.refused) > failedMost) {
-				delete(l.refused, who)
+			if _, still := listed.find(peer); !still && (r.Code != link.CodeGroupFailed || len(l.rejected) > maxFailedPeers) {
+				delete(l.rejected, peer)
 			}
 		}
 	}
 }
 
 // attemptDueLocked reports whether a bond to the peer is missing and an attempt is due.
-func (m *Mesh) wantsLocked(l *local, who id.PeerID, now time.Time) bool {
-	if m.bondLocked(l, who) != nil {
+func (m *Mesh) attemptDueLocked(l *localGroup, peer id.PeerID, now time.Time) bool {
+	if m.bondLocked(l, peer) != nil {
 		return false
 	}
-	if r := l.refused[who]; r != nil && now.Before(r.NextAttempt) {
+	if r := l.rejected[peer]; r != nil && now.Before(r.NextAttempt) {
 		return false
 	}
 	if l.admission == nil {
 		return true
 	}
-	e, _ := l.listed.of(who)
+	e, _ := l.listed.find(peer)
 	return l.admission.Judge(e, now).Decision == admission.Allowed
 }
 
 // bondLocked returns the group's bond to a peer, even during the handshake, or nil if there is none.
-func (m *Mesh) bondLocked(l *local, who id.PeerID) *Bond {
-	if x, ok := m.links.Get(who); ok {
+func (m *Mesh) bondLocked(l *localGroup, peer id.PeerID) *Bond {
+	if x, ok := m.links.Get(peer); ok {
 		return x.bonds[l.Group]
 	}
 	return nil
@@ -343,10 +343,10 @@ func (m *Mesh) bondLocked(l *local, who id.PeerID) *Bond {
 
 // downLocked removes a bond and notifies the sink if the bond was established.
 func (m *Mesh) downLocked(b *Bond, closed bool, reason string) {
-	m.quiet = false
+	m.settled = false
 	b.reason = reason
-	b.mux.setLocked(b.local.Group, nil)
+	b.mux.setLocked(b.group.Group, nil)
 	if b.isUp.CompareAndSwap(true, false) {
-		b.local.Sink.Down(b, closed)
+		b.group.Sink.Down(b, closed)
 	}
 }

@@ -37,8 +37,8 @@ func TestBondsOfSeveralGroups(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		for _, s := range []*testSink{a0, a1, b0, b2, b3, c1, c2} {
-			if _, ups, downs, refused := s.count(); downs != 0 || refused != 0 {
-				t.Errorf("%d ups, %d downs, %d rejections in a stable network", ups, downs, refused)
+			if _, ups, downs, rejected := s.count(); downs != 0 || rejected != 0 {
+				t.Errorf("%d ups, %d downs, %d rejections in a stable network", ups, downs, rejected)
 			}
 		}
 	})
@@ -57,17 +57,17 @@ func TestMessages(t *testing.T) {
 				sink *testSink
 				name string
 			}{{a0, "a"}, {b0, "b"}} {
-				if !s.sink.bond(n1).Send(note(fmt.Sprint(s.name, i))) {
+				if !s.sink.bond(n1).Send(textMessage(fmt.Sprint(s.name, i))) {
 					t.Fatal("not sent")
 				}
 			}
 			want = append(want, fmt.Sprint("a", i))
 		}
-		w.within(time.Second, "all messages have arrived", func() bool { return len(a1.notes())+len(b1.notes()) == 2000 })
-		if got := a1.notes(); !slices.Equal(got, want) {
+		w.within(time.Second, "all messages have arrived", func() bool { return len(a1.messages())+len(b1.messages()) == 2000 })
+		if got := a1.messages(); !slices.Equal(got, want) {
 			t.Errorf("group a got %d messages, first %v", len(got), got[:3])
 		}
-		if got := b1.notes(); got[0] != "b0" || got[999] != "b999" {
+		if got := b1.messages(); got[0] != "b0" || got[999] != "b999" {
 			t.Errorf("group b got %s … %s", got[0], got[999])
 		}
 	})
@@ -82,7 +82,7 @@ func TestWrongKey(t *testing.T) {
 		n0, n1, n2 := w.node(), w.node(), w.node()
 		g := id.Of("g")
 		s0, s1 := n0.join(g, nil), n1.join(g, nil)
-		wrong := n2.join(g, func(l *Local) { l.Secret = id.Of("guess") })
+		wrong := n2.join(g, func(l *GroupConfig) { l.Secret = id.Of("guess") })
 		w.within(time.Second, "the honest bond is up", bonded(s0, s1))
 		time.Sleep(10 * time.Minute)
 		for _, s := range []*testSink{s0, s1} {
@@ -94,7 +94,7 @@ func TestWrongKey(t *testing.T) {
 			t.Errorf("wrong key: %d bonds, %d ups", up, ups)
 		}
 		for _, at := range []*testNode{n0, n2} {
-			rs := at.mesh.Refusals(g)
+			rs := at.mesh.Rejections(g)
 			if len(rs) == 0 || rs[0].Code != link.CodeGroupInvalidProof || rs[0].String() == "" {
 				t.Fatalf("rejections: %+v", rs)
 			}
@@ -103,17 +103,17 @@ func TestWrongKey(t *testing.T) {
 				t.Errorf("%d attempts in ten minutes", last.Failures)
 			}
 		}
-		if _, _, _, refused := wrong.count(); refused != 2 {
-			t.Errorf("%d rejections were reported, want one for each peer", refused)
+		if _, _, _, rejected := wrong.count(); rejected != 2 {
+			t.Errorf("%d rejections were reported, want one for each peer", rejected)
 		}
 	})
 }
 
 // Members with different command encodings reject each other and report the mismatch.
 func TestSchemaMismatch(t *testing.T) {
-	for name, edit := range map[string]func(*Local){
-		"codec":  func(l *Local) { l.Codec = "other/2" },
-		"schema": func(l *Local) { l.Fingerprint = id.Of("other schema") },
+	for name, edit := range map[string]func(*GroupConfig){
+		"codec":  func(l *GroupConfig) { l.Codec = "other/2" },
+		"schema": func(l *GroupConfig) { l.Fingerprint = id.Of("other schema") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
@@ -123,11 +123,11 @@ func TestSchemaMismatch(t *testing.T) {
 				s1 := n1.join(g, edit)
 				time.Sleep(3 * time.Second)
 				for _, s := range []*testSink{s0, s1} {
-					if _, ups, _, refused := s.count(); ups != 0 || refused != 1 {
-						t.Errorf("%d ups, %d rejections", ups, refused)
+					if _, ups, _, rejected := s.count(); ups != 0 || rejected != 1 {
+						t.Errorf("%d ups, %d rejections", ups, rejected)
 					}
 				}
-				r := n0.mesh.Refusals(g)[0]
+				r := n0.mesh.Rejections(g)[0]
 				if r.Code != link.CodeGroupSchemaMismatch || !strings.Contains(r.Reason, "test/1") {
 					t.Errorf("rejection: %v", r)
 				}
@@ -161,7 +161,7 @@ func TestCrossingDials(t *testing.T) {
 }
 
 // The node with the larger ID dials if the other node does not know about it.
-func TestLargerDialsWhenAlone(t *testing.T) {
+func TestLargerIDDialsUnawarePeer(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
 		n0.blind = true
@@ -172,7 +172,7 @@ func TestLargerDialsWhenAlone(t *testing.T) {
 }
 
 // A connection reset is reported as closed and a partition as a timeout. The bond recovers from both.
-func TestFaults(t *testing.T) {
+func TestBondRecoversFromFaults(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
 		g := id.Of("g")
@@ -223,7 +223,7 @@ func TestLeaveAndJoinAgain(t *testing.T) {
 // A peer that is listed before it has joined is bonded as soon as it joins.
 //
 // defects: 28
-func TestListedTooEarly(t *testing.T) {
+func TestPeerListedBeforeJoining(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
 		g := id.Of("g")
@@ -250,12 +250,12 @@ func TestSlowPeer(t *testing.T) {
 		big := strings.Repeat("x", 1<<20)
 		sent, lost := 0, 0
 		for range 64 {
-			if s0.bond(n1).Send(note(big)) {
+			if s0.bond(n1).Send(textMessage(big)) {
 				sent++
 			} else {
 				lost++
 			}
-			if !s0.bond(n2).Send(note("small")) {
+			if !s0.bond(n2).Send(textMessage("small")) {
 				t.Error("a message to the other peer was lost")
 			}
 			synctest.Wait()
@@ -263,12 +263,12 @@ func TestSlowPeer(t *testing.T) {
 		if lost == 0 || sent < 20 || sent > 40 {
 			t.Errorf("%d sent, %d lost", sent, lost)
 		}
-		w.within(time.Second, "the other peer has its messages", func() bool { return len(s2.notes()) == 64 })
+		w.within(time.Second, "the other peer has its messages", func() bool { return len(s2.messages()) == 64 })
 		s1.mu.Lock()
 		s1.stalled = false
 		s1.cond.Broadcast()
 		s1.mu.Unlock()
-		w.within(10*time.Second, "the buffered messages arrive", func() bool { return len(s1.notes()) == sent })
+		w.within(10*time.Second, "the buffered messages arrive", func() bool { return len(s1.messages()) == sent })
 		if _, ups, downs, _ := s1.count(); ups != 2 || downs != 0 {
 			t.Errorf("%d ups, %d downs", ups, downs)
 		}
@@ -276,7 +276,7 @@ func TestSlowPeer(t *testing.T) {
 }
 
 // Links without a bond are closed.
-func TestIdleLinkEnds(t *testing.T) {
+func TestIdleLinkIsClosed(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
 		g, other := id.Of("g"), id.Of("other")
@@ -292,7 +292,7 @@ func TestIdleLinkEnds(t *testing.T) {
 		for _, left := range []id.ID{g, other} {
 			n0.mesh.Remove(left)
 			n1.mesh.Remove(left)
-			w.who[left] = nil
+			w.entries[left] = nil
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			if want := left == g; linked(n0, n1) != want || linked(n1, n0) != want {

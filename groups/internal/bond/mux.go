@@ -23,7 +23,7 @@ type mux struct {
 	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
 	// Mesh.mu guards the following fields.
-	gone    bool
+	closed  bool
 	bonds   map[id.ID]*Bond
 	numbers map[id.ID]uint32 // channel number of each group that has ever used this link
 	// waiting holds the hellos that are waiting for a ticket check.
@@ -31,7 +31,7 @@ type mux struct {
 }
 
 // maxBatch limits the number of messages that are delivered to a group at once.
-const batchMax = 256
+const maxBatch = 256
 
 // open initializes a new link. It is called with mu held.
 func (m *Mesh) open(l *peerlink.Link) *mux {
@@ -45,13 +45,13 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	x.channels.Store(new([]*Bond))
 	x.Control(prefaceFrame{}.append)
 	x.Control(levelFrame{}.append) // before all proofs, so that the level is known when a bond comes up
-	m.greetLocked(x, time.Now())
+	m.startHandshakesLocked(x, time.Now())
 	return x
 }
 
 // Ended implements peerlink.User.
 func (x *mux) Ended(why error) {
-	x.gone = true
+	x.closed = true
 	closed := link.CodeOf(why) != link.CodeTimeout && why != peerlink.ErrReplaced
 	for _, b := range x.bonds {
 		x.mesh.downLocked(b, closed, fmt.Sprintf("the link was closed: %v", why))
@@ -97,7 +97,7 @@ func (x *mux) Serve() error {
 	if err != nil {
 		return err
 	}
-	if len(body) == 0 || kind(body[0]) != kindPreface {
+	if len(body) == 0 || frameKind(body[0]) != kindPreface {
 		return link.Violation("the first frame is not a preface")
 	}
 	if err := decodePreface(body[1:]); err != nil {
@@ -110,7 +110,7 @@ func (x *mux) Serve() error {
 		if len(batch) == 0 {
 			return
 		}
-		x.local(to, batch, bytes)
+		x.deliver(to, batch, bytes)
 		clear(batch)
 		batch, bytes = batch[:0], 0
 	}
@@ -122,9 +122,9 @@ func (x *mux) Serve() error {
 		if len(body) == 0 {
 			return link.Violation("empty frame")
 		}
-		if kind(body[0]) != kindData {
+		if frameKind(body[0]) != kindData {
 			flush()
-			if err := x.handle(kind(body[0]), body[1:]); err != nil {
+			if err := x.handle(frameKind(body[0]), body[1:]); err != nil {
 				return err
 			}
 			continue
@@ -147,28 +147,28 @@ func (x *mux) Serve() error {
 		}
 		batch = append(batch, m)
 		bytes += len(raw)
-		if len(batch) >= batchMax || !x.In.Ready() {
+		if len(batch) >= maxBatch || !x.In.Ready() {
 			flush()
 		}
 	}
 }
 
 // deliver passes messages to their group.
-func (x *mux) local(b *Bond, messages []wire.Message, bytes int) {
-	b.local.Traffic.Received.Add(float64(len(messages)))
-	b.local.Traffic.ReceivedBytes.Add(float64(bytes))
-	b.local.Sink.Receive(b, messages, bytes)
+func (x *mux) deliver(b *Bond, messages []wire.Message, bytes int) {
+	b.group.Traffic.Received.Add(float64(len(messages)))
+	b.group.Traffic.ReceivedBytes.Add(float64(bytes))
+	b.group.Sink.Receive(b, messages, bytes)
 }
 
 // handle handles a control frame.
-func (x *mux) handle(k kind, body []byte) error {
+func (x *mux) handle(k frameKind, body []byte) error {
 	switch k {
 	case kindPing:
-		level, told, err := decodePing(body)
+		level, hasLevel, err := decodePing(body)
 		if err != nil {
 			return link.Violation("ping: %w", err)
 		}
-		if told {
+		if hasLevel {
 			x.level.Store(level)
 		}
 	case kindPulses:

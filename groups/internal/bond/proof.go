@@ -9,13 +9,13 @@ import (
 const proofPurpose = "mosaik groups bond v1"
 
 // proofKey derives the key for a group's proofs from a secret.
-func proofKey(l *local, secret id.ID) handshake.Key {
+func proofKey(l *localGroup, secret id.ID) handshake.Key {
 	return handshake.Key(secret.Derive([]byte(proofPurpose), l.Group[:]))
 }
 
 // proofContext returns the context of the handshake between prover and verifier, and the prover's role. Either side may
 // start a handshake, so the side with the smaller ID counts as the initiator.
-func proofOf(network id.ID, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) (*handshake.Context, handshake.Role) {
+func proofContext(network id.ID, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) (*handshake.Context, handshake.Role) {
 	c := &handshake.Context{Purpose: proofPurpose, Network: network}
 	if prover.Compare(verifier) < 0 {
 		c.Initiator, c.NonceI, c.Acceptor, c.NonceA = prover, proverNonce, verifier, verifierNonce
@@ -26,20 +26,20 @@ func proofOf(network id.ID, prover, verifier id.PeerID, proverNonce, verifierNon
 }
 
 // prove returns the prover's proofs of the group's secrets. secondMAC is zero if the group has only one secret.
-func prove(network id.ID, l *local, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) (mac, beside handshake.Proof) {
-	c, role := proofOf(network, prover, verifier, proverNonce, verifierNonce)
+func prove(network id.ID, l *localGroup, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) (mac, secondMAC handshake.Proof) {
+	c, role := proofContext(network, prover, verifier, proverNonce, verifierNonce)
 	mac = c.Prove(proofKey(l, l.Secret), role)
-	if !l.Beside.IsZero() {
-		beside = c.Prove(proofKey(l, l.Beside), role)
+	if !l.SecondSecret.IsZero() {
+		secondMAC = c.Prove(proofKey(l, l.SecondSecret), role)
 	}
-	return mac, beside
+	return mac, secondMAC
 }
 
 // verify reports whether any of the peer's proofs matches any of this member's secrets.
-func verify(f *proofFrame, network id.ID, l *local, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) bool {
-	c, role := proofOf(network, prover, verifier, proverNonce, verifierNonce)
-	for _, secret := range []id.ID{l.Secret, l.Beside} {
-		if key := proofKey(l, secret); !secret.IsZero() && (c.Verify(key, role, f.mac) || c.Verify(key, role, f.beside)) {
+func verify(f *proofFrame, network id.ID, l *localGroup, prover, verifier id.PeerID, proverNonce, verifierNonce handshake.Nonce) bool {
+	c, role := proofContext(network, prover, verifier, proverNonce, verifierNonce)
+	for _, secret := range []id.ID{l.Secret, l.SecondSecret} {
+		if key := proofKey(l, secret); !secret.IsZero() && (c.Verify(key, role, f.mac) || c.Verify(key, role, f.secondMAC)) {
 			return true
 		}
 	}

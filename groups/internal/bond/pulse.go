@@ -9,9 +9,9 @@ import (
 
 // PulseCounters counts the sent pulses and pulse responses, and the frames that carried them. A pulse is the heartbeat
 // of an idle group. The zero value counts nothing.
-type Pulses struct{ Sent, Frames Counter }
+type PulseCounters struct{ Sent, Frames Counter }
 
-func (p *Pulses) add(pulses int) {
+func (p *PulseCounters) add(pulses int) {
 	if p.Sent != nil {
 		p.Sent.Add(float64(pulses))
 		p.Frames.Inc()
@@ -20,26 +20,26 @@ func (p *Pulses) add(pulses int) {
 
 // PulseBatch collects the pulses of many groups and sends one frame per peer. The zero value is ready for use. It is
 // not safe for concurrent use.
-type Round struct{ bursts map[*mux]*burst }
+type PulseBatch struct{ frames map[*mux]*pulseFrame }
 
 // pulseFrame holds the encoded pulses or responses for one peer.
-type burst struct {
+type pulseFrame struct {
 	body  []byte
 	count int
 }
 
 // Add adds a pulse for the peer of a bond. It drops the pulse if the bond is down.
-func (r *Round) Pulse(b *Bond, m wire.Pulse) {
+func (r *PulseBatch) Add(b *Bond, m wire.Pulse) {
 	if !b.isUp.Load() {
 		return
 	}
-	if r.bursts == nil {
-		r.bursts = make(map[*mux]*burst)
+	if r.frames == nil {
+		r.frames = make(map[*mux]*pulseFrame)
 	}
-	p := r.bursts[b.mux]
+	p := r.frames[b.mux]
 	if p == nil {
-		p = new(burst)
-		r.bursts[b.mux] = p
+		p = new(pulseFrame)
+		r.frames[b.mux] = p
 	}
 	p.body = binary.AppendUvarint(p.body, uint64(b.out))
 	p.body = binary.AppendUvarint(p.body, m.Member)
@@ -48,18 +48,18 @@ func (r *Round) Pulse(b *Bond, m wire.Pulse) {
 }
 
 // Send sends the collected pulses without blocking. A link whose send buffer is full drops them.
-func (r *Round) Send() {
-	for x, p := range r.bursts {
+func (r *PulseBatch) Send() {
+	for x, p := range r.frames {
 		if p.count == 0 {
-			delete(r.bursts, x) // unused since the last Send; the link may be closed
+			delete(r.frames, x) // unused since the last Send; the link may be closed
 			continue
 		}
-		x.sendBurst(kindPulses, p)
+		x.sendPulses(kindPulses, p)
 		p.body, p.count = p.body[:0], 0
 	}
 }
 
-func (x *mux) sendBurst(k kind, p *burst) {
+func (x *mux) sendPulses(k frameKind, p *pulseFrame) {
 	if x.TryAppend(func(dst []byte) []byte { return append(append(dst, byte(k)), p.body...) }) {
 		x.mesh.env.Pulses.add(p.count)
 	}
@@ -67,7 +67,7 @@ func (x *mux) sendBurst(k kind, p *burst) {
 
 // onPulses delivers pulses to their groups and sends the responses in one frame.
 func (x *mux) onPulses(body []byte) error {
-	var answers burst
+	var responses pulseFrame
 	for c := wirefmt.From(body); c.Left() > 0; {
 		var channel uint32
 		var pulse wire.Pulse
@@ -79,14 +79,14 @@ func (x *mux) onPulses(body []byte) error {
 		if b == nil || !b.isUp.Load() {
 			continue // sent before the peer saw our close
 		}
-		if b.local.Sink.Pulse(b, pulse) {
-			answers.body = binary.AppendUvarint(answers.body, uint64(b.out))
-			answers.body = binary.AppendUvarint(answers.body, pulse.Term)
-			answers.count++
+		if b.group.Sink.Pulse(b, pulse) {
+			responses.body = binary.AppendUvarint(responses.body, uint64(b.out))
+			responses.body = binary.AppendUvarint(responses.body, pulse.Term)
+			responses.count++
 		}
 	}
-	if answers.count > 0 {
-		x.sendBurst(kindPulsed, &answers)
+	if responses.count > 0 {
+		x.sendPulses(kindPulsed, &responses)
 	}
 	return nil
 }
@@ -95,13 +95,13 @@ func (x *mux) onPulses(body []byte) error {
 func (x *mux) onPulsed(body []byte) error {
 	for c := wirefmt.From(body); c.Left() > 0; {
 		var channel uint32
-		var answer wire.Pulsed
+		var response wire.Pulsed
 		wirefmt.Uint(&c, &channel)
-		if answer.Fields(&c); c.Err() != nil {
+		if response.Fields(&c); c.Err() != nil {
 			return c.Err()
 		}
 		if b := x.bondAt(channel); b != nil && b.isUp.Load() {
-			b.local.Sink.Pulsed(b, answer)
+			b.group.Sink.Pulsed(b, response)
 		}
 	}
 	return nil

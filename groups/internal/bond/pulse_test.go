@@ -15,8 +15,8 @@ import (
 // The pulses of many groups share one frame per peer and reach the right groups. The responses also share one frame.
 func TestPulses(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
-		frames, sent := new(tally), new(tally)
-		w.pulses = Pulses{Sent: sent, Frames: frames}
+		frames, sent := new(testCounter), new(testCounter)
+		w.pulses = PulseCounters{Sent: sent, Frames: frames}
 		for range 3 {
 			w.node()
 		}
@@ -35,25 +35,25 @@ func TestPulses(t *testing.T) {
 			}
 			return true
 		})
-		var round Round
+		var batch PulseBatch
 		for turn := range 3 {
 			for g := range groups {
 				for _, to := range []int{1, 2} {
-					round.Pulse(sinks[0][g].bond(w.nodes[to]), wire.Pulse{Member: 1 << 60, Term: uint64(g)})
+					batch.Add(sinks[0][g].bond(w.nodes[to]), wire.Pulse{Member: 1 << 60, Term: uint64(g)})
 				}
 			}
-			round.Send()
+			batch.Send()
 			w.within(time.Second, "pulses and responses", func() bool {
 				for g := range groups {
 					want := slices.Repeat([]string{fmt.Sprintf("pulse of %d in %d", uint64(1<<60), g)}, turn+1)
-					if !slices.Equal(sinks[1][g].notes(), want) || !slices.Equal(sinks[2][g].notes(), want) {
+					if !slices.Equal(sinks[1][g].messages(), want) || !slices.Equal(sinks[2][g].messages(), want) {
 						return false
 					}
-					answers := 0
+					responses := 0
 					if g%2 == 0 {
-						answers = 2 * (turn + 1)
+						responses = 2 * (turn + 1)
 					}
-					if !slices.Equal(sinks[0][g].notes(), slices.Repeat([]string{fmt.Sprintf("response in %d", g)}, answers)) {
+					if !slices.Equal(sinks[0][g].messages(), slices.Repeat([]string{fmt.Sprintf("response in %d", g)}, responses)) {
 						return false
 					}
 				}
@@ -71,16 +71,16 @@ func TestPulses(t *testing.T) {
 		lost := sinks[0][0].bond(w.nodes[1])
 		w.nodes[1].mesh.Close()
 		w.within(time.Second, "the bonds are down", func() bool { return sinks[0][0].bond(w.nodes[1]) == nil })
-		round.Pulse(lost, wire.Pulse{Member: 1, Term: 1})
-		round.Send()
-		if len(round.bursts) != 0 {
-			t.Errorf("the batch keeps buffers for %d peers without pulses", len(round.bursts))
+		batch.Add(lost, wire.Pulse{Member: 1, Term: 1})
+		batch.Send()
+		if len(batch.frames) != 0 {
+			t.Errorf("the batch keeps buffers for %d peers without pulses", len(batch.frames))
 		}
 	})
 }
 
 // testCounter is a Counter whose value can be read.
-type tally struct{ n atomic.Int64 }
+type testCounter struct{ n atomic.Int64 }
 
-func (c *tally) Inc()          { c.n.Add(1) }
-func (c *tally) Add(n float64) { c.n.Add(int64(n)) }
+func (c *testCounter) Inc()          { c.n.Add(1) }
+func (c *testCounter) Add(n float64) { c.n.Add(int64(n)) }

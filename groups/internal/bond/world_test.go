@@ -31,19 +31,19 @@ var testNetwork = id.Of("bond test")
 type world struct {
 	*testing.T
 	*simnet.Fabric
-	pulses Pulses
+	pulses PulseCounters
 	wrap   func(transport.Host) transport.Host // if not nil, wraps the hosts of new nodes
 
-	mu    sync.Mutex // guards all following fields
-	who   map[id.ID][]discovery.PeerInfo
-	nodes []*testNode
+	mu      sync.Mutex // guards all following fields
+	entries map[id.ID][]discovery.PeerInfo
+	nodes   []*testNode
 }
 
 func inWorld(t *testing.T, opts simnet.Options, fn func(*testing.T, *world)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		fn(t, &world{T: t, Fabric: simnet.New(opts), who: make(map[id.ID][]discovery.PeerInfo)})
+		fn(t, &world{T: t, Fabric: simnet.New(opts), entries: make(map[id.ID][]discovery.PeerInfo)})
 	})
 }
 
@@ -94,7 +94,7 @@ func (n *testNode) Members(group id.ID) iter.Seq[discovery.PeerInfo] {
 	if n.blind {
 		return slices.Values([]discovery.PeerInfo(nil))
 	}
-	return slices.Values(slices.DeleteFunc(slices.Clone(n.world.who[group]), n.is))
+	return slices.Values(slices.DeleteFunc(slices.Clone(n.world.entries[group]), n.is))
 }
 
 func (n *testNode) is(e discovery.PeerInfo) bool { return e.ID() == n.host.ID() }
@@ -102,7 +102,7 @@ func (n *testNode) is(e discovery.PeerInfo) bool { return e.ID() == n.host.ID() 
 func (n *testNode) Local() discovery.PeerInfo {
 	n.world.mu.Lock()
 	defer n.world.mu.Unlock()
-	for _, entries := range n.world.who {
+	for _, entries := range n.world.entries {
 		if at := slices.IndexFunc(entries, n.is); at >= 0 {
 			return entries[at]
 		}
@@ -116,17 +116,17 @@ func (n *testNode) Watch() (<-chan struct{}, func()) { return n.watch, func() {}
 func (n *testNode) list(group id.ID, held ...tickets.Ticket) {
 	w := n.world
 	w.mu.Lock()
-	at := slices.IndexFunc(w.who[group], n.is)
+	at := slices.IndexFunc(w.entries[group], n.is)
 	if at < 0 {
 		e := must(discovery.NewEntry(testNetwork, n.host.Addr()).WithGroups(group))
-		w.who[group] = append(w.who[group], discovery.PeerInfo{PeerEntry: e})
-		at = len(w.who[group]) - 1
+		w.entries[group] = append(w.entries[group], discovery.PeerInfo{PeerEntry: e})
+		at = len(w.entries[group]) - 1
 	}
-	e := must(must(w.who[group][at].WithoutTicketsOf(office.Class())).WithAddr(n.host.Addr()))
+	e := must(must(w.entries[group][at].WithoutTicketsOf(testIssuer.Class())).WithAddr(n.host.Addr()))
 	for _, t := range held {
 		e = must(e.WithTicket(t))
 	}
-	w.who[group][at].PeerEntry = e
+	w.entries[group][at].PeerEntry = e
 	w.mu.Unlock()
 	w.changed()
 }
@@ -141,10 +141,10 @@ func (w *world) changed() {
 }
 
 // join adds the node to the group. If edit is not nil, it may modify the configuration.
-func (n *testNode) join(group id.ID, edit func(*Local)) *testSink {
+func (n *testNode) join(group id.ID, edit func(*GroupConfig)) *testSink {
 	s := &testSink{world: n.world, up: make(map[id.PeerID]*Bond)}
 	s.cond.L = &s.mu
-	l := Local{
+	l := GroupConfig{
 		Group:    group,
 		Secret:   id.Of("secret"),
 		Sink:     s,
@@ -169,15 +169,15 @@ func (n *testNode) join(group id.ID, edit func(*Local)) *testSink {
 type testSink struct {
 	world *world
 
-	mu      sync.Mutex // guards all following fields
-	cond    sync.Cond
-	up      map[id.PeerID]*Bond
-	ups     int
-	downs   []string
-	refused []Refusal
-	judged  string // reason last passed to OwnTicketChecked
-	got     []string
-	stalled bool // makes Receive block
+	mu           sync.Mutex // guards all following fields
+	cond         sync.Cond
+	up           map[id.PeerID]*Bond
+	ups          int
+	downs        []string
+	rejected     []Rejection
+	ownRejection string // reason last passed to OwnTicketChecked
+	got          []string
+	stalled      bool // makes Receive block
 }
 
 func (s *testSink) Up(b *Bond) {
@@ -207,7 +207,7 @@ func (s *testSink) Receive(b *Bond, messages []wire.Message, bytes int) {
 		s.cond.Wait()
 	}
 	for _, m := range messages {
-		s.got = append(s.got, noteOf(m))
+		s.got = append(s.got, textOf(m))
 	}
 }
 
@@ -226,18 +226,18 @@ func (s *testSink) Pulsed(b *Bond, m wire.Pulsed) {
 
 func (s *testSink) Listed([]id.PeerID) {}
 
-func (s *testSink) Ended(id.PeerID, transport.Incarnation) {}
+func (s *testSink) ProcessExited(id.PeerID, transport.Incarnation) {}
 
-func (s *testSink) Refused(_ id.PeerID, r Refusal) {
+func (s *testSink) Rejected(_ id.PeerID, r Rejection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refused = append(s.refused, r)
+	s.rejected = append(s.rejected, r)
 }
 
-func (s *testSink) Judged(refusal string) {
+func (s *testSink) OwnTicketChecked(rejection string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.judged = refusal
+	s.ownRejection = rejection
 }
 
 func (s *testSink) bond(to *testNode) *Bond {
@@ -246,13 +246,13 @@ func (s *testSink) bond(to *testNode) *Bond {
 	return s.up[to.host.ID()]
 }
 
-func (s *testSink) count() (up, ups, downs, refused int) {
+func (s *testSink) count() (up, ups, downs, rejected int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.up), s.ups, len(s.downs), len(s.refused)
+	return len(s.up), s.ups, len(s.downs), len(s.rejected)
 }
 
-func (s *testSink) notes() []string {
+func (s *testSink) messages() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.got)

@@ -16,7 +16,7 @@ import (
 // Env is the environment that the components of one member share.
 type Env struct {
 	Settings
-	Of Member
+	Engine Engine
 }
 
 // Settings holds the configuration of a member.
@@ -34,12 +34,12 @@ type Settings struct {
 	Rewrite func(payload []byte, commands int, from, to wire.Types) []byte
 
 	// The following fields inject bugs for the simulator.
-	TakeAgain bool // the leader accepts calls that it already has
-	TakeGaps  bool // the leader accepts calls out of order
+	AcceptDuplicates bool // the leader accepts calls that it already has
+	AcceptGaps       bool // the leader accepts calls out of order
 }
 
 // Member is the interface through which the components reach the engine.
-type Member interface {
+type Engine interface {
 	Now() time.Duration        // the driver's monotonic clock
 	HistoryID() wire.HistoryID // ID of the member's history
 	Member() uint64            // the member's ID in that history

@@ -47,8 +47,8 @@ func AppendRun(b []byte, r *Run) []byte {
 }
 
 // EachItem decodes an entry. It calls onRun for each run and onItem for each call in the run. The payloads alias data.
-func EachItem(data []byte, begin func(session uint64, calls int), item func(number uint64, count int, payload []byte)) error {
-	_, data = StampOf(data)
+func EachItem(data []byte, onRun func(session uint64, calls int), onItem func(number uint64, count int, payload []byte)) error {
+	_, data = SplitStamp(data)
 	uvarint := func() uint64 {
 		v, n := binary.Uvarint(data)
 		if n <= 0 {
@@ -63,13 +63,13 @@ func EachItem(data []byte, begin func(session uint64, calls int), item func(numb
 		if session == 0 || calls == 0 || calls > uint64(len(data))/2 {
 			return ErrEntry // a call takes at least two bytes
 		}
-		begin(session, int(calls))
+		onRun(session, int(calls))
 		for range calls {
 			count, size := uvarint(), uvarint()
 			if count == 0 || count > math.MaxInt32 || size > uint64(len(data)) {
 				return ErrEntry
 			}
-			item(number, int(count), data[:size:size])
+			onItem(number, int(count), data[:size:size])
 			data = data[size:]
 			number++
 		}
@@ -94,8 +94,8 @@ func AppendStamp(b []byte, t clock.Time) []byte {
 
 // SplitStamp splits the data of an entry into its timestamp and its runs. The time is zero if there is no timestamp. A
 // malformed timestamp is returned as part of the runs, which then fail to decode.
-func StampOf(data []byte) (t clock.Time, runs []byte) {
-	if !Stamped(data) {
+func SplitStamp(data []byte) (t clock.Time, runs []byte) {
+	if !HasStamp(data) {
 		return 0, data
 	}
 	v, n := binary.Uvarint(data[2:])
@@ -106,4 +106,4 @@ func StampOf(data []byte) (t clock.Time, runs []byte) {
 }
 
 // HasStamp reports whether the data of an entry starts with a timestamp.
-func Stamped(data []byte) bool { return len(data) > 1 && data[0] == 0 && data[1] == stampKind }
+func HasStamp(data []byte) bool { return len(data) > 1 && data[0] == 0 && data[1] == stampKind }

@@ -72,10 +72,10 @@ func TestStamps(t *testing.T) {
 	for i, c := range []struct{ at, want clock.Time }{
 		{0, 0}, {at + 5, at}, {at + 999_999, 0}, {at + clock.Resolution, at + clock.Resolution}, {at, 0}, {at + 2*clock.Resolution - 1, 0},
 	} {
-		q.Add(Waiting{Run: Run{Session: 7, First: uint64(i + 1), Items: []wire.Item{{Count: 1, Payload: []byte("x")}}}})
-		data, runs, part := q.Entry(c.at)
-		q.Logged(c.at, runs, part, func(*Waiting, Index) {})
-		got, rest := StampOf(data)
+		q.Add(QueuedRun{Run: Run{Session: 7, First: uint64(i + 1), Items: []wire.Item{{Count: 1, Payload: []byte("x")}}}})
+		data, runs, part := q.NextEntry(c.at)
+		q.Appended(c.at, runs, part, func(*QueuedRun, Index) {})
+		got, rest := SplitStamp(data)
 		if got != c.want || !bytes.HasSuffix(data, rest) || rest[0] != 7 {
 			t.Errorf("entry %d: stamp %v, %x; want %v", i, got.UTC(), data, c.want.UTC())
 		}

@@ -9,39 +9,39 @@ import (
 
 // Limits on what a leader buffers for other members.
 const (
-	queueBytesMost = 64 << 20 // further calls are dropped, and requested again when there is room
-	earlyMost      = 256      // forwards that arrive before the leader has scanned its log
+	maxQueueBytes       = 64 << 20 // further calls are dropped, and requested again when there is room
+	maxDeferredForwards = 256      // forwards that arrive before the leader has scanned its log
 )
 
 // Queue holds, in order, the calls that a leader has accepted but not yet appended to its log. It tracks the tail of
 // the log, so that each call is accepted only once.
 type Queue struct {
 	*Env
-	Fresh bool // whether Tail is still unknown; cleared by Reset
-	End
+	TailUnknown bool // whether Tail is still unknown; cleared by Reset
+	Tail
 
-	runs  []Waiting         // oldest first
-	bytes int               // total size of runs
-	lasts map[uint64]uint64 // sequence number of each session's last call in runs
-	early []Early
+	runs     []QueuedRun       // oldest first
+	bytes    int               // total size of runs
+	lastSeq  map[uint64]uint64 // sequence number of each session's last call in runs
+	deferred []DeferredForward
 }
 
 // Tail describes the end of the log: the last call of each session, and the index and time of the last command.
-type End struct {
+type Tail struct {
 	Calls *member.Sessions
 	Last  Index
 	Time  clock.Time
 }
 
 // QueuedRun is a run that is waiting to be appended to the log.
-type Waiting struct {
+type QueuedRun struct {
 	Run
 	From id.PeerID // member that made the calls
 	Ack  bool      // whether that member needs an acknowledgment with their user index
 }
 
 // DeferredForward is a message that arrived before the tail of the log was known.
-type Early struct {
+type DeferredForward struct {
 	From    id.PeerID
 	Message *wire.Forward
 }
@@ -55,15 +55,15 @@ func (x *Run) size() (n int) {
 }
 
 // Reset empties the queue and sets the tail of the log. It returns the messages that arrived before the tail was known.
-func (q *Queue) Reset(end End) []Early {
-	early := q.early
-	*q = Queue{Env: q.Env, End: end, lasts: make(map[uint64]uint64)}
-	return early
+func (q *Queue) Reset(tail Tail) []DeferredForward {
+	deferred := q.deferred
+	*q = Queue{Env: q.Env, Tail: tail, lastSeq: make(map[uint64]uint64)}
+	return deferred
 }
 
 // LastOf returns the sequence number of a session's last call, in the log or in the queue.
 func (q *Queue) LastOf(session uint64) uint64 {
-	if n, ok := q.lasts[session]; ok {
+	if n, ok := q.lastSeq[session]; ok {
 		return n
 	}
 	if q.Calls == nil {
@@ -74,43 +74,43 @@ func (q *Queue) LastOf(session uint64) uint64 {
 
 // Accept queues the forwarded calls that continue their session. It skips duplicates, and asks the sender to resend
 // after a gap.
-func (q *Queue) Take(from id.PeerID, m *wire.Forward) {
-	if q.Fresh {
-		if len(q.early) < earlyMost {
-			q.early = append(q.early, Early{from, m})
+func (q *Queue) Accept(from id.PeerID, m *wire.Forward) {
+	if q.TailUnknown {
+		if len(q.deferred) < maxDeferredForwards {
+			q.deferred = append(q.deferred, DeferredForward{from, m})
 		}
 		return
 	}
 	have := q.LastOf(m.Session)
-	if (q.TakeAgain || q.TakeGaps && m.First > have) && len(m.Items) > 0 {
+	if (q.AcceptDuplicates || q.AcceptGaps && m.First > have) && len(m.Items) > 0 {
 		have = m.First - 1
 	}
 	if m.First > have+1 {
-		if q.bytes <= queueBytesMost/2 { // otherwise there may be no room yet; the sender keeps probing
-			q.Of.Send(from, &wire.Expect{HistoryID: q.Of.HistoryID(), Next: have + 1, Attempt: m.Attempt})
+		if q.bytes <= maxQueueBytes/2 { // otherwise there may be no room yet; the sender keeps probing
+			q.Engine.Send(from, &wire.Expect{HistoryID: q.Engine.HistoryID(), Next: have + 1, Attempt: m.Attempt})
 		}
 		return
 	}
 	if skip := have + 1 - m.First; skip < uint64(len(m.Items)) {
-		q.Add(Waiting{Run{m.Session, have + 1, m.Items[skip:]}, from, m.Ack})
+		q.Add(QueuedRun{Run{m.Session, have + 1, m.Items[skip:]}, from, m.Ack})
 	}
 }
 
 // Add queues a run, whose sequence numbers must continue the log and the queue. It returns false if the queue is full.
-func (q *Queue) Add(x Waiting) bool {
+func (q *Queue) Add(x QueuedRun) bool {
 	size := x.size()
-	if q.bytes+size > queueBytesMost {
+	if q.bytes+size > maxQueueBytes {
 		return false
 	}
 	q.bytes += size
-	q.lasts[x.Session] = x.Last()
+	q.lastSeq[x.Session] = x.Last()
 	q.runs = append(q.runs, x)
 	return true
 }
 
 // NextEntry encodes the next log entry with the given time. It returns the number of complete runs in the entry, and
 // the number of calls that it includes from the following run.
-func (q *Queue) Entry(at clock.Time) (data []byte, runs, calls int) {
+func (q *Queue) NextEntry(at clock.Time) (data []byte, runs, calls int) {
 	size := 0
 	for ; runs < len(q.runs); runs++ {
 		size += RunOverhead
@@ -144,16 +144,16 @@ func (q *Queue) Entry(at clock.Time) (data []byte, runs, calls int) {
 
 // Appended removes the calls that NextEntry returned, once they are in the log. It calls notify with each run and the
 // user index of the run's first command.
-func (q *Queue) Logged(at clock.Time, runs, calls int, tell func(*Waiting, Index)) {
+func (q *Queue) Appended(at clock.Time, runs, calls int, notify func(*QueuedRun, Index)) {
 	q.Time = max(q.Time, at-at%clock.Resolution)
 	for i := range q.runs[:runs] {
-		q.book(&q.runs[i], tell)
+		q.advanceTail(&q.runs[i], notify)
 	}
 	if calls > 0 {
 		rest := &q.runs[runs]
 		part := *rest
 		part.Items = part.Items[:calls]
-		q.book(&part, tell)
+		q.advanceTail(&part, notify)
 		rest.Items = rest.Items[calls:]
 		rest.First += uint64(calls)
 	}
@@ -163,11 +163,11 @@ func (q *Queue) Logged(at clock.Time, runs, calls int, tell func(*Waiting, Index
 }
 
 // advanceTail accounts for a run that was appended to the log.
-func (q *Queue) book(x *Waiting, tell func(*Waiting, Index)) {
+func (q *Queue) advanceTail(x *QueuedRun, notify func(*QueuedRun, Index)) {
 	at := q.Last + 1
 	for i := range x.Items {
 		if n := x.First + uint64(i); !q.Calls.Accept(x.Session, n) {
-			TakeAnyway(q.Calls, x.Session, n) // only with an injected bug
+			ForceAccept(q.Calls, x.Session, n) // only with an injected bug
 		}
 		if t := x.Items[i].Trace; t != nil {
 			t.Index = q.Last + 1
@@ -175,20 +175,20 @@ func (q *Queue) book(x *Waiting, tell func(*Waiting, Index)) {
 		q.Last += Index(x.Items[i].Count)
 		q.bytes -= len(x.Items[i].Payload) + RunOverhead
 	}
-	if q.lasts[x.Session] <= x.Last() {
-		delete(q.lasts, x.Session)
+	if q.lastSeq[x.Session] <= x.Last() {
+		delete(q.lastSeq, x.Session)
 	}
-	tell(x, at)
+	notify(x, at)
 }
 
 // Idle reports whether the queue has no pending work.
-func (q *Queue) Idle() bool { return !q.Fresh && len(q.runs) == 0 && len(q.early) == 0 }
+func (q *Queue) Idle() bool { return !q.TailUnknown && len(q.runs) == 0 && len(q.deferred) == 0 }
 
 // Empty reports whether no calls are waiting to be appended.
 func (q *Queue) Empty() bool { return len(q.runs) == 0 }
 
 // ForceAccept records a call in the session table even if earlier calls are missing. It ignores duplicates.
-func TakeAnyway(s *member.Sessions, session, number uint64) {
+func ForceAccept(s *member.Sessions, session, number uint64) {
 	for n := s.Calls(session) + 1; n <= number; n++ {
 		s.Accept(session, n)
 	}

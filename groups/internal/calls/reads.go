@@ -20,11 +20,11 @@ import (
 type Reads struct {
 	*Env
 
-	waiting []*Read       // reads for which no index was requested yet
-	asked   []*readGroup  // requests in flight, oldest first
-	askedAt time.Duration // time at which the last request was sent
-	path    Path          // path on which it was sent
-	lastID  uint64
+	waiting     []*Read       // reads for which no index was requested yet
+	requested   []*readBatch  // requests in flight, oldest first
+	requestedAt time.Duration // time at which the last request was sent
+	path        Path          // path on which it was sent
+	lastID      uint64
 
 	// The following fields are used on the leader.
 	queue   []readWaiter
@@ -35,10 +35,10 @@ type Reads struct {
 
 // NewReads returns the Reads of a member. Request IDs up to last belong to an earlier run of the member and are not
 // reused.
-func NewReads(of *Env, last uint64) Reads { return Reads{Env: of, lastID: last} }
+func NewReads(env *Env, last uint64) Reads { return Reads{Env: env, lastID: last} }
 
 // readBatch holds reads that share one request.
-type readGroup struct {
+type readBatch struct {
 	id    uint64 // request ID
 	reads []*Read
 	since time.Duration // start time of the oldest read
@@ -50,11 +50,11 @@ type readWaiter struct {
 }
 
 // maxReadWaiters limits the requests queued on a leader. Further requests are dropped, and members retry them.
-const readsMost = 1 << 16
+const maxReadWaiters = 1 << 16
 
 // RequeueConfirmed restarts the confirmed reads whose results the driver has not received yet.
-func (q *Reads) TakeBack() {
-	out := q.Of.Out()
+func (q *Reads) RequeueConfirmed() {
+	out := q.Engine.Out()
 	out.Reads = slices.DeleteFunc(out.Reads, func(x ReadReady) bool {
 		if x.OK {
 			q.waiting = append(q.waiting, x.Read)
@@ -64,8 +64,8 @@ func (q *Reads) TakeBack() {
 }
 
 // LeaveHistory makes all reads wait for the next history.
-func (q *Reads) Leave() {
-	for _, g := range q.asked {
+func (q *Reads) LeaveHistory() {
+	for _, g := range q.requested {
 		q.waiting = append(q.waiting, g.reads...)
 	}
 	*q = Reads{Env: q.Env, waiting: q.waiting, lastID: q.lastID}
@@ -73,7 +73,7 @@ func (q *Reads) Leave() {
 
 // Idle reports whether no reads are pending.
 func (q *Reads) Idle() bool {
-	return len(q.waiting) == 0 && len(q.asked) == 0 && len(q.queue) == 0 && len(q.round) == 0
+	return len(q.waiting) == 0 && len(q.requested) == 0 && len(q.queue) == 0 && len(q.round) == 0
 }
 
 // DropRound drops the requests that this member received as the leader. Their senders retry with the next leader.
@@ -84,36 +84,36 @@ func (q *Reads) DropRound() { q.queue, q.round = nil, nil }
 func (q *Reads) Flush(leader id.PeerID, at Path) {
 	if len(q.waiting) > 0 {
 		q.lastID++
-		q.asked = append(q.asked, &readGroup{id: q.lastID, reads: q.waiting, since: q.waiting[0].since})
+		q.requested = append(q.requested, &readBatch{id: q.lastID, reads: q.waiting, since: q.waiting[0].since})
 		q.waiting = nil
-		q.ask(leader, at)
-	} else if len(q.asked) > 0 && q.path != at {
-		q.ask(leader, at)
+		q.request(leader, at)
+	} else if len(q.requested) > 0 && q.path != at {
+		q.request(leader, at)
 	}
 }
 
 // request sends the request for the last batch. Its response also serves all earlier batches, so their requests are
 // never resent.
-func (q *Reads) ask(leader id.PeerID, at Path) {
-	q.askedAt, q.path = q.Of.Now(), at
-	last := q.asked[len(q.asked)-1].id
+func (q *Reads) request(leader id.PeerID, at Path) {
+	q.requestedAt, q.path = q.Engine.Now(), at
+	last := q.requested[len(q.requested)-1].id
 	if leader == q.Self {
 		q.queue = append(q.queue, readWaiter{leader, last})
 		return
 	}
-	q.Of.Send(leader, &wire.Read{HistoryID: q.Of.HistoryID(), ID: last})
+	q.Engine.Send(leader, &wire.Read{HistoryID: q.Engine.HistoryID(), ID: last})
 }
 
 // Enqueue queues another member's request on the leader.
 func (q *Reads) Enqueue(from id.PeerID, id uint64) {
-	if len(q.queue) < readsMost {
+	if len(q.queue) < maxReadWaiters {
 		q.queue = append(q.queue, readWaiter{from, id})
 	}
 }
 
 // StartRound starts a round and returns its context, or nil if a round is in flight. The raft library repeats the round
 // with each heartbeat until a quorum has responded.
-func (q *Reads) Begin(voters int) []byte {
+func (q *Reads) StartRound(voters int) []byte {
 	if len(q.round) > 0 {
 		if voters > 1 {
 			return nil
@@ -133,33 +133,33 @@ func (q *Reads) Confirmed(context []byte, index, offset uint64) {
 	if len(context) == 8 && binary.BigEndian.Uint64(context) == q.context {
 		round := q.round
 		q.round = nil
-		q.answer(round, index, offset)
+		q.respond(round, index, offset)
 	}
 }
 
-func (q *Reads) answer(round []readWaiter, index, offset uint64) {
+func (q *Reads) respond(round []readWaiter, index, offset uint64) {
 	for _, w := range round {
 		if w.from == q.Self {
-			q.Answered(w.id, offset+index)
+			q.OnResponse(w.id, offset+index)
 		} else {
-			q.Of.Send(w.from, &wire.ReadIndex{HistoryID: q.Of.HistoryID(), ID: w.id, Index: index})
+			q.Engine.Send(w.from, &wire.ReadIndex{HistoryID: q.Engine.HistoryID(), ID: w.id, Index: index})
 		}
 	}
 }
 
 // OnResponse handles a leader's response: the reads can be served once index is applied locally. Whichever leader sent
 // the response did so after this request and all earlier requests, so it serves them all.
-func (q *Reads) Answered(n, index uint64) {
-	i, is := slices.BinarySearchFunc(q.asked, n, func(g *readGroup, n uint64) int { return cmp.Compare(g.id, n) })
+func (q *Reads) OnResponse(n, index uint64) {
+	i, is := slices.BinarySearchFunc(q.requested, n, func(g *readBatch, n uint64) int { return cmp.Compare(g.id, n) })
 	if !is {
 		return
 	}
-	for _, g := range q.asked[:i+1] {
+	for _, g := range q.requested[:i+1] {
 		for _, x := range g.reads {
-			q.answerWith(ReadReady{Read: x, OK: true, RaftIndex: index})
+			q.deliver(ReadReady{Read: x, OK: true, RaftIndex: index})
 		}
 	}
-	q.asked = slices.Delete(q.asked, 0, i+1)
+	q.requested = slices.Delete(q.requested, 0, i+1)
 }
 
 // Postpone makes the timeout of the waiting reads start no earlier than since.
@@ -171,59 +171,59 @@ func (q *Reads) Postpone(since time.Duration) {
 
 // Tick fails the reads that have timed out, and resends the last request in case it or its response was lost.
 func (q *Reads) Tick(leader id.PeerID) {
-	q.asked = slices.DeleteFunc(q.asked, func(g *readGroup) bool {
-		late := q.Of.Now()-g.since >= q.Patience
-		if late {
-			q.refuse(g.reads)
+	q.requested = slices.DeleteFunc(q.requested, func(g *readBatch) bool {
+		expired := q.Engine.Now()-g.since >= q.Patience
+		if expired {
+			q.fail(g.reads)
 		}
-		return late
+		return expired
 	})
-	if len(q.asked) > 0 && q.Of.Now()-q.askedAt >= 2*q.Heartbeat && !leader.IsZero() && leader != q.Self {
-		q.ask(leader, q.path)
+	if len(q.requested) > 0 && q.Engine.Now()-q.requestedAt >= 2*q.Heartbeat && !leader.IsZero() && leader != q.Self {
+		q.request(leader, q.path)
 	}
 	q.waiting = slices.DeleteFunc(q.waiting, func(x *Read) bool {
-		late := q.Of.Now()-x.since >= q.Patience
-		if late {
-			q.refuse([]*Read{x})
+		expired := q.Engine.Now()-x.since >= q.Patience
+		if expired {
+			q.fail([]*Read{x})
 		}
-		return late
+		return expired
 	})
 }
 
-func (q *Reads) refuse(reads []*Read) {
+func (q *Reads) fail(reads []*Read) {
 	for _, x := range reads {
-		q.answerWith(ReadReady{Read: x})
+		q.deliver(ReadReady{Read: x})
 	}
 }
 
 // Fail fails all reads.
 func (q *Reads) Fail() {
-	for _, g := range q.asked {
-		q.refuse(g.reads)
+	for _, g := range q.requested {
+		q.fail(g.reads)
 	}
-	q.refuse(q.waiting)
-	q.asked, q.waiting = nil, nil
+	q.fail(q.waiting)
+	q.requested, q.waiting = nil, nil
 }
 
-func (q *Reads) answerWith(x ReadReady) {
-	out := q.Of.Out()
+func (q *Reads) deliver(x ReadReady) {
+	out := q.Engine.Out()
 	out.Reads = append(out.Reads, x)
 }
 
 // Add adds a read.
 func (q *Reads) Add(x *Read) {
-	x.since = q.Of.Now()
+	x.since = q.Engine.Now()
 	q.waiting = append(q.waiting, x)
 }
 
 // HasRequests reports whether any requests are queued or in the current round.
-func (q *Reads) Asked() bool { return len(q.queue)+len(q.round) > 0 }
+func (q *Reads) HasRequests() bool { return len(q.queue)+len(q.round) > 0 }
 
 // RoundInFlight reports whether a round is in flight.
-func (q *Reads) Running() bool { return len(q.round) > 0 }
+func (q *Reads) RoundInFlight() bool { return len(q.round) > 0 }
 
 // RespondAll responds to all queued requests without a round.
-func (q *Reads) AnswerAll(index, offset uint64) {
-	q.answer(q.queue, index, offset)
+func (q *Reads) RespondAll(index, offset uint64) {
+	q.respond(q.queue, index, offset)
 	q.queue = nil
 }

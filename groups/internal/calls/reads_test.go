@@ -9,14 +9,14 @@ import (
 )
 
 // newReads returns the Reads of a fake member that has bonds to the given peers.
-func newReads(peers ...id.PeerID) (*Reads, *lone) {
+func newReads(peers ...id.PeerID) (*Reads, *fakeMember) {
 	env, m := newEnv(peers...)
 	q := NewReads(env, 0)
 	return &q, m
 }
 
 // Reads that wait together share one request, and its response serves all of them.
-func TestReadsShareAQuestion(t *testing.T) {
+func TestReadsShareRequest(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
 	q, m := newReads(leader)
@@ -25,7 +25,7 @@ func TestReadsShareAQuestion(t *testing.T) {
 	if len(m.sent) != 1 {
 		t.Fatalf("%d requests, want 1", len(m.sent))
 	}
-	q.Answered(m.sent[0].Message.(*wire.Read).ID, 7)
+	q.OnResponse(m.sent[0].Message.(*wire.Read).ID, 7)
 	if len(m.out.Reads) != 3 || !m.out.Reads[0].OK || m.out.Reads[0].RaftIndex != 7 {
 		t.Fatalf("results %+v, want three at 7", m.out.Reads)
 	}
@@ -38,23 +38,23 @@ func TestReadDuringARoundWaits(t *testing.T) {
 	a, b := id.PeerID{2}, id.PeerID{3}
 	q, m := newReads(a, b)
 	q.Enqueue(a, 1)
-	first := q.Begin(3)
+	first := q.StartRound(3)
 	q.Enqueue(b, 2)
-	if q.Begin(3) != nil {
+	if q.StartRound(3) != nil {
 		t.Fatal("a second round started during the first")
 	}
 	q.Confirmed(first, 5, 0)
 	if len(m.sent) != 1 || m.sent[0].To != a {
 		t.Fatalf("responses %v, want one to the first peer", m.sent)
 	}
-	q.Confirmed(q.Begin(3), 6, 0)
+	q.Confirmed(q.StartRound(3), 6, 0)
 	if len(m.sent) != 2 || m.sent[1].To != b {
 		t.Fatalf("responses %v, want one more to the second peer", m.sent)
 	}
 }
 
 // Without a leader, a read fails after Patience and not earlier.
-func TestReadGivesUp(t *testing.T) {
+func TestReadTimesOut(t *testing.T) {
 	t.Parallel()
 	q, m := newReads()
 	q.waiting = []*Read{{}}
@@ -72,7 +72,7 @@ func TestReadGivesUp(t *testing.T) {
 }
 
 // A response also serves all earlier requests, so one request is enough after a path change or a timeout.
-func TestLastQuestionServesAll(t *testing.T) {
+func TestLastRequestServesEarlierReads(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
 	q, m := newReads(leader)
@@ -80,20 +80,20 @@ func TestLastQuestionServesAll(t *testing.T) {
 		q.waiting = []*Read{{}}
 		q.Flush(leader, Path{Bond: 1})
 	}
-	questions := func() int {
+	requests := func() int {
 		n := len(m.sent)
 		m.sent = nil
 		return n
 	}
-	if n := questions(); n != 100 {
+	if n := requests(); n != 100 {
 		t.Fatalf("%d requests, want 100", n)
 	}
 	q.Flush(leader, Path{Bond: 1})
-	if n := questions(); n != 0 {
+	if n := requests(); n != 0 {
 		t.Errorf("%d more requests on the same path", n)
 	}
 	q.Flush(leader, Path{Bond: 2})
-	if n := questions(); n != 1 {
+	if n := requests(); n != 1 {
 		t.Errorf("%d requests on a new path, want 1", n)
 	}
 	m.now += 2 * q.Heartbeat
@@ -102,9 +102,9 @@ func TestLastQuestionServesAll(t *testing.T) {
 	if len(m.sent) != 1 {
 		t.Fatalf("%d requests after a timeout, want 1", len(m.sent))
 	}
-	q.Answered(m.sent[0].Message.(*wire.Read).ID, 7)
-	if len(m.out.Reads) != 100 || len(q.asked) != 0 {
-		t.Errorf("%d reads were served, and %d batches are waiting", len(m.out.Reads), len(q.asked))
+	q.OnResponse(m.sent[0].Message.(*wire.Read).ID, 7)
+	if len(m.out.Reads) != 100 || len(q.requested) != 0 {
+		t.Errorf("%d reads were served, and %d batches are waiting", len(m.out.Reads), len(q.requested))
 	}
 }
 
@@ -115,9 +115,9 @@ func TestReadRoundOutlivesVoters(t *testing.T) {
 	a, b := id.PeerID{2}, id.PeerID{3}
 	q, m := newReads(a, b)
 	q.Enqueue(a, 1)
-	first := q.Begin(2)
+	first := q.StartRound(2)
 	q.Enqueue(b, 2)
-	second := q.Begin(1)
+	second := q.StartRound(1)
 	if second == nil {
 		t.Fatal("no new round")
 	}

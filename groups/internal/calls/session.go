@@ -17,35 +17,35 @@ import (
 // names the first missing call. If there is no next message, the session sends an empty probe.
 type Session struct {
 	*Env
-	ID    uint64 // identifies the session in the log
-	calls []ownCall
-	room  []ownCall // backing array of calls
-	base  uint64    // sequence number of calls[0]
+	ID     uint64 // identifies the session in the log
+	calls  []pendingCall
+	buffer []pendingCall // backing array of calls
+	base   uint64        // sequence number of calls[0]
 	// next is the index in calls of the first call that was not sent to the current leader.
-	next     int
-	bytes    int  // total payload size of calls
-	flying   int  // payload size of the calls before next
-	detached Load // see Detached
-	path     Path // on which the calls before next were sent
+	next          int
+	bytes         int  // total payload size of calls
+	inFlightBytes int  // payload size of the calls before next
+	detached      Load // see Detached
+	path          Path // on which the calls before next were sent
 	// attempt counts rewinds, so that outdated Expect messages can be ignored.
-	attempt uint64
-	flight  flight
-	moved   time.Duration // time of the last progress or probe
-	types   wire.Types    // types that payloads are encoded for; empty if unknown or untyped
+	attempt      uint64
+	window       sendWindow
+	lastProgress time.Duration // time of the last progress or probe
+	types        wire.Types    // types that payloads are encoded for; empty if unknown or untyped
 }
 
 // pendingCall is one call of the session.
-type ownCall struct {
-	call  *Call // nil once the driver has the outcome
-	item  wire.Item
-	feed  bool
-	sent  bool // whether the call was ever sent to a leader
-	apart bool // whether a history that this member has left may have accepted it
-	since time.Duration
+type pendingCall struct {
+	call          *Call // nil once the driver has the outcome
+	item          wire.Item
+	feed          bool
+	sent          bool // whether the call was ever sent to a leader
+	sentElsewhere bool // whether a history that this member has left may have accepted it
+	since         time.Duration
 }
 
 // NewSession returns a session with the given ID.
-func NewSession(of *Env, id uint64) Session { return Session{Env: of, ID: id, base: 1} }
+func NewSession(env *Env, id uint64) Session { return Session{Env: env, ID: id, base: 1} }
 
 // Detached returns the load of the calls that the session still holds although the driver has their outcome.
 func (s *Session) Detached() Load { return s.detached }
@@ -54,8 +54,8 @@ func (s *Session) Detached() Load { return s.detached }
 type Path struct{ Member, Leader, Term, Bond uint64 }
 
 const (
-	forwardMost  = 256 << 10              // limit on one message of forwarded calls
-	progressMost = 500 * time.Millisecond // time without progress after which the leader is probed
+	maxForwardBytes = 256 << 10              // limit on one message of forwarded calls
+	probeInterval   = 500 * time.Millisecond // time without progress after which the leader is probed
 )
 
 // Submit adds a call to the session, or fails it if it exceeds a limit.
@@ -63,72 +63,72 @@ func (s *Session) Submit(c *Call) {
 	payload := c.Payload
 	if c.Types != s.types && s.types != "" {
 		if payload = s.rewrite(c, payload); payload == nil {
-			s.outdated(c)
+			s.failOutdated(c)
 			return
 		}
 	}
 	switch {
 	case len(payload) > s.MaxEntryBytes:
-		s.Refuse(c, FailedTooLarge)
+		s.Fail(c, FailedTooLarge)
 		return
 	case len(s.calls) >= s.MaxPendingCalls || s.bytes > 0 && s.bytes+len(payload) > s.MaxPendingBytes:
-		s.Refuse(c, FailedOverloaded)
+		s.Fail(c, FailedOverloaded)
 		return
 	}
 	if len(s.calls) == 0 {
-		s.moved = s.Of.Now()
+		s.lastProgress = s.Engine.Now()
 	}
 	if len(s.calls) == cap(s.calls) {
 		s.makeRoom()
 	}
-	s.calls = append(s.calls, ownCall{
-		call: c, item: wire.Item{Count: uint32(c.Count), Payload: payload, Trace: c.Trace}, feed: c.Feed, since: cmp.Or(c.Since, s.Of.Now()),
+	s.calls = append(s.calls, pendingCall{
+		call: c, item: wire.Item{Count: uint32(c.Count), Payload: payload, Trace: c.Trace}, feed: c.Feed, since: cmp.Or(c.Since, s.Engine.Now()),
 	})
 	s.bytes += len(payload)
 }
 
 // maxIdleBuffer is the number of calls for which an idle session keeps memory.
-const roomKept = 64
+const maxIdleBuffer = 64
 
 // makeRoom makes room for one more call. Calls are removed from the front, so it reuses that space if possible.
 func (s *Session) makeRoom() {
-	if n := len(s.calls); 2*n > cap(s.room) || n == 0 {
-		s.room = make([]ownCall, max(4*n, 4))
+	if n := len(s.calls); 2*n > cap(s.buffer) || n == 0 {
+		s.buffer = make([]pendingCall, max(4*n, 4))
 	}
-	s.calls = s.room[:copy(s.room, s.calls)]
-	clear(s.room[len(s.calls):])
+	s.calls = s.buffer[:copy(s.buffer, s.calls)]
+	clear(s.buffer[len(s.calls):])
 }
 
 // Cancel removes a call that was not sent yet. A call that was sent fails with FailedUnknown and stays in the session.
 func (s *Session) Cancel(c *Call) {
-	i := slices.IndexFunc(s.calls, func(o ownCall) bool { return o.call == c })
+	i := slices.IndexFunc(s.calls, func(o pendingCall) bool { return o.call == c })
 	switch {
 	case i < 0:
 	case s.calls[i].sent:
-		s.fail(&s.calls[i], FailedUnknown)
+		s.failAndDetach(&s.calls[i], FailedUnknown)
 	default:
 		s.drop(i)
-		s.Refuse(c, FailedCancelled)
+		s.Fail(c, FailedCancelled)
 	}
 }
 
 // Fail reports the failure of a call to the driver.
-func (s *Session) Refuse(c *Call, why Failure) {
-	out := s.Of.Out()
+func (s *Session) Fail(c *Call, why Failure) {
+	out := s.Engine.Out()
 	out.Failed = append(out.Failed, Failed{Call: c, Reason: why})
 }
 
 // failAndDetach fails a call that stays in the session, unless the driver already has its outcome.
-func (s *Session) fail(c *ownCall, why Failure) {
+func (s *Session) failAndDetach(c *pendingCall, why Failure) {
 	if c.call != nil {
-		s.Refuse(c.call, why)
+		s.Fail(c.call, why)
 		s.detach(c)
 	}
 }
 
 // detach records that the driver has the outcome of a call. The call stays in the session until it is in the log,
 // because later calls continue its sequence number.
-func (s *Session) detach(c *ownCall) {
+func (s *Session) detach(c *pendingCall) {
 	c.call = nil
 	s.detached.Calls++
 	s.detached.Bytes += len(c.item.Payload)
@@ -154,14 +154,14 @@ func (s *Session) rewrite(c *Call, payload []byte) []byte {
 }
 
 // failOutdated fails a call whose commands the types of the log cannot represent.
-func (s *Session) outdated(c *Call) {
+func (s *Session) failOutdated(c *Call) {
 	c.Types = s.types
-	s.Refuse(c, FailedOutdated)
+	s.Fail(c, FailedOutdated)
 }
 
 // SetTypes re-encodes the unsent calls for the types of the log, and keeps their order. Sent calls are left unchanged,
 // because the active types can represent them.
-func (s *Session) Follow(types wire.Types) {
+func (s *Session) SetTypes(types wire.Types) {
 	if types == "" || s.types == types {
 		return
 	}
@@ -177,13 +177,13 @@ func (s *Session) Follow(types wire.Types) {
 			continue
 		}
 		s.drop(i)
-		s.outdated(c)
+		s.failOutdated(c)
 	}
 }
 
 // ExpandTypes makes all payloads carry their full type, in preparation for a log whose types are not known yet.
-func (s *Session) SpellOut() {
-	s.goBack(0)
+func (s *Session) ExpandTypes() {
+	s.rewind(0)
 	for i := range s.calls {
 		item := &s.calls[i].item
 		whole := s.types.SelfDescribing(item.Payload)
@@ -197,52 +197,52 @@ func (s *Session) SpellOut() {
 }
 
 // awaitsTypes reports whether calls cannot be sent because the types of the log are not known yet.
-func (s *Session) waits() bool { return s.types == "" && s.Typed }
+func (s *Session) awaitsTypes() bool { return s.types == "" && s.Typed }
 
 // setNext sets next and updates inFlightBytes.
 func (s *Session) setNext(to int) {
 	for ; s.next < to; s.next++ {
-		s.flying += len(s.calls[s.next].item.Payload)
+		s.inFlightBytes += len(s.calls[s.next].item.Payload)
 	}
 	for ; s.next > to; s.next-- {
-		s.flying -= len(s.calls[s.next-1].item.Payload)
+		s.inFlightBytes -= len(s.calls[s.next-1].item.Payload)
 	}
 }
 
 // rewind schedules the calls from index to onward for resending.
-func (s *Session) goBack(to int) {
+func (s *Session) rewind(to int) {
 	s.setNext(min(s.next, to))
 	s.attempt++
-	s.flight.forget()
+	s.window.discardSample()
 }
 
 // Commit removes the oldest call, which has the given sequence number and is about to be applied locally. It returns
 // the call, or nil if the driver is not waiting for it.
-func (s *Session) Settle(number uint64) *Call {
-	s.moved = s.Of.Now()
+func (s *Session) Commit(number uint64) *Call {
+	s.lastProgress = s.Engine.Now()
 	if len(s.calls) == 0 || number != s.base {
 		return nil
 	}
-	s.flight.committed(s.Of.Now(), number)
+	s.window.committed(s.Engine.Now(), number)
 	c := s.calls[0]
 	size := len(c.item.Payload)
 	if s.next > 0 {
 		s.next--
-		s.flying -= size
+		s.inFlightBytes -= size
 	}
 	if c.call == nil {
 		s.detached.Calls--
 		s.detached.Bytes -= size
 	}
-	s.calls[0] = ownCall{}
+	s.calls[0] = pendingCall{}
 	s.calls = s.calls[1:]
 	s.base++
 	s.bytes -= size
 	if len(s.calls) == 0 {
-		if len(s.room) > roomKept {
-			s.room = nil
+		if len(s.buffer) > maxIdleBuffer {
+			s.buffer = nil
 		}
-		s.calls = s.room[:0]
+		s.calls = s.buffer[:0]
 	}
 	return c.call
 }
@@ -251,8 +251,8 @@ func (s *Session) Settle(number uint64) *Call {
 // are unknown.
 func (s *Session) Skip(number uint64) {
 	for len(s.calls) > 0 && s.base <= number {
-		if c := s.Settle(s.base); c != nil {
-			s.Refuse(c, FailedUnknown)
+		if c := s.Commit(s.base); c != nil {
+			s.Fail(c, FailedUnknown)
 		}
 	}
 	s.base = max(s.base, number+1)
@@ -266,11 +266,11 @@ func (s *Session) Lost(number uint64) bool { return s.base > 1 && number+1 < s.b
 func (s *Session) Renew(id uint64) {
 	for i := range s.calls {
 		if s.calls[i].sent {
-			s.fail(&s.calls[i], FailedUnknown)
+			s.failAndDetach(&s.calls[i], FailedUnknown)
 		}
 	}
-	s.goBack(0)
-	s.calls = slices.DeleteFunc(s.calls, func(c ownCall) bool { return c.sent })
+	s.rewind(0)
+	s.calls = slices.DeleteFunc(s.calls, func(c pendingCall) bool { return c.sent })
 	s.ID, s.base, s.bytes, s.detached = id, 1, 0, Load{}
 	for i := range s.calls {
 		s.bytes += len(s.calls[i].item.Payload)
@@ -279,30 +279,30 @@ func (s *Session) Renew(id uint64) {
 
 // LeaveHistory records that this member leaves a history that continues, and that may therefore still commit the sent
 // calls.
-func (s *Session) Part() {
+func (s *Session) LeaveHistory() {
 	for i := range s.calls {
-		s.calls[i].apart = s.calls[i].sent
+		s.calls[i].sentElsewhere = s.calls[i].sent
 	}
 }
 
 // MarkUnsent marks calls as never sent, because the current history has terminated without them. Calls that an earlier
 // history may have accepted remain marked as sent.
-func (s *Session) Unsend() {
+func (s *Session) MarkUnsent() {
 	for i := range s.calls {
-		s.calls[i].sent = s.calls[i].apart
+		s.calls[i].sent = s.calls[i].sentElsewhere
 	}
 }
 
 // FailAll fails all calls, with one failure for sent calls and another for unsent calls.
-func (s *Session) End(sent, unsent Failure) {
+func (s *Session) FailAll(sent, unsent Failure) {
 	for i := range s.calls {
 		why := unsent
 		if s.calls[i].sent {
 			why = sent
 		}
-		s.fail(&s.calls[i], why)
+		s.failAndDetach(&s.calls[i], why)
 	}
-	s.goBack(0)
+	s.rewind(0)
 	s.calls, s.bytes, s.detached = nil, 0, Load{}
 }
 
@@ -311,17 +311,17 @@ func (s *Session) Idle() bool { return len(s.calls) == 0 }
 
 // Flush forwards unsent calls to a remote leader, as far as the send window allows.
 func (s *Session) Flush(leader id.PeerID, at Path) {
-	if len(s.calls) == 0 || leader == s.Self || s.waits() {
+	if len(s.calls) == 0 || leader == s.Self || s.awaitsTypes() {
 		return
 	}
 	if at != s.path {
-		s.goBack(0)
-		s.path, s.flight = at, flight{}
+		s.rewind(0)
+		s.path, s.window = at, sendWindow{}
 	}
-	for s.next < len(s.calls) && s.flight.open(s.flying) {
-		m, most, size := s.forward(), s.flight.piece(), 0
+	for s.next < len(s.calls) && s.window.hasRoom(s.inFlightBytes) {
+		m, limit, size := s.forward(), s.window.messageSize(), 0
 		begin, end := s.next, s.next
-		for ; end < len(s.calls) && (end == begin || size+len(s.calls[end].item.Payload) <= most); end++ {
+		for ; end < len(s.calls) && (end == begin || size+len(s.calls[end].item.Payload) <= limit); end++ {
 			c := &s.calls[end]
 			c.sent = true
 			m.Ack = m.Ack || c.feed && c.call != nil
@@ -330,14 +330,14 @@ func (s *Session) Flush(leader id.PeerID, at Path) {
 			size += len(c.item.Payload) + RunOverhead
 		}
 		s.setNext(end)
-		s.flight.sent(s.Of.Now(), s.base+uint64(end)-1)
-		s.Of.Send(leader, m)
+		s.window.sent(s.Engine.Now(), s.base+uint64(end)-1)
+		s.Engine.Send(leader, m)
 	}
 }
 
 // forward returns a message for the calls from next onward. Without items, the message is a probe.
 func (s *Session) forward() *wire.Forward {
-	return &wire.Forward{HistoryID: s.Of.HistoryID(), Member: s.Of.Member(), Session: s.ID, First: s.base + uint64(s.next), Attempt: s.attempt}
+	return &wire.Forward{HistoryID: s.Engine.HistoryID(), Member: s.Engine.Member(), Session: s.ID, First: s.base + uint64(s.next), Attempt: s.attempt}
 }
 
 // Enqueue adds the calls to this member's own leader queue. have is the session's last sequence number in the log and
@@ -347,7 +347,7 @@ func (s *Session) Enqueue(q *Queue, have uint64) {
 	if s.next >= len(s.calls) {
 		return
 	}
-	x := Waiting{Run: Run{Session: s.ID, First: have + 1, Items: make([]wire.Item, 0, len(s.calls)-s.next)}, From: s.Self}
+	x := QueuedRun{Run: Run{Session: s.ID, First: have + 1, Items: make([]wire.Item, 0, len(s.calls)-s.next)}, From: s.Self}
 	for i := s.next; i < len(s.calls); i++ {
 		x.Items = append(x.Items, s.calls[i].item)
 		x.Ack = x.Ack || s.calls[i].feed && s.calls[i].call != nil
@@ -363,14 +363,14 @@ func (s *Session) Enqueue(q *Queue, have uint64) {
 // Acked completes the Feed calls among the given range of sequence numbers, which the leader has appended. at is the
 // user index of the first call in the range.
 func (s *Session) Acked(first, calls uint64, at Index) {
-	s.moved = s.Of.Now()
+	s.lastProgress = s.Engine.Now()
 	for n := first; n < first+calls && n < s.base+uint64(len(s.calls)); n++ {
 		if n < s.base {
 			return // already applied, so the command counts are gone; applying completes the calls
 		}
 		c := &s.calls[n-s.base]
 		if c.feed && c.call != nil {
-			out := s.Of.Out()
+			out := s.Engine.Out()
 			out.Acked = append(out.Acked, Ack{Call: c.call, First: at})
 			s.detach(c)
 		}
@@ -380,32 +380,32 @@ func (s *Session) Acked(first, calls uint64, at Index) {
 
 // OnExpect resends calls from the first call that the leader is missing. The leader sends an Expect for every message
 // after the loss, and only the first Expect has an effect.
-func (s *Session) Missed(m *wire.Expect) {
+func (s *Session) OnExpect(m *wire.Expect) {
 	if m.Attempt == s.attempt && m.Next >= s.base && m.Next-s.base < uint64(s.next) {
-		s.goBack(int(m.Next - s.base))
+		s.rewind(int(m.Next - s.base))
 	}
 }
 
 // Tick probes the leader if calls make no progress. If accepting is false, no leader has accepted calls since the given
 // time, and Tick fails the calls that have timed out.
-func (s *Session) Tick(leader id.PeerID, takes bool, since time.Duration) {
-	if takes {
-		if leader != s.Self && s.next > 0 && s.Of.Now()-s.moved >= progressMost {
-			s.moved = s.Of.Now()
-			s.Of.Send(leader, s.forward())
+func (s *Session) Tick(leader id.PeerID, accepting bool, since time.Duration) {
+	if accepting {
+		if leader != s.Self && s.next > 0 && s.Engine.Now()-s.lastProgress >= probeInterval {
+			s.lastProgress = s.Engine.Now()
+			s.Engine.Send(leader, s.forward())
 		}
 		return
 	}
 	for i := len(s.calls) - 1; i >= 0; i-- {
 		c := &s.calls[i]
-		if c.call == nil || s.Of.Now()-max(since, c.since) < s.Patience {
+		if c.call == nil || s.Engine.Now()-max(since, c.since) < s.Patience {
 			continue
 		}
 		if c.sent {
-			s.fail(c, FailedUnknown)
+			s.failAndDetach(c, FailedUnknown)
 			continue
 		}
-		s.Refuse(c.call, FailedOffline)
+		s.Fail(c.call, FailedOffline)
 		s.drop(i)
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // fakeMember is a Member that records the messages sent to its bonded peers.
-type lone struct {
+type fakeMember struct {
 	now   time.Duration
 	bonds []id.PeerID
 	sent  []envelope
@@ -24,25 +24,25 @@ type envelope struct {
 	Message wire.Message
 }
 
-func (m *lone) Now() time.Duration        { return m.now }
-func (m *lone) HistoryID() wire.HistoryID { return wire.HistoryID{1} }
-func (m *lone) Member() uint64            { return 11 }
-func (m *lone) Out() *Outcomes            { return &m.out }
+func (m *fakeMember) Now() time.Duration        { return m.now }
+func (m *fakeMember) HistoryID() wire.HistoryID { return wire.HistoryID{1} }
+func (m *fakeMember) Member() uint64            { return 11 }
+func (m *fakeMember) Out() *Outcomes            { return &m.out }
 
-func (m *lone) Send(to id.PeerID, x wire.Message) {
+func (m *fakeMember) Send(to id.PeerID, x wire.Message) {
 	if slices.Contains(m.bonds, to) {
 		m.sent = append(m.sent, envelope{to, x})
 	}
 }
 
-func newEnv(peers ...id.PeerID) (*Env, *lone) {
-	m := &lone{bonds: peers}
-	return &Env{Of: m, Settings: Settings{
+func newEnv(peers ...id.PeerID) (*Env, *fakeMember) {
+	m := &fakeMember{bonds: peers}
+	return &Env{Engine: m, Settings: Settings{
 		Self: id.PeerID{1}, MaxEntryBytes: 1 << 20, MaxPendingCalls: 1024, MaxPendingBytes: 8 << 20, Patience: 10 * time.Second, Heartbeat: 100 * time.Millisecond,
 	}}, m
 }
 
-func newSession(calls int, peers ...id.PeerID) (*Session, *lone) {
+func newSession(calls int, peers ...id.PeerID) (*Session, *fakeMember) {
 	env, m := newEnv(peers...)
 	s := NewSession(env, 5)
 	for i := range calls {
@@ -52,7 +52,7 @@ func newSession(calls int, peers ...id.PeerID) (*Session, *lone) {
 }
 
 // forwarded returns the sequence numbers of the calls that were sent since its last call.
-func (m *lone) forwarded() (numbers []uint64) {
+func (m *fakeMember) forwarded() (numbers []uint64) {
 	for _, e := range m.sent {
 		f := e.Message.(*wire.Forward)
 		for i := range f.Items {
@@ -63,7 +63,7 @@ func (m *lone) forwarded() (numbers []uint64) {
 	return numbers
 }
 
-func (m *lone) outcomes() (out []Failure) {
+func (m *fakeMember) outcomes() (out []Failure) {
 	for _, f := range m.out.Failed {
 		out = append(out, f.Reason)
 	}
@@ -88,7 +88,7 @@ func TestCallsAreSentOncePerPath(t *testing.T) {
 	s.Submit(&Call{Count: 1})
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent on the same path", m.forwarded(), []uint64{4})
-	if c := s.Settle(1); c == nil || string(c.Payload) != "1" {
+	if c := s.Commit(1); c == nil || string(c.Payload) != "1" {
 		t.Errorf("Commit(1) = %+v, want the first call", c)
 	}
 	s.Flush(leader, Path{Term: 2})
@@ -96,28 +96,28 @@ func TestCallsAreSentOncePerPath(t *testing.T) {
 }
 
 // Calls are resent from the first call that the leader is missing, once per loss.
-func TestMissedCallsAreSentAgain(t *testing.T) {
+func TestLostCallsAreResent(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
 	s, m := newSession(4, leader)
 	s.Flush(leader, Path{Term: 1})
 	m.forwarded()
 	lost := &wire.Expect{Next: 3, Attempt: s.attempt}
-	s.Missed(lost)
+	s.OnExpect(lost)
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent after a loss", m.forwarded(), []uint64{3, 4})
-	s.Missed(lost) // the leader reports the loss for each later message
+	s.OnExpect(lost) // the leader reports the loss for each later message
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent after the same loss", m.forwarded(), []uint64(nil))
 	for _, next := range []uint64{0, 5, 1 << 60} {
-		s.Missed(&wire.Expect{Next: next, Attempt: s.attempt})
+		s.OnExpect(&wire.Expect{Next: next, Attempt: s.attempt})
 	}
 	s.Flush(leader, Path{Term: 1})
 	expect(t, "sent after impossible losses", m.forwarded(), []uint64(nil))
 }
 
 // Without a leader, calls fail after Patience. Sent calls have an unknown outcome and keep their sequence numbers.
-func TestCallsGiveUp(t *testing.T) {
+func TestCallsTimeOut(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
 	s, m := newSession(2, leader)
@@ -130,19 +130,19 @@ func TestCallsGiveUp(t *testing.T) {
 	s.Tick(id.PeerID{}, false, 0)
 	expect(t, "after the timeout", m.outcomes(), []Failure{FailedOffline, FailedUnknown, FailedUnknown})
 	expect(t, "calls left in the session", []int{len(s.calls), s.detached.Calls, s.detached.Bytes}, []int{2, 2, 2})
-	if s.Settle(1) != nil || s.Settle(2) != nil || !s.Idle() || s.bytes != 0 || s.detached != (Load{}) {
+	if s.Commit(1) != nil || s.Commit(2) != nil || !s.Idle() || s.bytes != 0 || s.detached != (Load{}) {
 		t.Errorf("after both calls were committed: %+v", s)
 	}
 }
 
 // If the log has lost the session, a new session starts. Sent calls have an unknown outcome, and the other calls are
 // sent in the new session.
-func TestForgottenSession(t *testing.T) {
+func TestLostSessionIsRenewed(t *testing.T) {
 	t.Parallel()
 	leader := id.PeerID{2}
 	s, m := newSession(3, leader)
 	s.Flush(leader, Path{Term: 1})
-	s.Settle(1)
+	s.Commit(1)
 	s.Submit(&Call{Count: 1, Payload: []byte("new")})
 	if s.Lost(1) || !s.Lost(0) {
 		t.Fatalf("Lost(1) = %v, Lost(0) = %v, want false and true", s.Lost(1), s.Lost(0))
@@ -165,11 +165,11 @@ func TestCallsForAnotherHistory(t *testing.T) {
 	s, _ := newSession(0, leader)
 	s.Typed = true
 	types := wire.Types("").Add("1").Add("2")
-	s.Follow(types)
+	s.SetTypes(types)
 	s.Submit(&Call{Count: 1, Payload: append(types.Head("2"), "call"...), Types: types})
 	s.Flush(leader, Path{Leader: 2})
-	s.Follow("") // the types of the next leader are not known yet
-	s.SpellOut()
+	s.SetTypes("") // the types of the next leader are not known yet
+	s.ExpandTypes()
 	head, call := wire.CutHead(s.calls[0].item.Payload)
 	if written, ok := wire.Types("").Add("1").TypeOf(head); !ok || written != "2" || string(call) != "call" {
 		t.Errorf("%q is of type %q, %v", call, written, ok)
@@ -184,7 +184,7 @@ func TestSessionLimits(t *testing.T) {
 		s.Submit(&Call{Count: 1, Payload: make([]byte, size)})
 	}
 	expect(t, "by size", m.outcomes(), []Failure{FailedTooLarge, FailedOverloaded})
-	s.End(FailedUnknown, FailedClosed)
+	s.FailAll(FailedUnknown, FailedClosed)
 	expect(t, "after FailAll", m.outcomes(), []Failure{FailedClosed})
 	for range 4 {
 		s.Submit(&Call{Count: 1})
@@ -193,18 +193,18 @@ func TestSessionLimits(t *testing.T) {
 }
 
 // newQueue returns the queue of a leader whose log is empty.
-func newQueue(peers ...id.PeerID) (*Queue, *lone) {
+func newQueue(peers ...id.PeerID) (*Queue, *fakeMember) {
 	env, m := newEnv(peers...)
 	q := &Queue{Env: env}
-	q.Reset(End{Calls: member.NewSessions(0)})
+	q.Reset(Tail{Calls: member.NewSessions(0)})
 	return q, m
 }
 
 // drain encodes all queued calls into entries, and returns the calls as "session:number".
 func (q *Queue) drain(t interface{ Fatalf(string, ...any) }) (calls []string, entries int, at []Index) {
 	for ; len(q.runs) > 0; entries++ {
-		data, runs, part := q.Entry(0)
-		q.Logged(0, runs, part, func(_ *Waiting, first Index) { at = append(at, first) })
+		data, runs, part := q.NextEntry(0)
+		q.Appended(0, runs, part, func(_ *QueuedRun, first Index) { at = append(at, first) })
 		session := uint64(0)
 		err := EachItem(data, func(s uint64, _ int) { session = s }, func(number uint64, _ int, _ []byte) {
 			calls = append(calls, fmt.Sprintf("%d:%d", session, number))
@@ -225,25 +225,25 @@ func forwardOf(session, first uint64, calls, size int) *wire.Forward {
 }
 
 // A leader accepts each call of a session once and in order, despite duplicate and lost messages.
-func TestQueueTakesEachCallOnce(t *testing.T) {
+func TestQueueAcceptsEachCallOnce(t *testing.T) {
 	t.Parallel()
 	from := id.PeerID{2}
 	q, m := newQueue(from)
-	q.Take(from, forwardOf(7, 1, 2, 1))
-	q.Take(from, forwardOf(7, 1, 2, 1))
-	q.Take(from, forwardOf(7, 2, 2, 1))
-	q.Take(from, forwardOf(7, 5, 1, 1))
+	q.Accept(from, forwardOf(7, 1, 2, 1))
+	q.Accept(from, forwardOf(7, 1, 2, 1))
+	q.Accept(from, forwardOf(7, 2, 2, 1))
+	q.Accept(from, forwardOf(7, 5, 1, 1))
 	calls, _, at := q.drain(t)
 	expect(t, "calls", calls, []string{"7:1", "7:2", "7:3"})
 	expect(t, "user indices", at, []Index{1, 5})
 	if len(m.sent) != 1 || m.sent[0].Message.(*wire.Expect).Next != 4 {
 		t.Errorf("after a gap the sender received %+v", m.sent)
 	}
-	q.Take(from, forwardOf(7, 3, 2, 1))
+	q.Accept(from, forwardOf(7, 3, 2, 1))
 	calls, _, _ = q.drain(t)
 	expect(t, "calls that continue the log", calls, []string{"7:4"})
-	if q.bytes != 0 || len(q.lasts) != 0 || !q.Idle() {
-		t.Errorf("an empty queue has %d bytes, numbers %v", q.bytes, q.lasts)
+	if q.bytes != 0 || len(q.lastSeq) != 0 || !q.Idle() {
+		t.Errorf("an empty queue has %d bytes, numbers %v", q.bytes, q.lastSeq)
 	}
 }
 
@@ -253,8 +253,8 @@ func TestEntriesAreBounded(t *testing.T) {
 	from := id.PeerID{2}
 	q, _ := newQueue(from)
 	q.MaxEntryBytes = 1000
-	q.Take(from, forwardOf(7, 1, 10, 300))
-	q.Take(from, forwardOf(8, 1, 1, 1000))
+	q.Accept(from, forwardOf(7, 1, 10, 300))
+	q.Accept(from, forwardOf(8, 1, 1, 1000))
 	calls, entries, at := q.drain(t)
 	want := []string{"8:1"}
 	for n := 10; n > 0; n-- {
@@ -270,17 +270,17 @@ func TestQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	from := id.PeerID{2}
 	q, m := newQueue(from)
-	q.Fresh = true
-	for range earlyMost + 10 {
-		q.Take(from, forwardOf(7, 1, 1, 1))
+	q.TailUnknown = true
+	for range maxDeferredForwards + 10 {
+		q.Accept(from, forwardOf(7, 1, 1, 1))
 	}
-	if early := q.Reset(End{Calls: member.NewSessions(0)}); len(early) != earlyMost || q.Fresh {
-		t.Errorf("%d messages deferred, TailUnknown %v", len(early), q.Fresh)
+	if deferred := q.Reset(Tail{Calls: member.NewSessions(0)}); len(deferred) != maxDeferredForwards || q.TailUnknown {
+		t.Errorf("%d messages deferred, TailUnknown %v", len(deferred), q.TailUnknown)
 	}
 	for n := range uint64(70) {
-		q.Take(from, forwardOf(7, n+1, 1, 1<<20))
+		q.Accept(from, forwardOf(7, n+1, 1, 1<<20))
 	}
-	if q.bytes > queueBytesMost || len(q.runs) != 63 {
+	if q.bytes > maxQueueBytes || len(q.runs) != 63 {
 		t.Errorf("%d bytes in %d runs", q.bytes, len(q.runs))
 	}
 	if len(m.sent) != 0 {

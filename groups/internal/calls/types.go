@@ -67,7 +67,7 @@ type Read struct {
 
 	// DirectTimedOut reports that the driver tried to confirm the read itself and received no response in time. The
 	// next round then includes all voters.
-	Unanswered bool
+	DirectTimedOut bool
 
 	since time.Duration
 }

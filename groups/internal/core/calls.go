@@ -24,10 +24,10 @@ func (e callsEnv) Out() *calls.Outcomes { return &e.out.Outcomes }
 // newCallsEnv returns the environment for a member's calls and reads.
 func newCallsEnv(e *env) *calls.Env {
 	c := &e.cfg
-	return &calls.Env{Of: callsEnv{e}, Settings: calls.Settings{
+	return &calls.Env{Engine: callsEnv{e}, Settings: calls.Settings{
 		Self: c.Self, MaxEntryBytes: c.MaxEntryBytes, MaxPendingCalls: c.MaxPendingCalls, MaxPendingBytes: c.MaxPendingBytes,
 		Patience: c.Patience, Heartbeat: c.Heartbeat, Typed: c.Type != "", Rewrite: c.Rewrite,
-		TakeAgain: c.Bugs.AcceptDuplicates, TakeGaps: c.Bugs.AcceptGaps,
+		AcceptDuplicates: c.Bugs.AcceptDuplicates, AcceptGaps: c.Bugs.AcceptGaps,
 	}}
 }
 
@@ -35,7 +35,7 @@ func newCallsEnv(e *env) *calls.Env {
 func (r *Replica) Submit(now time.Duration, c *Call) {
 	r.advance(now)
 	if r.stopped || r.fatal != nil || r.departure.active {
-		r.session.Refuse(c, FailedClosed)
+		r.session.Fail(c, FailedClosed)
 		return
 	}
 	r.session.Submit(c)
@@ -91,7 +91,7 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 		r.out.Reads = append(r.out.Reads, ReadReady{Read: x})
 		return
 	}
-	if x.Unanswered {
+	if x.DirectTimedOut {
 		r.confirmer.nextFullRound = 0 // another voter may be faster
 	}
 	r.reads.Add(x)
@@ -102,22 +102,22 @@ func (r *Replica) Read(now time.Duration, x *Read) {
 // seed.
 func (r *Replica) startReadRound() {
 	q := &r.reads
-	if !q.Asked() || !r.isLeader() || r.awaitingMembers() {
+	if !q.HasRequests() || !r.isLeader() || r.awaitingMembers() {
 		return
 	}
 	if f := r.cfg.Bugs; f.UnconfirmedReads || f.UngatedReads && !r.leader.ownTermCommitted() {
-		q.AnswerAll(r.commitIndex, r.offset)
+		q.RespondAll(r.commitIndex, r.offset)
 		return
 	}
 	if !r.leader.ownTermCommitted() {
 		return
 	}
 	if l := r.leases.current(); l.Until > 0 && r.cfg.LeaseClock() < l.Until {
-		q.AnswerAll(r.commitIndex, r.offset)
+		q.RespondAll(r.commitIndex, r.offset)
 		return
 	}
 	r.leases.renew()
-	if context := q.Begin(len(r.conf.Voters)); context != nil {
+	if context := q.StartRound(len(r.conf.Voters)); context != nil {
 		r.confirmer.startRound()
 		r.rn.ReadIndex(context)
 	}

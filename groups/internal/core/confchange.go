@@ -214,7 +214,7 @@ func (c *confChanger) onLeft(from id.PeerID, m *wire.Left) {
 // plan proposes the next configuration change, if one is due and none is pending.
 func (c *confChanger) plan() {
 	l := &c.r.leader
-	if !c.planDue || !c.isLeader() || l.Fresh || c.r.rounds.paused() || !c.r.leader.ownTermCommitted() {
+	if !c.planDue || !c.isLeader() || l.TailUnknown || c.r.rounds.paused() || !c.r.leader.ownTermCommitted() {
 		return
 	}
 	if c.pending || c.applied < l.termStart || c.applied < c.pendingIndex {

@@ -83,7 +83,7 @@ func (c *readConfirmer) sendDeferred() (deadline time.Duration) {
 	switch {
 	case c.deadline == 0:
 		return 0
-	case !c.isLeader() || !c.r.reads.Running():
+	case !c.isLeader() || !c.r.reads.RoundInFlight():
 		c.deadline = 0
 		return 0
 	case c.now < c.deadline:
@@ -100,7 +100,7 @@ func (c *readConfirmer) sendDeferred() (deadline time.Duration) {
 
 // recordResponse records the order in which members respond to a full round.
 func (c *readConfirmer) recordResponse(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeatResp && c.deadline == 0 && c.r.reads.Running() &&
+	if m.GetType() == raftpb.MsgHeartbeatResp && c.deadline == 0 && c.r.reads.RoundInFlight() &&
 		contextValue(m.Context) == c.r.reads.Rounds &&
 		!slices.Contains(c.fastest, m.GetFrom()) {
 		if len(c.fastest) == 0 {

@@ -102,7 +102,7 @@ func TestDirectRoundPreconditions(t *testing.T) {
 		if request, _ := l.out.Heartbeats.StartRound(c.now+fullRoundInterval, time.Second, 1); request != nil {
 			t.Error("a direct round started although a full round is due")
 		}
-		l.eng.Read(c.now, &Read{Host: "unanswered", Unanswered: true})
+		l.eng.Read(c.now, &Read{Host: "unanswered", DirectTimedOut: true})
 		l.flush()
 		if request, _ := l.startDirect(1); request != nil {
 			t.Error("a direct round went to a voter that had not responded")

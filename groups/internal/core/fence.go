@@ -50,7 +50,7 @@ func (f *fencer) tick() {
 // retries. A new leader first waits for fenceDelay, so that members can resend commands that the previous leader
 // accepted but did not commit.
 func (f *fencer) propose() {
-	if l := &f.r.leader; f.isLeader() && !l.Fresh && l.tail.mergeState.Phase == genesis.Active &&
+	if l := &f.r.leader; f.isLeader() && !l.TailUnknown && l.tail.mergeState.Phase == genesis.Active &&
 		f.r.leader.ownTermCommitted() && f.now-l.since >= fenceDelay && !f.awaitingMembers() {
 		f.r.leader.proposeControl(controlFence, nil)
 	}
@@ -59,6 +59,6 @@ func (f *fencer) propose() {
 // failCalls fails the pending calls if the history is fenced.
 func (f *fencer) failCalls() {
 	if !f.r.session.Idle() && f.fenced() {
-		f.r.session.End(FailedFenced, FailedFenced)
+		f.r.session.FailAll(FailedFenced, FailedFenced)
 	}
 }

@@ -101,7 +101,7 @@ func (r *Replica) rejoin() {
 // Reads that are waiting for those entries are restarted.
 func (r *Replica) resetStateMachine() {
 	r.out.Reset, r.out.ResetAfter = true, len(r.out.Apply)
-	r.reads.TakeBack()
+	r.reads.RequeueConfirmed()
 }
 
 // leaveHistory leaves the current history. Pending calls wait for the next history.
@@ -113,8 +113,8 @@ func (r *Replica) leaveHistory() {
 		r.joiner.initialPolicy.Types, r.joiner.initialPolicy.Revision, r.joiner.initialPolicy.Change = "", 0, 0
 	}
 	r.clock.LeaveHistory()
-	r.session.Part()
-	r.session.SpellOut()
+	r.session.LeaveHistory()
+	r.session.ExpandTypes()
 	r.snapshots.leaveHistory()
 	r.seeder.drop()
 	r.fetcher.leaveHistory()
@@ -124,7 +124,7 @@ func (r *Replica) leaveHistory() {
 	r.bootstrapper.reset()
 	r.seeder.seed = seed{}
 	r.historyID, r.muted = wire.HistoryID{}, false
-	r.reads.Leave()
+	r.reads.LeaveHistory()
 	r.joiner.unjoinedSince = r.now
 	r.statusChanged()
 }
@@ -169,7 +169,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	if !ok {
 		return
 	}
-	r.session.Part()
+	r.session.LeaveHistory()
 	r.fetcher.leaveHistory()
 	r.disk.leaveHistory()
 	was := r.membership
@@ -184,7 +184,7 @@ func (r *Replica) enterFork(to *wire.Ancestry, self, round uint64, entries []*ra
 	r.resetComponents()
 	r.forker.pendingEvent, r.markers.latest = event, state.GetCommit()
 	r.leaderChangedAt, r.muted = r.now, true
-	r.reads.Leave()
+	r.reads.LeaveHistory()
 	r.startRaft(start.ConfState)
 	if r.rn != nil && r.fatal == nil {
 		r.disk.afterSync(seq, r.forker.onSynced)
@@ -205,7 +205,7 @@ func (r *Replica) moveTo(x wire.Gone, final bool) {
 	}
 	r.addEnded(x)
 	if final {
-		r.session.Unsend()
+		r.session.MarkUnsent()
 	}
 	r.leaveHistory()
 	r.forgetHistory()

@@ -80,7 +80,7 @@ func (r *Replica) deliver(run Apply) {
 // commitItems delivers the calls of an entry. It skips calls that are not next in their session, so duplicates are
 // applied only once. A frozen history skips all calls.
 func (r *Replica) commitItems(data []byte, out *Apply) error {
-	if at, _ := calls.StampOf(data); at > r.time {
+	if at, _ := calls.SplitStamp(data); at > r.time {
 		r.time = at
 		r.clock.ObserveEntry(at)
 	}
@@ -101,13 +101,13 @@ func (r *Replica) commitItems(data []byte, out *Apply) error {
 				if !r.cfg.Bugs.ApplyDuplicates && (number <= have || !r.cfg.Bugs.AcceptGaps) {
 					return // duplicate or out of order
 				}
-				calls.TakeAnyway(r.table.Sessions, session, number)
+				calls.ForceAccept(r.table.Sessions, session, number)
 			}
 			r.untyped = r.untyped || r.policy.Types == ""
 			item := Item{First: r.userIndex + 1, Count: count, Payload: payload, Time: r.time, Types: r.policy.Types}
 			r.userIndex += Index(count)
 			if session == r.session.ID {
-				item.Call = r.session.Settle(number)
+				item.Call = r.session.Commit(number)
 			}
 			out.Items = append(out.Items, item)
 		})
@@ -195,7 +195,7 @@ const (
 // errControl reports a control entry that this version does not know. Skipping it would make replicas diverge.
 var errControl = errors.New("core: unknown control entry in the log, written by a newer version of this program")
 
-func isControl(data []byte) bool { return len(data) > 0 && data[0] == 0 && !calls.Stamped(data) }
+func isControl(data []byte) bool { return len(data) > 0 && data[0] == 0 && !calls.HasStamp(data) }
 
 // control encodes a control entry.
 func control(kind byte, payload []byte) []byte {
@@ -300,7 +300,7 @@ func (sc *logScanner) scan(e *raftpb.Entry, visit func(session, number uint64, i
 	if isControl(e.Data) {
 		return sc.applyControl(e.Data)
 	}
-	if at, _ := calls.StampOf(e.Data); at > sc.time {
+	if at, _ := calls.SplitStamp(e.Data); at > sc.time {
 		sc.time = at
 	}
 	var session uint64

@@ -51,7 +51,7 @@ func (ms *markers) onMemberAdded() {
 // proposeDue proposes the markers and roots that are due.
 func (ms *markers) proposeDue() {
 	l := &ms.r.leader
-	if !ms.isLeader() || l.Fresh {
+	if !ms.isLeader() || l.TailUnknown {
 		return
 	}
 	ms.r.leader.trackCommit()

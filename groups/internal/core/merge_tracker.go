@@ -77,10 +77,10 @@ func (m *mergeTracker) hasIncomingCalls() bool {
 func (m *mergeTracker) enqueue(from id.PeerID, msg *wire.Repropose, q *calls.Queue) {
 	g := m.incomingFrom(msg.From, from, msg.Attempt)
 	g.at, g.need = msg.At+uint64(len(msg.Items)), make(map[uint64]uint64)
-	var x calls.Waiting
+	var x calls.QueuedRun
 	flush := func() bool {
 		ok := len(x.Items) == 0 || q.Add(x)
-		x = calls.Waiting{}
+		x = calls.QueuedRun{}
 		return ok
 	}
 	for i := range msg.Items {
@@ -94,7 +94,7 @@ func (m *mergeTracker) enqueue(from id.PeerID, msg *wire.Repropose, q *calls.Que
 			break
 		}
 		if c.Number == q.LastOf(c.Session)+1 {
-			x = calls.Waiting{Run: calls.Run{Session: c.Session, First: c.Number, Items: []wire.Item{c.Item}}}
+			x = calls.QueuedRun{Run: calls.Run{Session: c.Session, First: c.Number, Items: []wire.Item{c.Item}}}
 		}
 	}
 	flush()

@@ -48,13 +48,13 @@ func TestIncomingMerge(t *testing.T) {
 	sessions := member.NewSessions(0)
 	sessions.Accept(7, 1) // already committed
 	q := &calls.Queue{Env: newCallsEnv(e)}
-	q.Reset(calls.End{Calls: sessions.Clone()})
+	q.Reset(calls.Tail{Calls: sessions.Clone()})
 	msg := &wire.Repropose{From: wire.HistoryID{9}, Attempt: 3, At: 10, Items: []wire.ReproposedCall{
 		reproposedCall(7, 1, "a"), reproposedCall(7, 2, "b"), reproposedCall(7, 3, "c"), reproposedCall(8, 1, "d"), reproposedCall(8, 3, "gap"),
 	}}
 	m.enqueue(peer, msg, q)
 	m.enqueue(peer, msg, q) // duplicate
-	data, _, _ := q.Entry(0)
+	data, _, _ := q.NextEntry(0)
 	var texts []string
 	if err := calls.EachItem(data, func(uint64, int) {}, func(_ uint64, _ int, payload []byte) { texts = append(texts, string(payload)) }); err != nil {
 		t.Fatal(err)

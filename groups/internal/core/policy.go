@@ -153,7 +153,7 @@ func (pm *policyManager) onSetPolicy(_ id.PeerID, m *wire.SetPolicy) {
 // mayChange reports whether this member is the leader and its history currently allows policy changes.
 func (pm *policyManager) mayChange() bool {
 	l := &pm.r.leader
-	return pm.isLeader() && !l.Fresh && pm.r.leader.ownTermCommitted() && !pm.r.rounds.paused() &&
+	return pm.isLeader() && !l.TailUnknown && pm.r.leader.ownTermCommitted() && !pm.r.rounds.paused() &&
 		l.tail.mergeState.Phase == genesis.Active
 }
 

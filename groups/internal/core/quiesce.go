@@ -267,7 +267,7 @@ func (q *quiescer) heartbeatState() (b HeartbeatState) {
 	b = HeartbeatState{historyID: q.historyID, self: q.self, leader: q.lead, term: q.term}
 	if !q.isLeader() {
 		b.peer = q.leaderPeer()
-	} else if b.confirmed = q.r.reads.Rounds; q.r.reads.Running() && b.confirmed > 0 {
+	} else if b.confirmed = q.r.reads.Rounds; q.r.reads.RoundInFlight() && b.confirmed > 0 {
 		b.confirmed-- // only one round runs at a time
 	}
 	if q.isLeader() {

@@ -22,7 +22,7 @@ func (r *Replica) LearnTime(t clock.Time) { r.clock.ObservePeer(r.clocks.Monoton
 
 // advanceClock moves the leader's group time toward its wall clock.
 func (l *leaderState) advanceClock() {
-	if l.isLeader() && !l.Fresh {
+	if l.isLeader() && !l.TailUnknown {
 		l.clock.Lead(l.clocks, l.Time, l.term)
 	}
 }

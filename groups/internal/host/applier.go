@@ -11,50 +11,50 @@ import (
 )
 
 // applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.
-type order struct {
-	reset   bool
-	keep    *transfer.FinalState // for a reset: if not nil, captures the state before the reset
-	epoch   uint64
-	run     core.Apply
-	fetched *transfer.Prepared // the snapshot that run installs, if any
-	between *between           // if not nil, replaces run
+type applyTask struct {
+	reset      bool
+	finalState *transfer.FinalState // for a reset: if not nil, captures the state before the reset
+	epoch      uint64
+	run        core.Apply
+	fetched    *transfer.Prepared // the snapshot that run installs, if any
+	call       *applierCall       // if not nil, replaces run
 }
 
 // Limits of the applier.
 const (
-	applyChunk = 512       // commands applied while the state machine's lock is held
-	backlogMax = 256 << 10 // bytes applied before the engine is woken for a progress report
+	maxApplyBatch      = 512       // commands applied while the state machine's lock is held
+	maxUnreportedBytes = 256 << 10 // bytes applied before the engine is woken for a progress report
 )
 
 // applyQueue holds the tasks for the applier and tracks its progress. The queue is bounded by the engine, which counts
 // delivered entries until they are reported as applied.
 //
 // Group.mu guards all fields and must be held to call the methods.
-type orders struct {
-	queue []order // in execution order
-	spare []order // empty slice that becomes tasks after the next dequeue
+type applyQueue struct {
+	tasks []applyTask // in execution order
+	spare []applyTask // empty slice that becomes tasks after the next dequeue
 
 	applying bool // whether an applier is running or about to start
 	closed   bool // whether the state machine must not be called anymore
 
-	epoch    uint64 // incremented each time the engine enters a new history
-	applied  uint64 // raft index of the last applied entry in the current history
-	reported uint64 // value of applied that was last reported to the engine
-	backlog  int    // bytes applied since that report
-	eager    bool   // report progress immediately, because the member is offline or leaving
+	epoch           uint64 // incremented each time the engine enters a new history
+	applied         uint64 // raft index of the last applied entry in the current history
+	reported        uint64 // value of applied that was last reported to the engine
+	unreportedBytes int    // bytes applied since that report
+	eager           bool   // report progress immediately, because the member is offline or leaving
 }
 
 // add appends tasks to the queue. It discards them if the queue is closed.
-func (o *orders) add(next ...order) {
+func (o *applyQueue) add(next ...applyTask) {
 	if !o.closed {
-		o.queue = append(o.queue, next...)
+		o.tasks = append(o.tasks, next...)
 	}
 }
 
 // claim reports whether the caller must run an applier. It returns false if an applier is already running or the queue
 // is empty.
-func (o *orders) claim() bool {
-	if o.applying || o.closed || len(o.queue) == 0 {
+func (o *applyQueue) claim() bool {
+	if o.applying || o.closed || len(o.tasks) == 0 {
 		return false
 	}
 	o.applying = true
@@ -63,21 +63,21 @@ func (o *orders) claim() bool {
 
 // dequeue removes and returns all tasks. done is the result of the previous call, or nil, and its memory is reused. If
 // the queue is empty, dequeue returns nil and the caller stops being the applier.
-func (o *orders) take(done []order) []order {
+func (o *applyQueue) dequeue(done []applyTask) []applyTask {
 	if done != nil {
 		o.spare = done[:0]
 	}
-	if o.closed || len(o.queue) == 0 {
+	if o.closed || len(o.tasks) == 0 {
 		o.applying = false
 		return nil
 	}
-	next := o.queue
-	o.queue, o.spare = o.spare, nil
+	next := o.tasks
+	o.tasks, o.spare = o.spare, nil
 	return next
 }
 
 // markApplied records that all entries up to a raft index are applied. It ignores earlier epochs.
-func (o *orders) passed(epoch, index uint64) {
+func (o *applyQueue) markApplied(epoch, index uint64) {
 	if epoch == o.epoch {
 		o.applied = index
 	}
@@ -85,26 +85,26 @@ func (o *orders) passed(epoch, index uint64) {
 
 // reportDue reports whether the engine needs the applied index immediately. Otherwise the engine receives it with the
 // next event, or with the next tick at the latest.
-func (o *orders) due() bool {
-	return o.applied != o.reported && (o.eager || o.backlog >= backlogMax)
+func (o *applyQueue) reportDue() bool {
+	return o.applied != o.reported && (o.eager || o.unreportedBytes >= maxUnreportedBytes)
 }
 
 // markReported returns the applied raft index, which the caller must pass to the engine.
-func (o *orders) report() uint64 {
-	o.reported, o.backlog = o.applied, 0
+func (o *applyQueue) markReported() uint64 {
+	o.reported, o.unreportedBytes = o.applied, 0
 	return o.applied
 }
 
 // nextEpoch records that the engine has entered a new history, in which raft indices restart. It returns the new epoch.
-func (o *orders) begin() (epoch uint64) {
+func (o *applyQueue) nextEpoch() (epoch uint64) {
 	o.epoch++
 	o.applied, o.reported = 0, 0
 	return o.epoch
 }
 
 // close discards all pending and future tasks.
-func (o *orders) end() {
-	o.closed, o.queue = true, nil
+func (o *applyQueue) close() {
+	o.closed, o.tasks = true, nil
 }
 
 // applier is the part of a group that calls the state machine. Its methods run on the applier goroutine; see the
@@ -112,26 +112,26 @@ func (o *orders) end() {
 type applier struct {
 	*Group
 
-	entered *wire.Ancestry // last value passed to SetHistory; nil before the first call
+	history *wire.Ancestry // last value passed to SetHistory; nil before the first call
 }
 
 // run executes tasks until the queue is empty. It returns true if the caller must become the loop to report progress to
 // the engine.
 func (a *applier) run() (again bool) {
-	var done []order
+	var done []applyTask
 	for {
 		a.mu.Lock()
-		next := a.orders.take(done)
+		next := a.applyQueue.dequeue(done)
 		if next == nil {
-			if again = a.orders.due() && a.mail.claim(); again {
-				a.mail.in.wake = true
+			if again = a.applyQueue.reportDue() && a.mailbox.claim(); again {
+				a.mailbox.in.wake = true
 			}
 			a.mu.Unlock()
 			return again
 		}
 		a.mu.Unlock()
 		for i := range next {
-			if !a.carryOut(&next[i]) {
+			if !a.execute(&next[i]) {
 				break
 			}
 		}
@@ -141,34 +141,34 @@ func (a *applier) run() (again bool) {
 }
 
 // execute runs one task. It returns false if the group has failed.
-func (a *applier) carryOut(o *order) bool {
-	if o.between != nil {
-		o.between.run(a.Group)
+func (a *applier) execute(task *applyTask) bool {
+	if task.call != nil {
+		task.call.run(a.Group)
 		return true
 	}
-	if !o.reset {
-		if in := o.run.Ancestry; in != a.entered {
-			if err := a.contain(func() { a.machine.Enter(in) }); err != nil {
+	if !task.reset {
+		if in := task.run.Ancestry; in != a.history {
+			if err := a.guard(func() { a.machine.SetHistory(in) }); err != nil {
 				a.failStateMachine(err)
 				return false
 			}
-			a.entered = in
+			a.history = in
 		}
-		if o.run.Install != nil && !a.install(o.run.Install, o.fetched) {
+		if task.run.Install != nil && !a.install(task.run.Install, task.fetched) {
 			return false
 		}
-		return a.applyRun(&o.run, o.epoch)
+		return a.applyRun(&task.run, task.epoch)
 	}
-	if o.keep != nil {
-		o.keep.Take()
+	if task.finalState != nil {
+		task.finalState.Capture()
 	}
-	if err := a.contain(a.machine.Reset); err != nil {
+	if err := a.guard(a.machine.Reset); err != nil {
 		a.failStateMachine(err)
 		return false
 	}
-	a.progress.restart()
+	a.progress.reset()
 	if a.State().Online { // already caught up with the new history
-		a.present()
+		a.publishReset()
 	}
 	return true
 }
@@ -179,51 +179,51 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	items := run.Items
 	for len(items) > 0 {
 		n, commands, bytes := 0, 0, 0
-		for n < len(items) && (n == 0 || commands+items[n].Count <= applyChunk) {
+		for n < len(items) && (n == 0 || commands+items[n].Count <= maxApplyBatch) {
 			commands += items[n].Count
 			bytes += len(items[n].Payload)
 			n++
 		}
-		piece := items[:n]
+		part := items[:n]
 		items = items[n:]
-		user := piece[n-1].First + core.Index(piece[n-1].Count) - 1
-		var began time.Time
+		user := part[n-1].First + core.Index(part[n-1].Count) - 1
+		var start time.Time
 		if a.traced.Load() > 0 {
-			began = time.Now()
+			start = time.Now()
 		}
-		failure := a.contain(func() { a.machine.Apply(piece, run.Term) })
-		if !began.IsZero() {
-			applied(piece, began)
+		failure := a.guard(func() { a.machine.Apply(part, run.Term) })
+		if !start.IsZero() {
+			traceApplied(part, start)
 		}
 		if failure != nil {
-			piece, commands, user = a.blame(failure, piece)
+			part, commands, user = a.locatePanic(failure, part)
 		}
 		local := false
-		for i := range piece {
-			local = local || piece[i].Call != nil
+		for i := range part {
+			local = local || part[i].Call != nil
 		}
 		a.mu.Lock()
-		if a.orders.closed {
+		if a.applyQueue.closed {
 			a.mu.Unlock()
 			return false // the group stopped during Apply, so no caller is waiting
 		}
-		a.orders.backlog += bytes
+		a.applyQueue.unreportedBytes += bytes
 		if local {
-			for i := range piece {
-				if c := piece[i].Call; c != nil {
-					a.mail.window.release(c.Host.(*Call))
+			for i := range part {
+				if c := part[i].Call; c != nil {
+					a.mailbox.window.release(c.Host.(*Call))
 				}
 			}
-			a.mail.window.moved = a.svc.now()
-			a.letInLocked()
+			a.mailbox.window.lastCommit = a.svc.now()
+			a.admitQueuedLocked()
 		}
 		a.mu.Unlock()
 
 		a.progress.advance(user)
-		a.meter.applied(commands, user)
+		a.metrics.countApplied(commands, user)
 		if local {
-			a.present() // callers must be able to read their own writes
-			a.settleApplied(piece)
+			a.publishReset() // callers must be able to read their own writes
+			a.completeApplied(part)
 		}
 		if failure != nil {
 			a.failStateMachine(failure)
@@ -234,26 +234,26 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 		a.snapshots.Take(run.Marker)
 	}
 	run.Release()
-	a.progress.passed(epoch, run.RaftIndex)
+	a.progress.markApplied(epoch, run.RaftIndex)
 	a.mu.Lock()
-	a.orders.passed(epoch, run.RaftIndex)
+	a.applyQueue.markApplied(epoch, run.RaftIndex)
 	a.mu.Unlock()
 	return true
 }
 
 // completeApplied completes the local calls among the applied items.
-func (a *applier) settleApplied(items []core.Item) {
+func (a *applier) completeApplied(items []core.Item) {
 	now := a.svc.now()
 	for i := range items {
 		if items[i].Call == nil {
 			continue
 		}
 		c := items[i].Call.Host.(*Call)
-		a.meter.done(now - c.Since)
+		a.metrics.countSuccess(now - c.Since)
 		if c.Rejected != nil {
-			c.settle(0, Rejected, c.Rejected)
+			c.complete(0, FailedRejected, c.Rejected)
 		} else {
-			c.settle(items[i].First, 0, nil)
+			c.complete(items[i].First, 0, nil)
 		}
 	}
 }
@@ -261,8 +261,8 @@ func (a *applier) settleApplied(items []core.Item) {
 // locatePanic finds the command at which the state machine panicked and records it in failure. It returns the items
 // that were applied completely, the number of applied commands, and the index of the last applied command. The last two
 // results include a partly applied item.
-func (a *applier) blame(failure error, items []core.Item) (before []core.Item, commands int, user core.Index) {
-	at := a.machine.Blame(failure, items)
+func (a *applier) locatePanic(failure error, items []core.Item) (before []core.Item, commands int, user core.Index) {
+	at := a.machine.LocatePanic(failure, items)
 	n := 0
 	for n < len(items) && items[n].First+core.Index(items[n].Count) <= at {
 		commands += items[n].Count
@@ -279,23 +279,23 @@ func (a *applier) blame(failure error, items []core.Item) (before []core.Item, c
 func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	var err error
 	if in.Saved != 0 {
-		a.reading.Set(Remembering, in.UserIndex)
+		a.restoreCall.Set(CallRestoreSaved, in.UserIndex)
 		err = a.snapshots.Restore(in.UserIndex)
-		a.reading.Done()
+		a.restoreCall.Done()
 	} else if err = a.snapshots.Install(fetched, in.UserIndex); err == nil {
-		a.meter.installed.Inc()
+		a.metrics.installed.Inc()
 	}
 	if err != nil {
 		a.failStateMachine(err)
 		return false
 	}
 	a.progress.advance(in.UserIndex)
-	a.meter.committed.Set(int64(in.UserIndex))
+	a.metrics.committed.Set(int64(in.UserIndex))
 	return true
 }
 
 // applierCall is a function that the applier calls between two batches of commands.
-type between struct {
+type applierCall struct {
 	do      func()
 	err     error // set if do panicked
 	claimed atomic.Bool
@@ -303,24 +303,24 @@ type between struct {
 }
 
 // run calls do unless the caller has stopped waiting.
-func (b *between) run(g *Group) {
+func (b *applierCall) run(g *Group) {
 	if b.claimed.CompareAndSwap(false, true) {
-		b.err = g.contain(b.do)
+		b.err = g.guard(b.do)
 		close(b.done)
 	}
 }
 
 // RunOnApplier calls do on the applier, between two batches of commands, and waits for it to return. If ctx is done or
 // the group stops first, do is not called.
-func (g *Group) Between(ctx context.Context, do func()) error {
-	b := &between{do: do, done: make(chan struct{})}
+func (g *Group) RunOnApplier(ctx context.Context, do func()) error {
+	b := &applierCall{do: do, done: make(chan struct{})}
 	g.mu.Lock()
-	if g.mail.closed {
-		cause := g.endLocked()
+	if g.mailbox.closed {
+		cause := g.closedErrorLocked()
 		g.mu.Unlock()
 		return cause
 	}
-	g.orders.add(order{between: b})
+	g.applyQueue.add(applyTask{call: b})
 	g.startApplierLocked()
 	g.mu.Unlock()
 	var cause error
@@ -329,8 +329,8 @@ func (g *Group) Between(ctx context.Context, do func()) error {
 		return b.err
 	case <-ctx.Done():
 		cause = context.Cause(ctx)
-	case <-g.over:
-		cause = g.End()
+	case <-g.done:
+		cause = g.Err()
 	}
 	if b.claimed.CompareAndSwap(false, true) {
 		return cause

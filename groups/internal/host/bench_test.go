@@ -11,7 +11,7 @@ import (
 func BenchmarkDo(b *testing.B) {
 	for _, senders := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(senders), func(b *testing.B) {
-			g := newTestGroup(b, &lineEngine{}, &sumMachine{}, GroupConfig{})
+			g := newTestGroup(b, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 			b.ReportAllocs()
 			b.ResetTimer()
 			var wg sync.WaitGroup

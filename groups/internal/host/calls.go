@@ -33,17 +33,17 @@ type Call struct {
 	Failure core.Failure // zero if the call was applied locally, or appended for a Feed
 	Cause   error        // details of Failure; may be nil
 
-	done    chan struct{} // buffered; receives a value once the outcome is set
-	settled atomic.Bool   // the goroutine that sets this flag sets the outcome
+	done      chan struct{} // buffered; receives a value once the outcome is set
+	completed atomic.Bool   // the goroutine that sets this flag sets the outcome
 
 	// abortCause is the reason why the driver aborted the call, or nil. Group.mu guards it until the call has left the
 	// window.
-	given error
+	abortCause error
 
 	// Group.mu guards the following fields.
-	held       bool  // whether the window counts the call
-	inLine     bool  // whether the call is waiting for room in the window
-	weight     int   // bytes counted in the window
+	inWindow   bool  // whether the window counts the call
+	queued     bool  // whether the call is waiting for room in the window
+	size       int   // bytes counted in the window
 	prev, next *Call // links of the window's list
 }
 
@@ -57,13 +57,13 @@ func NewCall() *Call {
 // reset prepares the call for reuse.
 func (c *Call) reset() {
 	c.Call = core.Call{Count: c.Count, Payload: c.Payload, Types: c.Types, Feed: c.Feed, Trace: c.Trace, Host: c}
-	c.First, c.Failure, c.Cause, c.Rejected, c.given = 0, 0, nil, nil, nil
-	c.settled.Store(false)
+	c.First, c.Failure, c.Cause, c.Rejected, c.abortCause = 0, 0, nil, nil, nil
+	c.completed.Store(false)
 }
 
 // complete sets the outcome and wakes the caller. It returns false if the call is already complete.
-func (c *Call) settle(first core.Index, failure core.Failure, cause error) bool {
-	if !c.settled.CompareAndSwap(false, true) {
+func (c *Call) complete(first core.Index, failure core.Failure, cause error) bool {
+	if !c.completed.CompareAndSwap(false, true) {
 		return false
 	}
 	c.First, c.Failure, c.Cause = first, failure, cause
@@ -77,8 +77,8 @@ func (c *Call) settle(first core.Index, failure core.Failure, cause error) bool 
 // reference it.
 func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 	c.reset()
-	g.gathering.callers.Add(1)
-	defer g.gathering.callers.Add(-1)
+	g.batcher.callers.Add(1)
+	defer g.batcher.callers.Add(-1)
 	g.submit(c)
 	if ctx.Done() == nil {
 		<-c.done
@@ -97,7 +97,7 @@ func (g *Group) Do(ctx context.Context, c *Call) (reusable bool) {
 		}
 	}
 	// A Feed completes before it is committed, and until then the engine may have to resend it.
-	return c.Failure == 0 && !c.Feed && c.given == nil
+	return c.Failure == 0 && !c.Feed && c.abortCause == nil
 }
 
 // Read is a strong read in flight.
@@ -107,11 +107,11 @@ type Read struct {
 
 	ok        bool
 	cause     error // reason why ok is false; nil if unknown
-	began     time.Duration
+	start     time.Duration
 	raftIndex uint64
 	round     uint64        // direct round that waits for the caller to resume; zero if none
 	done      chan struct{} // buffered; receives a value once the outcome is set
-	settled   atomic.Bool
+	completed atomic.Bool
 }
 
 // NewRead returns a new Read.
@@ -122,19 +122,19 @@ func NewRead() *Read {
 }
 
 // complete sets the outcome and wakes the caller, unless the read is already complete.
-func (r *Read) settle(ok bool, cause error) {
-	if r.settled.CompareAndSwap(false, true) {
+func (r *Read) complete(ok bool, cause error) {
+	if r.completed.CompareAndSwap(false, true) {
 		r.ok, r.cause = ok, cause
 		r.done <- struct{}{}
 	}
 }
 
 // unconfirmedError returns the error for a read that was not confirmed.
-func (g *Group) unconfirmed() error {
+func (g *Group) unconfirmedError() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.leaving || g.cause != nil {
-		return g.endLocked()
+		return g.closedErrorLocked()
 	}
 	return ErrUnconfirmed
 }
@@ -142,29 +142,29 @@ func (g *Group) unconfirmed() error {
 // AwaitRead blocks until the local state can serve a linearizable read that starts now. It returns [ErrUnconfirmed] if
 // no leader confirms the read within Config.Patience, and [transfer.ErrStuck] if this member cannot catch up. If the
 // group stops or ctx is done, it returns the cause. reusable reports whether r may be reused.
-func (g *Group) Await(ctx context.Context, r *Read) (reusable bool, err error) {
-	r.ok, r.cause, r.raftIndex, r.round, r.began = false, nil, 0, 0, g.svc.now()
-	r.settled.Store(false)
-	r.Unanswered = false
-	g.gathering.callers.Add(1)
-	defer g.gathering.callers.Add(-1)
+func (g *Group) AwaitRead(ctx context.Context, r *Read) (reusable bool, err error) {
+	r.ok, r.cause, r.raftIndex, r.round, r.start = false, nil, 0, 0, g.svc.now()
+	r.completed.Store(false)
+	r.DirectTimedOut = false
+	g.batcher.callers.Add(1)
+	defer g.batcher.callers.Add(-1)
 	g.read(r)
 	select {
 	case <-r.done:
 		if r.round != 0 {
-			g.woke(r.round)
+			g.callerResumed(r.round)
 		}
 		if !r.ok && r.cause != nil {
 			return true, r.cause
 		}
 		if !r.ok {
-			return true, g.unconfirmed()
+			return true, g.unconfirmedError()
 		}
 		return true, nil
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
-	case <-g.over:
-		return false, g.End()
+	case <-g.done:
+		return false, g.Err()
 	}
 }
 
@@ -172,14 +172,14 @@ func (g *Group) Await(ctx context.Context, r *Read) (reusable bool, err error) {
 type progress struct {
 	user atomic.Uint64 // applied user index that is visible to callers
 
-	mu      sync.Mutex    // guards all following fields
-	machine core.Index    // applied user index of the state machine; less than user only while rebuilding
-	behind  bool          // the state machine was reset, and callers still see the old state
-	epoch   uint64        // see applyQueue.epoch
-	raft    uint64        // applied raft index in the current history
-	waiters indexHeap     // callers waiting for a user index
-	reads   readHeap      // reads waiting for a raft index
-	falls   chan struct{} // closed when the state after a reset becomes visible; created on demand
+	mu         sync.Mutex    // guards all following fields
+	machine    core.Index    // applied user index of the state machine; less than user only while rebuilding
+	rebuilding bool          // the state machine was reset, and callers still see the old state
+	epoch      uint64        // see applyQueue.epoch
+	raft       uint64        // applied raft index in the current history
+	waiters    indexHeap     // callers waiting for a user index
+	reads      readHeap      // reads waiting for a raft index
+	resetDone  chan struct{} // closed when the state after a reset becomes visible; created on demand
 }
 
 // position returns the applied user index and a channel that is closed when the state after the next reset becomes
@@ -187,16 +187,16 @@ type progress struct {
 func (p *progress) position() (core.Index, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.falls == nil {
-		p.falls = make(chan struct{})
+	if p.resetDone == nil {
+		p.resetDone = make(chan struct{})
 	}
-	return p.user.Load(), p.falls
+	return p.user.Load(), p.resetDone
 }
 
 // enterEpoch records that the engine has entered a new history, in which raft indices restart. Entries of the old
 // history may still be applied until reset is called. enterEpoch returns the reads that were waiting for indices of the
 // old history.
-func (p *progress) begin(epoch uint64) []*Read {
+func (p *progress) enterEpoch(epoch uint64) []*Read {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	reads := p.reads
@@ -206,39 +206,39 @@ func (p *progress) begin(epoch uint64) []*Read {
 
 // reset records that the state machine is empty again. Callers see the old state until publish is called or the new
 // state reaches the same index.
-func (p *progress) restart() {
+func (p *progress) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.machine, p.behind = 0, p.user.Load() > 0
+	p.machine, p.rebuilding = 0, p.user.Load() > 0
 }
 
 // publish makes the state machine's index visible to callers, even if it is lower than before. It returns false if the
 // index was already visible.
-func (p *progress) present() bool {
+func (p *progress) publish() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.behind {
+	if !p.rebuilding {
 		return false
 	}
 	p.user.Store(p.machine)
-	p.presented()
+	p.finishRebuildLocked()
 	return true
 }
 
 // finishRebuildLocked notifies callers that the new state is visible.
-func (p *progress) presented() {
-	p.behind = false
-	if p.falls != nil {
-		close(p.falls)
-		p.falls = nil
+func (p *progress) finishRebuildLocked() {
+	p.rebuilding = false
+	if p.resetDone != nil {
+		close(p.resetDone)
+		p.resetDone = nil
 	}
 }
 
 // indexWaiter is a caller that is waiting for a user index.
-type indexWait struct {
-	index   core.Index
-	reached chan struct{} // closed when index is applied
-	place   int           // position in the heap; -1 after removal
+type indexWaiter struct {
+	index     core.Index
+	reached   chan struct{} // closed when index is applied
+	heapIndex int           // position in the heap; -1 after removal
 }
 
 // advance records that the state machine has applied all commands up to a user index.
@@ -246,20 +246,20 @@ func (p *progress) advance(user core.Index) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.machine = user
-	if p.behind && user >= p.user.Load() {
-		p.presented()
+	if p.rebuilding && user >= p.user.Load() {
+		p.finishRebuildLocked()
 	}
-	if !p.behind {
+	if !p.rebuilding {
 		p.user.Store(user)
 		for len(p.waiters) > 0 && p.waiters[0].index <= user {
-			close(heap.Pop(&p.waiters).(*indexWait).reached)
+			close(heap.Pop(&p.waiters).(*indexWaiter).reached)
 		}
 	}
 }
 
 // markApplied records that all entries up to a raft index are applied, and completes the reads that were waiting for
 // it.
-func (p *progress) passed(epoch, raft uint64) {
+func (p *progress) markApplied(epoch, raft uint64) {
 	p.mu.Lock()
 	if epoch == p.epoch {
 		p.raft = max(p.raft, raft)
@@ -270,31 +270,31 @@ func (p *progress) passed(epoch, raft uint64) {
 	}
 	p.mu.Unlock()
 	for _, r := range ready {
-		r.settle(true, nil)
+		r.complete(true, nil)
 	}
 }
 
 // expire fails the waiting reads that started at or before the given time.
 func (p *progress) expire(before time.Duration, cause error) {
 	p.mu.Lock()
-	var late []*Read
+	var expired []*Read
 	for i := len(p.reads) - 1; i >= 0; i-- {
-		if p.reads[i].began <= before {
-			late = append(late, p.reads[i])
+		if p.reads[i].start <= before {
+			expired = append(expired, p.reads[i])
 		}
 	}
-	if len(late) > 0 {
-		p.reads = slices.DeleteFunc(p.reads, func(r *Read) bool { return r.began <= before })
+	if len(expired) > 0 {
+		p.reads = slices.DeleteFunc(p.reads, func(r *Read) bool { return r.start <= before })
 		heap.Init(&p.reads)
 	}
 	p.mu.Unlock()
-	for _, r := range late {
-		r.settle(false, cause)
+	for _, r := range expired {
+		r.complete(false, cause)
 	}
 }
 
 // addWaiter registers a waiter for a user index. It returns nil if the index is already applied.
-func (p *progress) await(index core.Index) *indexWait {
+func (p *progress) addWaiter(index core.Index) *indexWaiter {
 	if p.user.Load() >= index {
 		return nil
 	}
@@ -303,17 +303,17 @@ func (p *progress) await(index core.Index) *indexWait {
 	if p.user.Load() >= index {
 		return nil
 	}
-	w := &indexWait{index: index, reached: make(chan struct{})}
+	w := &indexWaiter{index: index, reached: make(chan struct{})}
 	heap.Push(&p.waiters, w)
 	return w
 }
 
 // removeWaiter unregisters a waiter.
-func (p *progress) forget(w *indexWait) {
+func (p *progress) removeWaiter(w *indexWaiter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w.place >= 0 {
-		heap.Remove(&p.waiters, w.place)
+	if w.heapIndex >= 0 {
+		heap.Remove(&p.waiters, w.heapIndex)
 	}
 }
 
@@ -327,21 +327,21 @@ func (p *progress) serve(r *Read, raft uint64) {
 		return
 	}
 	p.mu.Unlock()
-	r.settle(true, nil)
+	r.complete(true, nil)
 }
 
-type indexHeap []*indexWait
+type indexHeap []*indexWaiter
 
 func (h indexHeap) Len() int           { return len(h) }
 func (h indexHeap) Less(i, j int) bool { return h[i].index < h[j].index }
 func (h indexHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i, j
+	h[i].heapIndex, h[j].heapIndex = i, j
 }
 
 func (h *indexHeap) Push(x any) {
-	w := x.(*indexWait)
-	w.place = len(*h)
+	w := x.(*indexWaiter)
+	w.heapIndex = len(*h)
 	*h = append(*h, w)
 }
 
@@ -350,7 +350,7 @@ func (h *indexHeap) Pop() any {
 	w := old[len(old)-1]
 	old[len(old)-1] = nil
 	*h = old[:len(old)-1]
-	w.place = -1
+	w.heapIndex = -1
 	return w
 }
 

@@ -15,7 +15,7 @@ import (
 
 // A failed fetch makes a member stuck only while the member lacks the entries that the snapshot covers. If the log has
 // delivered them, calls succeed even without further progress.
-func TestFailedFetchThatIsNotNeeded(t *testing.T) {
+func TestObsoleteFetchFailureIsCleared(t *testing.T) {
 	t.Parallel()
 	for name, x := range map[string]struct {
 		has   uint64
@@ -24,7 +24,7 @@ func TestFailedFetchThatIsNotNeeded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				e := &lineEngine{}
+				e := &fakeEngine{}
 				e.status = &core.Status{Online: true, Role: core.RoleFollower, Leader: id.PeerID{1}, RaftIndex: x.has}
 				var g *Group
 				failed := false
@@ -37,7 +37,7 @@ func TestFailedFetchThatIsNotNeeded(t *testing.T) {
 				}
 				g = newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 				tick := func() {
-					g.tick(0, new(bond.Round))
+					g.tick(0, new(bond.PulseBatch))
 					synctest.Wait()
 				}
 				tick()
@@ -48,16 +48,16 @@ func TestFailedFetchThatIsNotNeeded(t *testing.T) {
 				c := newTestCall("x")
 				done := make(chan struct{})
 				go func() { g.Do(t.Context(), c); close(done) }()
-				began := time.Now()
-				for !has(done) && time.Since(began) < time.Minute {
+				start := time.Now()
+				for !isClosed(done) && time.Since(start) < time.Minute {
 					time.Sleep(Tick)
 					tick()
 				}
-				took := time.Since(began)
+				took := time.Since(start)
 				switch {
 				case !x.stuck && (c.Failure != 0 || took > Tick):
 					t.Errorf("the call failed with %d, %v after %v", c.Failure, c.Cause, took)
-				case x.stuck && (c.Failure != StuckCall || !errors.Is(c.Cause, transfer.ErrStuck) || !errors.Is(c.Cause, broken)):
+				case x.stuck && (c.Failure != FailedStuck || !errors.Is(c.Cause, transfer.ErrStuck) || !errors.Is(c.Cause, broken)):
 					t.Errorf("the call failed with %d, %v", c.Failure, c.Cause)
 				case x.stuck && (took < 10*time.Second || took > 10*time.Second+2*Tick):
 					t.Errorf("the call took %v", took)

@@ -27,16 +27,16 @@ func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string)
 	i := slices.Index(names, strings.ToLower(input.Setting(history)))
 	switch {
 	case len(names) == 0:
-		return Rejected, fmt.Errorf("this member sees no conflict with history %q or any other", history)
+		return FailedRejected, fmt.Errorf("this member sees no conflict with history %q or any other", history)
 	case i < 0:
-		return Rejected, fmt.Errorf("this member sees no conflict with history %q, only with %s", history, strings.Join(names, ", "))
+		return FailedRejected, fmt.Errorf("this member sees no conflict with history %q, only with %s", history, strings.Join(names, ", "))
 	}
-	return g.request(ctx, done, &core.Request{Kind: core.RequestMerge, History: s.Conflicts[i].HistoryID})
+	return g.cancelableRequest(ctx, done, &core.Request{Kind: core.RequestMerge, History: s.Conflicts[i].HistoryID})
 }
 
 // Merge implements node.Merger.
 func (s *Service) Merge(ctx context.Context, group id.ID, history string) error {
-	for _, g := range s.live(nil) {
+	for _, g := range s.allGroups(nil) {
 		if g.cfg.ID != group {
 			continue
 		}

@@ -13,16 +13,16 @@ import (
 )
 
 // roundMessage returns a message of a direct round.
-func ofRound(typ raftpb.MessageType, round uint64) *wire.Raft {
+func roundMessage(typ raftpb.MessageType, round uint64) *wire.Raft {
 	return &wire.Raft{Msg: &raftpb.Message{Type: &typ, Context: binary.LittleEndian.AppendUint64(nil, 1<<63|round)}}
 }
 
 // When a direct round times out, the engine receives its read exactly once. The deadline of an earlier round has no
 // effect.
-func TestUnansweredRead(t *testing.T) {
+func TestDirectReadTimeoutFallsBackToEngine(t *testing.T) {
 	t.Parallel()
 	asked := make(chan *core.Read, 2)
-	e := &lineEngine{}
+	e := &fakeEngine{}
 	e.before = func(*core.Output) {
 		for _, r := range e.reads {
 			asked <- r
@@ -32,12 +32,12 @@ func TestUnansweredRead(t *testing.T) {
 	r := NewRead()
 	due := g.svc.now() + time.Hour
 	g.mu.Lock()
-	g.direct.reads, g.direct.due = []*Read{r}, due
+	g.direct.reads, g.direct.deadline = []*Read{r}, due
 	g.mu.Unlock()
-	g.giveUp(due - 1) // the timer of an earlier round
-	g.giveUp(due)
-	g.giveUp(due)
-	if got := <-asked; got != &r.Read || !got.Unanswered {
+	g.expireRound(due - 1) // the timer of an earlier round
+	g.expireRound(due)
+	g.expireRound(due)
+	if got := <-asked; got != &r.Read || !got.DirectTimedOut {
 		t.Errorf("the engine received %+v", got)
 	}
 	<-r.done
@@ -48,25 +48,25 @@ func TestUnansweredRead(t *testing.T) {
 
 // The response to a direct round serves the read, even if it arrives with other messages. Responses on another bond or
 // to another round do not.
-func TestAnsweredRead(t *testing.T) {
+func TestDirectResponseServesRead(t *testing.T) {
 	t.Parallel()
-	answer, before := ofRound(raftpb.MsgHeartbeatResp, 2), ofRound(raftpb.MsgHeartbeatResp, 1)
+	response, before := roundMessage(raftpb.MsgHeartbeatResp, 2), roundMessage(raftpb.MsgHeartbeatResp, 1)
 	for name, msgs := range map[string][]wire.Message{
-		"alone":       {answer},
-		"with others": {ofRound(raftpb.MsgAppResp, 0), answer},
+		"alone":       {response},
+		"with others": {roundMessage(raftpb.MsgAppResp, 0), response},
 	} {
-		g := newTestGroup(t, &lineEngine{}, &sumMachine{}, GroupConfig{})
+		g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 		r, asked := NewRead(), new(bond.Bond)
 		g.mu.Lock()
-		g.direct.reads, g.direct.question, g.direct.asked = []*Read{r}, ofRound(raftpb.MsgHeartbeat, 2), asked
+		g.direct.reads, g.direct.request, g.direct.bond = []*Read{r}, roundMessage(raftpb.MsgHeartbeat, 2), asked
 		g.mu.Unlock()
 		g.Receive(asked, []wire.Message{before}, 1)
-		g.Receive(new(bond.Bond), []wire.Message{answer}, 1)
-		if r.settled.Load() {
+		g.Receive(new(bond.Bond), []wire.Message{response}, 1)
+		if r.completed.Load() {
 			t.Errorf("%s: the read was served without its response", name)
 		}
 		g.Receive(asked, msgs, 1)
-		if !r.settled.Load() || !r.ok {
+		if !r.completed.Load() || !r.ok {
 			t.Errorf("%s: the response did not serve the read", name)
 		}
 	}
@@ -74,14 +74,14 @@ func TestAnsweredRead(t *testing.T) {
 
 // A read that starts during a round is not served by that round. It proceeds when the callers of that round have
 // resumed or the round times out.
-func TestReadDuringARound(t *testing.T) {
+func TestReadWaitsForNextDirectRound(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(g *Group){
-		"all callers resume": func(g *Group) { g.woke(2) },
-		"a caller cancels":   func(g *Group) { g.giveUp(g.direct.due) },
+		"all callers resume": func(g *Group) { g.callerResumed(2) },
+		"a caller cancels":   func(g *Group) { g.expireRound(g.direct.deadline) },
 	} {
 		asked := make(chan *core.Read, 1)
-		e := &lineEngine{}
+		e := &fakeEngine{}
 		e.before = func(*core.Output) {
 			for _, r := range e.reads {
 				asked <- r
@@ -91,22 +91,22 @@ func TestReadDuringARound(t *testing.T) {
 		first, second, late, to := NewRead(), NewRead(), NewRead(), new(bond.Bond)
 		g.mu.Lock()
 		d := &g.direct
-		d.reads, d.question, d.asked, d.rounds, d.due = []*Read{first, second}, ofRound(raftpb.MsgHeartbeat, 2), to, 2, time.Hour
+		d.reads, d.request, d.bond, d.rounds, d.deadline = []*Read{first, second}, roundMessage(raftpb.MsgHeartbeat, 2), to, 2, time.Hour
 		g.mu.Unlock()
 		g.read(late)
-		g.Receive(to, []wire.Message{ofRound(raftpb.MsgHeartbeatResp, 2)}, 1)
-		if !first.settled.Load() || !second.settled.Load() || first.round != 2 || second.round != 2 {
+		g.Receive(to, []wire.Message{roundMessage(raftpb.MsgHeartbeatResp, 2)}, 1)
+		if !first.completed.Load() || !second.completed.Load() || first.round != 2 || second.round != 2 {
 			t.Fatalf("%s: the response did not serve the reads of its round", name)
 		}
-		g.woke(1) // a caller of the previous round
-		g.woke(2)
+		g.callerResumed(1) // a caller of the previous round
+		g.callerResumed(2)
 		g.mu.Lock()
-		if late.settled.Load() || len(d.next) != 1 {
+		if late.completed.Load() || len(d.next) != 1 {
 			t.Errorf("%s: the later read does not wait for the next round", name)
 		}
 		g.mu.Unlock()
 		end(g)
-		if got := <-asked; got != &late.Read || got.Unanswered { // this engine allows no direct rounds
+		if got := <-asked; got != &late.Read || got.DirectTimedOut { // this engine allows no direct rounds
 			t.Errorf("%s: the engine received %+v", name, got)
 		}
 	}

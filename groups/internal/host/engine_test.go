@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
 // fakeEngine commits all submitted calls in order, as fast as gate allows. It checks that it is never called
 // concurrently.
-type lineEngine struct {
+type fakeEngine struct {
 	t  testing.TB
 	mu sync.Mutex // acquired with TryLock; contention fails the test
 
@@ -33,23 +33,23 @@ type lineEngine struct {
 	// before, if set, runs at the start of each Flush.
 	before func(*core.Output)
 
-	calls   []*core.Call
-	reads   []*core.Read
-	user    core.Index
-	raft    uint64
-	applied uint64
-	left    bool
-	stopped bool
-	status  *core.Status
-	got     []wire.Message
-	failed  []core.Failed
-	imaged  []id.ID
-	fetched []error
-	answers []core.Response
-	over    []uint64
+	calls         []*core.Call
+	reads         []*core.Read
+	user          core.Index
+	raft          uint64
+	applied       uint64
+	left          bool
+	stopped       bool
+	status        *core.Status
+	got           []wire.Message
+	failed        []core.Failed
+	snapshotRoots []id.ID
+	fetched       []error
+	responses     []core.Response
+	exited        []uint64
 }
 
-func (e *lineEngine) enter() func() {
+func (e *fakeEngine) enter() func() {
 	if !e.mu.TryLock() {
 		e.t.Error("the engine is called concurrently")
 		return func() {}
@@ -57,57 +57,57 @@ func (e *lineEngine) enter() func() {
 	return e.mu.Unlock
 }
 
-func (e *lineEngine) Tick(time.Duration)                      { defer e.enter()() }
-func (e *lineEngine) SetClocks(clock.Reading)                 { defer e.enter()() }
-func (e *lineEngine) LearnTime(clock.Time)                    { defer e.enter()() }
-func (e *lineEngine) Wake(time.Duration, *core.Quiescence)    { defer e.enter()() }
-func (e *lineEngine) PeerUp(time.Duration, id.PeerID, string) { defer e.enter()() }
-func (e *lineEngine) PeerDown(time.Duration, id.PeerID, bool) { defer e.enter()() }
-func (e *lineEngine) ProcessExited(_ time.Duration, nonce uint64) {
+func (e *fakeEngine) Tick(time.Duration)                      { defer e.enter()() }
+func (e *fakeEngine) SetClocks(clock.Reading)                 { defer e.enter()() }
+func (e *fakeEngine) LearnTime(clock.Time)                    { defer e.enter()() }
+func (e *fakeEngine) Wake(time.Duration, *core.Quiescence)    { defer e.enter()() }
+func (e *fakeEngine) PeerUp(time.Duration, id.PeerID, string) { defer e.enter()() }
+func (e *fakeEngine) PeerDown(time.Duration, id.PeerID, bool) { defer e.enter()() }
+func (e *fakeEngine) ProcessExited(_ time.Duration, nonce uint64) {
 	defer e.enter()()
-	e.over = append(e.over, nonce)
+	e.exited = append(e.exited, nonce)
 }
-func (e *lineEngine) SetListedPeers(time.Duration, []id.PeerID)   { defer e.enter()() }
-func (e *lineEngine) SetObstacles(time.Duration, []core.Obstacle) { defer e.enter()() }
-func (e *lineEngine) Receive(_ time.Duration, _ id.PeerID, m wire.Message) {
+func (e *fakeEngine) SetListedPeers(time.Duration, []id.PeerID)   { defer e.enter()() }
+func (e *fakeEngine) SetObstacles(time.Duration, []core.Obstacle) { defer e.enter()() }
+func (e *fakeEngine) Receive(_ time.Duration, _ id.PeerID, m wire.Message) {
 	defer e.enter()()
 	e.got = append(e.got, m)
 }
-func (e *lineEngine) Submit(_ time.Duration, c *core.Call) {
+func (e *fakeEngine) Submit(_ time.Duration, c *core.Call) {
 	defer e.enter()()
 	e.calls = append(e.calls, c)
 }
-func (e *lineEngine) Read(_ time.Duration, r *core.Read) {
+func (e *fakeEngine) Read(_ time.Duration, r *core.Read) {
 	defer e.enter()()
 	e.reads = append(e.reads, r)
 }
-func (e *lineEngine) Applied(_ time.Duration, raft uint64)   { defer e.enter()(); e.applied = raft }
-func (e *lineEngine) Persisted(time.Duration, uint64, error) { defer e.enter()() }
-func (e *lineEngine) Shutdown(time.Duration)                 { defer e.enter()(); e.left = true }
-func (e *lineEngine) Fence(time.Duration)                    {}
+func (e *fakeEngine) Applied(_ time.Duration, raft uint64)   { defer e.enter()(); e.applied = raft }
+func (e *fakeEngine) Persisted(time.Duration, uint64, error) { defer e.enter()() }
+func (e *fakeEngine) Shutdown(time.Duration)                 { defer e.enter()(); e.left = true }
+func (e *fakeEngine) Fence(time.Duration)                    {}
 
-func (e *lineEngine) SeedWritten(time.Duration, uint64, []byte, core.Root) {}
+func (e *fakeEngine) SeedWritten(time.Duration, uint64, []byte, core.Root) {}
 
-func (e *lineEngine) SnapshotWritten(_ time.Duration, mark uint64, root id.ID) {
+func (e *fakeEngine) SnapshotWritten(_ time.Duration, mark uint64, root id.ID) {
 	defer e.enter()()
-	e.imaged = append(e.imaged, root)
+	e.snapshotRoots = append(e.snapshotRoots, root)
 }
-func (e *lineEngine) SnapshotUsed(time.Duration, uint64)                { defer e.enter()() }
-func (e *lineEngine) FetchProgress(time.Duration, uint64, int64, int64) { defer e.enter()() }
-func (e *lineEngine) Fetched(_ time.Duration, fetch uint64, state []byte, err error) {
+func (e *fakeEngine) SnapshotUsed(time.Duration, uint64)                { defer e.enter()() }
+func (e *fakeEngine) FetchProgress(time.Duration, uint64, int64, int64) { defer e.enter()() }
+func (e *fakeEngine) Fetched(_ time.Duration, fetch uint64, state []byte, err error) {
 	defer e.enter()()
 	e.fetched = append(e.fetched, err)
 }
-func (e *lineEngine) Leave(time.Duration)        { defer e.enter()(); e.left = true }
-func (e *lineEngine) RequestLeave(time.Duration) { defer e.enter()(); e.left = true }
-func (e *lineEngine) CancelLeave(time.Duration)  { e.enter()() }
-func (e *lineEngine) HandleRequest(_ time.Duration, q *core.Request) {
+func (e *fakeEngine) Leave(time.Duration)        { defer e.enter()(); e.left = true }
+func (e *fakeEngine) RequestLeave(time.Duration) { defer e.enter()(); e.left = true }
+func (e *fakeEngine) CancelLeave(time.Duration)  { e.enter()() }
+func (e *fakeEngine) HandleRequest(_ time.Duration, q *core.Request) {
 	defer e.enter()()
-	e.answers = append(e.answers, core.Response{Request: q, Failure: "no"})
+	e.responses = append(e.responses, core.Response{Request: q, Failure: "no"})
 }
 
 // Cancel cancels an uncommitted call. A call with the payload "sent" counts as sent and is not canceled.
-func (e *lineEngine) Cancel(_ time.Duration, c *core.Call) {
+func (e *fakeEngine) Cancel(_ time.Duration, c *core.Call) {
 	defer e.enter()()
 	for i, have := range e.calls {
 		if have == c && string(c.Payload) != "sent" {
@@ -118,7 +118,7 @@ func (e *lineEngine) Cancel(_ time.Duration, c *core.Call) {
 	}
 }
 
-func (e *lineEngine) Stop(time.Duration) {
+func (e *fakeEngine) Stop(time.Duration) {
 	defer e.enter()()
 	e.stopped = true
 	for _, c := range e.calls {
@@ -127,11 +127,11 @@ func (e *lineEngine) Stop(time.Duration) {
 	e.calls = nil
 }
 
-func (e *lineEngine) Flush(_ time.Duration, out *core.Output) {
+func (e *fakeEngine) Flush(_ time.Duration, out *core.Output) {
 	defer e.enter()()
-	*out = core.Output{Left: e.left, Responses: e.answers}
+	*out = core.Output{Left: e.left, Responses: e.responses}
 	out.Failed = e.failed
-	e.failed, e.answers = nil, nil
+	e.failed, e.responses = nil, nil
 	if e.before != nil {
 		e.before(out)
 	}
@@ -196,7 +196,7 @@ func (m *sumMachine) Apply(items []core.Item, _ uint64) {
 	}
 }
 
-func (m *sumMachine) Blame(failure error, _ []core.Item) core.Index {
+func (m *sumMachine) LocatePanic(failure error, _ []core.Item) core.Index {
 	failure.(*testPanic).at = m.at.First
 	return m.at.First
 }
@@ -212,32 +212,32 @@ func (p *testPanic) Error() string { return fmt.Sprint("panic: ", p.value) }
 func panicked(value any, _ []byte) error { return &testPanic{value: value} }
 
 func (m *sumMachine) Reset()   { m.sum, m.log = 0, nil; m.reset++ }
-func (m *sumMachine) Present() {}
+func (m *sumMachine) Publish() {}
 
-func (*sumMachine) Enter(*wire.Ancestry) {}
+func (*sumMachine) SetHistory(*wire.Ancestry) {}
 
 // newTestGroup returns a group that uses the given engine, in a service without a node.
-func newTestGroup(t testing.TB, e *lineEngine, m *sumMachine, cfg GroupConfig) *Group {
+func newTestGroup(t testing.TB, e *fakeEngine, m *sumMachine, cfg GroupConfig) *Group {
 	t.Helper()
 	e.t, m.t = t, t
 	return openTestGroup(t, e, m, cfg, nil)
 }
 
-func openTestGroup(t testing.TB, e *lineEngine, m Machine, cfg GroupConfig, saved *transfer.Saved) *Group {
+func openTestGroup(t testing.TB, e *fakeEngine, m StateMachine, cfg GroupConfig, saved *transfer.Saved) *Group {
 	t.Helper()
 	svc := &Service{
-		log:       slog.New(slog.DiscardHandler),
-		metrics:   testMetrics(t, nil, "test"),
-		start:     time.Now().Add(-time.Second),
-		steady:    monotime.New(time.Second),
-		groups:    make(map[id.ID]*membership),
-		peers:     func() int { return 1 },
-		strangers: func() string { return "" },
-		obstacles: func(*loop) []core.Obstacle { return nil },
-		closing:   true, // there is no mesh from which a failed group could be withdrawn
+		log:                slog.New(slog.DiscardHandler),
+		metrics:            testMetrics(t, nil, "test"),
+		start:              time.Now().Add(-time.Second),
+		monotonic:          monotime.New(time.Second),
+		groups:             make(map[id.ID]*membership),
+		peers:              func() int { return 1 },
+		secretMismatchNote: func() string { return "" },
+		obstacles:          func(*loop) []core.Obstacle { return nil },
+		closing:            true, // there is no mesh from which a failed group could be withdrawn
 	}
 	cfg.ID = id.Of("group")
-	cfg.Panicked, cfg.Describe = panicked, func(error) []any { return nil }
+	cfg.PanicError, cfg.ErrorAttrs = panicked, func(error) []any { return nil }
 	if cfg.MaxCalls == 0 {
 		cfg.MaxCalls = 1024
 	}

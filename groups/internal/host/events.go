@@ -91,7 +91,7 @@ type Event struct {
 }
 
 // maxQueuedEvents limits the queue of a subscriber.
-const eventsBuffer = 256
+const maxQueuedEvents = 256
 
 // eventHub delivers events to subscribers through bounded queues. A subscriber that falls behind loses the oldest
 // events and receives a Lagged event with their number.
@@ -121,7 +121,7 @@ func (h *eventHub) emitLocked(ev Event) {
 	}
 	ev.At = time.Now()
 	for s := range h.subs {
-		if len(s.queue) >= eventsBuffer {
+		if len(s.queue) >= maxQueuedEvents {
 			s.queue = slices.Delete(s.queue, 0, 1)
 			s.missed++
 		}
@@ -138,7 +138,7 @@ func (s *subscriber) wake() {
 }
 
 // close emits the final events. Subscriptions stop once their queues are drained.
-func (h *eventHub) end(last ...Event) {
+func (h *eventHub) close(last ...Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ev := range last {
@@ -151,7 +151,7 @@ func (h *eventHub) end(last ...Event) {
 }
 
 // next returns the subscriber's next event, which is a Lagged event if events were dropped.
-func (h *eventHub) take(s *subscriber) (ev Event, ok, closed bool) {
+func (h *eventHub) next(s *subscriber) (ev Event, ok, closed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.missed > 0 {
@@ -187,7 +187,7 @@ func (g *Group) Events(ctx context.Context, done <-chan struct{}) iter.Seq[Event
 	})
 	return func(yield func(Event) bool) {
 		for {
-			ev, ok, closed := h.take(s)
+			ev, ok, closed := h.next(s)
 			if ok {
 				if !yield(ev) {
 					return
@@ -241,8 +241,8 @@ func (l *loop) report(before, after *State) {
 	l.reportStalls(before, after)
 	l.reportPolicy(before, after)
 	l.reportConflicts(before, after)
-	l.reportVotes(before, after)
-	l.reportFewVotes(before, after)
+	l.warnVolatileVoters(before, after)
+	l.warnFewVoters(before, after)
 	old := make(map[core.MemberID]core.Member, len(before.Members))
 	for _, m := range before.Members {
 		old[m.ID] = m
@@ -286,29 +286,29 @@ func memberLevel(m *core.Member) slog.Level {
 }
 
 // DivergenceRecord holds the commands that a merge did not reapply unchanged.
-type Untaken struct {
+type DivergenceRecord struct {
 	core.Event
 	State *transfer.FinalState // final state of the losing history; nil if Items is complete
 }
 
 // Limits on the retained divergence records.
 const (
-	divergedMost = 16 // records kept for the application
-	statesMost   = 2  // records that keep their state, which may be large
+	maxDivergences    = 16 // records kept for the application
+	maxDivergedStates = 2  // records that keep their state, which may be large
 )
 
 // divergences holds the most recent divergence records, oldest first. The zero value is ready for use.
 type divergences struct {
-	mu    sync.Mutex // guards all following fields
-	all   []*Untaken
-	ended bool
+	mu     sync.Mutex // guards all following fields
+	all    []*DivergenceRecord
+	closed bool
 }
 
 // add appends a record and evicts the oldest records and states beyond the limits.
-func (d *divergences) add(u *Untaken) {
+func (d *divergences) add(u *DivergenceRecord) {
 	d.mu.Lock()
-	var dropped []*Untaken
-	if len(d.all) >= divergedMost {
+	var dropped []*DivergenceRecord
+	if len(d.all) >= maxDivergences {
 		dropped = append(dropped, d.all[0])
 		d.all = slices.Delete(d.all, 0, 1)
 	}
@@ -318,7 +318,7 @@ func (d *divergences) add(u *Untaken) {
 		if x.State == nil {
 			continue
 		}
-		if states++; states > statesMost || d.ended {
+		if states++; states > maxDivergedStates || d.closed {
 			dropped = append(dropped, x)
 		}
 	}
@@ -327,7 +327,7 @@ func (d *divergences) add(u *Untaken) {
 }
 
 // dropStates releases the states of the records. That runs application code.
-func dropStates(all []*Untaken) {
+func dropStates(all []*DivergenceRecord) {
 	for _, u := range all {
 		if u.State != nil {
 			u.State.Drop()
@@ -336,25 +336,25 @@ func dropStates(all []*Untaken) {
 }
 
 // close releases all states but keeps the commands.
-func (d *divergences) end() {
+func (d *divergences) close() {
 	d.mu.Lock()
-	d.ended = true
+	d.closed = true
 	all := slices.Clone(d.all)
 	d.mu.Unlock()
 	dropStates(all)
 }
 
 // list returns all records.
-func (d *divergences) list() []*Untaken {
+func (d *divergences) list() []*DivergenceRecord {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.all)
 }
 
 // stateToKeep returns a FinalState if the events require the state to be captured before the reset, and nil otherwise.
-func (l *loop) stateToKeep(news []core.Event) *transfer.FinalState {
-	for i := range news {
-		if news[i].Kind == core.EventDivergence && news[i].State {
+func (l *loop) stateToKeep(events []core.Event) *transfer.FinalState {
+	for i := range events {
+		if events[i].Kind == core.EventDivergence && events[i].State {
 			return l.snapshots.Final()
 		}
 	}
@@ -366,7 +366,7 @@ func (l *loop) stateToKeep(news []core.Event) *transfer.FinalState {
 
 // warnVolatileVoters warns about in-memory members that keep a vote although there are durable voters. Both the leader
 // and the member itself warn, because a v0.2 leader does not.
-func (l *loop) reportVotes(before, after *State) {
+func (l *loop) warnVolatileVoters(before, after *State) {
 	if len(before.Members) == 0 || !slices.ContainsFunc(after.Members, votesOnDisk) {
 		return
 	}
@@ -385,7 +385,7 @@ func (l *loop) reportVotes(before, after *State) {
 }
 
 // warnFewVoters warns when only durable members are left to vote and they are too few to tolerate a failure.
-func (l *loop) reportFewVotes(before, after *State) {
+func (l *loop) warnFewVoters(before, after *State) {
 	if after.Voters > 2 || after.Voters >= before.Voters || after.Leader != l.svc.node.ID() {
 		return
 	}

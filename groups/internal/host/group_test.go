@@ -22,7 +22,7 @@ func TestCallsAreAppliedInOrder(t *testing.T) {
 	t.Parallel()
 	const senders, each = 32, 200
 	m := &sumMachine{}
-	g := newTestGroup(t, &lineEngine{}, m, GroupConfig{MaxCalls: 8}) // so that most calls are queued
+	g := newTestGroup(t, &fakeEngine{}, m, GroupConfig{MaxCalls: 8}) // so that most calls are queued
 	results := make([][]uint64, senders)
 	var wg sync.WaitGroup
 	for s := range senders {
@@ -65,23 +65,23 @@ func TestCallsAreAppliedInOrder(t *testing.T) {
 // An idle group has no goroutine.
 func TestIdleGroupHasNoGoroutine(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, &lineEngine{}, &sumMachine{}, GroupConfig{})
+	g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 	g.Do(t.Context(), newTestCall("x"))
 	g.wg.Wait() // returns only after the loop and the applier have exited
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.mail.looping || g.orders.applying {
-		t.Fatalf("looping %v, applying %v while idle", g.mail.looping, g.orders.applying)
+	if g.mailbox.looping || g.applyQueue.applying {
+		t.Fatalf("looping %v, applying %v while idle", g.mailbox.looping, g.applyQueue.applying)
 	}
 }
 
 // A slow state machine does not block the engine.
-func TestSlowMachineDoesNotStopTheEngine(t *testing.T) {
+func TestSlowStateMachineDoesNotBlockEngine(t *testing.T) {
 	t.Parallel()
 	hold := make(chan struct{})
 	m := &sumMachine{hook: func(core.Item) { <-hold }}
 	var flushes atomic.Int64
-	e := &lineEngine{before: func(*core.Output) { flushes.Add(1) }}
+	e := &fakeEngine{before: func(*core.Output) { flushes.Add(1) }}
 	g := newTestGroup(t, e, m, GroupConfig{})
 	done := make(chan struct{})
 	go func() { g.Do(context.Background(), newTestCall("x")); close(done) }()
@@ -90,7 +90,7 @@ func TestSlowMachineDoesNotStopTheEngine(t *testing.T) {
 	}
 	before := flushes.Load()
 	for flushes.Load() < before+10 {
-		g.tick(0, new(bond.Round))
+		g.tick(0, new(bond.PulseBatch))
 		runtime.Gosched()
 	}
 	select {
@@ -117,11 +117,11 @@ func TestCancel(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			g := newTestGroup(t, &lineEngine{gate: never}, &sumMachine{}, GroupConfig{MaxCalls: tc.window})
+			g := newTestGroup(t, &fakeEngine{gate: never}, &sumMachine{}, GroupConfig{MaxCalls: tc.window})
 			var other sync.WaitGroup
 			if tc.fill {
 				other.Go(func() { g.Do(context.Background(), newTestCall("first")) })
-				for inWindow(g) == 0 {
+				for callsInFlight(g) == 0 {
 					runtime.Gosched()
 				}
 			}
@@ -141,17 +141,17 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-func inWindow(g *Group) int {
+func callsInFlight(g *Group) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mail.window.calls
+	return g.mailbox.window.calls
 }
 
 // A call that is queued for Config.Patience fails as overloaded, but the call in flight does not.
-func TestLineExpires(t *testing.T) {
+func TestQueuedCallTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestGroup(t, &lineEngine{gate: func(int) int { return 0 }}, &sumMachine{}, GroupConfig{
+		g := newTestGroup(t, &fakeEngine{gate: func(int) int { return 0 }}, &sumMachine{}, GroupConfig{
 			MaxCalls: 1, Engine: core.Config{Patience: 3 * time.Second},
 		})
 		first, second := newTestCall("sent"), newTestCall("y")
@@ -161,18 +161,18 @@ func TestLineExpires(t *testing.T) {
 		wg.Go(func() { g.Do(context.Background(), second) })
 		synctest.Wait()
 		time.Sleep(2900 * time.Millisecond)
-		g.tick(0, new(bond.Round))
+		g.tick(0, new(bond.PulseBatch))
 		synctest.Wait()
-		if second.settled.Load() {
+		if second.completed.Load() {
 			t.Fatal("the queued call failed too early")
 		}
 		time.Sleep(200 * time.Millisecond)
-		g.tick(0, new(bond.Round))
+		g.tick(0, new(bond.PulseBatch))
 		synctest.Wait()
-		if !second.settled.Load() || second.Failure != core.FailedOverloaded {
-			t.Fatalf("the queued call: completed %v, failure %d, want overloaded", second.settled.Load(), second.Failure)
+		if !second.completed.Load() || second.Failure != core.FailedOverloaded {
+			t.Fatalf("the queued call: completed %v, failure %d, want overloaded", second.completed.Load(), second.Failure)
 		}
-		if first.settled.Load() {
+		if first.completed.Load() {
 			t.Fatal("the driver failed a call in flight")
 		}
 		g.stop(context.Background())
@@ -181,13 +181,13 @@ func TestLineExpires(t *testing.T) {
 }
 
 // A queued call does not time out as long as earlier calls are being committed.
-func TestMovingLineDoesNotExpire(t *testing.T) {
+func TestQueuedCallWaitsWhileCallsCommit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const every = 2 * time.Second
 		begin := time.Now()
 		committed := 0
-		g := newTestGroup(t, &lineEngine{gate: func(n int) int { // commits one call per interval
+		g := newTestGroup(t, &fakeEngine{gate: func(n int) int { // commits one call per interval
 			if n = min(n, int(time.Since(begin)/every)-committed); n > 0 {
 				committed++
 				return 1
@@ -204,7 +204,7 @@ func TestMovingLineDoesNotExpire(t *testing.T) {
 		}
 		for range 5 * every / (100 * time.Millisecond) {
 			time.Sleep(100 * time.Millisecond)
-			g.tick(0, new(bond.Round))
+			g.tick(0, new(bond.PulseBatch))
 			synctest.Wait()
 		}
 		wg.Wait()
@@ -212,22 +212,22 @@ func TestMovingLineDoesNotExpire(t *testing.T) {
 }
 
 // Completed calls that the engine's session still holds count toward the window, so the next call waits for room.
-func TestDetachedCallsTakeRoom(t *testing.T) {
+func TestDetachedCallsCountTowardWindow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		held := core.Load{Calls: 2}
-		g := newTestGroup(t, &lineEngine{before: func(out *core.Output) { out.Detached = held }}, &sumMachine{}, GroupConfig{MaxCalls: 2})
-		g.tick(0, new(bond.Round))
+		g := newTestGroup(t, &fakeEngine{before: func(out *core.Output) { out.Detached = held }}, &sumMachine{}, GroupConfig{MaxCalls: 2})
+		g.tick(0, new(bond.PulseBatch))
 		synctest.Wait()
 		c := newTestCall("x")
 		var wg sync.WaitGroup
 		wg.Go(func() { g.Do(context.Background(), c) })
 		synctest.Wait()
-		if c.settled.Load() || inLine(g) != 1 {
-			t.Fatalf("the call is not queued: completed %v, failure %d", c.settled.Load(), c.Failure)
+		if c.completed.Load() || queuedCalls(g) != 1 {
+			t.Fatalf("the call is not queued: completed %v, failure %d", c.completed.Load(), c.Failure)
 		}
 		held.Calls = 1
-		g.tick(0, new(bond.Round))
+		g.tick(0, new(bond.PulseBatch))
 		wg.Wait()
 		if c.Failure != 0 {
 			t.Errorf("failure %d", c.Failure)
@@ -245,7 +245,7 @@ func TestPanicInApply(t *testing.T) {
 		}
 	}
 	release := make(chan struct{})
-	e := &lineEngine{gate: func(n int) int {
+	e := &fakeEngine{gate: func(n int) int {
 		select {
 		case <-release:
 			return n
@@ -258,12 +258,12 @@ func TestPanicInApply(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, c := range calls {
 		wg.Go(func() { g.Do(context.Background(), c) })
-		for inWindow(g)+inLine(g) < i+1 {
+		for callsInFlight(g)+queuedCalls(g) < i+1 {
 			runtime.Gosched()
 		}
 	}
 	close(release)
-	g.tick(0, new(bond.Round))
+	g.tick(0, new(bond.PulseBatch))
 	wg.Wait()
 	if calls[0].Failure != 0 || g.Applied() != 1 {
 		t.Errorf("the call before the poison: failure %d, %d commands applied", calls[0].Failure, g.Applied())
@@ -281,8 +281,8 @@ func TestPanicInApply(t *testing.T) {
 	if got := calls[2].Failure; got != core.FailedUnknown {
 		t.Errorf("the call after the poison: failure %d, want unknown", got)
 	}
-	<-g.over
-	if s := g.State(); s.Ended == nil || s.Online || s.Reason == "" {
+	<-g.done
+	if s := g.State(); s.Err == nil || s.Online || s.Reason == "" {
 		t.Errorf("state after the failure: %+v", s)
 	}
 	late := newTestCall("late")
@@ -292,10 +292,10 @@ func TestPanicInApply(t *testing.T) {
 	}
 }
 
-func inLine(g *Group) int {
+func queuedCalls(g *Group) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.mail.window.line) - g.mail.window.first
+	return len(g.mailbox.window.queue) - g.mailbox.window.first
 }
 
 // A panic or a fatal error in the engine stops the group.
@@ -308,13 +308,13 @@ func TestEngineFailure(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newTestGroup(t, &lineEngine{before: before, gate: func(int) int { return 0 }}, &sumMachine{}, GroupConfig{})
+			g := newTestGroup(t, &fakeEngine{before: before, gate: func(int) int { return 0 }}, &sumMachine{}, GroupConfig{})
 			c := newTestCall("x")
 			g.Do(context.Background(), c)
 			if c.Failure != core.FailedUnknown || c.Cause == nil {
 				t.Fatalf("failure %d, cause %v", c.Failure, c.Cause)
 			}
-			if _, err := g.Await(context.Background(), NewRead()); err == nil {
+			if _, err := g.AwaitRead(context.Background(), NewRead()); err == nil {
 				t.Fatal("a read succeeded on a failed group")
 			}
 		})
@@ -328,7 +328,7 @@ func TestStop(t *testing.T) {
 	m := &sumMachine{hook: func(core.Item) { <-hold }}
 	var gate atomic.Int64
 	gate.Store(2)
-	e := &lineEngine{gate: func(n int) int { return min(n, int(gate.Swap(0))) }}
+	e := &fakeEngine{gate: func(n int) int { return min(n, int(gate.Swap(0))) }}
 	g := newTestGroup(t, e, m, GroupConfig{})
 	calls := []*Call{newTestCall("a"), newTestCall("b"), newTestCall("c")}
 	var wg sync.WaitGroup
@@ -337,7 +337,7 @@ func TestStop(t *testing.T) {
 		wg.Go(func() { g.Do(context.Background(), c) })
 	}
 	g.mu.Unlock()
-	for inWindow(g) < 3 {
+	for callsInFlight(g) < 3 {
 		runtime.Gosched()
 	}
 	stopped := make(chan struct{})
@@ -366,16 +366,16 @@ func TestReadWaitsForApply(t *testing.T) {
 	hold := make(chan struct{})
 	started := make(chan struct{})
 	m := &sumMachine{hook: func(core.Item) { close(started); <-hold }}
-	g := newTestGroup(t, &lineEngine{}, m, GroupConfig{})
+	g := newTestGroup(t, &fakeEngine{}, m, GroupConfig{})
 	go g.Do(context.Background(), newTestCall("x"))
 	<-started
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if reusable, err := g.Await(ctx, NewRead()); !errors.Is(err, context.DeadlineExceeded) || reusable {
+	if reusable, err := g.AwaitRead(ctx, NewRead()); !errors.Is(err, context.DeadlineExceeded) || reusable {
 		t.Fatalf("read before apply: %v, reusable %v", err, reusable)
 	}
 	done := make(chan error)
-	go func() { _, err := g.Await(context.Background(), NewRead()); done <- err }()
+	go func() { _, err := g.AwaitRead(context.Background(), NewRead()); done <- err }()
 	close(hold)
 	if err := <-done; err != nil {
 		t.Fatal(err)
@@ -392,15 +392,15 @@ func TestReceiveBackpressure(t *testing.T) {
 		stuck := make(chan struct{})
 		inside := make(chan struct{})
 		var once sync.Once
-		e := &lineEngine{before: func(*core.Output) { once.Do(func() { close(inside); <-stuck }) }}
+		e := &fakeEngine{before: func(*core.Output) { once.Do(func() { close(inside); <-stuck }) }}
 		g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 		a, b := new(bond.Bond), new(bond.Bond)
-		g.tick(0, new(bond.Round))
+		g.tick(0, new(bond.PulseBatch))
 		<-inside
 		var wg sync.WaitGroup
 		var third atomic.Bool
 		wg.Go(func() {
-			g.Receive(a, []wire.Message{nil}, unreadMax-1)
+			g.Receive(a, []wire.Message{nil}, maxUnreadBytes-1)
 			g.Receive(a, []wire.Message{nil}, 2) // the limit is not reached yet
 			g.Receive(a, []wire.Message{nil}, 1)
 			third.Store(true)
@@ -410,7 +410,7 @@ func TestReceiveBackpressure(t *testing.T) {
 			t.Fatal("the reader was not blocked")
 		}
 		g.Receive(b, []wire.Message{nil}, 1) // another peer is not blocked
-		g.bury(ErrClosed)                    // stopping the group unblocks the reader
+		g.terminate(ErrClosed)               // stopping the group unblocks the reader
 		wg.Wait()
 		close(stuck)
 	})
@@ -418,7 +418,7 @@ func TestReceiveBackpressure(t *testing.T) {
 
 func TestWaitApplied(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, &lineEngine{}, &sumMachine{}, GroupConfig{})
+	g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 	reached := make(chan error, 1)
 	go func() { reached <- g.WaitApplied(context.Background(), nil, 2) }()
 	g.Do(t.Context(), newTestCall("a"))
@@ -444,10 +444,10 @@ func TestWaitApplied(t *testing.T) {
 // A subscriber that falls behind receives the newest events and the number of dropped events.
 func TestEventsLag(t *testing.T) {
 	t.Parallel()
-	g := newTestGroup(t, &lineEngine{}, &sumMachine{}, GroupConfig{})
+	g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
 	evs := g.Events(t.Context(), nil)
 	const extra = 10
-	for range eventsBuffer + extra {
+	for range maxQueuedEvents + extra {
 		g.events.emit(Event{Kind: BondUp})
 	}
 	g.stop(context.Background())
@@ -456,7 +456,7 @@ func TestEventsLag(t *testing.T) {
 		got = append(got, ev)
 	}
 	// The final event displaces one more event.
-	if len(got) != eventsBuffer+1 || got[0].Kind != Lagged || got[0].Missed != extra+1 {
+	if len(got) != maxQueuedEvents+1 || got[0].Kind != Lagged || got[0].Missed != extra+1 {
 		t.Fatalf("%d events, the first is %+v", len(got), got[0])
 	}
 	if last := got[len(got)-1]; last.Kind != GroupEnded {
@@ -465,10 +465,10 @@ func TestEventsLag(t *testing.T) {
 }
 
 // The state is updated before a caller receives the corresponding response, failure or event.
-func TestStateIsThereFirst(t *testing.T) {
+func TestStateIsPublishedBeforeResults(t *testing.T) {
 	t.Parallel()
 	var term atomic.Uint64
-	e := &lineEngine{gate: func(int) int { return 0 }}
+	e := &fakeEngine{gate: func(int) int { return 0 }}
 	e.before = func(out *core.Output) {
 		for _, c := range e.calls {
 			out.Failed = append(out.Failed, core.Failed{Call: c, Reason: core.FailedOffline})
@@ -496,7 +496,7 @@ func TestStateIsThereFirst(t *testing.T) {
 		if n%2 == 0 {
 			g.Do(t.Context(), newTestCall("x"))
 		} else {
-			g.Ask(t.Context(), nil, &core.Request{Kind: core.RequestTransfer})
+			g.Request(t.Context(), nil, &core.Request{Kind: core.RequestTransfer})
 		}
 		if got := g.State().Term; got != n {
 			t.Fatalf("after the outcome of term %d the state shows term %d", n, got)

@@ -22,26 +22,26 @@ func HistoryName(g core.HistoryID) string {
 
 // outageLogDelay is how long quorum loss must last before it is logged. Brief quorum loss is normal while members shut
 // down.
-const outageSettles = time.Second
+const outageLogDelay = time.Second
 
 // outage is a period of quorum loss. The zero value means that there is a quorum.
 type outage struct {
 	since  time.Duration
 	reason string
-	told   bool
+	logged bool
 }
 
 // checkOutage runs on each tick and logs lasting quorum loss.
-func (l *loop) watchOutage(now time.Duration) {
-	if o := &l.outage; o.since != 0 && !o.told && now-o.since >= outageSettles && !l.State().Fenced {
-		o.told = true
+func (l *loop) checkOutage(now time.Duration) {
+	if o := &l.outage; o.since != 0 && !o.logged && now-o.since >= outageLogDelay && !l.State().Fenced {
+		o.logged = true
 		l.log.Warn("the group has no quorum", "reason", o.reason)
 	}
 }
 
 // handleHistoryEvent logs and emits an event about the group's history. state is the final state of a history that has
 // just lost a merge, or nil.
-func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
+func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 	ev := Event{
 		From: HistoryName(n.From), Into: HistoryName(n.Into), Commands: int(n.Commands), Reason: n.Reason, Lost: n.Lost, Lossy: n.Lossy,
 	}
@@ -49,46 +49,46 @@ func (l *loop) tell(n *core.Event, state *transfer.FinalState) {
 	switch n.Kind {
 	case core.EventAbsorbed:
 		ev.Kind = Merged
-		l.meter.merges.Inc()
+		l.metrics.merges.Inc()
 		log.Log(context.Background(), mergeLevel(n), "another history of the group was merged into this one: its commands were applied after the commands of this history", "commands", n.Commands)
 	case core.EventMerged:
 		ev.Kind = Merged
-		l.meter.merges.Inc()
+		l.metrics.merges.Inc()
 		log.Log(context.Background(), mergeLevel(n), "this history of the group was merged into another one: its commands were applied after the commands of the other history", "commands", n.Commands)
 	case core.EventDivergence:
 		ev.Kind, ev.Commands = Divergence, 0
 		for _, it := range n.Items {
 			ev.Commands += it.Count
 		}
-		u := &Untaken{Event: *n}
+		u := &DivergenceRecord{Event: *n}
 		if n.State {
 			u.State, ev.Commands = state, int(n.Commands)
 		}
-		l.meter.untaken.Add(ev.Commands)
+		l.metrics.divergedCommands.Add(ev.Commands)
 		l.divergences.add(u)
 		log.Warn("the merge did not re-apply some commands; see Group.Divergences", "commands", ev.Commands)
 	case core.EventForked, core.EventFollowed:
 		ev.Kind = Forked
-		l.meter.forks.Inc()
+		l.metrics.forks.Inc()
 		if n.Lossy {
 			log.Warn("the group continues without its lost quorum; acknowledged commands may be missing", "reason", n.Reason, "commands", n.Commands)
 		} else {
 			log.Info("the group continues without the members that have exited; no command is lost", "reason", n.Reason, "commands", n.Commands)
 		}
-		l.endOutage()
+		l.clearOutage()
 	case core.EventQuorumLost:
 		ev.Kind = QuorumLost
-		l.state.change(func(s *State) { l.meter.quorumLost.Set(oneIf(!s.Fenced)) })
+		l.state.update(func(s *State) { l.metrics.quorumLost.Set(oneIf(!s.Fenced)) })
 		if s := l.State(); !s.Online {
 			ev.Reason = l.quorumReason(s, nil).Text
 		}
 		l.outage = outage{since: l.svc.now(), reason: ev.Reason}
 	case core.EventQuorumRestored:
 		ev.Kind = QuorumRegained
-		if l.outage.told {
+		if l.outage.logged {
 			l.log.Info("the group has a quorum again")
 		}
-		l.endOutage()
+		l.clearOutage()
 	}
 	l.events.emit(ev)
 }
@@ -102,24 +102,24 @@ func mergeLevel(n *core.Event) slog.Level {
 	return slog.LevelInfo
 }
 
-func (l *loop) endOutage() {
-	l.state.change(func(*State) { l.meter.quorumLost.Set(0) })
+func (l *loop) clearOutage() {
+	l.state.update(func(*State) { l.metrics.quorumLost.Set(0) })
 	l.outage = outage{}
 }
 
 // Divergences returns the most recent divergence records, oldest first.
-func (g *Group) Diverged() []*Untaken { return g.divergences.list() }
+func (g *Group) Divergences() []*DivergenceRecord { return g.divergences.list() }
 
 // Request passes a request to the engine and waits for the response. If it stops waiting for one of the reasons of
 // WaitState, it returns a *NoResponseError, and the engine may still act on the request.
-func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) (*core.Plan, error) {
-	answer := make(chan core.Response, 1)
-	q.Host = answer
-	if err := g.put(q); err != nil {
+func (g *Group) Request(ctx context.Context, done <-chan struct{}, q *core.Request) (*core.Plan, error) {
+	response := make(chan core.Response, 1)
+	q.Host = response
+	if err := g.enqueueRequest(q); err != nil {
 		return nil, err
 	}
 	select {
-	case a := <-answer:
+	case a := <-response:
 		if a.Failure != "" {
 			if s := g.State(); s.Reason != "" {
 				// add the details that the engine lacks
@@ -129,30 +129,30 @@ func (g *Group) Ask(ctx context.Context, done <-chan struct{}, q *core.Request) 
 		}
 		return a.Plan, nil
 	case <-done:
-		return nil, &Unanswered{ErrClosed}
-	case <-g.over:
-		return nil, &Unanswered{g.End()}
+		return nil, &NoResponseError{ErrClosed}
+	case <-g.done:
+		return nil, &NoResponseError{g.Err()}
 	case <-ctx.Done():
-		return nil, &Unanswered{context.Cause(ctx)}
+		return nil, &NoResponseError{context.Cause(ctx)}
 	}
 }
 
 // enqueueRequest passes a request to the loop. It returns an error if the group is leaving or has stopped.
-func (g *Group) put(q *core.Request) error {
+func (g *Group) enqueueRequest(q *core.Request) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.leaving || g.mail.closed {
-		return g.endLocked()
+	if g.leaving || g.mailbox.closed {
+		return g.closedErrorLocked()
 	}
-	g.mail.in.asks = append(g.mail.in.asks, q)
-	g.kickLocked()
+	g.mailbox.in.requests = append(g.mailbox.in.requests, q)
+	g.startLoopLocked()
 	return nil
 }
 
 // NoResponseError reports that the wait for a response was interrupted.
-type Unanswered struct{ Cause error }
+type NoResponseError struct{ Cause error }
 
-func (e *Unanswered) Error() string { return e.Cause.Error() }
+func (e *NoResponseError) Error() string { return e.Cause.Error() }
 
 // Unwrap returns the cause.
-func (e *Unanswered) Unwrap() error { return e.Cause }
+func (e *NoResponseError) Unwrap() error { return e.Cause }

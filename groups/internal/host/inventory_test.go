@@ -13,20 +13,20 @@ import (
 )
 
 // listingStore is a durable store that lists a fixed set of groups.
-type heldStore struct {
+type listingStore struct {
 	logstore.Store
 	held []id.ID
 }
 
-func (*heldStore) Durable() bool              { return true }
-func (s *heldStore) Groups() ([]id.ID, error) { return s.held, nil }
+func (*listingStore) Durable() bool              { return true }
+func (s *listingStore) Groups() ([]id.ID, error) { return s.held, nil }
 
 // Stored groups that the application does not join are logged at every start, even if the joined group is not new. They
 // are not logged before orphanDelay.
-func TestGroupsThatAreNotJoined(t *testing.T) {
+func TestOrphanedGroupsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right, wrong := id.Of("right"), id.Of("wrong")
-		store := &heldStore{held: []id.ID{right, wrong}}
+		store := &listingStore{held: []id.ID{right, wrong}}
 		for _, c := range []struct {
 			joins []id.ID
 			told  bool
@@ -39,14 +39,14 @@ func TestGroupsThatAreNotJoined(t *testing.T) {
 				}
 			}
 			g := &Group{svc: s, cfg: GroupConfig{Storage: store}}
-			if text := g.orphans(); text != "" {
+			if text := g.orphanNote(); text != "" {
 				t.Errorf("note before the delay: %q", text)
 			}
-			s.tellOrphans(context.Background(), store)
+			s.warnOrphans(context.Background(), store)
 			if told := strings.Contains(log.String(), "level=WARN") && strings.Contains(log.String(), right.Short()); told != c.told {
 				t.Errorf("warned %v, want %v:\n%s", told, c.told, &log)
 			}
-			if text := g.orphans(); strings.Contains(text, right.Short()) != c.told {
+			if text := g.orphanNote(); strings.Contains(text, right.Short()) != c.told {
 				t.Errorf("note %q, want one: %v", text, c.told)
 			}
 		}

@@ -12,7 +12,7 @@ import (
 
 // maxUnreadBytes limits the bytes of one peer's messages in a mailbox. Beyond it, the reader of that peer's link
 // blocks.
-const unreadMax = 4 << 20
+const maxUnreadBytes = 4 << 20
 
 // mailbox is the engine's input queue. The loop drains it completely before each flush, so events that arrive together
 // are processed as one batch.
@@ -52,7 +52,7 @@ func (m *mailbox) claim() bool {
 
 // drain swaps the pending events with the empty batch b and unblocks the readers. If there are no events, it returns
 // false and the caller stops being the loop.
-func (m *mailbox) take(b *batch) bool {
+func (m *mailbox) drain(b *batch) bool {
 	if m.closed || m.in.empty() {
 		m.looping = false
 		return false
@@ -77,16 +77,16 @@ func (m *mailbox) submit(c *Call) bool {
 }
 
 // admitQueued moves queued calls to the batch as far as the window allows. It reports whether it moved any.
-func (m *mailbox) letIn() bool {
+func (m *mailbox) admitQueued() bool {
 	before := len(m.in.calls)
-	m.in.calls = m.window.advance(m.in.calls)
+	m.in.calls = m.window.admitQueued(m.in.calls)
 	return len(m.in.calls) > before
 }
 
 // receive adds messages with a total size in bytes that arrived on a bond. It blocks while that bond exceeds
 // maxUnreadBytes, and returns false if the mailbox is closed.
 func (m *mailbox) receive(b *bond.Bond, msgs []wire.Message, size int) bool {
-	for m.unread[b] >= unreadMax && !m.closed {
+	for m.unread[b] >= maxUnreadBytes && !m.closed {
 		m.readers++
 		m.room.Wait()
 		m.readers--
@@ -109,40 +109,40 @@ func (m *mailbox) close() {
 
 // closeAndDrain closes the mailbox and returns its calls: the calls that were not passed to the engine, all calls in
 // the window, and the queued calls. The second list may include the first.
-func (m *mailbox) end() (unsent, held, line []*Call) {
+func (m *mailbox) closeAndDrain() (unsent, inFlight, queued []*Call) {
 	m.close()
 	unsent, m.in.calls = m.in.calls, nil
-	held, line = m.window.drain()
-	return unsent, held, line
+	inFlight, queued = m.window.drain()
+	return unsent, inFlight, queued
 }
 
 // batch holds the events for one iteration of the loop.
 type batch struct {
-	peers   []peerEvent // in the order in which they occurred
-	beats   []peerEvent // latest deferred heartbeat of each bond; they do not start a loop
-	calls   []*Call
-	cancels []*Call
-	reads   []*Read
-	bulk    []transfer.Event
-	asks    []*core.Request
-	listed  []id.PeerID
-	relist  bool   // whether listed is set
-	stored  uint64 // sequence number of the last durable log batch; zero if unchanged
-	failed  error  // reason why later log batches will not become durable
-	tick    bool
-	wake    bool // flush the engine, because of its deadline or the applier's progress
-	part    parting
-	fence   bool
-	stop    bool
+	peers      []peerEvent // in the order in which they occurred
+	heartbeats []peerEvent // latest deferred heartbeat of each bond; they do not start a loop
+	calls      []*Call
+	cancels    []*Call
+	reads      []*Read
+	snapshots  []transfer.Event
+	requests   []*core.Request
+	listed     []id.PeerID
+	relist     bool   // whether listed is set
+	persisted  uint64 // sequence number of the last durable log batch; zero if unchanged
+	persistErr error  // reason why later log batches will not become durable
+	tick       bool
+	wake       bool // flush the engine, because of its deadline or the applier's progress
+	departure  departure
+	fence      bool
+	stop       bool
 }
 
-// peerEvent is an event on a bond, or the exit of a peer's process.
+// handlePeerEvent is an event on a bond, or the exit of a peer's process.
 type peerEvent struct {
-	kind   peerEventKind
-	closed bool // for peerDown
-	bond   *bond.Bond
-	msg    wire.Message // for peerMessage
-	ended  lifeOf       // for peerExited, which has no bond
+	kind    peerEventKind
+	closed  bool // for peerDown
+	bond    *bond.Bond
+	msg     wire.Message  // for peerMessage
+	process incarnationID // for peerExited, which has no bond
 }
 
 type peerEventKind uint8
@@ -151,45 +151,45 @@ const (
 	peerMessage peerEventKind = iota
 	peerUp
 	peerDown
-	peerEnded
+	peerExited
 )
 
 func (b *batch) empty() bool {
-	return len(b.peers) == 0 && len(b.calls) == 0 && len(b.cancels) == 0 && len(b.reads) == 0 && len(b.bulk) == 0 &&
-		len(b.asks) == 0 && b.stored == 0 && b.failed == nil &&
-		!b.relist && !b.tick && !b.wake && b.part == 0 && !b.fence && !b.stop
+	return len(b.peers) == 0 && len(b.calls) == 0 && len(b.cancels) == 0 && len(b.reads) == 0 && len(b.snapshots) == 0 &&
+		len(b.requests) == 0 && b.persisted == 0 && b.persistErr == nil &&
+		!b.relist && !b.tick && !b.wake && b.departure == 0 && !b.fence && !b.stop
 }
 
 // deferHeartbeat stores a heartbeat for the engine and replaces the previous heartbeat from the same bond.
-func (b *batch) keepBeat(ev peerEvent) {
-	for i := range b.beats {
-		if b.beats[i].bond == ev.bond {
-			b.beats[i] = ev
+func (b *batch) deferHeartbeat(ev peerEvent) {
+	for i := range b.heartbeats {
+		if b.heartbeats[i].bond == ev.bond {
+			b.heartbeats[i] = ev
 			return
 		}
 	}
-	b.beats = append(b.beats, ev)
+	b.heartbeats = append(b.heartbeats, ev)
 }
 
 // reset empties the batch. It keeps the slices for reuse unless a burst has made them large.
 func (b *batch) reset() {
 	b.peers = recycle(b.peers)
-	b.beats = recycle(b.beats)
+	b.heartbeats = recycle(b.heartbeats)
 	b.calls = recycle(b.calls)
 	b.cancels = recycle(b.cancels)
 	b.reads = recycle(b.reads)
-	b.bulk = recycle(b.bulk)
-	b.asks = recycle(b.asks)
+	b.snapshots = recycle(b.snapshots)
+	b.requests = recycle(b.requests)
 	b.listed, b.relist = nil, false
-	b.stored, b.failed = 0, nil
-	b.tick, b.wake, b.part, b.fence, b.stop = false, false, 0, false, false
+	b.persisted, b.persistErr = 0, nil
+	b.tick, b.wake, b.departure, b.fence, b.stop = false, false, 0, false, false
 }
 
 // maxRecycledCap is the largest capacity of a slice that is kept for reuse.
-const keepSlots = 4096
+const maxRecycledCap = 4096
 
 func recycle[T any](s []T) []T {
-	if cap(s) > keepSlots {
+	if cap(s) > maxRecycledCap {
 		return nil
 	}
 	clear(s)

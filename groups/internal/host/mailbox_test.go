@@ -18,7 +18,7 @@ func newTestMailbox(maxCalls int) (*mailbox, *sync.Mutex) {
 }
 
 // A single loop drains all events in order until the mailbox is empty.
-func TestMailboxIsTakenWhole(t *testing.T) {
+func TestMailboxDrainsAllEvents(t *testing.T) {
 	t.Parallel()
 	m, _ := newTestMailbox(8)
 	if !m.claim() || m.claim() {
@@ -31,7 +31,7 @@ func TestMailboxIsTakenWhole(t *testing.T) {
 		}
 	}
 	var b batch
-	if !m.take(&b) || !slices.Equal(b.calls, calls) {
+	if !m.drain(&b) || !slices.Equal(b.calls, calls) {
 		t.Errorf("drained %d calls, want 3 in order", len(b.calls))
 	}
 	m.in.tick = true // while the loop processes the batch
@@ -39,18 +39,18 @@ func TestMailboxIsTakenWhole(t *testing.T) {
 		t.Error("a second loop was started")
 	}
 	b.reset()
-	if !m.take(&b) || !b.tick || len(b.calls) != 0 {
+	if !m.drain(&b) || !b.tick || len(b.calls) != 0 {
 		t.Errorf("the second batch has %d calls, tick %v", len(b.calls), b.tick)
 	}
 	b.reset()
-	m.in.keepBeat(peerEvent{bond: new(bond.Bond)}) // does not keep the loop running
-	if m.take(&b) || !m.claim() {
+	m.in.deferHeartbeat(peerEvent{bond: new(bond.Bond)}) // does not keep the loop running
+	if m.drain(&b) || !m.claim() {
 		t.Error("the loop did not exit after the last batch")
 	}
 }
 
 // Calls beyond the window are queued, and are admitted in order as earlier calls are released.
-func TestMailboxIsFull(t *testing.T) {
+func TestMailboxQueuesCallsBeyondWindow(t *testing.T) {
 	t.Parallel()
 	m, _ := newTestMailbox(2)
 	calls := []*Call{newTestCall("a"), newTestCall("b"), newTestCall("c"), newTestCall("d")}
@@ -59,12 +59,12 @@ func TestMailboxIsFull(t *testing.T) {
 			t.Errorf("call %d: admitted %v", i, in)
 		}
 	}
-	if m.letIn() {
+	if m.admitQueued() {
 		t.Error("a call was admitted to a full window")
 	}
 	for _, c := range calls[:2] {
 		m.window.release(c)
-		if !m.letIn() {
+		if !m.admitQueued() {
 			t.Error("no call was admitted")
 		}
 	}
@@ -74,7 +74,7 @@ func TestMailboxIsFull(t *testing.T) {
 }
 
 // The reader of a link blocks while too many of its messages are unread, until the loop drains them.
-func TestMailboxHoldsReadersBack(t *testing.T) {
+func TestMailboxBlocksReaders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m, mu := newTestMailbox(1)
@@ -84,7 +84,7 @@ func TestMailboxHoldsReadersBack(t *testing.T) {
 			wg.Go(func() {
 				mu.Lock()
 				defer mu.Unlock()
-				m.receive(from, []wire.Message{nil}, unreadMax)
+				m.receive(from, []wire.Message{nil}, maxUnreadBytes)
 			})
 			synctest.Wait()
 		}
@@ -93,7 +93,7 @@ func TestMailboxHoldsReadersBack(t *testing.T) {
 		}
 		var b batch
 		mu.Lock()
-		if m.take(&b); len(b.peers) != 2 || b.peers[0].bond != peer || b.peers[1].bond != other {
+		if m.drain(&b); len(b.peers) != 2 || b.peers[0].bond != peer || b.peers[1].bond != other {
 			t.Errorf("drained %d messages, want one from each peer", len(b.peers))
 		}
 		mu.Unlock()
@@ -109,18 +109,18 @@ func TestMailboxCloses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m, mu := newTestMailbox(2)
-		given, waits, stands := newTestCall("drained"), newTestCall("admitted"), newTestCall("queued")
-		m.submit(given)
+		drained, admitted, waiting := newTestCall("drained"), newTestCall("admitted"), newTestCall("queued")
+		m.submit(drained)
 		var b batch
-		m.take(&b)
-		m.submit(waits)
-		m.submit(stands)
+		m.drain(&b)
+		m.submit(admitted)
+		m.submit(waiting)
 
 		peer := new(bond.Bond)
 		receive := func() bool {
 			mu.Lock()
 			defer mu.Unlock()
-			return m.receive(peer, []wire.Message{nil}, unreadMax)
+			return m.receive(peer, []wire.Message{nil}, maxUnreadBytes)
 		}
 		if !receive() {
 			t.Error("the first message was rejected")
@@ -133,15 +133,15 @@ func TestMailboxCloses(t *testing.T) {
 		}
 
 		mu.Lock()
-		unsent, held, line := m.end()
+		unsent, inFlight, queued := m.closeAndDrain()
 		mu.Unlock()
 		if <-late {
 			t.Error("a message was accepted after close")
 		}
-		if !slices.Equal(unsent, []*Call{waits}) || len(held) != 2 || !slices.Contains(held, given) || !slices.Equal(line, []*Call{stands}) {
-			t.Errorf("%d calls unsent, %d in the window, %d queued; want 1, 2 and 1", len(unsent), len(held), len(line))
+		if !slices.Equal(unsent, []*Call{admitted}) || len(inFlight) != 2 || !slices.Contains(inFlight, drained) || !slices.Equal(queued, []*Call{waiting}) {
+			t.Errorf("%d calls unsent, %d in the window, %d queued; want 1, 2 and 1", len(unsent), len(inFlight), len(queued))
 		}
-		if m.claim() || m.take(&b) {
+		if m.claim() || m.drain(&b) {
 			t.Error("a closed mailbox has a loop")
 		}
 	})
@@ -152,16 +152,16 @@ func TestBatchIsBounded(t *testing.T) {
 	t.Parallel()
 	var b batch
 	one, two := new(bond.Bond), new(bond.Bond)
-	for range keepSlots + 1 {
+	for range maxRecycledCap + 1 {
 		b.peers = append(b.peers, peerEvent{})
-		b.keepBeat(peerEvent{bond: one})
-		b.keepBeat(peerEvent{bond: two, closed: len(b.peers) > keepSlots})
+		b.deferHeartbeat(peerEvent{bond: one})
+		b.deferHeartbeat(peerEvent{bond: two, closed: len(b.peers) > maxRecycledCap})
 	}
-	if len(b.beats) != 2 || !b.beats[1].closed {
-		t.Errorf("%d heartbeats are kept, the last is the latest: %v", len(b.beats), b.beats[1].closed)
+	if len(b.heartbeats) != 2 || !b.heartbeats[1].closed {
+		t.Errorf("%d heartbeats are kept, the last is the latest: %v", len(b.heartbeats), b.heartbeats[1].closed)
 	}
 	b.reset()
-	if !b.empty() || len(b.beats) != 0 || cap(b.peers) != 0 || cap(b.beats) == 0 {
-		t.Errorf("after the reset: empty %v, room for %d messages and %d heartbeats", b.empty(), cap(b.peers), cap(b.beats))
+	if !b.empty() || len(b.heartbeats) != 0 || cap(b.peers) != 0 || cap(b.heartbeats) == 0 {
+		t.Errorf("after the reset: empty %v, room for %d messages and %d heartbeats", b.empty(), cap(b.peers), cap(b.heartbeats))
 	}
 }

@@ -18,23 +18,23 @@ import (
 // metrics holds the metrics of all groups of a node. Every series has the constant label "network". A node may have
 // thousands of groups, so per-group values are plain numbers until they are collected; see metric.Set.
 type metrics struct {
-	active      prometheus.Gauge
-	resting     prometheus.Gauge
-	pulses      prometheus.Counter
-	pulseFrames prometheus.Counter
-	handedOver  prometheus.Counter
-	groups      *metric.Set[groupMetrics]
+	active          prometheus.Gauge
+	quiescent       prometheus.Gauge
+	pulses          prometheus.Counter
+	pulseFrames     prometheus.Counter
+	leaderTransfers prometheus.Counter
+	groups          *metric.Set[groupMetrics]
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	part := metric.Of(reg, "groups", network)
 	m := &metrics{
-		active:      part.Gauge("active", "Groups that this process is a member of."),
-		resting:     part.Gauge("resting", "Idle groups of this process, for which only shared heartbeats are exchanged."),
-		pulses:      part.Counter("pulses_sent_total", "Heartbeats and heartbeat responses of idle groups."),
-		pulseFrames: part.Counter("pulse_frames_sent_total", "Frames that carried the heartbeats and heartbeat responses of idle groups; each frame covers all groups shared with one peer."),
-		handedOver:  part.Counter("leaderships_handed_over_total", "Leadership transfers that this process started because it led too many groups."),
-		groups:      metric.Register(part, groupSeries(part)),
+		active:          part.Gauge("active", "Groups that this process is a member of."),
+		quiescent:       part.Gauge("resting", "Idle groups of this process, for which only shared heartbeats are exchanged."),
+		pulses:          part.Counter("pulses_sent_total", "Heartbeats and heartbeat responses of idle groups."),
+		pulseFrames:     part.Counter("pulse_frames_sent_total", "Frames that carried the heartbeats and heartbeat responses of idle groups; each frame covers all groups shared with one peer."),
+		leaderTransfers: part.Counter("leaderships_handed_over_total", "Leadership transfers that this process started because it led too many groups."),
+		groups:          metric.Register(part, groupSeries(part)),
 	}
 	return m, part.Err()
 }
@@ -47,7 +47,7 @@ func (m *metrics) group(name string, group id.ID) *groupMetrics {
 }
 
 // unregister removes the series of a stopped group.
-func (m *metrics) forget(g *groupMetrics) { m.groups.Remove(g) }
+func (m *metrics) unregister(g *groupMetrics) { m.groups.Remove(g) }
 
 // groupMetrics holds the metrics of one group. The help strings in groupSeries document the fields.
 type groupMetrics struct {
@@ -55,15 +55,15 @@ type groupMetrics struct {
 	leads, behind, expected                           metric.Number
 	logEntries, logBytes, quorumLost, expendable      metric.Number
 
-	sent, sentBytes, received, receivedBytes metric.Number
-	elections, leaders, commands, dropped    metric.Number
-	snapshots, snapshotsFailed               metric.Number
-	installed, fetchesFailed                 metric.Number
-	stateSent, stateReceived                 metric.Number
-	diverged, merges, forks, untaken, stuck  metric.Number
-	unwelcome, broken, leaseReads            metric.Number
-	heldBack, conflicts                      metric.Number
-	slow, disk                               metric.Number // seconds
+	sent, sentBytes, received, receivedBytes         metric.Number
+	elections, leaderChanges, commands, dropped      metric.Number
+	snapshots, snapshotsFailed                       metric.Number
+	installed, fetchesFailed                         metric.Number
+	stateSent, stateReceived                         metric.Number
+	diverged, merges, forks, divergedCommands, stuck metric.Number
+	ownTicketRejected, groupFailed, leaseReads       metric.Number
+	upgradeBlocked, conflicts                        metric.Number
+	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
 
@@ -71,8 +71,8 @@ type groupMetrics struct {
 	latency   histogram
 	fetchTime histogram
 
-	refusalsMu sync.Mutex
-	refusals   map[string]uint64 // rejected bonds by reason; guarded by rejectionsMu
+	rejectionsMu sync.Mutex
+	rejections   map[string]uint64 // rejected bonds by reason; guarded by rejectionsMu
 }
 
 // outcomes maps the outcomes of calls to label values.
@@ -88,8 +88,8 @@ var outcomes = [...]struct {
 	{core.FailedClosed, "closed"},
 	{core.FailedFenced, "replaced"},
 	{core.FailedUnknown, "unknown"},
-	{Rejected, "rejected"},
-	{StuckCall, "stuck"},
+	{FailedRejected, "rejected"},
+	{FailedStuck, "stuck"},
 }
 
 func (m *groupMetrics) traffic() bond.Traffic {
@@ -102,29 +102,29 @@ type counter struct{ *metric.Number }
 func (c counter) Add(x float64) { c.Number.Add(int(x)) }
 
 // countRejection counts a rejected bond.
-func (m *groupMetrics) refused(reason string) {
-	m.refusalsMu.Lock()
-	defer m.refusalsMu.Unlock()
-	if m.refusals == nil { // most groups never reject a bond
-		m.refusals = make(map[string]uint64)
+func (m *groupMetrics) countRejection(reason string) {
+	m.rejectionsMu.Lock()
+	defer m.rejectionsMu.Unlock()
+	if m.rejections == nil { // most groups never reject a bond
+		m.rejections = make(map[string]uint64)
 	}
-	m.refusals[reason]++
+	m.rejections[reason]++
 }
 
 // countApplied counts applied commands and sets the applied index.
-func (m *groupMetrics) applied(commands int, index core.Index) {
+func (m *groupMetrics) countApplied(commands int, index core.Index) {
 	m.commands.Add(commands)
 	m.committed.Set(int64(index))
 }
 
 // countSuccess counts a call that was applied locally, and records its latency.
-func (m *groupMetrics) done(d time.Duration) {
-	m.failed(0)
-	m.latency.observe(d, callFirst)
+func (m *groupMetrics) countSuccess(d time.Duration) {
+	m.countOutcome(0)
+	m.latency.observe(d, firstCallBucket)
 }
 
 // countOutcome counts a call by its outcome. Zero means success.
-func (m *groupMetrics) failed(f core.Failure) {
+func (m *groupMetrics) countOutcome(f core.Failure) {
 	for i := range outcomes {
 		if outcomes[i].failure == f {
 			m.calls[i].Inc()
@@ -133,18 +133,18 @@ func (m *groupMetrics) failed(f core.Failure) {
 }
 
 // markStopped resets the gauges of a stopped group. Any cause other than ErrClosed counts as a failure.
-func (m *groupMetrics) end(cause error) {
-	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.unwelcome, &m.heldBack, &m.conflicts, &m.slow, &m.disk} {
+func (m *groupMetrics) markStopped(cause error) {
+	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.slow, &m.disk} {
 		n.Set(0)
 	}
 	m.clock.Store(nil)
-	m.broken.Set(oneIf(cause != ErrClosed))
+	m.groupFailed.Set(oneIf(cause != ErrClosed))
 }
 
 // updateStatus updates the metrics from a new engine status.
-func (m *groupMetrics) status(before, after *core.Status) {
+func (m *groupMetrics) updateStatus(before, after *core.Status) {
 	if before.Leader != after.Leader && !after.Leader.IsZero() {
-		m.leaders.Inc()
+		m.leaderChanges.Inc()
 	}
 	if after.Role == core.RoleCandidate && (before.Role != core.RoleCandidate || before.Term != after.Term) {
 		m.elections.Inc()
@@ -164,17 +164,17 @@ func (m *groupMetrics) status(before, after *core.Status) {
 
 // expendable returns how many of the reachable voters with working disks can fail before the group loses its quorum.
 func expendable(s *core.Status) int {
-	here := 0
+	healthy := 0
 	for _, m := range s.Members {
 		works := m.Reachable && m.Stalled == 0
 		if m.ID == s.Member {
 			works = s.DiskStalled == 0
 		}
 		if m.Voter && works {
-			here++
+			healthy++
 		}
 	}
-	return max(here-(s.Voters/2+1), 0)
+	return max(healthy-(s.Voters/2+1), 0)
 }
 
 func oneIf(is bool) int64 {
@@ -186,9 +186,9 @@ func oneIf(is bool) int64 {
 
 // Each histogram bucket is twice as wide as the previous bucket.
 const (
-	buckets    = 20
-	callFirst  = 25 * time.Microsecond // upper bound of the first bucket for calls
-	fetchFirst = time.Millisecond      // upper bound of the first bucket for fetches
+	buckets          = 20
+	firstCallBucket  = 25 * time.Microsecond // upper bound of the first bucket for calls
+	firstFetchBucket = time.Millisecond      // upper bound of the first bucket for fetches
 )
 
 // histogram counts durations. The zero value is ready for use.
@@ -220,22 +220,22 @@ func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 	s.Largest("online", "1 while the group accepts commands on this member.", func(m *groupMetrics) *metric.Number { return &m.online })
 	s.Largest("leads", "1 while this member leads the group.", func(m *groupMetrics) *metric.Number { return &m.leads })
 	s.Largest("entries_behind", "Log entries that the leader has committed and this member has not applied, as of a second ago.", func(m *groupMetrics) *metric.Number { return &m.behind })
-	s.Largest("failed", "1 if the group has failed on this node and the program still has a handle to it.", func(m *groupMetrics) *metric.Number { return &m.broken })
+	s.Largest("failed", "1 if the group has failed on this node and the program still has a handle to it.", func(m *groupMetrics) *metric.Number { return &m.groupFailed })
 	s.Largest("log_entries", "Entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logEntries })
 	s.Largest("log_bytes", "Bytes of the entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logBytes })
 	s.Largest("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
 	s.Largest("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
 	s.Largest("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
 	s.Largest("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
-	s.Largest("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.unwelcome })
-	s.Largest("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.heldBack })
+	s.Largest("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })
+	s.Largest("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.upgradeBlocked })
 	s.Largest("history_conflicts", "Connected histories of the group that were bootstrapped separately on disk and do not merge.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
 	s.Counter("messages_sent_total", "Group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sent })
 	s.Counter("messages_received_total", "Group messages received.", func(m *groupMetrics) *metric.Number { return &m.received })
 	s.Counter("sent_bytes_total", "Bytes of group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sentBytes })
 	s.Counter("received_bytes_total", "Bytes of group messages received.", func(m *groupMetrics) *metric.Number { return &m.receivedBytes })
 	s.Counter("elections_total", "Leader elections in which this member was a candidate.", func(m *groupMetrics) *metric.Number { return &m.elections })
-	s.Counter("leader_changes_total", "Leader changes seen by this member.", func(m *groupMetrics) *metric.Number { return &m.leaders })
+	s.Counter("leader_changes_total", "Leader changes seen by this member.", func(m *groupMetrics) *metric.Number { return &m.leaderChanges })
 	s.Counter("commands_applied_total", "Commands applied on this member, from all members.", func(m *groupMetrics) *metric.Number { return &m.commands })
 	s.Counter("lease_reads_total", "Strong queries that this member served from its lease, without contacting other members.", func(m *groupMetrics) *metric.Number { return &m.leaseReads })
 	s.Counter("messages_dropped_total", "Messages dropped because the link was full or closed.", func(m *groupMetrics) *metric.Number { return &m.dropped })
@@ -246,13 +246,13 @@ func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 	s.Counter("snapshots_diverged_total", "Snapshots whose hash differs from the hash that the group agreed on.", func(m *groupMetrics) *metric.Number { return &m.diverged })
 	s.Counter("merges_total", "Merges of the group's histories seen by this member.", func(m *groupMetrics) *metric.Number { return &m.merges })
 	s.Counter("forks_total", "Times that this member continued in a forked history after quorum loss.", func(m *groupMetrics) *metric.Number { return &m.forks })
-	s.Counter("diverged_commands_total", "Commands of merged histories that were not reapplied unchanged.", func(m *groupMetrics) *metric.Number { return &m.untaken })
+	s.Counter("diverged_commands_total", "Commands of merged histories that were not reapplied unchanged.", func(m *groupMetrics) *metric.Number { return &m.divergedCommands })
 
 	calls := s.Desc("calls_total", "Calls of this member by outcome.", "outcome")
 	latency := s.Desc("call_duration_seconds", "Time from submitting a call until its commands are applied on this member.")
 	fetches := s.Desc("snapshot_fetch_duration_seconds", "Time from the start of a snapshot fetch until the state machine is restored.")
 	snapshots := s.Desc("snapshots_written_total", "Snapshots written, by outcome.", "outcome")
-	refused := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
+	rejected := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
 	ahead := s.Desc("time_ahead_seconds", "Offset of the group's time from this node's clock; negative if the group's time is behind.")
 	s.Each = func(is metric.Thing, ms []*groupMetrics, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
@@ -271,24 +271,24 @@ func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 		}
 		show(snapshots, prometheus.CounterValue, sum(func(m *groupMetrics) *metric.Number { return &m.snapshots }), "written")
 		show(snapshots, prometheus.CounterValue, sum(func(m *groupMetrics) *metric.Number { return &m.snapshotsFailed }), "failed")
-		for reason, n := range refusalsOf(ms) {
-			show(refused, prometheus.CounterValue, float64(n), reason)
+		for reason, n := range sumRejections(ms) {
+			show(rejected, prometheus.CounterValue, float64(n), reason)
 		}
-		if seconds, known := aheadOf(ms); known {
+		if seconds, known := maxClockOffset(ms); known {
 			show(ahead, prometheus.GaugeValue, seconds)
 		}
-		out <- histogramOf(latency, callFirst, is, ms, func(m *groupMetrics) *histogram { return &m.latency })
-		out <- histogramOf(fetches, fetchFirst, is, ms, func(m *groupMetrics) *histogram { return &m.fetchTime })
+		out <- histogramOf(latency, firstCallBucket, is, ms, func(m *groupMetrics) *histogram { return &m.latency })
+		out <- histogramOf(fetches, firstFetchBucket, is, ms, func(m *groupMetrics) *histogram { return &m.fetchTime })
 	}
 	return s
 }
 
 // maxClockOffset returns the offset, in seconds, between group time and the node's clock that has the largest
 // magnitude. known is false if no group time is known.
-func aheadOf(ms []*groupMetrics) (ahead float64, known bool) {
+func maxClockOffset(ms []*groupMetrics) (ahead float64, known bool) {
 	for _, m := range ms {
 		if c := m.clock.Load(); c != nil {
-			if x, ok := c.ahead(); ok && (!known || math.Abs(x) > math.Abs(ahead)) {
+			if x, ok := c.offset(); ok && (!known || math.Abs(x) > math.Abs(ahead)) {
 				ahead, known = x, true
 			}
 		}
@@ -297,14 +297,14 @@ func aheadOf(ms []*groupMetrics) (ahead float64, known bool) {
 }
 
 // sumRejections sums the rejected bonds by reason.
-func refusalsOf(ms []*groupMetrics) map[string]uint64 {
+func sumRejections(ms []*groupMetrics) map[string]uint64 {
 	sum := make(map[string]uint64)
 	for _, m := range ms {
-		m.refusalsMu.Lock()
-		for reason, n := range m.refusals {
+		m.rejectionsMu.Lock()
+		for reason, n := range m.rejections {
 			sum[reason] += n
 		}
-		m.refusalsMu.Unlock()
+		m.rejectionsMu.Unlock()
 	}
 	return sum
 }

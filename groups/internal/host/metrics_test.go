@@ -63,16 +63,16 @@ func TestGroupMetrics(t *testing.T) {
 	group := id.Of("group")
 	a, b := testMetrics(t, reg, "net"), testMetrics(t, reg, "net")
 	x, y, other := a.group("Book", group), b.group("Book", group), a.group("", id.Of("other"))
-	x.applied(3, 7)
-	y.applied(2, 6)
-	x.done(100 * time.Microsecond)
-	y.done(200 * time.Microsecond)
-	y.done(200*time.Microsecond + 1)
-	y.failed(core.FailedOffline)
+	x.countApplied(3, 7)
+	y.countApplied(2, 6)
+	x.countSuccess(100 * time.Microsecond)
+	y.countSuccess(200 * time.Microsecond)
+	y.countSuccess(200*time.Microsecond + 1)
+	y.countOutcome(core.FailedOffline)
 	x.snapshotsFailed.Inc()
-	x.refused("busy")
-	y.refused("busy")
-	other.leaders.Inc()
+	x.countRejection("busy")
+	y.countRejection("busy")
+	other.leaderChanges.Inc()
 	want := []string{
 		"applied_index 7", "bonds_refused_totalbusy 2", "call_duration_seconds 2 below 200 us", "call_duration_seconds 3 in 0.001 s",
 		"calls_totalapplied 3", "calls_totaloffline 1", "commands_applied_total 5", "snapshots_written_totalfailed 1",
@@ -80,7 +80,7 @@ func TestGroupMetrics(t *testing.T) {
 	if got := values(t, reg, group.Short()); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
-	b.forget(y)
+	b.unregister(y)
 	want = []string{
 		"applied_index 7", "bonds_refused_totalbusy 1", "call_duration_seconds 1 below 200 us", "call_duration_seconds 1 in 0.000 s",
 		"calls_totalapplied 1", "commands_applied_total 3", "snapshots_written_totalfailed 1",
@@ -88,8 +88,8 @@ func TestGroupMetrics(t *testing.T) {
 	if got := values(t, reg, group.Short()); !slices.Equal(got, want) {
 		t.Errorf("after one was unregistered: got  %q\nwant %q", got, want)
 	}
-	a.forget(x)
-	x.refused("late")
+	a.unregister(x)
+	x.countRejection("late")
 	if got := values(t, reg, group.Short()); len(got) > 0 {
 		t.Errorf("after both were unregistered: %q", got)
 	}

@@ -28,7 +28,7 @@ func (d directory) Local() discovery.PeerInfo { return d.Catalog().Local() }
 
 // announceVoters asks discovery to keep looking for the durable voters. Such a voter returns with the same identity,
 // even after a graceful shutdown, and the group may need it for a quorum.
-func (l *loop) seekVoters(s *core.Status) {
+func (l *loop) announceVoters(s *core.Status) {
 	if len(s.Members) == 0 {
 		return // an unjoined member does not know the voters
 	}
@@ -38,8 +38,8 @@ func (l *loop) seekVoters(s *core.Status) {
 			voters = append(voters, m.Peer)
 		}
 	}
-	if !slices.Equal(voters, l.sought) {
-		l.sought = voters
+	if !slices.Equal(voters, l.expectedVoters) {
+		l.expectedVoters = voters
 		l.svc.node.Agent.SetExpectedMembers(l.cfg.ID, voters)
 	}
 }
@@ -49,62 +49,62 @@ func (l *loop) seekVoters(s *core.Status) {
 // boot nonce of the engine that sent it. Hellos that arrive after the exit are handled in the same way.
 
 // incarnationID identifies one incarnation of a peer.
-type lifeOf struct {
+type incarnationID struct {
 	peer        id.PeerID
 	incarnation transport.Incarnation
 }
 
 // peerProcess describes the latest known incarnation of a peer.
-type peerLife struct {
+type peerProcess struct {
 	incarnation transport.Incarnation
 	nonces      []uint64 // boot nonces of its engines, one for each time it joined the group
-	over        bool
+	exited      bool
 }
 
 const (
-	livesMost  = 1024 // beyond this limit, the entries of peers without a bond are evicted
-	noncesMost = 16
+	maxPeerProcesses = 1024 // beyond this limit, the entries of peers without a bond are evicted
+	maxNonces        = 16
 )
 
 // process returns the record of an incarnation, or nil if a later incarnation is known.
-func (l *loop) life(of lifeOf) *peerLife {
-	x := l.lives[of.peer]
-	if x != nil && x.incarnation >= of.incarnation {
-		if x.incarnation > of.incarnation {
+func (l *loop) process(key incarnationID) *peerProcess {
+	x := l.processes[key.peer]
+	if x != nil && x.incarnation >= key.incarnation {
+		if x.incarnation > key.incarnation {
 			return nil
 		}
 		return x
 	}
-	if len(l.lives) >= livesMost {
-		maps.DeleteFunc(l.lives, func(p id.PeerID, _ *peerLife) bool { return l.bonds[p] == nil })
+	if len(l.processes) >= maxPeerProcesses {
+		maps.DeleteFunc(l.processes, func(p id.PeerID, _ *peerProcess) bool { return l.bonds[p] == nil })
 	}
-	x = &peerLife{incarnation: of.incarnation}
-	l.lives[of.peer] = x
+	x = &peerProcess{incarnation: key.incarnation}
+	l.processes[key.peer] = x
 	return x
 }
 
 // recordNonce records the boot nonce of an engine that a peer runs.
-func (l *loop) heard(of lifeOf, nonce uint64) {
-	x := l.life(of)
+func (l *loop) recordNonce(key incarnationID, nonce uint64) {
+	x := l.process(key)
 	if x == nil || slices.Contains(x.nonces, nonce) {
 		return
 	}
-	if len(x.nonces) >= noncesMost {
+	if len(x.nonces) >= maxNonces {
 		x.nonces = x.nonces[1:]
 	}
 	x.nonces = append(x.nonces, nonce)
-	if x.over {
+	if x.exited {
 		l.engine.ProcessExited(l.svc.now(), nonce)
 	}
 }
 
 // processExited reports to the engine which members ran in a process that has exited.
-func (l *loop) processEnded(of lifeOf) {
-	x := l.life(of)
-	if x == nil || x.over {
+func (l *loop) processExited(key incarnationID) {
+	x := l.process(key)
+	if x == nil || x.exited {
 		return
 	}
-	x.over = true
+	x.exited = true
 	for _, nonce := range x.nonces {
 		l.engine.ProcessExited(l.svc.now(), nonce)
 	}
@@ -114,26 +114,26 @@ func (l *loop) processEnded(of lifeOf) {
 var _ bond.Sink = (*Group)(nil)
 
 // Up implements bond.Sink.
-func (g *Group) Up(b *bond.Bond) { g.happened(peerEvent{kind: peerUp, bond: b}) }
+func (g *Group) Up(b *bond.Bond) { g.postPeerEvent(peerEvent{kind: peerUp, bond: b}) }
 
 // Down implements bond.Sink.
 func (g *Group) Down(b *bond.Bond, closed bool) {
-	g.happened(peerEvent{kind: peerDown, bond: b, closed: closed})
+	g.postPeerEvent(peerEvent{kind: peerDown, bond: b, closed: closed})
 }
 
-func (g *Group) happened(ev peerEvent) {
+func (g *Group) postPeerEvent(ev peerEvent) {
 	g.post(func(b *batch) { b.peers = append(b.peers, ev) })
 }
 
 // ProcessExited implements bond.Sink.
-func (g *Group) Ended(peer id.PeerID, life transport.Incarnation) {
-	g.happened(peerEvent{kind: peerEnded, ended: lifeOf{peer, life}})
+func (g *Group) ProcessExited(peer id.PeerID, incarnation transport.Incarnation) {
+	g.postPeerEvent(peerEvent{kind: peerExited, process: incarnationID{peer, incarnation}})
 }
 
 // Receive implements bond.Sink. It blocks while the mailbox holds too many bytes from the peer. That stops the reader
 // of the link and applies backpressure to all groups shared with that peer, but not to other peers.
 func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
-	if len(msgs) == 1 && g.beat(b, msgs[0]) {
+	if len(msgs) == 1 && g.handleHeartbeat(b, msgs[0]) {
 		return
 	}
 	g.mu.Lock()
@@ -141,11 +141,11 @@ func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
 	// a direct response may arrive with other messages; the engine ignores it
 	for i := 0; i < len(msgs) && len(g.direct.reads) > 0; i++ {
 		if x, is := msgs[i].(*wire.Raft); is {
-			g.answeredLocked(b, x)
+			g.handleDirectResponseLocked(b, x)
 		}
 	}
-	if g.mail.receive(b, msgs, size) {
-		g.kickLocked()
+	if g.mailbox.receive(b, msgs, size) {
+		g.startLoopLocked()
 	}
 }
 
@@ -155,21 +155,21 @@ func (g *Group) Listed(peers []id.PeerID) {
 }
 
 // Rejected implements bond.Sink.
-func (g *Group) Refused(peer id.PeerID, r bond.Refusal) {
-	g.meter.refused(r.Code.Label())
+func (g *Group) Rejected(peer id.PeerID, r bond.Rejection) {
+	g.metrics.countRejection(r.Code.Label())
 	g.events.emit(Event{Kind: PeerRefused, Peer: peer, Reason: r.String()})
 	g.log.Warn("no bond", "peer", peer, "reason", r.String())
 }
 
 // OwnTicketChecked implements bond.Sink.
-func (g *Group) Judged(refusal string) {
-	g.state.change(func(s *State) {
-		s.Refused = refusal
-		g.meter.unwelcome.Set(oneIf(refusal != ""))
+func (g *Group) OwnTicketChecked(rejection string) {
+	g.state.update(func(s *State) {
+		s.TicketRejection = rejection
+		g.metrics.ownTicketRejected.Set(oneIf(rejection != ""))
 	})
-	if refusal == "" {
+	if rejection == "" {
 		g.log.Info("the group's validators accept this node's own ticket")
 		return
 	}
-	g.log.Warn("the group's validators reject this node's ticket: no member will bond with it", "reason", refusal)
+	g.log.Warn("the group's validators reject this node's ticket: no member will bond with it", "reason", rejection)
 }

@@ -18,39 +18,39 @@ import (
 // Configure applies an update to the group's policy and waits until this member has applied the change. resolve is
 // required if the update selects core.MergeResolve. On error, outcome reports whether the update may have taken effect.
 func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.PolicyUpdate, resolve func([]core.Item) []core.Resolved) (outcome core.Failure, err error) {
-	outcome, err = g.request(ctx, done, &core.Request{Kind: core.RequestPolicy, Update: w, Resolve: resolve})
+	outcome, err = g.cancelableRequest(ctx, done, &core.Request{Kind: core.RequestPolicy, Update: w, Resolve: resolve})
 	if err == nil {
-		g.granted(w)
+		g.recordPolicy(w)
 	}
 	return outcome, err
 }
 
 // cancelableRequest passes a request to the engine and waits for the response. It cancels the request when ctx is done.
 // On error, outcome reports whether the request may have taken effect.
-func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Request) (outcome core.Failure, err error) {
-	answer := make(chan core.Response, 1)
-	q.Host = answer
-	if err := g.put(q); err != nil {
+func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *core.Request) (outcome core.Failure, err error) {
+	response := make(chan core.Response, 1)
+	q.Host = response
+	if err := g.enqueueRequest(q); err != nil {
 		return core.FailedClosed, err
 	}
-	given := ctx.Done()
+	ctxDone := ctx.Done()
 	for {
 		select {
-		case a := <-answer:
+		case a := <-response:
 			switch {
 			case a.Failure == "":
 				return 0, nil
-			case given == nil:
+			case ctxDone == nil:
 				return a.Outcome, context.Cause(ctx)
 			}
 			return a.Outcome, errors.New(a.Failure)
 		case <-done:
 			return core.FailedUnknown, ErrClosed
-		case <-g.over:
-			return core.FailedUnknown, g.End()
-		case <-given:
-			given = nil
-			if err := g.put(&core.Request{Kind: core.RequestCancel, Target: q}); err != nil {
+		case <-g.done:
+			return core.FailedUnknown, g.Err()
+		case <-ctxDone:
+			ctxDone = nil
+			if err := g.enqueueRequest(&core.Request{Kind: core.RequestCancel, Target: q}); err != nil {
 				return core.FailedUnknown, context.Cause(ctx)
 			}
 		}
@@ -58,34 +58,34 @@ func (g *Group) request(ctx context.Context, done <-chan struct{}, q *core.Reque
 }
 
 // recordPolicy records a successful update, which supersedes the policy that this member was started with.
-func (g *Group) granted(w core.PolicyUpdate) {
+func (g *Group) recordPolicy(w core.PolicyUpdate) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.wish = core.PolicyUpdate{Parts: g.wish.Parts | w.Parts, Policy: w.ApplyTo(g.wish.Policy)}
+	g.requested = core.PolicyUpdate{Parts: g.requested.Parts | w.Parts, Policy: w.ApplyTo(g.requested.Policy)}
 }
 
 // policyDiff returns the parts in which the group's policy differs from the policy that this member requested, and a
 // description of the difference.
-func (g *Group) unmet(s *State) (core.Parts, string) {
+func (g *Group) policyDiff(s *State) (core.Parts, string) {
 	if !s.Policy.Valid() {
 		return 0, ""
 	}
 	g.mu.Lock()
-	w := g.wish
+	w := g.requested
 	g.mu.Unlock()
 	parts := w.Diff(s.Policy)
 	if parts == 0 {
 		return 0, ""
 	}
 	return parts, fmt.Sprintf("this member was started with %s, but the group uses %s; use Configure to change the group",
-		PolicyText(w.Policy, parts), PolicyText(s.Policy, parts))
+		FormatPolicy(w.Policy, parts), FormatPolicy(s.Policy, parts))
 }
 
 // allParts selects all parts of a policy.
 const allParts = core.PartExpect | core.PartMaxVoters | core.PartMerge | core.PartAvailable
 
 // FormatPolicy formats parts of a policy with the names of the options in package groups.
-func PolicyText(p core.Policy, parts core.Parts) string {
+func FormatPolicy(p core.Policy, parts core.Parts) string {
 	var out []string
 	if parts&core.PartExpect != 0 {
 		out = append(out, fmt.Sprintf("ExpectMembers(%d)", p.Expect))
@@ -110,7 +110,7 @@ func PolicyText(p core.Policy, parts core.Parts) string {
 
 // describeExtendedTimeout explains that this member uses the election timeout wait instead of its own. It returns an
 // empty string if wait is zero.
-func (g *Group) impatient(wait time.Duration) string {
+func (g *Group) describeExtendedTimeout(wait time.Duration) string {
 	if wait == 0 {
 		return ""
 	}
@@ -120,17 +120,17 @@ func (g *Group) impatient(wait time.Duration) string {
 
 // reportPolicy logs changes of the policy. It also logs, once, how the policy differs from the requested policy.
 func (l *loop) reportPolicy(before, after *State) {
-	if after.ExtendedTimeout != 0 && after.ExtendedTimeout != l.patient {
-		l.patient = after.ExtendedTimeout
-		l.log.Warn(l.impatient(after.ExtendedTimeout))
+	if after.ExtendedTimeout != 0 && after.ExtendedTimeout != l.loggedTimeout {
+		l.loggedTimeout = after.ExtendedTimeout
+		l.log.Warn(l.describeExtendedTimeout(after.ExtendedTimeout))
 	}
-	l.followTypes(before, after)
+	l.recordType(before, after)
 	if !after.Online {
 		return
 	}
-	if !l.compared {
-		l.compared = true
-		switch parts, text := l.unmet(after); parts {
+	if !l.policyCompared {
+		l.policyCompared = true
+		switch parts, text := l.policyDiff(after); parts {
 		case 0:
 		case core.PartExpect: // only matters during the bootstrap
 			l.log.Info(text)
@@ -140,20 +140,20 @@ func (l *loop) reportPolicy(before, after *State) {
 		return
 	}
 	if before.HistoryID == after.HistoryID && settings(before.Policy) != settings(after.Policy) && before.Online {
-		l.log.Info("the group's settings changed", "settings", PolicyText(after.Policy, allParts))
+		l.log.Info("the group's settings changed", "settings", FormatPolicy(after.Policy, allParts))
 	}
 }
 
 // NextType returns the command type of the newest program among the members, if the group does not accept all commands
 // of that type yet. Otherwise it returns an empty string.
 func (g *Group) NextType(s *State) (next string) {
-	c, inForce := &g.cfg.Engine, s.Policy.Types.Last()
+	c, active := &g.cfg.Engine, s.Policy.Types.Last()
 	newer := func(t string) {
-		if t != "" && t != inForce && t != next && c.Covers(inForce, t) != nil && (next == "" || c.Covers(t, next) == nil) {
+		if t != "" && t != active && t != next && c.Covers(active, t) != nil && (next == "" || c.Covers(t, next) == nil) {
 			next = t
 		}
 	}
-	if inForce == "" || s.Ended != nil {
+	if active == "" || s.Err != nil {
 		return ""
 	}
 	newer(c.Type)
@@ -167,7 +167,7 @@ func (g *Group) NextType(s *State) (next string) {
 
 // UpgradeBlocker returns the reason why a member prevents the group from accepting commands of type next, or an empty
 // string if it does not.
-func (g *Group) Lacks(s *State, who id.PeerID, next string) string {
+func (g *Group) UpgradeBlocker(s *State, who id.PeerID, next string) string {
 	if next == "" {
 		return ""
 	}
@@ -191,46 +191,46 @@ func (g *Group) Lacks(s *State, who id.PeerID, next string) string {
 
 // UpgradeBlockers describes the members that prevent the group from accepting all commands of this member's program. It
 // returns an empty string if the group accepts them all.
-func (g *Group) HeldBack(s *State) string {
-	if c, inForce := &g.cfg.Engine, s.Policy.Types.Last(); inForce == "" || inForce == c.Type || c.Covers(inForce, c.Type) == nil {
+func (g *Group) UpgradeBlockers(s *State) string {
+	if c, active := &g.cfg.Engine, s.Policy.Types.Last(); active == "" || active == c.Type || c.Covers(active, c.Type) == nil {
 		return ""
 	}
-	return g.lacking(s, g.cfg.Engine.Type)
+	return g.describeBlockers(s, g.cfg.Engine.Type)
 }
 
 // describeBlockers describes the members that prevent the group from accepting commands of type next.
-func (g *Group) lacking(s *State, next string) string {
+func (g *Group) describeBlockers(s *State, next string) string {
 	var who []string
 	for _, m := range s.Members {
-		if why := g.Lacks(s, m.Peer, next); why != "" {
+		if why := g.UpgradeBlocker(s, m.Peer, next); why != "" {
 			who = append(who, g.Names().Describe(m.Peer)+" "+why)
 		}
 	}
-	if len(who) > whyMost {
-		who = append(who[:whyMost], fmt.Sprintf("and %d more", len(who)-whyMost))
+	if len(who) > maxListed {
+		who = append(who[:maxListed], fmt.Sprintf("and %d more", len(who)-maxListed))
 	}
 	return strings.Join(who, ", ")
 }
 
 // upgradeNote describes what a rolling upgrade is waiting for. The message is the same on all members.
-func (g *Group) upgrading(s *State) string {
-	if who := g.lacking(s, g.NextType(s)); who != "" {
+func (g *Group) upgradeNote(s *State) string {
+	if who := g.describeBlockers(s, g.NextType(s)); who != "" {
 		return "the group does not accept all commands of the newest program yet: " + who
 	}
 	return ""
 }
 
 // recordType logs a change of the active command type and writes the new type to the store.
-func (l *loop) followTypes(before, after *State) {
+func (l *loop) recordType(before, after *State) {
 	now := after.Policy.Types.Last()
 	if now == "" || before.Policy.Types.Last() == now {
 		return
 	}
 	l.log.Info("command type activated", "type", now, "after", after.Committed)
-	if l.store == nil || l.cfg.InForce == nil {
+	if l.store == nil || l.cfg.SchemaOf == nil {
 		return
 	}
-	if err := keepSchema(l.store, l.cfg.InForce(now)); err != nil {
+	if err := storeSchema(l.store, l.cfg.SchemaOf(now)); err != nil {
 		l.log.Warn("cannot store the command type", "err", err)
 	}
 }
@@ -260,11 +260,11 @@ func (g *Group) predecessor() *Group {
 // Ready reports whether a rolling restart may continue with the next node. That is true if the group is online on this
 // node, if it needs more upgraded nodes while this node is online in the predecessor, or if it needs more nodes with
 // its new ID.
-func (g *Group) Ready(s *State) bool { return s.Online || g.awaitsProgram(s) || g.awaitsMove(s) }
+func (g *Group) Ready(s *State) bool { return s.Online || g.awaitsUpgrade(s) || g.awaitsIDChange(s) }
 
 // awaitsUpgrade reports whether the group has not started because its predecessor is still in use.
-func (g *Group) awaitsProgram(s *State) bool {
-	if s.Ended != nil || s.Role != core.RoleUnjoined {
+func (g *Group) awaitsUpgrade(s *State) bool {
+	if s.Err != nil || s.Role != core.RoleUnjoined {
 		return false
 	}
 	old := g.predecessor()
@@ -272,7 +272,7 @@ func (g *Group) awaitsProgram(s *State) bool {
 }
 
 // upgradeReason reports how many more upgraded nodes the group needs.
-func (g *Group) whyAwaiting(s *State) reason.Reason {
+func (g *Group) upgradeReason(s *State) reason.Reason {
 	if more := g.cfg.Engine.Expect/2 - len(s.Bonds); more > 0 {
 		return reason.Newf(status.CodeUpgradePending,
 			"waiting for %s with the new program; until then the nodes with the earlier program accept commands", humanize.Count(more, "more node"))
@@ -282,8 +282,8 @@ func (g *Group) whyAwaiting(s *State) reason.Reason {
 
 // hasSuccessor reports whether this node is in a group that takes over the state of this group. If it is not, the node
 // runs the earlier program.
-func (g *Group) succeeded() bool {
-	for _, other := range g.svc.live(nil) {
+func (g *Group) hasSuccessor() bool {
+	for _, other := range g.svc.allGroups(nil) {
 		if other.cfg.Predecessor == g.cfg.ID {
 			return true
 		}
@@ -297,7 +297,7 @@ func (g *Group) Fence(ctx context.Context) error {
 	if !g.post(func(b *batch) { b.fence = true }) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		return g.endLocked()
+		return g.closedErrorLocked()
 	}
 	_, err := g.WaitState(ctx, nil, func(s *State) bool { return s.Fenced })
 	return err

@@ -23,12 +23,12 @@ import (
 func TestReset(t *testing.T) {
 	t.Parallel()
 	m := &sumMachine{}
-	e := &lineEngine{}
+	e := &fakeEngine{}
 	g := newTestGroup(t, e, m, GroupConfig{})
 	for range 5 {
 		g.Do(t.Context(), newTestCall("x"))
 	}
-	_, falls := g.Position()
+	_, resetDone := g.Position()
 	hold, held := make(chan struct{}), make(chan struct{})
 	m.hook = func(it core.Item) {
 		if string(it.Payload) == "old" {
@@ -50,9 +50,9 @@ func TestReset(t *testing.T) {
 			e.user, e.raft = 0, 0
 		}
 	}
-	g.tick(0, new(bond.Round))
+	g.tick(0, new(bond.PulseBatch))
 	read := make(chan error)
-	go func() { _, err := g.Await(context.Background(), NewRead()); read <- err }()
+	go func() { _, err := g.AwaitRead(context.Background(), NewRead()); read <- err }()
 	fresh := newTestCall("new")
 	applied := make(chan struct{})
 	go func() { g.Do(context.Background(), fresh); close(applied) }()
@@ -62,11 +62,11 @@ func TestReset(t *testing.T) {
 	if err := <-read; err != nil {
 		t.Fatal(err)
 	}
-	<-falls
+	<-resetDone
 	if old.First != 6 || fresh.First != 1 || g.Applied() != 1 || m.reset != 1 || m.sum != 1 {
 		t.Errorf("old call at %d, new at %d, applied %d, %d resets, sum %d", old.First, fresh.First, g.Applied(), m.reset, m.sum)
 	}
-	g.tick(0, new(bond.Round))
+	g.tick(0, new(bond.PulseBatch))
 	g.wg.Wait()
 	if e.applied != e.raft {
 		t.Errorf("the engine's applied index is %d, want %d", e.applied, e.raft)
@@ -93,14 +93,14 @@ func (m *snapshotMachine) Install(state any, _ core.Index) {
 
 // A member may restart from a snapshot and learn in the same flush that it was removed. The snapshot is installed
 // before the reset, even though the engine drops it immediately.
-func TestResetAfterSavedImage(t *testing.T) {
+func TestSavedSnapshotIsInstalledBeforeReset(t *testing.T) {
 	t.Parallel()
-	store := lastingImages{memoryImages(t)}
+	store := durableImages{memoryImages(t)}
 	w, err := store.Create(7)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cutter := snap.NewCutter(w, 100, savedState().Encode())
+	cutter := snap.NewChunker(w, 100, savedState().Encode())
 	io.WriteString(cutter, "state")
 	manifest, err := cutter.Manifest()
 	if err == nil {
@@ -115,7 +115,7 @@ func TestResetAfterSavedImage(t *testing.T) {
 	}
 	m := &snapshotMachine{sumMachine: &sumMachine{t: t}}
 	first := true
-	e := &lineEngine{t: t, before: func(out *core.Output) {
+	e := &fakeEngine{t: t, before: func(out *core.Output) {
 		if first {
 			first = false
 			out.Apply = append(out.Apply, core.Apply{RaftIndex: 7, Install: &core.Install{Saved: 1, UserIndex: 4}})
@@ -151,6 +151,6 @@ func memoryImages(t *testing.T) logstore.Images {
 }
 
 // durableImages is an in-memory snapshot store that claims to be durable.
-type lastingImages struct{ logstore.Images }
+type durableImages struct{ logstore.Images }
 
-func (lastingImages) Lasting() bool { return true }
+func (durableImages) Lasting() bool { return true }

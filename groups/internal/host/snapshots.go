@@ -20,17 +20,17 @@ import (
 )
 
 // transferDriver adapts a Group to transfer.Driver.
-type driver struct{ g *Group }
+type transferDriver struct{ g *Group }
 
-func (d driver) Now() time.Duration             { return d.g.svc.now() }
-func (d driver) Contain(call func()) error      { return d.g.contain(call) }
-func (d driver) Describe(peer id.PeerID) string { return d.g.Names().Describe(peer) }
+func (d transferDriver) Now() time.Duration             { return d.g.svc.now() }
+func (d transferDriver) Guard(call func()) error        { return d.g.guard(call) }
+func (d transferDriver) Describe(peer id.PeerID) string { return d.g.Names().Describe(peer) }
 
-func (d driver) Open(ctx context.Context, peer id.PeerID) (transport.Stream, error) {
+func (d transferDriver) Open(ctx context.Context, peer id.PeerID) (transport.Stream, error) {
 	return d.g.svc.node.Host.Open(ctx, peer, snap.Protocol)
 }
 
-func (d driver) Sources() (peers []id.PeerID, leader id.PeerID) {
+func (d transferDriver) Sources() (peers []id.PeerID, leader id.PeerID) {
 	s := d.g.State()
 	for _, b := range s.Bonds {
 		peers = append(peers, b.Peer)
@@ -38,30 +38,30 @@ func (d driver) Sources() (peers []id.PeerID, leader id.PeerID) {
 	return peers, s.Leader
 }
 
-func (d driver) Begin(ctx context.Context, restored io.Reader) (*transfer.Beginning, error) {
-	return d.g.cfg.Begin(ctx, restored)
+func (d transferDriver) InitialState(ctx context.Context, restored io.Reader) (*transfer.InitialState, error) {
+	return d.g.cfg.InitialState(ctx, restored)
 }
 
-func (d driver) Tell(ev transfer.Event) {
-	d.g.post(func(b *batch) { b.bulk = append(b.bulk, ev) })
+func (d transferDriver) Notify(ev transfer.Event) {
+	d.g.post(func(b *batch) { b.snapshots = append(b.snapshots, ev) })
 }
 
-func (d driver) Restoring(piece core.Index) {
-	if piece == 0 {
-		d.g.reading.Done()
+func (d transferDriver) Restoring(chunk core.Index) {
+	if chunk == 0 {
+		d.g.restoreCall.Done()
 	} else {
-		d.g.reading.Set(Restoring, piece)
+		d.g.restoreCall.Set(CallRestore, chunk)
 	}
 }
 
-func (d driver) Moved(sent, received int) {
-	d.g.meter.stateSent.Add(sent)
-	d.g.meter.stateReceived.Add(received)
+func (d transferDriver) CountBytes(sent, received int) {
+	d.g.metrics.stateSent.Add(sent)
+	d.g.metrics.stateReceived.Add(received)
 }
 
 // snapshotsFor returns the snapshots of a group if the peer may read them, and nil otherwise. Only bonded peers may,
 // because they have proven that they know the group key.
-func (s *Service) readable(group id.ID, peer id.PeerID) *transfer.Snapshots {
+func (s *Service) snapshotsFor(group id.ID, peer id.PeerID) *transfer.Snapshots {
 	s.mu.Lock()
 	m := s.groups[group]
 	var g *Group
@@ -86,7 +86,7 @@ func (s *State) bonded(peer id.PeerID) bool {
 }
 
 // handleSnapshotEvent passes an event to the engine and updates the state and the metrics.
-func (l *loop) snapshotEvent(ev *transfer.Event) {
+func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 	now, e := l.svc.now(), l.engine
 	switch ev.Kind {
 	case transfer.Written:
@@ -101,15 +101,15 @@ func (l *loop) snapshotEvent(ev *transfer.Event) {
 			e.LearnTime(clock.FromTime(ev.Now()))
 		}
 		e.SeedWritten(now, ev.ID, ev.State, ev.Root)
-		l.seedEnded(ev.Err)
+		l.seedFinished(ev.Err)
 	case transfer.Fetched:
 		e.Fetched(now, ev.ID, ev.State, ev.Err)
-		l.fetched(ev)
+		l.fetchFinished(ev)
 	}
 }
 
 // SnapshotFailure reports that this member could not write a snapshot. It is immutable.
-type Unwritten struct {
+type SnapshotFailure struct {
 	Since time.Duration // time of the first of the consecutive failures
 	Err   error         // latest error
 }
@@ -117,21 +117,21 @@ type Unwritten struct {
 // snapshotWritten records the result of writing a snapshot. It reports a failure to the peers, which may be waiting for
 // the snapshot.
 func (l *loop) snapshotWritten(err error) {
-	old := l.State().Unwritten
+	old := l.State().SnapshotFailure
 	if err == nil {
-		l.meter.snapshots.Inc()
+		l.metrics.snapshots.Inc()
 		if old != nil {
-			l.state.change(func(s *State) { s.Unwritten = nil })
+			l.state.update(func(s *State) { s.SnapshotFailure = nil })
 		}
 		return
 	}
 	l.log.Warn("cannot write a snapshot", "err", err)
-	l.meter.snapshotsFailed.Inc()
-	u := &Unwritten{Since: l.svc.now(), Err: err}
+	l.metrics.snapshotsFailed.Inc()
+	u := &SnapshotFailure{Since: l.svc.now(), Err: err}
 	if old != nil {
 		u.Since = old.Since
 	}
-	l.state.change(func(s *State) { s.Unwritten = u })
+	l.state.update(func(s *State) { s.SnapshotFailure = u })
 	text := strings.TrimPrefix(err.Error(), "groups: ")
 	m := &wire.SnapshotError{Text: text[:min(len(text), wire.MaxSnapshotError)]}
 	for _, b := range l.bonds {
@@ -140,25 +140,25 @@ func (l *loop) snapshotWritten(err error) {
 }
 
 // startFetch starts the fetch that the engine requested, if any, and cancels the fetch in progress.
-func (l *loop) followFetch(order *core.Fetch) {
-	if order != nil && l.snapshots.Fetch(*order) {
-		l.catchUp.FetchBegins(order.Index)
+func (l *loop) startFetch(fetch *core.Fetch) {
+	if fetch != nil && l.snapshots.Fetch(*fetch) {
+		l.catchUp.FetchStarted(fetch.Index)
 	}
 }
 
 // fetchFinished reports the result of a fetch.
-func (l *loop) fetched(ev *transfer.Event) {
+func (l *loop) fetchFinished(ev *transfer.Event) {
 	switch {
 	case errors.Is(ev.Err, context.Canceled):
 	case ev.Err != nil:
-		l.meter.fetchesFailed.Inc()
+		l.metrics.fetchesFailed.Inc()
 		l.events.emit(Event{Kind: FetchFailed, Reason: ev.Err.Error()})
 		l.log.Warn("could not fetch the state of the group", "err", ev.Err)
 		if l.snapshots.Fetching(ev.ID) {
 			l.catchUp.FetchFailed(ev.Err, ev.Index)
 		}
 	default:
-		l.meter.fetchTime.observe(ev.Took, fetchFirst)
+		l.metrics.fetchTime.observe(ev.Took, firstFetchBucket)
 		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Span(ev.Took))
 		l.events.emit(Event{Kind: StateFetched, Reason: text})
 		l.log.Info("fetched the state of the group", "what", text)
@@ -166,7 +166,7 @@ func (l *loop) fetched(ev *transfer.Event) {
 }
 
 // deleteSnapshots deletes all snapshots after the node has left the group.
-func (g *Group) forgetSnapshots() {
+func (g *Group) deleteSnapshots() {
 	if g.store == nil || !g.cfg.Engine.Durable {
 		return
 	}
@@ -179,27 +179,27 @@ func (g *Group) forgetSnapshots() {
 // [transfer.CatchUp].
 
 // FailedStuck is the failure of a call that was not sent because the member is stuck.
-const StuckCall core.Failure = 101
+const FailedStuck core.Failure = 101
 
 // applyPending reports whether committed entries are waiting to be applied.
-func (g *Group) applies() bool {
+func (g *Group) applyPending() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.orders.applying || len(g.orders.queue) > 0
+	return g.applyQueue.applying || len(g.applyQueue.tasks) > 0
 }
 
 // checkCatchUp runs on each tick. It fails the calls and reads of a stuck member after Config.Patience.
-func (l *loop) watchCatchUp(now time.Duration) {
-	cause := l.catchUp.Tick(now, &l.State().Status, l.applies)
+func (l *loop) checkCatchUp(now time.Duration) {
+	cause := l.catchUp.Tick(now, &l.State().Status, l.applyPending)
 	if cause == nil {
 		return
 	}
 	before := now - l.cfg.Engine.Patience
 	l.progress.expire(before, cause)
 	l.mu.Lock()
-	old := l.mail.window.since(before)
+	old := l.mailbox.window.olderThan(before)
 	for _, c := range old {
-		c.given = cause
+		c.abortCause = cause
 	}
 	l.mu.Unlock()
 	for _, c := range old {
@@ -208,15 +208,15 @@ func (l *loop) watchCatchUp(now time.Duration) {
 }
 
 // setStuck records that the member is stuck or, if s is nil, that it has recovered.
-func (l *loop) showStuck(s *transfer.Stuck) {
-	before, _ := l.state.change(func(st *State) {
+func (l *loop) setStuck(s *transfer.Stuck) {
+	before, _ := l.state.update(func(st *State) {
 		st.Stuck = s
-		l.meter.stuck.Set(oneIf(s != nil))
+		l.metrics.stuck.Set(oneIf(s != nil))
 	})
 	l.mu.Lock()
-	l.mail.window.shut = s != nil
+	l.mailbox.window.blocked = s != nil
 	if s == nil {
-		l.letInLocked()
+		l.admitQueuedLocked()
 	}
 	l.mu.Unlock()
 	switch {
@@ -228,34 +228,34 @@ func (l *loop) showStuck(s *transfer.Stuck) {
 }
 
 // expireQueuedLocked removes the queued calls that have timed out, and returns them with their failure.
-func (g *Group) expiredLocked(now time.Duration) (late []*Call, failure core.Failure, cause error) {
+func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure core.Failure, cause error) {
 	before := now - g.cfg.Engine.Patience
-	if !g.mail.window.shut {
-		if g.mail.window.moved > before {
+	if !g.mailbox.window.blocked {
+		if g.mailbox.window.lastCommit > before {
 			return nil, 0, nil
 		}
-		return g.mail.window.expire(before, nil), overloaded, nil
+		return g.mailbox.window.expire(before, nil), overloaded, nil
 	}
 	s := g.State().Stuck
 	if s == nil || s.Since > before {
 		return nil, 0, nil
 	}
-	if late = g.mail.window.expire(before, nil); len(late) == 0 {
+	if expired = g.mailbox.window.expire(before, nil); len(expired) == 0 {
 		return nil, 0, nil
 	}
-	return late, StuckCall, s.Err()
+	return expired, FailedStuck, s.Err()
 }
 
 // prepareSeed determines whether a history that this member bootstraps has an initial state, and reports whether the
 // store holds a backup. A store can hold a backup only if it has no other data of the group.
-func prepareSeed(cfg *GroupConfig, log logstore.Log) (pending bool, err error) {
+func prepareSeed(cfg *GroupConfig, log logstore.Log) (hasBackup bool, err error) {
 	backup, err := transfer.OpenBackup(log.Images())
 	if err != nil {
 		return false, fmt.Errorf("groups: open the backup of %s: %w", cfg.label(), err)
 	}
 	if backup != nil {
 		backup.Close()
-		if cfg.Begin == nil {
+		if cfg.InitialState == nil {
 			return false, fmt.Errorf("groups: start %s from a backup: %w", cfg.label(), transfer.ErrNotSnapshotter)
 		}
 	}
@@ -264,27 +264,27 @@ func prepareSeed(cfg *GroupConfig, log logstore.Log) (pending bool, err error) {
 }
 
 // seedFinished records the error from reading the initial state, or clears it.
-func (l *loop) seedEnded(err error) {
+func (l *loop) seedFinished(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	if l.State().NoSeed != text {
-		l.state.change(func(s *State) { s.NoSeed = text })
+	if l.State().SeedError != text {
+		l.state.update(func(s *State) { s.SeedError = text })
 	}
 }
 
 // discardSeed deletes the backup from the store once the member is online, because its membership in a history is then
 // durable.
-func (l *loop) begun(s *core.Status) {
-	if !l.awaits || !s.Online {
+func (l *loop) discardSeed(s *core.Status) {
+	if !l.seedPending || !s.Online {
 		return
 	}
-	l.awaits = false
+	l.seedPending = false
 	if !s.Ancestry.Seeded() {
 		l.log.Warn("the group already exists: this member's initial state is not used")
 	}
-	if l.pending {
+	if l.hasBackup {
 		if err := l.snapshots.DropBackup(); err != nil {
 			l.log.Warn("cannot delete an obsolete backup", "err", err)
 		}

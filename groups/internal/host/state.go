@@ -25,16 +25,16 @@ import (
 // use the reasons and notes in reasons.go.
 type State struct {
 	core.Status
-	LedSince time.Duration // time at which the current leader became known
-	Bonds    []BondInfo    // sorted by peer ID
-	Ended    error         // why the group has stopped on this node; nil while it runs
+	LeaderSince time.Duration // time at which the current leader became known
+	Bonds       []BondInfo    // sorted by peer ID
+	Err         error         // why the group has stopped on this node; nil while it runs
 
-	Refused   string          // why the group's validators reject this node's ticket, or empty
-	Stuck     *transfer.Stuck // nil unless the member cannot fetch the group's state
-	Unwritten *Unwritten      // nil unless the member cannot write a snapshot
-	NoSeed    string          // why the initial state cannot be read, or empty
-	Differs   string          // how the member's snapshot differs from the agreed snapshot, or empty
-	Slow      []Slow          // slow state machine calls in progress
+	TicketRejection string           // why the group's validators reject this node's ticket, or empty
+	Stuck           *transfer.Stuck  // nil unless the member cannot fetch the group's state
+	SnapshotFailure *SnapshotFailure // nil unless the member cannot write a snapshot
+	SeedError       string           // why the initial state cannot be read, or empty
+	Mismatch        string           // how the member's snapshot differs from the agreed snapshot, or empty
+	SlowCalls       []SlowCall       // slow state machine calls in progress
 
 	next chan struct{} // closed when a newer State replaces this State
 }
@@ -47,13 +47,13 @@ type BondInfo struct {
 }
 
 // stateHolder publishes the current State and wakes the goroutines that are waiting for a change.
-type stateBoard struct {
-	now atomic.Pointer[State]
-	mu  sync.Mutex // serializes updates
+type stateHolder struct {
+	current atomic.Pointer[State]
+	mu      sync.Mutex // serializes updates
 }
 
-func (b *stateBoard) init() {
-	b.now.Store(&State{
+func (b *stateHolder) init() {
+	b.current.Store(&State{
 		Status: core.Status{Code: status.CodeJoining, Reason: "the member is starting"},
 		next:   make(chan struct{}),
 	})
@@ -61,24 +61,24 @@ func (b *stateBoard) init() {
 
 // update replaces the state with a copy that edit has modified, and returns both states. It does nothing once the group
 // has stopped.
-func (b *stateBoard) change(edit func(*State)) (before, after *State) {
+func (b *stateHolder) update(edit func(*State)) (before, after *State) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	before = b.now.Load()
-	if before.Ended != nil {
+	before = b.current.Load()
+	if before.Err != nil {
 		return before, before
 	}
 	s := *before
 	s.next = make(chan struct{})
 	edit(&s)
-	b.now.Store(&s)
+	b.current.Store(&s)
 	close(before.next)
 	return before, &s
 }
 
 // markStopped performs the final update and returns the previous state. It calls done while other updates are excluded.
-func (b *stateBoard) end(now time.Duration, cause error, done func()) (before *State) {
-	before, _ = b.change(func(s *State) {
+func (b *stateHolder) markStopped(now time.Duration, cause error, done func()) (before *State) {
+	before, _ = b.update(func(s *State) {
 		if s.Online {
 			s.Since = now
 		}
@@ -87,26 +87,26 @@ func (b *stateBoard) end(now time.Duration, cause error, done func()) (before *S
 		s.Leader = id.PeerID{}
 		s.Reason = cause.Error()
 		s.Bonds = nil
-		s.Ended = cause
-		s.Stuck, s.Unwritten, s.Slow, s.DiskStalled = nil, nil, nil, 0
+		s.Err = cause
+		s.Stuck, s.SnapshotFailure, s.SlowCalls, s.DiskStalled = nil, nil, nil, 0
 		done()
 	})
 	return before
 }
 
 // State returns the current state.
-func (g *Group) State() *State { return g.state.now.Load() }
+func (g *Group) State() *State { return g.state.current.Load() }
 
 // Done returns a channel that is closed when the group has stopped.
-func (g *Group) Over() <-chan struct{} { return g.over }
+func (g *Group) Done() <-chan struct{} { return g.done }
 
 // WaitState returns the first state, starting with the current state, for which ok returns true. It returns an error if
 // ctx is done, done is closed or the group stops.
 func (g *Group) WaitState(ctx context.Context, done <-chan struct{}, ok func(*State) bool) (*State, error) {
 	for {
-		s := g.state.now.Load()
-		if s.Ended != nil {
-			return s, s.Ended
+		s := g.state.current.Load()
+		if s.Err != nil {
+			return s, s.Err
 		}
 		if ok(s) {
 			return s, nil
@@ -126,18 +126,18 @@ func (g *Group) Applied() core.Index { return g.progress.user.Load() }
 
 // WaitApplied blocks until the given user index is applied. It fails like WaitState.
 func (g *Group) WaitApplied(ctx context.Context, done <-chan struct{}, index core.Index) error {
-	w := g.progress.await(index)
+	w := g.progress.addWaiter(index)
 	if w == nil {
 		return nil
 	}
-	defer g.progress.forget(w)
+	defer g.progress.removeWaiter(w)
 	select {
 	case <-w.reached:
 		return nil
 	case <-done:
 		return ErrClosed
-	case <-g.over:
-		return g.End()
+	case <-g.done:
+		return g.Err()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -149,25 +149,25 @@ func (g *Group) Position() (core.Index, <-chan struct{}) { return g.progress.pos
 
 // WaitIndexChange takes the results of Position. It blocks until the state is replaced after a reset or, if forward is
 // set, until the applied index exceeds from. It fails like WaitState.
-func (g *Group) WaitMoved(ctx context.Context, done <-chan struct{}, from core.Index, falls <-chan struct{}, forward bool) error {
+func (g *Group) WaitIndexChange(ctx context.Context, done <-chan struct{}, from core.Index, resetDone <-chan struct{}, forward bool) error {
 	var higher <-chan struct{}
 	if forward {
-		w := g.progress.await(from + 1)
+		w := g.progress.addWaiter(from + 1)
 		if w == nil {
 			return nil
 		}
-		defer g.progress.forget(w)
+		defer g.progress.removeWaiter(w)
 		higher = w.reached
 	}
 	select {
 	case <-higher:
 		return nil
-	case <-falls:
+	case <-resetDone:
 		return nil
 	case <-done:
 		return ErrClosed
-	case <-g.over:
-		return g.End()
+	case <-g.done:
+		return g.Err()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -184,29 +184,29 @@ func (g *Group) Time(at time.Duration) time.Time {
 // publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
-	before, after := l.state.change(func(s *State) {
+	before, after := l.state.update(func(s *State) {
 		before := s.Status
 		if s.Leader != status.Leader {
-			s.LedSince = now
+			s.LeaderSince = now
 		}
 		s.Status = *status
-		l.meter.status(&before, status) // inside update, so that it cannot run after markStopped
-		l.meter.heldBack.Set(oneIf(l.upgrading(s) != ""))
+		l.metrics.updateStatus(&before, status) // inside update, so that it cannot run after markStopped
+		l.metrics.upgradeBlocked.Set(oneIf(l.upgradeNote(s) != ""))
 	})
 	if before == after {
 		return
 	}
 	if status.Online {
-		l.present()
-		l.moved()
+		l.publishReset()
+		l.finishIDChange()
 	}
-	l.seekVoters(status)
-	l.begun(status)
-	if status.Fenced && !before.Fenced && l.succeeded() {
-		l.svc.metrics.forget(l.meter) // the group is obsolete and must not trigger alerts
+	l.announceVoters(status)
+	l.discardSeed(status)
+	if status.Fenced && !before.Fenced && l.hasSuccessor() {
+		l.svc.metrics.unregister(l.metrics) // the group is obsolete and must not trigger alerts
 	}
 	l.mu.Lock()
-	l.orders.eager = !status.Online || l.leaving
+	l.applyQueue.eager = !status.Online || l.leaving
 	l.mu.Unlock()
 	l.report(before, after)
 }
@@ -218,16 +218,16 @@ func (l *loop) bondsChanged() {
 		infos = append(infos, BondInfo{Peer: peer, Since: b.Since(), Type: b.Commands().Type})
 	}
 	sortBonds(infos)
-	l.state.change(func(s *State) {
+	l.state.update(func(s *State) {
 		s.Bonds = infos
-		l.meter.bonds.Set(int64(len(infos)))
-		l.meter.heldBack.Set(oneIf(l.upgrading(s) != ""))
+		l.metrics.bonds.Set(int64(len(infos)))
+		l.metrics.upgradeBlocked.Set(oneIf(l.upgradeNote(s) != ""))
 	})
 }
 
 // Describe adds the groups to the node's status. Offline groups come first and replaced groups last.
 func (s *Service) Describe(n *status.Node) {
-	for _, g := range s.live(nil) {
+	for _, g := range s.allGroups(nil) {
 		n.Groups = append(n.Groups, g.describe())
 	}
 	slices.SortFunc(n.Groups, func(a, b status.Group) int {
@@ -236,8 +236,8 @@ func (s *Service) Describe(n *status.Node) {
 }
 
 const (
-	ancestorsTold = 8
-	typeTold      = 500 // bytes
+	maxStatusAncestors = 8
+	maxStatusTypeLen   = 500 // bytes
 )
 
 func (g *Group) describe() status.Group {
@@ -245,19 +245,19 @@ func (g *Group) describe() status.Group {
 	table, next := g.svc.names, g.NextType(s)
 	why, notes := g.offlineReason(s), g.notes(s)
 	out := status.Group{
-		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleText(s),
+		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
 		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: why.Text, Code: why.Code,
 		Since:  g.Time(s.Since),
 		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.TargetVoters(s.Policy.Expect, s.Policy.MaxVoters),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
 		Lineage: []status.Ancestor{},
-		Type:    names.Line(s.Policy.Types.Last(), typeTold), NextType: names.Line(next, typeTold),
+		Type:    names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),
 	}
-	if s.Ended != nil {
-		out.Failed = s.Ended.Error()
+	if s.Err != nil {
+		out.Failed = s.Err.Error()
 	}
 	for a := range Lineage(s.Absorbed, &s.Ancestry) {
-		if len(out.Lineage) == ancestorsTold {
+		if len(out.Lineage) == maxStatusAncestors {
 			break
 		}
 		out.Lineage = append(out.Lineage, a)
@@ -265,10 +265,10 @@ func (g *Group) describe() status.Group {
 	for _, m := range s.Members {
 		x := status.Member{
 			ID: m.Peer, Name: table.Name(m.Peer), Voter: m.Voter, Durable: m.Durable, Reachable: m.Reachable,
-			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.Lacks(s, m.Peer, next) != "",
+			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.UpgradeBlocker(s, m.Peer, next) != "",
 		}
 		if m.Preference != core.Normal {
-			x.Preference = preferences[m.Preference]
+			x.Preference = preferenceNames[m.Preference]
 		}
 		if m.Peer == g.svc.node.ID() {
 			x.Answered, x.Role, x.Online, x.Reason, x.Applied = true, out.Role, out.Online, out.Reason, out.Applied
@@ -283,15 +283,15 @@ func (g *Group) describe() status.Group {
 // [wire.Reason] of a fork.
 type Descent uint8
 
-var descents = [...]string{
+var descentNames = [...]string{
 	"merged", wire.Proven: "left, its majority was proven dead", wire.Ordered: "left, by order", wire.Availability: "left, for availability",
 	wire.Restored: "a state that it was given",
 }
 
 // String describes the descent. The result is the "how" field of the JSON status.
 func (d Descent) String() string {
-	if int(d) < len(descents) {
-		return descents[d]
+	if int(d) < len(descentNames) {
+		return descentNames[d]
 	}
 	return fmt.Sprintf("descent %d", uint8(d))
 }
@@ -318,7 +318,7 @@ func Lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) iter.Seq2[s
 // RoleName returns the displayed role of this member. The engine has a single role for all non-voters, which RoleName
 // splits into three. An observer never votes, a spare can replace a lost voter, and a learner is catching up or about
 // to become a voter.
-func (g *Group) RoleText(s *State) string {
+func (g *Group) RoleName(s *State) string {
 	if s.Role != core.RoleLearner {
 		return s.Role.String()
 	}

@@ -25,16 +25,16 @@ import (
 
 // persistNotifier forwards the durability notifications of a log to its group. It buffers them until the group exists,
 // because the log is opened first.
-type relay struct {
-	mu  sync.Mutex // guards all following fields
-	to  *Group
-	seq uint64 // highest sequence number reported before the group existed
-	err error  // first error reported before the group existed
+type persistNotifier struct {
+	mu    sync.Mutex // guards all following fields
+	group *Group
+	seq   uint64 // highest sequence number reported before the group existed
+	err   error  // first error reported before the group existed
 }
 
-func (r *relay) persisted(seq uint64, err error) {
+func (r *persistNotifier) persisted(seq uint64, err error) {
 	r.mu.Lock()
-	g := r.to
+	g := r.group
 	if g == nil {
 		r.seq, r.err = max(r.seq, seq), cmp.Or(r.err, err)
 	}
@@ -45,10 +45,10 @@ func (r *relay) persisted(seq uint64, err error) {
 }
 
 // connect delivers the buffered and all future notifications to the group.
-func (r *relay) connect(g *Group) {
+func (r *persistNotifier) connect(g *Group) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.to = g; r.seq > 0 || r.err != nil {
+	if r.group = g; r.seq > 0 || r.err != nil {
 		g.persisted(r.seq, r.err)
 	}
 }
@@ -56,15 +56,15 @@ func (r *relay) connect(g *Group) {
 // persisted is called by the store when log batches up to seq are durable, or with an error if they never will be.
 func (g *Group) persisted(seq uint64, err error) {
 	g.post(func(b *batch) {
-		b.stored = max(b.stored, seq)
-		if b.failed == nil {
-			b.failed = err
+		b.persisted = max(b.persisted, seq)
+		if b.persistErr == nil {
+			b.persistErr = err
 		}
 	})
 }
 
 // deleteLog empties the log after the node has left the group, so that the node does not restart as a removed member.
-func (g *Group) forgetLog() {
+func (g *Group) deleteLog() {
 	if g.store == nil || !g.cfg.Engine.Durable {
 		return
 	}
@@ -100,7 +100,7 @@ func checkSchema(cfg *GroupConfig, log logstore.Log) ([]byte, error) {
 
 // storeSchema writes the schema to the log if it differs from the stored schema. At startup it must precede all other
 // writes.
-func keepSchema(log logstore.Log, schema []byte) error {
+func storeSchema(log logstore.Log, schema []byte) error {
 	if schema == nil || bytes.Equal(schema, log.Schema()) {
 		return nil
 	}
@@ -109,12 +109,12 @@ func keepSchema(log logstore.Log, schema []byte) error {
 }
 
 // checkDisk runs on each tick and updates the metric for a stalled disk.
-func (l *loop) watchDisk(now time.Duration) {
+func (l *loop) checkDisk(now time.Duration) {
 	stalled := time.Duration(0)
 	if since := l.State().DiskStalled; since != 0 {
 		stalled = now - since
 	}
-	l.meter.disk.Set(int64(stalled.Seconds()))
+	l.metrics.disk.Set(int64(stalled.Seconds()))
 }
 
 // reportStalls logs when the local disk stalls and recovers. The leader also logs stalled disks of other members.
@@ -141,28 +141,30 @@ func (l *loop) reportStalls(before, after *State) {
 
 // orphanDelay is how long an application has after its first Join to join all groups in a store. The remaining groups
 // are then reported as orphans. A group that is new to the store reports them immediately.
-const settleTime = 30 * time.Second
+const orphanDelay = 30 * time.Second
 
 // inventory lists the groups that a durable store held when the node first used it.
 type inventory struct {
-	store  logstore.Store
-	since  time.Time
-	held   []held
-	joined map[id.ID]bool
-	apart  map[id.ID]bool // results of Service.KeepsTypedID
+	store        logstore.Store
+	since        time.Time
+	groups       []inventoryEntry
+	joined       map[id.ID]bool
+	keepsTypedID map[id.ID]bool // results of Service.KeepsTypedID
 }
 
 // inventoryEntry is a group in a store, with its note.
-type held struct {
+type inventoryEntry struct {
 	id   id.ID
 	note Note
 }
 
-func (h held) String() string { return names.Label(h.note.Name, cmp.Or(h.note.ID, h.id).Short()) }
+func (h inventoryEntry) String() string {
+	return names.Label(h.note.Name, cmp.Or(h.note.ID, h.id).Short())
+}
 
 // orphans returns the groups that this node has not joined.
-func (v *inventory) left() (out []held) {
-	for _, g := range v.held {
+func (v *inventory) orphans() (out []inventoryEntry) {
+	for _, g := range v.groups {
 		if !v.joined[g.id] {
 			out = append(out, g)
 		}
@@ -178,51 +180,51 @@ type inventories struct {
 
 // open returns the inventory of a store, or nil if the store cannot list its groups. first reports whether this is the
 // first use of the store. The caller must hold mu.
-func (v *inventories) open(store logstore.Store) (at *inventory, first bool, err error) {
+func (v *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
 	l, ok := store.(logstore.Lister)
 	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
 		return nil, false, nil
 	}
-	if at = v.of(store); at != nil {
-		return at, false, nil
+	if inv = v.find(store); inv != nil {
+		return inv, false, nil
 	}
 	all, err := l.Groups()
 	if err != nil {
 		return nil, false, err
 	}
-	at = &inventory{store: store, since: time.Now(), joined: make(map[id.ID]bool)}
+	inv = &inventory{store: store, since: time.Now(), joined: make(map[id.ID]bool)}
 	for _, g := range all {
 		note, err := ReadNote(store, g)
 		if err != nil {
 			return nil, false, err
 		}
-		at.held = append(at.held, held{g, note})
+		inv.groups = append(inv.groups, inventoryEntry{g, note})
 	}
-	v.all = append(v.all, at)
-	return at, true, nil
+	v.all = append(v.all, inv)
+	return inv, true, nil
 }
 
 // lookupResult describes what a store held of a group when the node joined it.
-type found struct {
-	former []Former // earlier IDs under which the store may hold the group
-	first  bool     // this is the first group that the node has joined in this store
-	fresh  bool     // the store had no data of the group
-	others []held   // if fresh is set, the stored groups that the node has not joined
+type lookupResult struct {
+	former  []Former         // earlier IDs under which the store may hold the group
+	first   bool             // this is the first group that the node has joined in this store
+	fresh   bool             // the store had no data of the group
+	orphans []inventoryEntry // if fresh is set, the stored groups that the node has not joined
 }
 
 // join marks a group and its predecessor, if any, as joined. former is GroupConfig.Former.
-func (v *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x found, err error) {
+func (v *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x lookupResult, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	var at *inventory
-	if at, x.first, err = v.open(store); err != nil {
-		return found{}, err
+	var inv *inventory
+	if inv, x.first, err = v.open(store); err != nil {
+		return lookupResult{}, err
 	}
 	var all, old []id.ID
-	if at != nil {
-		all = slices.AppendSeq(make([]id.ID, 0, len(at.held)), maps.Keys(at.joined))
-		for _, g := range at.held {
-			if all = append(all, g.id); g.note == (Note{}) && !at.joined[g.id] {
+	if inv != nil {
+		all = slices.AppendSeq(make([]id.ID, 0, len(inv.groups)), maps.Keys(inv.joined))
+		for _, g := range inv.groups {
+			if all = append(all, g.id); g.note == (Note{}) && !inv.joined[g.id] {
 				old = append(old, g.id)
 			}
 		}
@@ -230,73 +232,73 @@ func (v *inventories) join(store logstore.Store, group, predecessor id.ID, forme
 	if former != nil && store.Durable() {
 		x.former = former(all, old)
 	}
-	if at == nil {
+	if inv == nil {
 		return x, nil
 	}
-	at.joined[predecessor] = true
+	inv.joined[predecessor] = true
 	x.fresh = true
-	for _, g := range idsOf(group, x.former) {
-		at.joined[g] = true
-		x.fresh = x.fresh && !slices.ContainsFunc(at.held, func(h held) bool { return h.id == g })
+	for _, g := range allIDs(group, x.former) {
+		inv.joined[g] = true
+		x.fresh = x.fresh && !slices.ContainsFunc(inv.groups, func(h inventoryEntry) bool { return h.id == g })
 	}
 	if x.fresh {
-		x.others = at.left()
+		x.orphans = inv.orphans()
 	}
 	return x, nil
 }
 
 // orphans returns the groups in a store that this node has not joined, and whether orphanDelay has passed.
-func (v *inventories) others(store logstore.Store) (left []held, settled bool) {
+func (v *inventories) orphans(store logstore.Store) (orphans []inventoryEntry, delayPassed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if at := v.of(store); at != nil {
-		return at.left(), time.Since(at.since) >= settleTime
+	if inv := v.find(store); inv != nil {
+		return inv.orphans(), time.Since(inv.since) >= orphanDelay
 	}
 	return nil, false
 }
 
-func (v *inventories) of(store logstore.Store) *inventory {
-	for _, at := range v.all {
-		if at.store == store {
-			return at
+func (v *inventories) find(store logstore.Store) *inventory {
+	for _, inv := range v.all {
+		if inv.store == store {
+			return inv
 		}
 	}
 	return nil
 }
 
 // warnOrphans waits for orphanDelay and then logs the groups in a store that this node has not joined.
-func (s *Service) tellOrphans(ctx context.Context, store logstore.Store) {
-	timer := time.NewTimer(settleTime)
+func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
+	timer := time.NewTimer(orphanDelay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-ctx.Done():
 		return
 	}
-	if left, _ := s.stores.others(store); len(left) > 0 {
-		s.log.Warn("the store holds "+unjoined(left), "groups", left)
+	if orphans, _ := s.stores.orphans(store); len(orphans) > 0 {
+		s.log.Warn("the store holds "+describeOrphans(orphans), "groups", orphans)
 	}
 }
 
 // orphanNote describes the stored groups that this node has not joined. It does so immediately if this group is new to
 // the store, and after orphanDelay otherwise.
-func (g *Group) orphans() string {
-	others, settled := g.svc.stores.others(g.cfg.Storage)
-	if len(others) == 0 || !g.fresh && !settled {
+func (g *Group) orphanNote() string {
+	others, delayPassed := g.svc.stores.orphans(g.cfg.Storage)
+	if len(others) == 0 || !g.fresh && !delayPassed {
 		return ""
 	}
 	if !g.fresh {
-		return "the store holds " + unjoined(others)
+		return "the store holds " + describeOrphans(others)
 	}
-	return "the store has no log of this group, but holds " + unjoined(others)
+	return "the store has no log of this group, but holds " + describeOrphans(others)
 }
 
 // describeOrphans describes groups that this node has not joined and what to do about them.
-func unjoined(left []held) string {
+func describeOrphans(orphans []inventoryEntry) string {
 	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the state machine's signature and the ticket validators. "+
 		"To keep a group when its secret or validators change, pass the original values to CreatedWith. "+
 		"With the node stopped, mosaik store list shows these groups, and mosaik store delete removes an unneeded group",
-		humanize.Count(len(left), "group"), left[0])
+		humanize.Count(len(orphans), "group"), orphans[0])
 }
 
 // A group's ID depends on its key and on the rule that derives IDs. If either changes, the store still holds the group
@@ -318,25 +320,25 @@ type storedGroup struct {
 }
 
 // storedContent classifies what a store holds of a group under one ID.
-type content uint8
+type storedContent uint8
 
 const (
-	nothing  content = iota
-	promises         // only promises from a bootstrap ballot
-	history          // a history, the record of a removal from a history, or a backup
+	storedNothing  storedContent = iota
+	storedPromises               // only promises from a bootstrap ballot
+	storedHistory                // a history, the record of a removal from a history, or a backup
 )
 
-func (x *storedGroup) content() (content, error) {
+func (x *storedGroup) content() (storedContent, error) {
 	images, err := x.log.Images().List()
 	switch record := x.log.Record(); {
 	case err != nil:
-		return nothing, err
+		return storedNothing, err
 	case core.Joined(record) || len(images) > 0:
-		return history, nil
+		return storedHistory, nil
 	case len(record) > 0:
-		return promises, nil
+		return storedPromises, nil
 	default:
-		return nothing, nil
+		return storedNothing, nil
 	}
 }
 
@@ -379,7 +381,7 @@ func openLog(cfg *GroupConfig, former []Former, notify func(uint64, error)) (in 
 	if len(all) == 1 {
 		return all[0], nil, nil
 	}
-	by := make(map[content][]*storedGroup)
+	by := make(map[storedContent][]*storedGroup)
 	for _, x := range all {
 		has, err := x.content()
 		if err != nil {
@@ -387,10 +389,10 @@ func openLog(cfg *GroupConfig, former []Former, notify func(uint64, error)) (in 
 		}
 		by[has] = append(by[has], x)
 	}
-	if len(by[history]) < 2 {
-		return slices.Concat(by[history], by[promises], all)[0], nil, nil
+	if len(by[storedHistory]) < 2 {
+		return slices.Concat(by[storedHistory], by[storedPromises], all)[0], nil, nil
 	}
-	for _, x := range by[history] {
+	for _, x := range by[storedHistory] {
 		switch empty, err := x.isEmpty(); {
 		case err != nil:
 			return nil, nil, fmt.Errorf("stored as %s: %w", x.ID.Short(), err)
@@ -401,11 +403,11 @@ func openLog(cfg *GroupConfig, former []Former, notify func(uint64, error)) (in 
 			others = append(others, x.ID)
 		}
 	}
-	return cmp.Or(in, by[history][0]), others, nil
+	return cmp.Or(in, by[storedHistory][0]), others, nil
 }
 
 // allIDs returns all IDs of a group, starting with the current ID.
-func idsOf(group id.ID, former []Former) []id.ID {
+func allIDs(group id.ID, former []Former) []id.ID {
 	out := []id.ID{group}
 	for _, f := range former {
 		out = append(out, f.ID)
@@ -415,12 +417,12 @@ func idsOf(group id.ID, former []Former) []id.ID {
 
 // deleteLeftovers deletes the remaining data after the node has left the group: the note, and everything stored under
 // other IDs, which the next Join would otherwise find.
-func (g *Group) forgetRest() {
+func (g *Group) deleteLeftovers() {
 	if !g.cfg.Engine.Durable {
 		return
 	}
 	err := ForgetNote(g.cfg.Storage, g.storedAs)
-	for _, group := range idsOf(g.cfg.ID, g.former) {
+	for _, group := range allIDs(g.cfg.ID, g.former) {
 		if group == g.storedAs || len(g.former) == 0 {
 			continue
 		}
@@ -438,35 +440,35 @@ func (g *Group) forgetRest() {
 // OpenOffline reads the log of a stopped member. It does not delete unreadable snapshots.
 func OpenOffline(log logstore.Log) (*core.Offline, error) { return readOffline(log, nil) }
 
-func readOffline(log logstore.Log, take func(*core.Apply, *transfer.Saved) error) (*core.Offline, error) {
-	saved, err := transfer.OpenSaved(keptImages{log.Images()}, slog.New(slog.DiscardHandler))
+func readOffline(log logstore.Log, onApply func(*core.Apply, *transfer.Saved) error) (*core.Offline, error) {
+	saved, err := transfer.OpenSaved(readOnlyImages{log.Images()}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
 	defer saved.Close()
-	if take == nil {
+	if onApply == nil {
 		return core.OpenOffline(log, saved.Engine(), random(), nil)
 	}
-	return core.OpenOffline(log, saved.Engine(), random(), func(a *core.Apply) error { return take(a, saved) })
+	return core.OpenOffline(log, saved.Engine(), random(), func(a *core.Apply) error { return onApply(a, saved) })
 }
 
 // ReadOffline is like OpenOffline but also replays the state of the group. It calls start once with the snapshot and
 // the index and time of its last command, or with a nil reader if there is no snapshot. It then calls call for each
 // later item.
-func ReadOffline(log logstore.Log, begin func(state io.Reader, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
-	begun := false
+func ReadOffline(log logstore.Log, start func(state io.Reader, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
+	started := false
 	return readOffline(log, func(a *core.Apply, saved *transfer.Saved) error {
 		if in := a.Install; in != nil {
 			state := saved.Open(in.Saved)
-			if begun || state == nil {
+			if started || state == nil {
 				return errors.New("the snapshot that the log continues from is missing")
 			}
-			begun = true
-			return begin(state, in.UserIndex, in.Time)
+			started = true
+			return start(state, in.UserIndex, in.Time)
 		}
-		if !begun {
-			begun = true
-			if err := begin(nil, 0, 0); err != nil {
+		if !started {
+			started = true
+			if err := start(nil, 0, 0); err != nil {
 				return err
 			}
 		}
@@ -480,9 +482,9 @@ func ReadOffline(log logstore.Log, begin func(state io.Reader, index core.Index,
 }
 
 // readOnlyImages is a snapshot store that ignores deletions.
-type keptImages struct{ logstore.Images }
+type readOnlyImages struct{ logstore.Images }
 
-func (keptImages) Drop(uint64) error { return nil }
+func (readOnlyImages) Drop(uint64) error { return nil }
 
 // ErrNotEmpty reports that a store already holds data of a group.
 var ErrNotEmpty = errors.New("the store already has the group")

@@ -18,8 +18,8 @@ import (
 
 // Limits on the calls that a leader traces.
 const (
-	tracesMost = 1024 // concurrent calls; further calls get no leader span
-	traceLimit = time.Minute
+	maxTraces    = 1024 // concurrent calls; further calls get no leader span
+	traceTimeout = time.Minute
 )
 
 // Span traces a local call or strong read.
@@ -36,7 +36,7 @@ type Span struct {
 func (g *Group) Traces(ctx context.Context) bool { return g.svc.node.Tracer.Traces(ctx) }
 
 // StartSpan starts a span that is named after the operation and the group, unless the context provides a name.
-func (g *Group) Begin(ctx context.Context, what string, commands int) *Span {
+func (g *Group) StartSpan(ctx context.Context, what string, commands int) *Span {
 	name, attrs := tracing.Operation(ctx, what+" "+g.cfg.label())
 	attrs = append(attrs[:len(attrs):len(attrs)], attribute.String("mosaik.group", g.cfg.label()))
 	if commands > 0 {
@@ -79,10 +79,10 @@ func (s *Span) onWire() *wire.Trace {
 }
 
 // SetSpan attaches a span, which may be nil, to the call.
-func (c *Call) Follow(s *Span) { c.Trace = s.onWire() }
+func (c *Call) SetSpan(s *Span) { c.Trace = s.onWire() }
 
 // traceSent records that a message with local calls was sent to the leader.
-func sent(m wire.Message) {
+func traceSent(m wire.Message) {
 	f, is := m.(*wire.Forward)
 	if !is || !f.Traced {
 		return
@@ -97,12 +97,12 @@ func sent(m wire.Message) {
 }
 
 // traceApplied records when the commands of items were applied.
-func applied(items []core.Item, began time.Time) {
-	ended := time.Now()
+func traceApplied(items []core.Item, start time.Time) {
+	end := time.Now()
 	for i := range items {
 		if c := items[i].Call; c != nil && c.Trace != nil {
-			c.Trace.Applying.SetAt(began)
-			c.Trace.Applied.SetAt(ended)
+			c.Trace.Applying.SetAt(start)
+			c.Trace.Applied.SetAt(end)
 		}
 	}
 }
@@ -121,14 +121,14 @@ func (l *loop) traceForward(m *wire.Forward) {
 }
 
 func (l *loop) trace(t *wire.Trace) {
-	if len(l.traces) < tracesMost {
+	if len(l.traces) < maxTraces {
 		l.traces = append(l.traces, t)
 	}
 }
 
 // updateTraces records the progress of traced calls in the last flush, and records the leader's spans of finished
 // calls. It runs after each flush while any call is traced.
-func (l *loop) followTraces() {
+func (l *loop) updateTraces() {
 	committed := core.Index(0)
 	for _, run := range l.out.Apply {
 		for i := range run.Items {
@@ -141,7 +141,7 @@ func (l *loop) followTraces() {
 		}
 	}
 	leads := l.State().Role == core.RoleLeader && !l.out.Reset
-	under := l.traces[:0]
+	inFlight := l.traces[:0]
 	for _, t := range l.traces {
 		if t.Index != 0 {
 			t.Proposed.Set()
@@ -149,25 +149,25 @@ func (l *loop) followTraces() {
 		switch received := t.Received.Time(); {
 		case received.IsZero(): // a local call, which this member may yet propose
 			if t.Committed.Time().IsZero() && t.Completed.Time().IsZero() {
-				under = append(under, t)
+				inFlight = append(inFlight, t)
 			}
 		case t.Index != 0 && t.Index <= committed:
 			l.recordTrace(t, "committed")
 		case !leads:
 			l.recordTrace(t, "leadership lost")
-		case time.Since(received) < traceLimit: // an older call was a duplicate of a call in the log
-			under = append(under, t)
+		case time.Since(received) < traceTimeout: // an older call was a duplicate of a call in the log
+			inFlight = append(inFlight, t)
 		}
 	}
-	clear(l.traces[len(under):])
-	l.traces = under
+	clear(l.traces[len(inFlight):])
+	l.traces = inFlight
 }
 
 // recordTrace records the leader's span for a forwarded call.
 func (l *loop) recordTrace(t *wire.Trace, end string) {
-	began, now := t.Received.Time(), time.Now()
+	start, now := t.Received.Time(), time.Now()
 	l.svc.node.Tracer.Record(tracing.Past{
-		Parent: t.SpanContext, Name: "commit " + l.cfg.label(), Kind: trace.SpanKindServer, Begin: began, End: now,
+		Parent: t.SpanContext, Name: "commit " + l.cfg.label(), Kind: trace.SpanKindServer, Begin: start, End: now,
 		Events:     []tracing.Event{{Name: "proposed", At: t.Proposed.Time()}, {Name: end, At: now}},
 		Attributes: []attribute.KeyValue{attribute.String("mosaik.group", l.cfg.label())},
 	})

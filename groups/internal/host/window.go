@@ -13,38 +13,38 @@ type window struct {
 	maxCalls int
 	maxBytes int
 
-	calls int
-	bytes int
-	head  *Call // unordered list of the calls in flight
-	line  []*Call
-	first int  // index of the first waiting call in queue
-	shut  bool // no calls are admitted, because the member is stuck
+	calls   int
+	bytes   int
+	head    *Call // unordered list of the calls in flight
+	queue   []*Call
+	first   int  // index of the first waiting call in queue
+	blocked bool // no calls are admitted, because the member is stuck
 
-	detached core.Load     // released calls that the engine's session still holds
-	moved    time.Duration // time at which calls were last committed
+	detached   core.Load     // released calls that the engine's session still holds
+	lastCommit time.Duration // time at which calls were last committed
 }
 
 // admit adds the call to the window. If the window is full, it queues the call and returns false.
 func (w *window) admit(c *Call) bool {
-	if w.first < len(w.line) || !w.fits(c) {
-		c.inLine = true
-		w.line = append(w.line, c)
+	if w.first < len(w.queue) || !w.fits(c) {
+		c.queued = true
+		w.queue = append(w.queue, c)
 		return false
 	}
-	w.take(c)
+	w.add(c)
 	return true
 }
 
 func (w *window) fits(c *Call) bool {
 	calls, bytes := w.calls+w.detached.Calls, w.bytes+w.detached.Bytes
-	return !w.shut && calls < w.maxCalls && (bytes+len(c.Payload) <= w.maxBytes || calls == 0)
+	return !w.blocked && calls < w.maxCalls && (bytes+len(c.Payload) <= w.maxBytes || calls == 0)
 }
 
-func (w *window) take(c *Call) {
+func (w *window) add(c *Call) {
 	w.calls++
-	c.weight = len(c.Payload)
-	w.bytes += c.weight
-	c.held = true
+	c.size = len(c.Payload)
+	w.bytes += c.size
+	c.inWindow = true
 	c.prev, c.next = nil, w.head
 	if w.head != nil {
 		w.head.prev = c
@@ -55,12 +55,12 @@ func (w *window) take(c *Call) {
 // release removes a finished call. It must be called before the call is completed, because the owner may reuse the call
 // immediately.
 func (w *window) release(c *Call) {
-	if !c.held {
+	if !c.inWindow {
 		return // already removed by drain
 	}
-	c.held = false
+	c.inWindow = false
 	w.calls--
-	w.bytes -= c.weight
+	w.bytes -= c.size
 	if c.prev != nil {
 		c.prev.next = c.next
 	} else {
@@ -73,14 +73,14 @@ func (w *window) release(c *Call) {
 }
 
 // admitQueued admits as many queued calls as fit and appends them to out. It drops calls that were canceled.
-func (w *window) advance(out []*Call) []*Call {
-	for w.first < len(w.line) {
-		c := w.line[w.first]
-		if !c.settled.Load() {
+func (w *window) admitQueued(out []*Call) []*Call {
+	for w.first < len(w.queue) {
+		c := w.queue[w.first]
+		if !c.completed.Load() {
 			if !w.fits(c) {
 				break
 			}
-			w.take(c)
+			w.add(c)
 			out = append(out, c)
 		}
 		w.pop()
@@ -89,23 +89,23 @@ func (w *window) advance(out []*Call) []*Call {
 }
 
 func (w *window) pop() {
-	w.line[w.first].inLine = false
-	w.line[w.first] = nil
+	w.queue[w.first].queued = false
+	w.queue[w.first] = nil
 	w.first++
-	if w.first == len(w.line) {
-		w.line, w.first = recycle(w.line), 0
-	} else if w.first > 1024 && w.first > len(w.line)/2 {
-		n := copy(w.line, w.line[w.first:])
-		clear(w.line[n:])
-		w.line, w.first = w.line[:n], 0
+	if w.first == len(w.queue) {
+		w.queue, w.first = recycle(w.queue), 0
+	} else if w.first > 1024 && w.first > len(w.queue)/2 {
+		n := copy(w.queue, w.queue[w.first:])
+		clear(w.queue[n:])
+		w.queue, w.first = w.queue[:n], 0
 	}
 }
 
 // expire removes the queued calls that were made at or before the given time and appends them to out.
 func (w *window) expire(before time.Duration, out []*Call) []*Call {
-	for w.first < len(w.line) {
-		c := w.line[w.first]
-		if !c.settled.Load() {
+	for w.first < len(w.queue) {
+		c := w.queue[w.first]
+		if !c.completed.Load() {
 			if c.Since > before {
 				break
 			}
@@ -117,7 +117,7 @@ func (w *window) expire(before time.Duration, out []*Call) []*Call {
 }
 
 // olderThan returns the calls in flight that were made at or before the given time.
-func (w *window) since(before time.Duration) (out []*Call) {
+func (w *window) olderThan(before time.Duration) (out []*Call) {
 	for c := w.head; c != nil; c = c.next {
 		if c.Since <= before {
 			out = append(out, c)
@@ -132,9 +132,9 @@ func (w *window) drain() (in, waiting []*Call) {
 		in = append(in, c)
 	}
 	for _, c := range in {
-		c.prev, c.next, c.held = nil, nil, false
+		c.prev, c.next, c.inWindow = nil, nil, false
 	}
-	waiting = append(waiting, w.line[w.first:]...)
+	waiting = append(waiting, w.queue[w.first:]...)
 	*w = window{maxCalls: w.maxCalls, maxBytes: w.maxBytes}
 	return in, waiting
 }

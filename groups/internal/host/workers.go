@@ -3,12 +3,12 @@ package host
 import "sync"
 
 // maxIdleWorkers limits the number of idle goroutines in a pool.
-const idleMost = 16
+const maxIdleWorkers = 16
 
 // workerPool runs the loops and appliers of all groups of a node. It keeps a few idle goroutines because their stacks
 // have already grown. The small stack of a new goroutine is copied several times on the way into the engine, which
 // would cost a busy group a fifth of its time. The zero value is ready for use.
-type workers struct {
+type workerPool struct {
 	wg sync.WaitGroup
 
 	mu     sync.Mutex // guards all following fields
@@ -17,7 +17,7 @@ type workers struct {
 }
 
 // run runs the job on an idle or a new goroutine. It does not block.
-func (c *workers) run(job func()) {
+func (c *workerPool) run(job func()) {
 	c.mu.Lock()
 	if last := len(c.idle) - 1; last >= 0 {
 		worker := c.idle[last]
@@ -31,12 +31,12 @@ func (c *workers) run(job func()) {
 }
 
 // work runs jobs until the pool is closed or has enough idle goroutines.
-func (c *workers) work(job func()) {
+func (c *workerPool) work(job func()) {
 	jobs := make(chan func(), 1)
 	for more := true; more; job, more = <-jobs {
 		job()
 		c.mu.Lock()
-		if c.closed || len(c.idle) >= idleMost {
+		if c.closed || len(c.idle) >= maxIdleWorkers {
 			c.mu.Unlock()
 			return
 		}
@@ -46,7 +46,7 @@ func (c *workers) work(job func()) {
 }
 
 // close stops the idle goroutines and, if wait is set, waits for the running jobs. run must not be called afterward.
-func (c *workers) close(wait bool) {
+func (c *workerPool) close(wait bool) {
 	c.mu.Lock()
 	c.closed = true
 	for _, worker := range c.idle {

@@ -7,15 +7,15 @@ import (
 )
 
 // The pool runs every job, keeps a bounded number of idle goroutines, and leaks none after close.
-func TestWorkersDoEveryJob(t *testing.T) {
+func TestWorkerPoolRunsEveryJob(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { // fails if a goroutine leaks
-		var c workers
+		var c workerPool
 		var mu sync.Mutex
 		done := 0
 		for range 10 {
 			gate := make(chan struct{})
-			for range 3 * idleMost {
+			for range 3 * maxIdleWorkers {
 				c.run(func() {
 					<-gate
 					mu.Lock()
@@ -25,11 +25,11 @@ func TestWorkersDoEveryJob(t *testing.T) {
 			}
 			close(gate)
 			synctest.Wait()
-			if idle := len(c.idle); idle != idleMost {
-				t.Fatalf("%d goroutines are idle, want %d", idle, idleMost)
+			if idle := len(c.idle); idle != maxIdleWorkers {
+				t.Fatalf("%d goroutines are idle, want %d", idle, maxIdleWorkers)
 			}
 		}
-		if want := 10 * 3 * idleMost; done != want {
+		if want := 10 * 3 * maxIdleWorkers; done != want {
 			t.Fatalf("%d jobs ran, want %d", done, want)
 		}
 		last := false
@@ -44,7 +44,7 @@ func TestWorkersDoEveryJob(t *testing.T) {
 // A job may start another job, as a loop does when it starts an applier.
 func TestJobStartsAnother(t *testing.T) {
 	t.Parallel()
-	var c workers
+	var c workerPool
 	second := make(chan struct{})
 	c.run(func() { c.run(func() { close(second) }) })
 	<-second

@@ -41,7 +41,7 @@ func (n *Node) ask(r *core.Read) bool {
 	n.w.After(directPatience, func() {
 		if d.read == r {
 			d.read = nil
-			r.Unanswered = true
+			r.DirectTimedOut = true
 			n.do(func() { n.eng.Read(n.clock(), r) })
 		}
 	})

@@ -15,16 +15,16 @@ import (
 const Protocol = "groups-state/1"
 
 // MaxFrameSize limits the body of a frame, in bytes.
-const FrameMost = max(ManifestMost, ChunkMost) + 64
+const MaxFrameSize = max(MaxManifestSize, MaxChunkSize) + 64
 
 // Status is the status code of a response.
-type Reply byte
+type Status byte
 
 const (
-	Here    Reply = iota // the requested data follows
-	NotYet               // a snapshot is still being written; retry soon
-	Unknown              // there is no snapshot with that root
-	Refused              // the requester is not a bonded member
+	StatusOK       Status = iota // the requested data follows
+	StatusNotReady               // a snapshot is still being written; retry soon
+	StatusNotFound               // there is no snapshot with that root
+	StatusRejected               // the requester is not a bonded member
 )
 
 // Request selects the manifest or one chunk.
@@ -34,21 +34,21 @@ type Request struct {
 }
 
 // RequestFrame is a Request on the wire, with the group and the root of the snapshot.
-type Question struct {
+type RequestFrame struct {
 	Group id.ID
 	Root  id.ID
 	Request
 }
 
 // Fields implements [wirefmt.Message].
-func (q *Question) Fields(c *wirefmt.Cursor) {
+func (q *RequestFrame) Fields(c *wirefmt.Cursor) {
 	c.Array(q.Group[:])
 	c.Array(q.Root[:])
-	what := 0
+	part := 0
 	if !q.Manifest {
-		what = q.Chunk + 1
+		part = q.Chunk + 1
 	}
-	if wirefmt.Int(c, &what, math.MaxInt32); !c.Writes() {
-		q.Request = Request{Manifest: what == 0, Chunk: max(what-1, 0)}
+	if wirefmt.Int(c, &part, math.MaxInt32); !c.Writes() {
+		q.Request = Request{Manifest: part == 0, Chunk: max(part-1, 0)}
 	}
 }

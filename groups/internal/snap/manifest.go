@@ -27,8 +27,8 @@ func HashOf(chunk []byte) Hash { return blake3.Sum256(chunk) }
 
 // Size limits in bytes.
 const (
-	ManifestMost = 16 << 20 // enough for about half a million chunks
-	ChunkMost    = 4 << 20
+	MaxManifestSize = 16 << 20 // enough for about half a million chunks
+	MaxChunkSize    = 4 << 20
 )
 
 // ErrManifest reports a malformed manifest.
@@ -42,9 +42,9 @@ func (m *Manifest) Fields(c *wirefmt.Cursor) {
 	if wirefmt.Byte(c, &version); version != manifestVersion {
 		c.Fail("version %d", version)
 	}
-	wirefmt.Int(c, &m.Chunk, ChunkMost)
+	wirefmt.Int(c, &m.Chunk, MaxChunkSize)
 	wirefmt.Int(c, &m.Size, 1<<62)
-	c.Bytes(&m.Engine, ManifestMost)
+	c.Bytes(&m.Engine, MaxManifestSize)
 	if !c.Writes() {
 		n := c.Left() / len(Hash{})
 		if m.Chunk < 1 || int64(n) != (m.Size+int64(m.Chunk)-1)/int64(m.Chunk) {
@@ -66,7 +66,7 @@ func (m *Manifest) Encode() []byte {
 // DecodeManifest decodes the output of Encode. It returns ErrManifest for invalid input.
 func DecodeManifest(b []byte) (*Manifest, error) {
 	m := new(Manifest)
-	if len(b) > ManifestMost || wirefmt.Decode(b, m) != nil {
+	if len(b) > MaxManifestSize || wirefmt.Decode(b, m) != nil {
 		return nil, ErrManifest
 	}
 	return m, nil
@@ -81,7 +81,7 @@ func (m *Manifest) ChunkSize(chunk int) int {
 }
 
 // Chunker splits a stream into chunks, hashes them, and forwards each chunk in a single write.
-type Cutter struct {
+type Chunker struct {
 	to  io.Writer
 	m   Manifest
 	buf []byte // incomplete chunk
@@ -89,16 +89,16 @@ type Cutter struct {
 }
 
 // NewChunker returns a Chunker that writes chunks of the given size to w. engine becomes Manifest.Engine.
-func NewCutter(w io.Writer, chunk int, engine []byte) *Cutter {
-	return &Cutter{to: w, m: Manifest{Chunk: chunk, Engine: engine}}
+func NewChunker(w io.Writer, chunk int, engine []byte) *Chunker {
+	return &Chunker{to: w, m: Manifest{Chunk: chunk, Engine: engine}}
 }
 
 // Write implements io.Writer. After a failed write of a chunk, all further calls fail.
-func (c *Cutter) Write(p []byte) (int, error) {
+func (c *Chunker) Write(p []byte) (int, error) {
 	n := 0
 	for n < len(p) && c.err == nil {
 		if len(c.buf) == 0 && len(p)-n >= c.m.Chunk {
-			c.seal(p[n : n+c.m.Chunk])
+			c.emit(p[n : n+c.m.Chunk])
 			n += c.m.Chunk
 			continue
 		}
@@ -109,23 +109,23 @@ func (c *Cutter) Write(p []byte) (int, error) {
 		c.buf = append(c.buf, part...)
 		n += len(part)
 		if len(c.buf) == c.m.Chunk {
-			c.seal(c.buf)
+			c.emit(c.buf)
 			c.buf = c.buf[:0]
 		}
 	}
 	return n, c.err
 }
 
-func (c *Cutter) seal(chunk []byte) {
+func (c *Chunker) emit(chunk []byte) {
 	c.m.Hashes = append(c.m.Hashes, HashOf(chunk))
 	c.m.Size += int64(len(chunk))
 	_, c.err = c.to.Write(chunk)
 }
 
 // Manifest flushes the last chunk and returns the manifest of all data that was written.
-func (c *Cutter) Manifest() (*Manifest, error) {
+func (c *Chunker) Manifest() (*Manifest, error) {
 	if len(c.buf) > 0 && c.err == nil {
-		c.seal(c.buf)
+		c.emit(c.buf)
 		c.buf = c.buf[:0]
 	}
 	return &c.m, c.err

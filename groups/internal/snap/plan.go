@@ -24,22 +24,22 @@ type Plan struct {
 	manifest *Manifest
 	raw      []byte
 
-	taken   int            // number of chunks returned by NextChunk
-	next    int            // first chunk that was never requested
-	again   []int          // chunks to request again, in order
-	arrived map[int][]byte // received chunks that NextChunk has not returned yet
-	done    int64          // bytes received
+	delivered int            // number of chunks returned by NextChunk
+	next      int            // first chunk that was never requested
+	retry     []int          // chunks to request again, in order
+	arrived   map[int][]byte // received chunks that NextChunk has not returned yet
+	done      int64          // bytes received
 
-	progress time.Duration // time at which data last arrived
-	failed   error
+	lastProgress time.Duration // time at which data last arrived
+	failed       error
 }
 
 // Limits configures a Plan. Zero fields select the defaults.
 type Limits struct {
-	Window   int           // limit on chunks that are in flight or buffered; default 32
-	Answer   time.Duration // timeout for one request; default 10 s
-	Pause    time.Duration // initial backoff, which doubles up to 16 times this value; default 500 ms
-	Patience time.Duration // time without data after which the fetch fails; default 30 s
+	Window         int           // limit on chunks that are in flight or buffered; default 32
+	RequestTimeout time.Duration // timeout for one request; default 10 s
+	Backoff        time.Duration // initial backoff, which doubles up to 16 times this value; default 500 ms
+	StallTimeout   time.Duration // time without data after which the fetch fails; default 30 s
 
 	Describe func(id.PeerID) string // formats a source for errors; default id.PeerID.Short
 }
@@ -56,48 +56,48 @@ func (l Limits) withDefaults() Limits {
 	if l.Window == 0 {
 		l.Window = 32
 	}
-	set(&l.Answer, 10*time.Second)
-	set(&l.Pause, 500*time.Millisecond)
-	set(&l.Patience, 30*time.Second)
+	set(&l.RequestTimeout, 10*time.Second)
+	set(&l.Backoff, 500*time.Millisecond)
+	set(&l.StallTimeout, 30*time.Second)
 	return l
 }
 
 // source is a member that can serve the snapshot.
 type source struct {
-	peer   id.PeerID
-	leader bool
-	here   bool // whether the member is reachable
-	banned bool
-	asked  *Request // request in flight, or nil
-	since  time.Duration
-	pause  time.Duration
-	until  time.Duration // end of the backoff
-	why    string        // description of the last failure
+	peer        id.PeerID
+	leader      bool
+	reachable   bool // whether the member is reachable
+	banned      bool
+	inFlight    *Request // request in flight, or nil
+	since       time.Duration
+	backoff     time.Duration
+	retryAt     time.Duration // end of the backoff
+	lastFailure string        // description of the last failure
 }
 
 // Assignment tells the driver to send a request to a peer. The driver reports the result with OnResponse or Fail.
-type Ask struct {
+type Assignment struct {
 	Peer id.PeerID
 	Request
 }
 
 // NewPlan returns the plan for a fetch that starts now. Use SetSources to add sources.
 func NewPlan(now time.Duration, root id.ID, limits Limits) *Plan {
-	return &Plan{root: root, limits: limits.withDefaults(), arrived: make(map[int][]byte), progress: now}
+	return &Plan{root: root, limits: limits.withDefaults(), arrived: make(map[int][]byte), lastProgress: now}
 }
 
 // SetSources sets the reachable sources and the leader. A source that disappears is used again when it returns.
 func (p *Plan) SetSources(peers []id.PeerID, leader id.PeerID) {
 	for _, s := range p.sources {
-		s.here, s.leader = false, s.peer == leader
+		s.reachable, s.leader = false, s.peer == leader
 	}
-	for _, who := range peers {
-		s := p.source(who)
+	for _, peerID := range peers {
+		s := p.source(peerID)
 		if s == nil {
-			s = &source{peer: who, leader: who == leader}
+			s = &source{peer: peerID, leader: peerID == leader}
 			p.sources = append(p.sources, s)
 		}
-		s.here = true
+		s.reachable = true
 	}
 	slices.SortFunc(p.sources, func(a, b *source) int {
 		if a.leader != b.leader {
@@ -110,9 +110,9 @@ func (p *Plan) SetSources(peers []id.PeerID, leader id.PeerID) {
 	})
 }
 
-func (p *Plan) source(who id.PeerID) *source {
+func (p *Plan) source(peerID id.PeerID) *source {
 	for _, s := range p.sources {
-		if s.peer == who {
+		if s.peer == peerID {
 			return s
 		}
 	}
@@ -120,24 +120,24 @@ func (p *Plan) source(who id.PeerID) *source {
 }
 
 // Next returns the requests to send now. The driver calls it after each change, and periodically.
-func (p *Plan) Next(now time.Duration) []Ask {
+func (p *Plan) Next(now time.Duration) []Assignment {
 	if p.failed != nil || p.Complete() {
 		return nil
 	}
 	for _, s := range p.sources {
-		if s.asked != nil && now-s.since >= p.limits.Answer {
-			p.lose(s, now, "timed out")
+		if s.inFlight != nil && now-s.since >= p.limits.RequestTimeout {
+			p.backOff(s, now, "timed out")
 		}
 	}
-	if now-p.progress >= p.limits.Patience {
-		p.failed = fmt.Errorf("snap: nothing arrived for %v%s", p.limits.Patience, p.reasons())
+	if now-p.lastProgress >= p.limits.StallTimeout {
+		p.failed = fmt.Errorf("snap: nothing arrived for %v%s", p.limits.StallTimeout, p.describeFailures())
 		return nil
 	}
 	if len(p.sources) > 0 && !slices.ContainsFunc(p.sources, func(s *source) bool { return !s.banned }) {
-		p.failed = fmt.Errorf("snap: no usable source is left%s", p.reasons())
+		p.failed = fmt.Errorf("snap: no usable source is left%s", p.describeFailures())
 		return nil
 	}
-	var asks []Ask
+	var assignments []Assignment
 	others := 0 // usable sources other than the leader
 	for _, s := range p.sources {
 		if !s.leader && s.usable(now) {
@@ -145,37 +145,37 @@ func (p *Plan) Next(now time.Duration) []Ask {
 		}
 	}
 	for _, s := range p.sources {
-		if !s.usable(now) || s.asked != nil || s.leader && others >= 2 {
+		if !s.usable(now) || s.inFlight != nil || s.leader && others >= 2 {
 			continue
 		}
-		want, ok := p.want()
+		want, ok := p.nextRequest()
 		if !ok {
 			break
 		}
-		s.asked, s.since = &want, now
-		asks = append(asks, Ask{s.peer, want})
+		s.inFlight, s.since = &want, now
+		assignments = append(assignments, Assignment{s.peer, want})
 	}
-	return asks
+	return assignments
 }
 
-func (s *source) usable(now time.Duration) bool { return s.here && !s.banned && now >= s.until }
+func (s *source) usable(now time.Duration) bool { return s.reachable && !s.banned && now >= s.retryAt }
 
 // nextRequest selects and reserves the next request. It returns false if there is none.
-func (p *Plan) want() (Request, bool) {
+func (p *Plan) nextRequest() (Request, bool) {
 	if p.manifest == nil {
 		for _, s := range p.sources {
-			if s.asked != nil {
+			if s.inFlight != nil {
 				return Request{}, false // the manifest is already requested
 			}
 		}
 		return Request{Manifest: true}, true
 	}
-	if len(p.again) > 0 {
-		c := p.again[0]
-		p.again = p.again[1:]
+	if len(p.retry) > 0 {
+		c := p.retry[0]
+		p.retry = p.retry[1:]
 		return Request{Chunk: c}, true
 	}
-	if p.next < len(p.manifest.Hashes) && p.next < p.taken+p.limits.Window {
+	if p.next < len(p.manifest.Hashes) && p.next < p.delivered+p.limits.Window {
 		p.next++
 		return Request{Chunk: p.next - 1}, true
 	}
@@ -183,22 +183,22 @@ func (p *Plan) want() (Request, bool) {
 }
 
 // OnResponse handles a peer's response. The plan takes ownership of bytes.
-func (p *Plan) Answer(now time.Duration, who id.PeerID, r Request, reply Reply, bytes []byte) {
-	s := p.source(who)
-	if s == nil || s.asked == nil || *s.asked != r {
+func (p *Plan) OnResponse(now time.Duration, peerID id.PeerID, r Request, status Status, bytes []byte) {
+	s := p.source(peerID)
+	if s == nil || s.inFlight == nil || *s.inFlight != r {
 		return // the request has timed out and was reassigned
 	}
-	switch reply {
-	case Here:
-	case NotYet:
-		p.lose(s, now, "is still writing the snapshot")
-		s.pause, s.until = 0, now+p.limits.Pause/4
+	switch status {
+	case StatusOK:
+	case StatusNotReady:
+		p.backOff(s, now, "is still writing the snapshot")
+		s.backoff, s.retryAt = 0, now+p.limits.Backoff/4
 		return
-	case Unknown:
-		p.lose(s, now, "does not have the state")
+	case StatusNotFound:
+		p.backOff(s, now, "does not have the state")
 		return
 	default:
-		p.lose(s, now, "rejected the request")
+		p.backOff(s, now, "rejected the request")
 		return
 	}
 	if r.Manifest {
@@ -216,46 +216,46 @@ func (p *Plan) Answer(now time.Duration, who id.PeerID, r Request, reply Reply, 
 		p.arrived[r.Chunk] = bytes
 		p.done += int64(len(bytes))
 	}
-	s.asked, s.pause, s.until, s.why = nil, 0, 0, ""
-	p.progress = now
+	s.inFlight, s.backoff, s.retryAt, s.lastFailure = nil, 0, 0, ""
+	p.lastProgress = now
 }
 
 // Fail reports that a request failed because of a connection error.
-func (p *Plan) Fail(now time.Duration, who id.PeerID, r Request, why string) {
-	if s := p.source(who); s != nil && s.asked != nil && *s.asked == r {
-		p.lose(s, now, why)
+func (p *Plan) Fail(now time.Duration, peerID id.PeerID, r Request, why string) {
+	if s := p.source(peerID); s != nil && s.inFlight != nil && *s.inFlight == r {
+		p.backOff(s, now, why)
 	}
 }
 
 // backOff releases the source's request for reassignment and starts the source's backoff.
-func (p *Plan) lose(s *source, now time.Duration, why string) {
-	if r := s.asked; r != nil && !r.Manifest {
-		at, _ := slices.BinarySearch(p.again, r.Chunk)
-		p.again = slices.Insert(p.again, at, r.Chunk)
+func (p *Plan) backOff(s *source, now time.Duration, why string) {
+	if r := s.inFlight; r != nil && !r.Manifest {
+		at, _ := slices.BinarySearch(p.retry, r.Chunk)
+		p.retry = slices.Insert(p.retry, at, r.Chunk)
 	}
-	s.asked = nil
-	s.pause = min(max(2*s.pause, p.limits.Pause), 16*p.limits.Pause)
-	s.until = now + s.pause
-	s.why = why
+	s.inFlight = nil
+	s.backoff = min(max(2*s.backoff, p.limits.Backoff), 16*p.limits.Backoff)
+	s.retryAt = now + s.backoff
+	s.lastFailure = why
 }
 
 func (p *Plan) ban(s *source, now time.Duration, why string) {
-	p.lose(s, now, why)
+	p.backOff(s, now, why)
 	s.banned = true
 }
 
 // NextChunk returns the next chunk in order, or nil if it has not arrived yet.
-func (p *Plan) Take() []byte {
-	c := p.arrived[p.taken]
+func (p *Plan) NextChunk() []byte {
+	c := p.arrived[p.delivered]
 	if c != nil {
-		delete(p.arrived, p.taken)
-		p.taken++
+		delete(p.arrived, p.delivered)
+		p.delivered++
 	}
 	return c
 }
 
 // Complete reports whether NextChunk has returned all chunks.
-func (p *Plan) Complete() bool { return p.manifest != nil && p.taken == len(p.manifest.Hashes) }
+func (p *Plan) Complete() bool { return p.manifest != nil && p.delivered == len(p.manifest.Hashes) }
 
 // Manifest returns the decoded and the encoded manifest, or nil if it has not arrived yet.
 func (p *Plan) Manifest() (*Manifest, []byte) { return p.manifest, p.raw }
@@ -272,12 +272,12 @@ func (p *Plan) Progress() (done, total int64) {
 func (p *Plan) Err() error { return p.failed }
 
 // describeFailures describes the last failure of each source.
-func (p *Plan) reasons() string {
+func (p *Plan) describeFailures() string {
 	text := ""
 	for _, s := range p.sources {
-		why := s.why
+		why := s.lastFailure
 		switch {
-		case !s.here:
+		case !s.reachable:
 			why = "is unreachable"
 		case why == "":
 			continue

@@ -18,29 +18,29 @@ const second = time.Second
 func peer(n byte) id.PeerID { return id.PeerID{n} }
 
 // testSnapshot is a snapshot to fetch.
-type state struct {
+type testSnapshot struct {
 	data []byte
 	m    *Manifest
 	raw  []byte
 }
 
-func newState(t testing.TB, size, chunk int) *state {
-	data := noise(size)
-	m, _ := cutUp(t, data, chunk, size+1)
-	return &state{data, m, m.Encode()}
+func newTestSnapshot(t testing.TB, size, chunk int) *testSnapshot {
+	data := randomBytes(size)
+	m, _ := chunkData(t, data, chunk, size+1)
+	return &testSnapshot{data, m, m.Encode()}
 }
 
-func (s *state) root() id.ID { return RootOf(s.raw) }
+func (s *testSnapshot) root() id.ID { return RootOf(s.raw) }
 
 // response returns the response of an honest source.
-func (s *state) answer(r Request) []byte {
+func (s *testSnapshot) response(r Request) []byte {
 	if r.Manifest {
 		return bytes.Clone(s.raw)
 	}
 	return bytes.Clone(s.data[r.Chunk*s.m.Chunk:][:s.m.ChunkSize(r.Chunk)])
 }
 
-func (s *state) plan(sources int, leader byte) *Plan {
+func (s *testSnapshot) plan(sources int, leader byte) *Plan {
 	p := NewPlan(0, s.root(), Limits{Window: 4})
 	var peers []id.PeerID
 	for i := range sources {
@@ -51,15 +51,15 @@ func (s *state) plan(sources int, leader byte) *Plan {
 }
 
 // serve responds honestly to the assignments.
-func (s *state) give(p *Plan, now time.Duration, asks ...Ask) {
-	for _, a := range asks {
-		p.Answer(now, a.Peer, a.Request, Here, s.answer(a.Request))
+func (s *testSnapshot) serve(p *Plan, now time.Duration, assignments ...Assignment) {
+	for _, a := range assignments {
+		p.OnResponse(now, a.Peer, a.Request, StatusOK, s.response(a.Request))
 	}
 }
 
-func asked(asks []Ask) string {
+func formatAssignments(assignments []Assignment) string {
 	var out []string
-	for _, a := range asks {
+	for _, a := range assignments {
 		what := fmt.Sprint(a.Chunk)
 		if a.Manifest {
 			what = "m"
@@ -70,10 +70,10 @@ func asked(asks []Ask) string {
 	return strings.Join(out, " ")
 }
 
-func wantAsks(t *testing.T, what string, got []Ask, want string) []Ask {
+func wantAssignments(t *testing.T, what string, got []Assignment, want string) []Assignment {
 	t.Helper()
-	if asked(got) != want {
-		t.Fatalf("%s: assignments %q, want %q", what, asked(got), want)
+	if formatAssignments(got) != want {
+		t.Fatalf("%s: assignments %q, want %q", what, formatAssignments(got), want)
 	}
 	return got
 }
@@ -81,124 +81,124 @@ func wantAsks(t *testing.T, what string, got []Ask, want string) []Ask {
 // Chunks are requested in order from all sources except the leader, one at a time per source and within the window.
 func TestPlanSharesTheWork(t *testing.T) {
 	t.Parallel()
-	s := newState(t, 1000, 100)
+	s := newTestSnapshot(t, 1000, 100)
 	p := s.plan(3, 1)
-	s.give(p, 0, wantAsks(t, "first", p.Next(0), "2:m")...)
-	asks := wantAsks(t, "chunks", p.Next(0), "2:0 3:1")
-	wantAsks(t, "while both are busy", p.Next(0), "")
-	s.give(p, 0, asks[1])
-	s.give(p, 0, wantAsks(t, "the faster source continues", p.Next(0), "3:2")...)
-	if p.Take() != nil {
+	s.serve(p, 0, wantAssignments(t, "first", p.Next(0), "2:m")...)
+	assignments := wantAssignments(t, "chunks", p.Next(0), "2:0 3:1")
+	wantAssignments(t, "while both are busy", p.Next(0), "")
+	s.serve(p, 0, assignments[1])
+	s.serve(p, 0, wantAssignments(t, "the faster source continues", p.Next(0), "3:2")...)
+	if p.NextChunk() != nil {
 		t.Fatal("a chunk was returned out of order")
 	}
-	s.give(p, 0, wantAsks(t, "to the end of the window", p.Next(0), "3:3")...)
-	wantAsks(t, "beyond the window", p.Next(0), "")
-	s.give(p, 0, asks[0])
-	wantAsks(t, "the window is full", p.Next(0), "")
-	if got := p.Take(); !bytes.Equal(got, s.data[:100]) {
+	s.serve(p, 0, wantAssignments(t, "to the end of the window", p.Next(0), "3:3")...)
+	wantAssignments(t, "beyond the window", p.Next(0), "")
+	s.serve(p, 0, assignments[0])
+	wantAssignments(t, "the window is full", p.Next(0), "")
+	if got := p.NextChunk(); !bytes.Equal(got, s.data[:100]) {
 		t.Fatal("the first chunk has the wrong content")
 	}
-	wantAsks(t, "after a chunk was taken", p.Next(0), "2:4")
+	wantAssignments(t, "after a chunk was taken", p.Next(0), "2:4")
 }
 
 // The leader serves chunks if there are fewer than two other sources.
-func TestPlanAsksTheLeaderLast(t *testing.T) {
+func TestPlanUsesLeaderLast(t *testing.T) {
 	t.Parallel()
-	s := newState(t, 1000, 100)
+	s := newTestSnapshot(t, 1000, 100)
 	p := s.plan(2, 1)
-	s.give(p, 0, wantAsks(t, "first", p.Next(0), "2:m")...)
-	wantAsks(t, "both", p.Next(0), "1:1 2:0")
+	s.serve(p, 0, wantAssignments(t, "first", p.Next(0), "2:m")...)
+	wantAssignments(t, "both", p.Next(0), "1:1 2:0")
 
 	p = s.plan(1, 1)
-	s.give(p, 0, wantAsks(t, "first", p.Next(0), "1:m")...)
-	wantAsks(t, "the leader alone", p.Next(0), "1:0")
+	s.serve(p, 0, wantAssignments(t, "first", p.Next(0), "1:m")...)
+	wantAssignments(t, "the leader alone", p.Next(0), "1:0")
 
 	p = s.plan(3, 1)
-	s.give(p, 0, p.Next(0)...)
-	asks := wantAsks(t, "not the leader", p.Next(0), "2:0 3:1")
-	p.Answer(0, asks[0].Peer, asks[0].Request, Unknown, nil)
-	wantAsks(t, "the leader takes over", p.Next(0), "1:0")
+	s.serve(p, 0, p.Next(0)...)
+	assignments := wantAssignments(t, "not the leader", p.Next(0), "2:0 3:1")
+	p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusNotFound, nil)
+	wantAssignments(t, "the leader takes over", p.Next(0), "1:0")
 }
 
 // Each kind of failure leads to a backoff or a ban, and the request is reassigned to another source.
 //
 // defects: 38
-func TestPlanCopesWithSources(t *testing.T) {
+func TestPlanHandlesSourceFailures(t *testing.T) {
 	t.Parallel()
-	s := newState(t, 1000, 100)
-	begin := func() (*Plan, []Ask) {
+	s := newTestSnapshot(t, 1000, 100)
+	begin := func() (*Plan, []Assignment) {
 		p := s.plan(2, 9)
-		s.give(p, 0, p.Next(0)...)
-		return p, wantAsks(t, "chunks", p.Next(0), "1:0 2:1")
+		s.serve(p, 0, p.Next(0)...)
+		return p, wantAssignments(t, "chunks", p.Next(0), "1:0 2:1")
 	}
 	t.Run("silent", func(t *testing.T) {
-		p, asks := begin()
-		s.give(p, 0, asks[1])
-		s.give(p, 0, wantAsks(t, "the other", p.Next(0), "2:2")...)
-		s.give(p, 0, wantAsks(t, "the other", p.Next(0), "2:3")...)
-		wantAsks(t, "waits", p.Next(9*second), "")
-		wantAsks(t, "reassigned", p.Next(10*second), "2:0")
-		s.give(p, 10*second, asks[0]) // too late
-		if p.Take() != nil {
+		p, assignments := begin()
+		s.serve(p, 0, assignments[1])
+		s.serve(p, 0, wantAssignments(t, "the other", p.Next(0), "2:2")...)
+		s.serve(p, 0, wantAssignments(t, "the other", p.Next(0), "2:3")...)
+		wantAssignments(t, "waits", p.Next(9*second), "")
+		wantAssignments(t, "reassigned", p.Next(10*second), "2:0")
+		s.serve(p, 10*second, assignments[0]) // too late
+		if p.NextChunk() != nil {
 			t.Fatal("a response was accepted after its timeout")
 		}
-		s.give(p, 10*second, Ask{peer(2), Request{Chunk: 0}})
+		s.serve(p, 10*second, Assignment{peer(2), Request{Chunk: 0}})
 		for range 4 {
-			p.Take()
+			p.NextChunk()
 		}
-		wantAsks(t, "retried later", p.Next(12*second), "1:4 2:5")
+		wantAssignments(t, "retried later", p.Next(12*second), "1:4 2:5")
 	})
 	t.Run("unknown", func(t *testing.T) {
-		p, asks := begin()
-		p.Answer(0, asks[0].Peer, asks[0].Request, Unknown, nil)
-		s.give(p, 0, asks[1])
-		s.give(p, 0, wantAsks(t, "elsewhere", p.Next(0), "2:0")...)
-		wantAsks(t, "during the backoff", p.Next(second/4), "2:2")
-		wantAsks(t, "again", p.Next(second), "1:3")
+		p, assignments := begin()
+		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusNotFound, nil)
+		s.serve(p, 0, assignments[1])
+		s.serve(p, 0, wantAssignments(t, "elsewhere", p.Next(0), "2:0")...)
+		wantAssignments(t, "during the backoff", p.Next(second/4), "2:2")
+		wantAssignments(t, "again", p.Next(second), "1:3")
 	})
 	t.Run("not yet", func(t *testing.T) {
-		p, asks := begin()
-		p.Answer(0, asks[0].Peer, asks[0].Request, NotYet, nil)
-		wantAsks(t, "no source is free", p.Next(0), "")
-		wantAsks(t, "soon", p.Next(second/4), "1:0")
+		p, assignments := begin()
+		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusNotReady, nil)
+		wantAssignments(t, "no source is free", p.Next(0), "")
+		wantAssignments(t, "soon", p.Next(second/4), "1:0")
 	})
 	t.Run("wrong", func(t *testing.T) {
-		p, asks := begin()
-		bad := s.answer(asks[0].Request)
+		p, assignments := begin()
+		bad := s.response(assignments[0].Request)
 		bad[5] ^= 1
-		p.Answer(0, asks[0].Peer, asks[0].Request, Here, bad)
-		s.give(p, 0, asks[1])
-		s.give(p, 0, wantAsks(t, "elsewhere", p.Next(0), "2:0")...)
-		wantAsks(t, "never again", p.Next(25*second), "2:2")
+		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusOK, bad)
+		s.serve(p, 0, assignments[1])
+		s.serve(p, 0, wantAssignments(t, "elsewhere", p.Next(0), "2:0")...)
+		wantAssignments(t, "never again", p.Next(25*second), "2:2")
 	})
 	t.Run("short", func(t *testing.T) {
-		p, asks := begin()
-		p.Answer(0, asks[0].Peer, asks[0].Request, Here, s.answer(asks[0].Request)[:99])
-		s.give(p, 0, asks[1])
-		wantAsks(t, "elsewhere", p.Next(0), "2:0")
+		p, assignments := begin()
+		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusOK, s.response(assignments[0].Request)[:99])
+		s.serve(p, 0, assignments[1])
+		wantAssignments(t, "elsewhere", p.Next(0), "2:0")
 	})
 	t.Run("disconnects and returns", func(t *testing.T) {
-		p, asks := begin()
+		p, assignments := begin()
 		p.SetSources([]id.PeerID{peer(2)}, peer(9))
-		p.Fail(0, asks[0].Peer, asks[0].Request, "the stream broke")
-		s.give(p, 0, asks[1])
-		s.give(p, 0, wantAsks(t, "elsewhere", p.Next(2*second), "2:0")...)
+		p.Fail(0, assignments[0].Peer, assignments[0].Request, "the stream broke")
+		s.serve(p, 0, assignments[1])
+		s.serve(p, 0, wantAssignments(t, "elsewhere", p.Next(2*second), "2:0")...)
 		p.SetSources([]id.PeerID{peer(1), peer(2)}, peer(9))
-		wantAsks(t, "both again", p.Next(2*second), "1:2 2:3")
+		wantAssignments(t, "both again", p.Next(2*second), "1:2 2:3")
 	})
 	t.Run("wrong manifest", func(t *testing.T) {
 		p := s.plan(2, 9)
-		other := newState(t, 1000, 50)
-		a := wantAsks(t, "first", p.Next(0), "1:m")[0]
-		p.Answer(0, a.Peer, a.Request, Here, other.raw)
-		s.give(p, 0, wantAsks(t, "the other", p.Next(0), "2:m")...)
-		wantAsks(t, "without the first", p.Next(0), "2:0")
+		other := newTestSnapshot(t, 1000, 50)
+		a := wantAssignments(t, "first", p.Next(0), "1:m")[0]
+		p.OnResponse(0, a.Peer, a.Request, StatusOK, other.raw)
+		s.serve(p, 0, wantAssignments(t, "the other", p.Next(0), "2:m")...)
+		wantAssignments(t, "without the first", p.Next(0), "2:0")
 	})
 	t.Run("unsolicited", func(t *testing.T) {
 		p, _ := begin()
-		p.Answer(0, peer(1), Request{Chunk: 7}, Here, s.answer(Request{Chunk: 7}))
-		p.Answer(0, peer(7), Request{Chunk: 0}, Here, s.answer(Request{Chunk: 0}))
-		p.Answer(0, peer(2), Request{Manifest: true}, Here, s.raw)
+		p.OnResponse(0, peer(1), Request{Chunk: 7}, StatusOK, s.response(Request{Chunk: 7}))
+		p.OnResponse(0, peer(7), Request{Chunk: 0}, StatusOK, s.response(Request{Chunk: 0}))
+		p.OnResponse(0, peer(2), Request{Manifest: true}, StatusOK, s.raw)
 		p.Fail(0, peer(7), Request{Chunk: 0}, "unknown source")
 		if done, _ := p.Progress(); done != 0 {
 			t.Fatalf("accepted %d bytes that were not requested", done)
@@ -207,14 +207,14 @@ func TestPlanCopesWithSources(t *testing.T) {
 }
 
 // A fetch fails after StallTimeout and not earlier, and the error names the failure of each source.
-func TestPlanGivesUp(t *testing.T) {
+func TestPlanTimesOut(t *testing.T) {
 	t.Parallel()
-	s := newState(t, 1000, 100)
+	s := newTestSnapshot(t, 1000, 100)
 	p := s.plan(2, 1)
 	for now := time.Duration(0); p.Err() == nil; now += second / 10 {
 		for _, a := range p.Next(now) {
 			if a.Peer == peer(1) {
-				p.Answer(now, a.Peer, a.Request, Refused, nil)
+				p.OnResponse(now, a.Peer, a.Request, StatusRejected, nil)
 			}
 		}
 		if now < 30*second && p.Err() != nil {
@@ -229,24 +229,24 @@ func TestPlanGivesUp(t *testing.T) {
 			t.Errorf("%q does not contain %q", p.Err(), part)
 		}
 	}
-	if asks := p.Next(32 * second); asks != nil {
-		t.Error("assignments after the failure:", asks)
+	if assignments := p.Next(32 * second); assignments != nil {
+		t.Error("assignments after the failure:", assignments)
 	}
 
 	p = s.plan(1, 1)
 	a := p.Next(0)[0]
-	p.Answer(0, a.Peer, a.Request, Here, []byte("nonsense"))
+	p.OnResponse(0, a.Peer, a.Request, StatusOK, []byte("nonsense"))
 	if p.Next(0); p.Err() == nil {
 		t.Error("the fetch continues although all sources sent wrong data")
 	}
 }
 
-func TestPlanOfNothing(t *testing.T) {
+func TestPlanForEmptySnapshot(t *testing.T) {
 	t.Parallel()
-	s := newState(t, 0, 100)
+	s := newTestSnapshot(t, 0, 100)
 	p := s.plan(1, 1)
-	s.give(p, 0, p.Next(0)...)
-	if !p.Complete() || p.Take() != nil || p.Next(0) != nil {
+	s.serve(p, 0, p.Next(0)...)
+	if !p.Complete() || p.NextChunk() != nil || p.Next(0) != nil {
 		t.Error("an empty state is not complete")
 	}
 }
@@ -260,12 +260,12 @@ func TestPlanProperties(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		chunk := rapid.IntRange(1, 50).Draw(t, "chunk")
-		data := noise(rapid.IntRange(0, 2000).Draw(t, "size"))
+		data := randomBytes(rapid.IntRange(0, 2000).Draw(t, "size"))
 		var out bytes.Buffer
-		c := NewCutter(&out, chunk, nil)
+		c := NewChunker(&out, chunk, nil)
 		c.Write(data)
 		m, _ := c.Manifest()
-		s := &state{data, m, m.Encode()}
+		s := &testSnapshot{data, m, m.Encode()}
 		window := rapid.IntRange(1, 40).Draw(t, "window")
 		n := rapid.IntRange(1, 5).Draw(t, "sources")
 		leader := peer(byte(rapid.IntRange(1, n).Draw(t, "leader")))
@@ -303,7 +303,7 @@ func TestPlanProperties(t *testing.T) {
 				t.Fatalf("%d chunks in memory", len(p.arrived))
 			}
 			if rapid.Bool().Draw(t, "take") {
-				for c := p.Take(); c != nil; c = p.Take() {
+				for c := p.NextChunk(); c != nil; c = p.NextChunk() {
 					got = append(got, c...)
 				}
 			}
@@ -312,7 +312,7 @@ func TestPlanProperties(t *testing.T) {
 			if i == 1 {
 				if is {
 					delete(busy, peer(1))
-					s.give(p, now, Ask{peer(1), r})
+					s.serve(p, now, Assignment{peer(1), r})
 				}
 				continue
 			}
@@ -327,18 +327,18 @@ func TestPlanProperties(t *testing.T) {
 			case 1:
 				if is {
 					delete(busy, peer(byte(i)))
-					p.Answer(now, peer(byte(i)), r, Reply(rapid.IntRange(1, 3).Draw(t, "reply")), nil)
+					p.OnResponse(now, peer(byte(i)), r, Status(rapid.IntRange(1, 3).Draw(t, "reply")), nil)
 				}
 			case 2:
 				if is && rapid.IntRange(0, 9).Draw(t, "lie") == 0 {
 					delete(busy, peer(byte(i)))
-					p.Answer(now, peer(byte(i)), r, Here, append(s.answer(r), 1))
+					p.OnResponse(now, peer(byte(i)), r, StatusOK, append(s.response(r), 1))
 				}
 			case 3: // no response
 			default:
 				if is {
 					delete(busy, peer(byte(i)))
-					s.give(p, now, Ask{peer(byte(i)), r})
+					s.serve(p, now, Assignment{peer(byte(i)), r})
 				}
 			}
 		}

@@ -20,12 +20,12 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // chunkData writes data to a Chunker, cycling through the given write sizes, and returns the manifest and the output.
-func cutUp(t testing.TB, data []byte, chunk int, pieces ...int) (*Manifest, []byte) {
+func chunkData(t testing.TB, data []byte, chunk int, writeSizes ...int) (*Manifest, []byte) {
 	t.Helper()
 	var out bytes.Buffer
-	c := NewCutter(&out, chunk, []byte("engine"))
+	c := NewChunker(&out, chunk, []byte("engine"))
 	for i := 0; len(data) > 0; i++ {
-		n := min(pieces[i%len(pieces)], len(data))
+		n := min(writeSizes[i%len(writeSizes)], len(data))
 		if k, err := c.Write(data[:n]); k != n || err != nil {
 			t.Fatal(k, err)
 		}
@@ -38,7 +38,7 @@ func cutUp(t testing.TB, data []byte, chunk int, pieces ...int) (*Manifest, []by
 	return m, out.Bytes()
 }
 
-func noise(n int) []byte {
+func randomBytes(n int) []byte {
 	rng := rand.New(rand.NewPCG(uint64(n), 7))
 	b := make([]byte, n)
 	for i := range b {
@@ -50,11 +50,11 @@ func noise(n int) []byte {
 // The root does not depend on the sizes of the state machine's writes.
 //
 // defects: 39
-func TestCutterIgnoresHowItIsWritten(t *testing.T) {
+func TestChunkerIgnoresWriteSizes(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 1, 99, 100, 101, 1000, 12345} {
-		data := noise(size)
-		whole, out := cutUp(t, data, 100, 1<<20)
+		data := randomBytes(size)
+		whole, out := chunkData(t, data, 100, 1<<20)
 		if !bytes.Equal(out, data) {
 			t.Fatalf("%d bytes: the output differs from the input", size)
 		}
@@ -66,9 +66,9 @@ func TestCutterIgnoresHowItIsWritten(t *testing.T) {
 				t.Fatalf("%d bytes: hash of chunk %d", size, i)
 			}
 		}
-		for _, pieces := range [][]int{{1}, {7}, {99, 102}, {100}, {250, 3}} {
-			if m, out := cutUp(t, data, 100, pieces...); RootOf(m.Encode()) != RootOf(whole.Encode()) || !bytes.Equal(out, data) {
-				t.Fatalf("%d bytes in writes of %v have a different root", size, pieces)
+		for _, writeSizes := range [][]int{{1}, {7}, {99, 102}, {100}, {250, 3}} {
+			if m, out := chunkData(t, data, 100, writeSizes...); RootOf(m.Encode()) != RootOf(whole.Encode()) || !bytes.Equal(out, data) {
+				t.Fatalf("%d bytes in writes of %v have a different root", size, writeSizes)
 			}
 		}
 	}
@@ -85,20 +85,20 @@ func (w *brokenWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestCutterFails(t *testing.T) {
+func TestChunkerReportsWriteErrors(t *testing.T) {
 	t.Parallel()
-	c := NewCutter(&brokenWriter{250}, 100, nil)
-	if _, err := c.Write(noise(1000)); !errors.Is(err, errBroken) {
+	c := NewChunker(&brokenWriter{250}, 100, nil)
+	if _, err := c.Write(randomBytes(1000)); !errors.Is(err, errBroken) {
 		t.Fatal(err)
 	}
-	if _, err := c.Write(noise(1)); !errors.Is(err, errBroken) {
+	if _, err := c.Write(randomBytes(1)); !errors.Is(err, errBroken) {
 		t.Fatal("Write succeeded after a failure:", err)
 	}
 	if _, err := c.Manifest(); !errors.Is(err, errBroken) {
 		t.Fatal(err)
 	}
-	late := NewCutter(&brokenWriter{50}, 100, nil)
-	late.Write(noise(60))
+	late := NewChunker(&brokenWriter{50}, 100, nil)
+	late.Write(randomBytes(60))
 	if _, err := late.Manifest(); !errors.Is(err, errBroken) {
 		t.Fatal("the last chunk was lost:", err)
 	}
@@ -106,7 +106,7 @@ func TestCutterFails(t *testing.T) {
 
 func TestManifestEncoding(t *testing.T) {
 	t.Parallel()
-	m, _ := cutUp(t, noise(1234), 100, 10)
+	m, _ := chunkData(t, randomBytes(1234), 100, 10)
 	raw := m.Encode()
 	got, err := DecodeManifest(raw)
 	if err != nil || got.Chunk != 100 || got.Size != 1234 || string(got.Engine) != "engine" || !slices.Equal(got.Hashes, m.Hashes) {
@@ -122,7 +122,7 @@ func TestManifestEncoding(t *testing.T) {
 	}
 	for name, bad := range map[string]*Manifest{
 		"no chunk size":   {Chunk: 0, Size: 1, Hashes: make([]Hash, 1)},
-		"too large":       {Chunk: ChunkMost + 1, Size: 1, Hashes: make([]Hash, 1)},
+		"too large":       {Chunk: MaxChunkSize + 1, Size: 1, Hashes: make([]Hash, 1)},
 		"too few chunks":  {Chunk: 10, Size: 21, Hashes: make([]Hash, 2)},
 		"too many chunks": {Chunk: 10, Size: 20, Hashes: make([]Hash, 3)},
 	} {
@@ -133,9 +133,9 @@ func TestManifestEncoding(t *testing.T) {
 }
 
 // The encodings must not change, because other releases read them and manifests are stored on disk.
-func TestBytes(t *testing.T) {
+func TestEncodingsAreStable(t *testing.T) {
 	t.Parallel()
-	m, _ := cutUp(t, noise(250), 200, 10)
+	m, _ := chunkData(t, randomBytes(250), 200, 10)
 	group, root := id.ID{1}, id.ID{2}
 	ids := "01" + strings.Repeat("00", 31) + "02" + strings.Repeat("00", 31)
 	for _, c := range []struct {
@@ -143,8 +143,8 @@ func TestBytes(t *testing.T) {
 		want string
 	}{
 		{m, "01c801fa0106656e67696e65592132015e834b369e85c4752808f079cfbdb4425f8d1c955678a08d7e657a3616f882d36996557f86daa6badb121f5b65bfa163c40d0c18d75894d8c30e0bd0"},
-		{&Question{group, root, Request{Chunk: 200}}, ids + "c901"},
-		{&Question{group, root, Request{Manifest: true}}, ids + "00"},
+		{&RequestFrame{group, root, Request{Chunk: 200}}, ids + "c901"},
+		{&RequestFrame{group, root, Request{Manifest: true}}, ids + "00"},
 	} {
 		if got := hex.EncodeToString(wirefmt.Append(nil, c.m)); got != c.want {
 			t.Errorf("%+v is written as\n%s, want\n%s", c.m, got, c.want)
@@ -153,7 +153,7 @@ func TestBytes(t *testing.T) {
 }
 
 func FuzzDecodeManifest(f *testing.F) {
-	m, _ := cutUp(f, noise(1234), 100, 10)
+	m, _ := chunkData(f, randomBytes(1234), 100, 10)
 	f.Add(m.Encode())
 	f.Add([]byte{1, 1, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -172,31 +172,31 @@ func FuzzDecodeManifest(f *testing.F) {
 	})
 }
 
-func TestQuestionEncoding(t *testing.T) {
+func TestRequestEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		q := Question{Group: id.Of("g"), Root: id.Of("r")}
+		q := RequestFrame{Group: id.Of("g"), Root: id.Of("r")}
 		if q.Manifest = rapid.Bool().Draw(t, "manifest"); !q.Manifest {
 			q.Chunk = rapid.IntRange(0, math.MaxInt32-1).Draw(t, "chunk")
 		}
 		raw := wirefmt.Append(nil, &q)
-		var got Question
+		var got RequestFrame
 		if err := wirefmt.Decode(raw, &got); err != nil || got != q {
 			t.Fatalf("%+v, %v", got, err)
 		}
-		if wirefmt.Decode(raw[:len(raw)-1], new(Question)) == nil {
+		if wirefmt.Decode(raw[:len(raw)-1], new(RequestFrame)) == nil {
 			t.Fatal("a truncated request was accepted")
 		}
-		if wirefmt.Decode(append(raw, 0), new(Question)) == nil {
+		if wirefmt.Decode(append(raw, 0), new(RequestFrame)) == nil {
 			t.Fatal("a trailing byte was accepted")
 		}
 	})
 }
 
-func FuzzDecodeQuestion(f *testing.F) {
-	f.Add(wirefmt.Append(nil, &Question{Request: Request{Chunk: 3}}))
+func FuzzDecodeRequest(f *testing.F) {
+	f.Add(wirefmt.Append(nil, &RequestFrame{Request: Request{Chunk: 3}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var q Question
+		var q RequestFrame
 		if err := wirefmt.Decode(b, &q); err == nil && q.Chunk < 0 {
 			t.Fatal(q)
 		}

@@ -20,91 +20,91 @@ import (
 //
 // The group's loop owns the CatchUp.
 type CatchUp struct {
-	driver   Driver
-	patience time.Duration // time after which calls on a stuck member fail
-	entries  int           // limit on the number of entries in the other members' logs
-	changed  func(*Stuck)  // called when the member is stuck, and with nil when it recovers
+	driver      Driver
+	callTimeout time.Duration // time after which calls on a stuck member fail
+	maxEntries  int           // limit on the number of entries in the other members' logs
+	changed     func(*Stuck)  // called when the member is stuck, and with nil when it recovers
 
-	moved time.Duration // time of the last progress, or when there was last nothing to wait for
-	done  int64         // bytes received by the current fetch
-	stuck *Stuck        // nil unless the member is stuck
+	lastProgress time.Duration // time of the last progress, or when there was last nothing to wait for
+	fetchedBytes int64         // bytes received by the current fetch
+	stuck        *Stuck        // nil unless the member is stuck
 
-	state  uint64 // raft index of the latest fetch; zero if that fetch failed
-	outrun int    // number of consecutive fetches that a newer snapshot superseded
+	fetchIndex uint64 // raft index of the latest fetch; zero if that fetch failed
+	superseded int    // number of consecutive fetches that a newer snapshot superseded
 }
 
 // Limits of a [CatchUp].
 const (
 	// stuckTimeout is how long a member with a leader may go without progress or a reported failure before it counts as
 	// stuck. It is longer than the timeout of a fetch.
-	stuckAfter = 45 * time.Second
+	stuckTimeout = 45 * time.Second
 
 	// maxSuperseded is the number of consecutive superseded fetches at which the member counts as stuck. A single
 	// superseded fetch is normal, because the member may have been offline in between.
-	outrunMost = 2
+	maxSuperseded = 2
 )
 
 // NewCatchUp returns the CatchUp for a member that has just joined. Its methods call changed synchronously.
-func NewCatchUp(d Driver, patience time.Duration, entries int, changed func(*Stuck)) CatchUp {
-	return CatchUp{driver: d, patience: patience, entries: entries, changed: changed}
+func NewCatchUp(d Driver, callTimeout time.Duration, maxEntries int, changed func(*Stuck)) CatchUp {
+	return CatchUp{driver: d, callTimeout: callTimeout, maxEntries: maxEntries, changed: changed}
 }
 
 // Woke records that the group was idle until now, so there was nothing to wait for.
-func (c *CatchUp) Rested(now time.Duration) { c.moved = now }
+func (c *CatchUp) Woke(now time.Duration) { c.lastProgress = now }
 
 // Advanced records that the member has new log entries.
 func (c *CatchUp) Advanced() {
-	c.moved = c.driver.Now()
-	if c.stuck != nil && c.outrun < outrunMost {
+	c.lastProgress = c.driver.Now()
+	if c.stuck != nil && c.superseded < maxSuperseded {
 		c.set(nil)
 	}
 }
 
 // FetchStarted records the start of a fetch of the snapshot at the given raft index.
-func (c *CatchUp) FetchBegins(index uint64) {
-	c.moved, c.done = c.driver.Now(), 0
+func (c *CatchUp) FetchStarted(index uint64) {
+	c.lastProgress, c.fetchedBytes = c.driver.Now(), 0
 	switch old := c.stuck; {
 	case old == nil:
-	case old.Own == nil:
+	case old.FetchErr == nil:
 		c.set(nil)
 	case len(old.Peers) > 0:
 		s := *old
 		s.Peers = nil
 		c.set(&s)
 	}
-	c.checkOutrun(index)
+	c.checkSuperseded(index)
 }
 
 // checkSuperseded detects fetches that are slower than log compaction. In that case, the entries after a snapshot are
 // gone by the time it is fetched, so a newer snapshot is needed. That can repeat forever.
-func (c *CatchUp) checkOutrun(index uint64) {
-	before := c.state
-	c.state = index
+func (c *CatchUp) checkSuperseded(index uint64) {
+	before := c.fetchIndex
+	c.fetchIndex = index
 	if before == 0 || index <= before {
 		return
 	}
-	if c.outrun++; c.outrun < outrunMost {
+	if c.superseded++; c.superseded < maxSuperseded {
 		return
 	}
 	option := "MaxBytes"
-	if index-before > uint64(c.entries) {
+	if index-before > uint64(c.maxEntries) {
 		option = "MaxEntries"
 	}
 	c.FetchFailed(fmt.Errorf("groups: the other members compacted their logs before this member had fetched the snapshot, %d times in a row: "+
-		"raise %s in the Retention of all members", c.outrun, option), index)
-	c.state = index
+		"raise %s in the Retention of all members", c.superseded, option), index)
+	c.fetchIndex = index
 }
 
 // FetchFailed records that the fetch of the snapshot at the given raft index failed.
 func (c *CatchUp) FetchFailed(err error, index uint64) {
-	s := c.next()
-	s.Own, s.upTo = err, index
-	c.state = 0
+	s := c.cloneStuck()
+	s.FetchErr, s.fetchIndex = err, index
+	c.fetchIndex = 0
 	c.set(&s)
 }
 
 // cloneStuck returns a copy of the current Stuck, or a new Stuck, for the caller to modify.
-func (c *CatchUp) next() Stuck {
+func (c *CatchUp) cloneStuck() Stuck {
 	if c.stuck != nil {
 		return *c.stuck
 	}
@@ -113,18 +113,18 @@ func (c *CatchUp) next() Stuck {
 
 // PeerFailed records that a peer cannot write a snapshot. It has no effect unless this member is waiting for a
 // snapshot. For applying, see Tick.
-func (c *CatchUp) Complained(peer id.PeerID, text string, st *core.Status, applying func() bool) {
+func (c *CatchUp) PeerFailed(peer id.PeerID, text string, st *core.Status, applying func() bool) {
 	waits := !st.Online && st.Role != core.RoleUnjoined && st.Role != core.RoleLeader && !st.Leader.IsZero() && st.Fetch == nil && !applying()
 	if c.stuck == nil && !waits {
 		return
 	}
-	s := c.next()
-	said := Complaint{peer, printable(text)}
-	if i := slices.IndexFunc(s.Peers, func(x Complaint) bool { return x.Peer == peer }); i < 0 {
-		s.Peers = append(slices.Clip(s.Peers), said)
-	} else if s.Peers[i] != said {
+	s := c.cloneStuck()
+	failure := PeerFailure{peer, printable(text)}
+	if i := slices.IndexFunc(s.Peers, func(x PeerFailure) bool { return x.Peer == peer }); i < 0 {
+		s.Peers = append(slices.Clip(s.Peers), failure)
+	} else if s.Peers[i] != failure {
 		s.Peers = slices.Clone(s.Peers)
-		s.Peers[i] = said
+		s.Peers[i] = failure
 	} else {
 		return
 	}
@@ -133,13 +133,13 @@ func (c *CatchUp) Complained(peer id.PeerID, text string, st *core.Status, apply
 
 // PeerDown discards the failure that a peer reported.
 func (c *CatchUp) PeerDown(peer id.PeerID) {
-	of := func(x Complaint) bool { return x.Peer == peer }
+	of := func(x PeerFailure) bool { return x.Peer == peer }
 	if c.stuck == nil || !slices.ContainsFunc(c.stuck.Peers, of) {
 		return
 	}
 	s := *c.stuck
 	s.Peers = slices.DeleteFunc(slices.Clone(s.Peers), of)
-	if len(s.Peers) == 0 && s.Own == nil {
+	if len(s.Peers) == 0 && s.FetchErr == nil {
 		c.set(nil)
 		return
 	}
@@ -159,34 +159,34 @@ func printable(text string) string {
 // Tick detects a member that makes no progress although no failure was reported. Once the member has been stuck for the
 // call timeout, Tick returns the error with which waiting calls fail. applying reports whether committed entries are
 // waiting to be applied.
-func (c *CatchUp) Tick(now time.Duration, st *core.Status, applying func() bool) (late error) {
-	if st.Fetch != nil && st.Fetch.Done != c.done {
-		c.moved, c.done = now, st.Fetch.Done
+func (c *CatchUp) Tick(now time.Duration, st *core.Status, applying func() bool) (err error) {
+	if st.Fetch != nil && st.Fetch.Done != c.fetchedBytes {
+		c.lastProgress, c.fetchedBytes = now, st.Fetch.Done
 		c.fetchProgressed()
 	}
 	if st.Online && st.Fetch == nil {
-		c.state, c.outrun = 0, 0
+		c.fetchIndex, c.superseded = 0, 0
 	}
-	if st.Online || st.Leader.IsZero() || st.Role == core.RoleLeader || c.moved == 0 {
-		c.moved = now
+	if st.Online || st.Leader.IsZero() || st.Role == core.RoleLeader || c.lastProgress == 0 {
+		c.lastProgress = now
 	}
-	if s := c.stuck; s != nil && st.Online && (s.Own == nil || st.RaftIndex >= s.upTo) {
+	if s := c.stuck; s != nil && st.Online && (s.FetchErr == nil || st.RaftIndex >= s.fetchIndex) {
 		c.set(nil) // the log has delivered the entries in the meantime
 	}
-	if hung := st.DiskStalled; c.stuck == nil && hung != 0 && now-hung >= c.patience {
-		s := c.next()
+	if hung := st.DiskStalled; c.stuck == nil && hung != 0 && now-hung >= c.callTimeout {
+		s := c.cloneStuck()
 		s.Since, s.disk = hung, true
 		c.set(&s)
 	}
 	if c.stuck == nil {
-		if now-c.moved < max(stuckAfter, c.patience) || applying() {
+		if now-c.lastProgress < max(stuckTimeout, c.callTimeout) || applying() {
 			return nil
 		}
-		s := c.next()
-		s.Since = c.moved
+		s := c.cloneStuck()
+		s.Since = c.lastProgress
 		c.set(&s)
 	}
-	if now-c.stuck.Since < c.patience {
+	if now-c.stuck.Since < c.callTimeout {
 		return nil
 	}
 	return c.stuck.Err()
@@ -197,7 +197,7 @@ func (c *CatchUp) fetchProgressed() {
 	if c.stuck == nil {
 		return
 	}
-	if _, is := errors.AsType[*Unserved](c.stuck.Own); is && len(c.stuck.Peers) == 0 {
+	if _, is := errors.AsType[*UnservedError](c.stuck.FetchErr); is && len(c.stuck.Peers) == 0 {
 		c.set(nil)
 	}
 }

@@ -11,40 +11,40 @@ import (
 )
 
 // clockDriver is a Driver that implements only a clock.
-type clocked struct {
+type clockDriver struct {
 	testMember
 	now time.Duration
 }
 
-func (c *clocked) Now() time.Duration { return c.now }
+func (c *clockDriver) Now() time.Duration { return c.now }
 
-const patience = 10 * time.Second
+const callTimeout = 10 * time.Second
 
 // lagging returns the status of a member that has a leader and lacks state.
 func lagging() *core.Status {
 	return &core.Status{Role: core.RoleFollower, Leader: id.PeerID{1}, RaftIndex: 1}
 }
 
-type observed struct {
+type testCatchUp struct {
 	CatchUp
-	clock *clocked
+	clock *clockDriver
 	shown []*Stuck
 }
 
-func newObserved() *observed {
-	o := &observed{clock: &clocked{now: time.Minute}}
-	o.CatchUp = NewCatchUp(o.clock, patience, 100, func(s *Stuck) { o.shown = append(o.shown, s) })
-	o.Rested(o.clock.now)
+func newTestCatchUp() *testCatchUp {
+	o := &testCatchUp{clock: &clockDriver{now: time.Minute}}
+	o.CatchUp = NewCatchUp(o.clock, callTimeout, 100, func(s *Stuck) { o.shown = append(o.shown, s) })
+	o.Woke(o.clock.now)
 	return o
 }
 
 // after advances the clock and returns the result of Tick.
-func (o *observed) after(d time.Duration, st *core.Status) error {
+func (o *testCatchUp) after(d time.Duration, st *core.Status) error {
 	o.clock.now += d
 	return o.Tick(o.clock.now, st, func() bool { return false })
 }
 
-func (o *observed) isStuck() bool { return len(o.shown) > 0 && o.shown[len(o.shown)-1] != nil }
+func (o *testCatchUp) isStuck() bool { return len(o.shown) > 0 && o.shown[len(o.shown)-1] != nil }
 
 // A member without progress and without a reported failure becomes stuck after stuckTimeout, unless it is online, is
 // applying commands, is the leader or has no leader.
@@ -59,9 +59,9 @@ func TestStuckWithoutAKnownCause(t *testing.T) {
 		"leads":     {func(s *core.Status) { s.Role = core.RoleLeader }, false},
 		"no leader": {func(s *core.Status) { s.Leader = id.PeerID{} }, false},
 	} {
-		o, st := newObserved(), lagging()
+		o, st := newTestCatchUp(), lagging()
 		x.change(st)
-		if err := o.after(stuckAfter-1, st); err != nil || o.isStuck() {
+		if err := o.after(stuckTimeout-1, st); err != nil || o.isStuck() {
 			t.Errorf("%s: stuck too early", name)
 		}
 		o.after(1, st)
@@ -69,7 +69,7 @@ func TestStuckWithoutAKnownCause(t *testing.T) {
 			t.Errorf("%s: stuck: %v", name, o.isStuck())
 		}
 	}
-	o := newObserved()
+	o := newTestCatchUp()
 	o.clock.now += time.Hour
 	if o.Tick(o.clock.now, lagging(), func() bool { return true }); o.isStuck() {
 		t.Error("stuck while commands are being applied")
@@ -80,32 +80,32 @@ func TestStuckWithoutAKnownCause(t *testing.T) {
 // arrive.
 func TestStuckCallsFail(t *testing.T) {
 	t.Parallel()
-	o, broken := newObserved(), errors.New("broken")
+	o, broken := newTestCatchUp(), errors.New("broken")
 	o.FetchFailed(broken, 50)
-	if err := o.after(patience-1, lagging()); err != nil {
+	if err := o.after(callTimeout-1, lagging()); err != nil {
 		t.Errorf("too early: %v", err)
 	}
 	if err := o.after(1, lagging()); !errors.Is(err, ErrStuck) || !errors.Is(err, broken) {
 		t.Errorf("calls fail with %v", err)
 	}
 	o.Advanced()
-	if err := o.after(patience, lagging()); err != nil || o.isStuck() {
+	if err := o.after(callTimeout, lagging()); err != nil || o.isStuck() {
 		t.Errorf("stuck with new entries: %v", err)
 	}
 }
 
 // A member whose last fetch was not served recovers as soon as another fetch receives data. If its own state machine
 // failed, receiving data is not enough.
-func TestStuckUntilTheNextFetchBringsSomething(t *testing.T) {
+func TestStuckUntilNextFetchProgresses(t *testing.T) {
 	t.Parallel()
 	missing := errors.New("missing")
 	for name, x := range map[string]struct {
 		failure error
 		stuck   bool
-	}{"not served": {&Unserved{missing}, false}, "local failure": {missing, true}} {
-		o := newObserved()
+	}{"not served": {&UnservedError{missing}, false}, "local failure": {missing, true}} {
+		o := newTestCatchUp()
 		o.FetchFailed(x.failure, 50)
-		o.FetchBegins(60)
+		o.FetchStarted(60)
 		o.after(0, lagging())
 		if !o.isStuck() || !errors.Is(o.shown[0].Err(), missing) {
 			t.Errorf("%s: recovered before any data arrived", name)
@@ -120,12 +120,12 @@ func TestStuckUntilTheNextFetchBringsSomething(t *testing.T) {
 
 // If the other members compact their logs faster than a member fetches snapshots, the member names the option to raise
 // until it is online.
-func TestFetchesOutrunByTheLog(t *testing.T) {
+func TestCompactionSupersedesFetches(t *testing.T) {
 	t.Parallel()
 	for option, step := range map[string]uint64{"MaxBytes": 50, "MaxEntries": 500} {
-		o, index := newObserved(), uint64(1000)
+		o, index := newTestCatchUp(), uint64(1000)
 		fetch := func() {
-			o.FetchBegins(index)
+			o.FetchStarted(index)
 			index += step
 		}
 		fetch()
@@ -153,17 +153,17 @@ func TestFetchesOutrunByTheLog(t *testing.T) {
 
 // A peer's failure is sanitized, and is shown only while the peer is connected and this member is waiting for a
 // snapshot.
-func TestComplaints(t *testing.T) {
+func TestPeerFailuresAreReported(t *testing.T) {
 	t.Parallel()
 	idle := func() bool { return false }
-	o, one, two := newObserved(), id.PeerID{1}, id.PeerID{2}
-	o.Complained(one, "full", &core.Status{Online: true, Role: core.RoleFollower, Leader: one}, idle)
+	o, one, two := newTestCatchUp(), id.PeerID{1}, id.PeerID{2}
+	o.PeerFailed(one, "full", &core.Status{Online: true, Role: core.RoleFollower, Leader: one}, idle)
 	if o.isStuck() {
 		t.Fatal("stuck though online")
 	}
-	o.Complained(one, "disk\x1b full", lagging(), idle)
-	o.Complained(two, "broken", lagging(), idle)
-	o.Complained(two, "broken", lagging(), idle)
+	o.PeerFailed(one, "disk\x1b full", lagging(), idle)
+	o.PeerFailed(two, "broken", lagging(), idle)
+	o.PeerFailed(two, "broken", lagging(), idle)
 	if len(o.shown) != 2 || len(o.stuck.Peers) != 2 || !strings.Contains(o.stuck.String(), "cannot write a snapshot: disk  full") {
 		t.Errorf("shown %d times: %s", len(o.shown), o.stuck)
 	}

@@ -13,13 +13,13 @@ import (
 )
 
 // fragmentedView is a view that issues writes of random sizes.
-type pieces struct {
+type fragmentedView struct {
 	data []byte
 	seed uint64
 	err  error // returned after all data is written
 }
 
-func (p *pieces) WriteTo(w io.Writer) (int64, error) {
+func (p *fragmentedView) WriteTo(w io.Writer) (int64, error) {
 	rng := rand.New(rand.NewPCG(p.seed, 1))
 	for rest := p.data; len(rest) > 0; {
 		n := min(1+rng.IntN(40), len(rest))
@@ -31,7 +31,7 @@ func (p *pieces) WriteTo(w io.Writer) (int64, error) {
 	return int64(len(p.data)), p.err
 }
 
-func (*pieces) Release() {}
+func (*fragmentedView) Release() {}
 
 // A cursor returns any ascending sequence of chunks, regardless of the sizes of the view's writes.
 //
@@ -39,14 +39,14 @@ func (*pieces) Release() {}
 func TestCursorProperties(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		v := &pieces{seed: rapid.Uint64().Draw(t, "seed")}
+		v := &fragmentedView{seed: rapid.Uint64().Draw(t, "seed")}
 		v.data = make([]byte, rapid.IntRange(1, 500).Draw(t, "size"))
 		for i := range v.data {
 			v.data[i] = byte(i * 7)
 		}
 		size := rapid.IntRange(1, 60).Draw(t, "chunk")
 		chunks := (len(v.data) + size - 1) / size
-		c := newCursor(contain, v, size)
+		c := newCursor(guard, v, size)
 		defer c.close()
 		for n := 0; n < chunks; n++ {
 			if rapid.Bool().Draw(t, "skip") {
@@ -64,23 +64,23 @@ func TestCursorProperties(t *testing.T) {
 	})
 }
 
-type panics struct{}
+type panickingView struct{}
 
-func (panics) WriteTo(w io.Writer) (int64, error) {
+func (panickingView) WriteTo(w io.Writer) (int64, error) {
 	w.Write([]byte("abc"))
 	panic("boo")
 }
-func (panics) Release() {}
+func (panickingView) Release() {}
 
 func TestCursorOfBrokenView(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("broken")
-	c := newCursor(contain, &pieces{data: []byte("abc"), err: broken}, 10)
+	c := newCursor(guard, &fragmentedView{data: []byte("abc"), err: broken}, 10)
 	if _, err := c.read(0, nil); !errors.Is(err, broken) {
 		t.Errorf("a view that fails: %v", err)
 	}
 	c.close()
-	c = newCursor(contain, panics{}, 2)
+	c = newCursor(guard, panickingView{}, 2)
 	if b, err := c.read(0, nil); string(b) != "ab" || err != nil {
 		t.Errorf("%q, %v", b, err)
 	}
@@ -88,17 +88,17 @@ func TestCursorOfBrokenView(t *testing.T) {
 		t.Errorf("a view that panics: %v", err)
 	}
 	c.close()
-	newCursor(contain, panics{}, 2).close() // before anything was read
+	newCursor(guard, panickingView{}, 2).close() // before anything was read
 }
 
 // Several cursors may read one view concurrently.
 func TestCursorsAreIndependent(t *testing.T) {
 	t.Parallel()
-	v := &pieces{data: bytes.Repeat([]byte("0123456789"), 100)}
+	v := &fragmentedView{data: bytes.Repeat([]byte("0123456789"), 100)}
 	var wg sync.WaitGroup
 	for i := range 4 {
 		wg.Go(func() {
-			c := newCursor(contain, v, 10)
+			c := newCursor(guard, v, 10)
 			defer c.close()
 			for n := i; n < 100; n += 4 {
 				if b, err := c.read(n, nil); string(b) != "0123456789" || err != nil {

@@ -12,28 +12,28 @@ import (
 )
 
 // planInterval is the interval at which the plan is checked while no response arrives.
-const planEvery = 100 * time.Millisecond
+const planInterval = 100 * time.Millisecond
 
 // fetch loads one snapshot from other members into a new state machine. It executes a snap.Plan with one stream per
 // source, and passes the chunks to the state machine in order as they arrive.
 type fetch struct {
 	*Snapshots
 	Prepared
-	ctx    context.Context
-	cancel context.CancelFunc
-	done   chan answer // results from the runSource goroutines
-	asks   map[id.PeerID]chan snap.Request
-	wg     sync.WaitGroup
-	free   sync.Pool     // chunk buffers, as *[]byte
-	given  core.Index    // number of chunks passed to the state machine; owned by pump
-	ended  chan struct{} // closed when the fetch no longer writes to the store
+	ctx           context.Context
+	cancel        context.CancelFunc
+	responses     chan response // results from the runSource goroutines
+	requests      map[id.PeerID]chan snap.Request
+	wg            sync.WaitGroup
+	buffers       sync.Pool     // chunk buffers, as *[]byte
+	chunksWritten core.Index    // number of chunks passed to the state machine; owned by pump
+	done          chan struct{} // closed when the fetch no longer writes to the store
 
 	complete bool // all chunks were sent to feed
 }
 
 // Prepared is a new state machine that holds a fetched snapshot. It is complete once [Fetched] is sent.
 type Prepared struct {
-	order    core.Fetch
+	request  core.Fetch
 	name     uint64 // name of the snapshot in the store
 	state    any    // result of Snapshotter.Prepare
 	manifest *snap.Manifest
@@ -43,53 +43,53 @@ type Prepared struct {
 // Fetch cancels the current fetch and starts the fetch that the engine requested. A [Fetched] event reports the result.
 // Fetch returns false if the request is empty or the state machine is not a Snapshotter. Only the group's loop may call
 // Fetch, Fetching and Prepared.
-func (s *Snapshots) Fetch(order core.Fetch) bool {
+func (s *Snapshots) Fetch(request core.Fetch) bool {
 	if s.fetch != nil {
-		s.fetch.giveUp()
+		s.fetch.abort()
 		s.fetch = nil
 	}
-	if order.ID == 0 || s.machine == nil {
+	if request.ID == 0 || s.machine == nil {
 		return false
 	}
 	f := &fetch{
-		Snapshots: s, Prepared: Prepared{order: order, name: newName()},
-		done: make(chan answer), asks: make(map[id.PeerID]chan snap.Request), ended: make(chan struct{}),
+		Snapshots: s, Prepared: Prepared{request: request, name: newName()},
+		responses: make(chan response), requests: make(map[id.PeerID]chan snap.Request), done: make(chan struct{}),
 	}
 	f.ctx, f.cancel = context.WithCancel(s.ctx)
 	s.fetch = f
-	s.log.Info("fetching the state of the group", "root", order.Root.Short())
+	s.log.Info("fetching the state of the group", "root", request.Root.Short())
 	s.work.Go(func() {
 		defer f.cancel()
-		began := time.Now()
+		start := time.Now()
 		state, err := f.run()
 		f.cancel()
 		f.wg.Wait()
-		close(f.ended)
+		close(f.done)
 		if s.ctx.Err() != nil {
 			return
 		}
-		ev := Event{Kind: Fetched, ID: order.ID, State: state, Err: err, Index: order.Index, Sources: len(f.asks), Took: time.Since(began)}
+		ev := Event{Kind: Fetched, ID: request.ID, State: state, Err: err, Index: request.Index, Sources: len(f.requests), Took: time.Since(start)}
 		if f.manifest != nil {
 			ev.Size = f.manifest.Size
 		}
-		s.driver.Tell(ev)
+		s.driver.Notify(ev)
 	})
 	return true
 }
 
 // abort cancels the fetch and deletes its data from the store.
-func (f *fetch) giveUp() {
+func (f *fetch) abort() {
 	f.cancel()
 	if f.store.Lasting() {
 		f.work.Go(func() {
-			<-f.ended
+			<-f.done
 			f.store.Drop(f.name)
 		})
 	}
 }
 
 // Fetching reports whether a fetch is in progress or waits for Install.
-func (s *Snapshots) Fetching(fetch uint64) bool { return s.fetch != nil && s.fetch.order.ID == fetch }
+func (s *Snapshots) Fetching(fetch uint64) bool { return s.fetch != nil && s.fetch.request.ID == fetch }
 
 // Prepared returns the result of a completed fetch for Install, or nil if there is none. If in has a marker, Prepared
 // also registers the snapshot, because the engine may drop it before it is installed.
@@ -111,7 +111,7 @@ func (s *Snapshots) Install(p *Prepared, user core.Index) error {
 	if p == nil {
 		return errors.New("groups: the snapshot to install is missing")
 	}
-	return s.driver.Contain(func() { s.machine.Install(p.state, user) })
+	return s.driver.Guard(func() { s.machine.Install(p.state, user) })
 }
 
 // adopt registers a fetched and stored snapshot, so that it can be served.
@@ -122,8 +122,8 @@ func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 		return
 	}
 	x := &snapshot{
-		marker: marker, index: p.name, cancel: func() {},
-		root: p.order.Root, manifest: p.manifest, raw: p.raw, data: data,
+		marker: marker, name: p.name, cancel: func() {},
+		root: p.request.Root, manifest: p.manifest, raw: p.raw, data: data,
 	}
 	if !s.add(x) {
 		data.Close()
@@ -132,15 +132,15 @@ func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 
 // UnservedError reports that a fetch failed because no member served the snapshot. This member is not the cause, so the
 // next fetch may succeed.
-type Unserved struct{ error }
+type UnservedError struct{ error }
 
 // Unwrap returns the cause.
-func (e *Unserved) Unwrap() error { return e.error }
+func (e *UnservedError) Unwrap() error { return e.error }
 
 // run fetches the snapshot and returns the engine's part of it.
 func (f *fetch) run() ([]byte, error) {
 	now := f.driver.Now
-	plan := snap.NewPlan(now(), f.order.Root, snap.Limits{Describe: f.driver.Describe})
+	plan := snap.NewPlan(now(), f.request.Root, snap.Limits{Describe: f.driver.Describe})
 	plan.SetSources(f.driver.Sources())
 	feed, restored := f.restore()
 	feeding := true
@@ -150,16 +150,16 @@ func (f *fetch) run() ([]byte, error) {
 			<-restored
 		}
 	}()
-	ticker := time.NewTicker(planEvery)
+	ticker := time.NewTicker(planInterval)
 	defer ticker.Stop()
 	var head []byte
-	var told int64
+	var reported int64
 	for {
 		for _, a := range plan.Next(now()) {
-			f.ask(a)
+			f.dispatch(a)
 		}
 		if err := plan.Err(); err != nil {
-			return nil, &Unserved{err}
+			return nil, &UnservedError{err}
 		}
 		if f.manifest == nil {
 			if f.manifest, f.raw = plan.Manifest(); f.manifest != nil {
@@ -167,7 +167,7 @@ func (f *fetch) run() ([]byte, error) {
 			}
 		}
 		if head == nil {
-			head = plan.Take()
+			head = plan.NextChunk()
 		}
 		if head == nil && plan.Complete() {
 			f.complete = true
@@ -189,17 +189,17 @@ func (f *fetch) run() ([]byte, error) {
 		select {
 		case to <- head:
 			head = nil
-		case a := <-f.done:
+		case a := <-f.responses:
 			if a.err != nil {
-				plan.Fail(now(), a.peer, a.what, a.err.Error())
+				plan.Fail(now(), a.peer, a.request, a.err.Error())
 			} else {
-				plan.Answer(now(), a.peer, a.what, a.reply, a.bytes)
-				f.driver.Moved(0, len(a.bytes))
+				plan.OnResponse(now(), a.peer, a.request, a.status, a.bytes)
+				f.driver.CountBytes(0, len(a.bytes))
 			}
 		case <-ticker.C:
 			plan.SetSources(f.driver.Sources())
-			if done, _ := plan.Progress(); done > told {
-				told = done
+			if done, _ := plan.Progress(); done > reported {
+				reported = done
 				f.progress(plan)
 			}
 		case err := <-restored:
@@ -217,5 +217,5 @@ func (f *fetch) run() ([]byte, error) {
 
 func (f *fetch) progress(plan *snap.Plan) {
 	done, total := plan.Progress()
-	f.driver.Tell(Event{Kind: Progress, ID: f.order.ID, Done: done, Total: total})
+	f.driver.Notify(Event{Kind: Progress, ID: f.request.ID, Done: done, Total: total})
 }

@@ -11,48 +11,48 @@ import (
 )
 
 // Responses are validated before memory is allocated for them.
-func TestReadAnswer(t *testing.T) {
+func TestReadResponse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
 		bytes []byte
-		reply snap.Reply
+		reply snap.Status
 		want  string
 		err   error // expected error if fails is set
 		fails bool
 	}{
 		{name: "a chunk", bytes: []byte{0, 0, 0, 4, 0, 'a', 'b', 'c'}, want: "abc"},
 		{name: "an empty chunk", bytes: []byte{0, 0, 0, 1, 0}},
-		{name: "a rejection", bytes: []byte{0, 0, 0, 1, 3}, reply: snap.Refused},
+		{name: "a rejection", bytes: []byte{0, 0, 0, 1, 3}, reply: snap.StatusRejected},
 		{name: "nothing", fails: true, err: io.EOF},
 		{name: "half a header", bytes: []byte{0, 0, 0}, fails: true, err: io.ErrUnexpectedEOF},
 		{name: "half a chunk", bytes: []byte{0, 0, 0, 4, 0, 'a'}, fails: true, err: io.ErrUnexpectedEOF},
 		{name: "too large", bytes: []byte{255, 255, 255, 255, 0}, fails: true, err: &link.CloseError{Code: link.CodeFrameTooLarge}},
-		{name: "without a status", bytes: []byte{0, 0, 0, 0, 0}, fails: true, err: errAnswer},
-		{name: "an unknown status", bytes: []byte{0, 0, 0, 1, 4}, fails: true, err: errAnswer},
-		{name: "a rejection with bytes", bytes: []byte{0, 0, 0, 2, 3, 1}, fails: true, err: errAnswer},
+		{name: "without a status", bytes: []byte{0, 0, 0, 0, 0}, fails: true, err: errMalformedResponse},
+		{name: "an unknown status", bytes: []byte{0, 0, 0, 1, 4}, fails: true, err: errMalformedResponse},
+		{name: "a rejection with bytes", bytes: []byte{0, 0, 0, 2, 3, 1}, fails: true, err: errMalformedResponse},
 	} {
-		reply, got, err := new(fetch).readAnswer(bytes.NewReader(c.bytes))
+		status, got, err := new(fetch).readResponse(bytes.NewReader(c.bytes))
 		if c.fails {
 			if !errors.Is(err, c.err) {
 				t.Errorf("%s: %v", c.name, err)
 			}
-		} else if err != nil || reply != c.reply || string(got) != c.want {
-			t.Errorf("%s: %v %q %v", c.name, reply, got, err)
+		} else if err != nil || status != c.reply || string(got) != c.want {
+			t.Errorf("%s: %v %q %v", c.name, status, got, err)
 		}
 	}
 }
 
 // A buffer that is returned to the pool is reused.
-func TestReadAnswerReusesBuffers(t *testing.T) {
+func TestReadResponseReusesBuffers(t *testing.T) {
 	f := new(fetch)
 	frame := append([]byte{0, 16, 0, 1, 0}, make([]byte, 1<<20)...)
 	allocs := testing.AllocsPerRun(20, func() {
-		_, b, err := f.readAnswer(bytes.NewReader(frame))
+		_, b, err := f.readResponse(bytes.NewReader(frame))
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.free.Put(&b)
+		f.buffers.Put(&b)
 	})
 	if allocs > 5 {
 		t.Errorf("%v allocations for a chunk", allocs)

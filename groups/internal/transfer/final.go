@@ -11,38 +11,38 @@ var ErrStateGone = errors.New("groups: the state of the losing history is no lon
 
 // FinalState is the last state of a history that was merged into another history. It is safe for concurrent use.
 type FinalState struct {
-	of    *Snapshots
-	taken chan struct{} // closed after Capture or Drop
+	snapshots *Snapshots
+	ready     chan struct{} // closed after Capture or Drop
 
 	mu      sync.Mutex // guards all following fields
 	view    View
 	err     error // reason why view is unavailable
-	settled bool  // whether ready is closed
+	isReady bool  // whether ready is closed
 	readers int
 }
 
 // Final returns a FinalState for the current history. The caller must call Capture or Drop.
-func (s *Snapshots) Final() *FinalState { return &FinalState{of: s, taken: make(chan struct{})} }
+func (s *Snapshots) Final() *FinalState { return &FinalState{snapshots: s, ready: make(chan struct{})} }
 
 // Capture takes a view of the state machine. The applier calls it after the last entry of the history.
-func (f *FinalState) Take() {
-	view, err := f.of.view()
+func (f *FinalState) Capture() {
+	view, err := f.snapshots.view()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.settled { // already dropped
+	if f.isReady { // already dropped
 		if view != nil {
-			f.of.release(view)
+			f.snapshots.release(view)
 		}
 		return
 	}
 	f.view, f.err = view, err
-	f.settleLocked()
+	f.markReadyLocked()
 }
 
-func (f *FinalState) settleLocked() {
-	if !f.settled {
-		f.settled = true
-		close(f.taken)
+func (f *FinalState) markReadyLocked() {
+	if !f.isReady {
+		f.isReady = true
+		close(f.ready)
 	}
 }
 
@@ -53,20 +53,20 @@ func (f *FinalState) Drop() {
 	if f.err == nil {
 		f.err = ErrStateGone
 	}
-	f.settleLocked()
+	f.markReadyLocked()
 	f.releaseLocked()
 }
 
 func (f *FinalState) releaseLocked() {
 	if f.err != nil && f.view != nil && f.readers == 0 {
-		f.of.release(f.view)
+		f.snapshots.release(f.view)
 		f.view = nil
 	}
 }
 
 // WriteTo writes the state in the state machine's format. It blocks until Capture or Drop is called.
 func (f *FinalState) WriteTo(w io.Writer) (n int64, err error) {
-	<-f.taken
+	<-f.ready
 	f.mu.Lock()
 	if err := f.err; err != nil {
 		f.mu.Unlock()
@@ -81,7 +81,7 @@ func (f *FinalState) WriteTo(w io.Writer) (n int64, err error) {
 		f.releaseLocked()
 		f.mu.Unlock()
 	}()
-	if p := f.of.driver.Contain(func() { n, err = view.WriteTo(w) }); p != nil {
+	if p := f.snapshots.driver.Guard(func() { n, err = view.WriteTo(w) }); p != nil {
 		err = p
 	}
 	return n, err

@@ -61,7 +61,7 @@ func load(store logstore.Images, index uint64) (*snapshot, *core.State, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, data.Close())
 	}
-	return &snapshot{index: index, cancel: func() {}, root: snap.RootOf(raw), manifest: manifest, raw: raw, data: data}, state, nil
+	return &snapshot{name: index, cancel: func() {}, root: snap.RootOf(raw), manifest: manifest, raw: raw, data: data}, state, nil
 }
 
 // Engine returns the engine's part of the snapshots.
@@ -89,30 +89,30 @@ func (s *Saved) Close() {
 func content(data logstore.Image) io.Reader { return io.NewSectionReader(data, 0, data.Size()) }
 
 // Pin retains the snapshot with a marker until [Snapshots.Restore] has read it, even if the engine drops it first.
-func (s *Snapshots) Hold(marker uint64) {
+func (s *Snapshots) Pin(marker uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x := s.byMarker[marker]; x != nil && x.data != nil && s.first == nil {
+	if x := s.byMarker[marker]; x != nil && x.data != nil && s.pinned == nil {
 		x.readers++
-		s.first = x
+		s.pinned = x
 	}
 }
 
 // unpin returns a reader of the pinned snapshot, or nil if there is none.
-func (s *Snapshots) takeFirst() *reader {
+func (s *Snapshots) unpin() *reader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.first
+	x := s.pinned
 	if x == nil {
 		return nil
 	}
-	s.first = nil
-	return &reader{snapshot: x, of: s}
+	s.pinned = nil
+	return &reader{snapshot: x, snapshots: s}
 }
 
 // Restore installs the pinned snapshot, whose last command has the given user index. The applier calls it.
 func (s *Snapshots) Restore(user core.Index) error {
-	x := s.takeFirst()
+	x := s.unpin()
 	if x == nil {
 		return errors.New("groups: the snapshot that the engine starts from is missing")
 	}
@@ -121,7 +121,7 @@ func (s *Snapshots) Restore(user core.Index) error {
 		return errors.New("groups: the state is in a snapshot, but the state machine is not a Snapshotter")
 	}
 	var err error
-	p := s.driver.Contain(func() {
+	p := s.driver.Guard(func() {
 		var prepared any
 		prepared, err = s.machine.Prepare(content(x.data))
 		if err == nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // InitialState is the state that a new history starts with.
-type Beginning struct {
+type InitialState struct {
 	View  View
 	ID    id.ID // identifies the state
 	Index core.Index
@@ -41,7 +41,7 @@ func (s *Snapshots) DropBackup() error { return s.store.Drop(Backup) }
 // Seed writes the initial snapshot of a new history. A [Seeded] event reports the result.
 func (s *Snapshots) Seed(m *core.Marker) {
 	ctx, cancel := context.WithCancel(s.ctx)
-	x := &snapshot{marker: m.ID, index: m.Index, cancel: cancel, whole: true}
+	x := &snapshot{marker: m.ID, name: m.Index, cancel: cancel, alwaysStore: true}
 	if !s.add(x) {
 		cancel()
 		return
@@ -56,16 +56,16 @@ func (s *Snapshots) Seed(m *core.Marker) {
 		if err != nil {
 			s.Drop(m.ID)
 			s.log.Warn("cannot read the initial state of the group", "err", err)
-			s.driver.Tell(Event{Kind: Seeded, ID: m.ID, Err: err})
+			s.driver.Notify(Event{Kind: Seeded, ID: m.ID, Err: err})
 			return
 		}
-		s.driver.Tell(Event{Kind: Seeded, ID: m.ID, State: state, Root: x.root, Now: now})
+		s.driver.Notify(Event{Kind: Seeded, ID: m.ID, State: state, Root: x.root, Now: now})
 	})
 }
 
 func (s *Snapshots) writeSeed(ctx context.Context, x *snapshot, m *core.Marker) (state []byte, now func() time.Time, err error) {
-	var from *Beginning
-	if p := s.driver.Contain(func() { from, err = s.readSeed(ctx) }); p != nil {
+	var from *InitialState
+	if p := s.driver.Guard(func() { from, err = s.readSeed(ctx) }); p != nil {
 		err = p
 	}
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Snapshots) writeSeed(ctx context.Context, x *snapshot, m *core.Marker) 
 	return state, from.Now, err
 }
 
-func (s *Snapshots) readSeed(ctx context.Context) (*Beginning, error) {
+func (s *Snapshots) readSeed(ctx context.Context) (*InitialState, error) {
 	backup, err := OpenBackup(s.store)
 	if err != nil {
 		return nil, err
@@ -89,5 +89,5 @@ func (s *Snapshots) readSeed(ctx context.Context) (*Beginning, error) {
 		defer backup.Close()
 		restored = content(backup)
 	}
-	return s.driver.Begin(ctx, restored)
+	return s.driver.InitialState(ctx, restored)
 }

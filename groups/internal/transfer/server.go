@@ -18,12 +18,12 @@ import (
 
 // Limits on snapshot streams.
 const (
-	idleMost      = 30 * time.Second // a stream without requests is closed after this time
-	writeMost     = 20 * time.Second // for one response
-	streamsMost   = 64               // open streams in total
-	fromPeerMost  = 8                // open streams per peer
-	usedEvery     = time.Second      // minimum interval between two Used events of a snapshot
-	questionFrame = 128              // in bytes
+	idleTimeout       = 30 * time.Second // a stream without requests is closed after this time
+	writeTimeout      = 20 * time.Second // for one response
+	maxStreams        = 64               // open streams in total
+	maxStreamsPerPeer = 8                // open streams per peer
+	usedInterval      = time.Second      // minimum interval between two Used events of a snapshot
+	maxRequestSize    = 128              // in bytes
 )
 
 // Server serves the snapshots of all groups of this node to other nodes.
@@ -59,13 +59,13 @@ func (b *Server) Close() {
 	b.wg.Wait()
 }
 
-func (b *Server) enter(peer id.PeerID) link.Code {
+func (b *Server) acquire(peer id.PeerID) link.Code {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
 	case b.closed:
 		return link.CodeShutdown
-	case b.total >= streamsMost || b.streams[peer] >= fromPeerMost:
+	case b.total >= maxStreams || b.streams[peer] >= maxStreamsPerPeer:
 		return link.CodeOverloaded
 	}
 	b.total++
@@ -74,7 +74,7 @@ func (b *Server) enter(peer id.PeerID) link.Code {
 	return 0
 }
 
-func (b *Server) leave(peer id.PeerID) {
+func (b *Server) release(peer id.PeerID) {
 	b.mu.Lock()
 	b.total--
 	if b.streams[peer]--; b.streams[peer] == 0 {
@@ -86,14 +86,14 @@ func (b *Server) leave(peer id.PeerID) {
 
 // handle serves one stream.
 func (b *Server) handle(s transport.Stream) {
-	if code := b.enter(s.Peer()); code != 0 {
+	if code := b.acquire(s.Peer()); code != 0 {
 		s.Abort(code)
 		return
 	}
-	defer b.leave(s.Peer())
+	defer b.release(s.Peer())
 	stop := context.AfterFunc(b.ctx, func() { s.Abort(link.CodeShutdown) })
 	defer stop()
-	if err := b.answer(s); err != io.EOF {
+	if err := b.serve(s); err != io.EOF {
 		s.Abort(link.CodeOf(err))
 		return
 	}
@@ -101,34 +101,34 @@ func (b *Server) handle(s transport.Stream) {
 }
 
 // serve responds to requests until the stream fails or is closed, and returns the cause.
-func (b *Server) answer(s transport.Stream) error {
-	var question, answer []byte
-	var last lastRead
+func (b *Server) serve(s transport.Stream) error {
+	var in, out []byte
+	var last readerCache
 	defer last.close()
 	for {
 		var err error
-		s.SetReadDeadline(time.Now().Add(idleMost))
-		if question, err = readFrame(s, question[:0], questionFrame); err != nil {
+		s.SetReadDeadline(time.Now().Add(idleTimeout))
+		if in, err = readFrame(s, in[:0], maxRequestSize); err != nil {
 			return err
 		}
-		var q snap.Question
-		if err := wirefmt.Decode(question, &q); err != nil {
-			return violated(err)
+		var q snap.RequestFrame
+		if err := wirefmt.Decode(in, &q); err != nil {
+			return protocolViolation(err)
 		}
-		if answer, err = b.lookUp(answer[:0], s.Peer(), q, &last); err != nil {
+		if out, err = b.appendResponse(out[:0], s.Peer(), q, &last); err != nil {
 			return err
 		}
-		s.SetWriteDeadline(time.Now().Add(writeMost))
-		if _, err := s.Write(answer); err != nil {
+		s.SetWriteDeadline(time.Now().Add(writeTimeout))
+		if _, err := s.Write(out); err != nil {
 			return err
 		}
 	}
 }
 
 // readerCache holds the reader of the snapshot that a stream has read last.
-type lastRead struct{ *reader }
+type readerCache struct{ *reader }
 
-func (l *lastRead) close() {
+func (l *readerCache) close() {
 	if l.reader != nil {
 		l.reader.close()
 		l.reader = nil
@@ -136,32 +136,32 @@ func (l *lastRead) close() {
 }
 
 // open switches to the snapshot with the given root, unless it is already open.
-func (l *lastRead) turn(s *Snapshots, root id.ID) (reply snap.Reply) {
-	if l.reader != nil && l.of == s && l.root == root && l.current() {
-		return snap.Here
+func (l *readerCache) open(s *Snapshots, root id.ID) (status snap.Status) {
+	if l.reader != nil && l.snapshots == s && l.root == root && l.valid() {
+		return snap.StatusOK
 	}
 	l.close()
-	l.reader, reply = s.open(root)
-	return reply
+	l.reader, status = s.open(root)
+	return status
 }
 
 // appendResponse appends the response frame for a request to dst.
-func (b *Server) lookUp(dst []byte, peer id.PeerID, q snap.Question, last *lastRead) ([]byte, error) {
-	short := func(r snap.Reply) ([]byte, error) { return append(dst, 0, 0, 0, 1, byte(r)), nil }
+func (b *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFrame, last *readerCache) ([]byte, error) {
+	statusOnly := func(r snap.Status) ([]byte, error) { return append(dst, 0, 0, 0, 1, byte(r)), nil }
 	s := b.find(q.Group, peer)
 	if s == nil {
-		return short(snap.Refused)
+		return statusOnly(snap.StatusRejected)
 	}
-	if reply := last.turn(s, q.Root); reply != snap.Here {
-		return short(reply)
+	if status := last.open(s, q.Root); status != snap.StatusOK {
+		return statusOnly(status)
 	}
 	r := last.reader
-	dst = append(dst, 0, 0, 0, 0, byte(snap.Here))
+	dst = append(dst, 0, 0, 0, 0, byte(snap.StatusOK))
 	if q.Manifest {
 		dst = append(dst, r.raw...)
 	} else {
 		if q.Chunk >= len(r.manifest.Hashes) {
-			return nil, violated(fmt.Errorf("chunk %d of %d", q.Chunk, len(r.manifest.Hashes)))
+			return nil, protocolViolation(fmt.Errorf("chunk %d of %d", q.Chunk, len(r.manifest.Hashes)))
 		}
 		var err error
 		if dst, err = r.chunk(q.Chunk, slices.Grow(dst, r.manifest.ChunkSize(q.Chunk))); err != nil {
@@ -169,22 +169,22 @@ func (b *Server) lookUp(dst []byte, peer id.PeerID, q snap.Question, last *lastR
 		}
 	}
 	binary.BigEndian.PutUint32(dst, uint32(len(dst)-link.HeaderSize))
-	s.driver.Moved(len(dst)-link.HeaderSize-1, 0)
-	if now := int64(s.driver.Now()); now-r.used.Load() >= int64(usedEvery) {
+	s.driver.CountBytes(len(dst)-link.HeaderSize-1, 0)
+	if now := int64(s.driver.Now()); now-r.used.Load() >= int64(usedInterval) {
 		r.used.Store(now)
-		s.driver.Tell(Event{Kind: Used, ID: r.marker})
+		s.driver.Notify(Event{Kind: Used, ID: r.marker})
 	}
 	return dst, nil
 }
 
 // readFrame reads a frame into buf, which grows as needed. It fails if the frame is larger than limit.
-func readFrame(r io.Reader, buf []byte, most int) ([]byte, error) {
+func readFrame(r io.Reader, buf []byte, limit int) ([]byte, error) {
 	var head [link.HeaderSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return buf, err
 	}
 	n := binary.BigEndian.Uint32(head[:])
-	if n > uint32(most) {
+	if n > uint32(limit) {
 		return buf, &link.CloseError{Code: link.CodeFrameTooLarge}
 	}
 	if cap(buf) < int(n) {
@@ -201,6 +201,6 @@ func readFrame(r io.Reader, buf []byte, most int) ([]byte, error) {
 }
 
 // protocolViolation marks an error as a protocol violation by the peer.
-func violated(err error) error {
+func protocolViolation(err error) error {
 	return fmt.Errorf("%w: %w", &link.CloseError{Code: link.CodeProtocolViolation}, err)
 }

@@ -11,10 +11,10 @@ import (
 
 // snapshot is the state of a group at one marker in its log.
 type snapshot struct {
-	marker uint64
-	index  uint64             // name in the store
-	cancel context.CancelFunc // cancels the write
-	whole  bool               // store the snapshot even if it is large
+	marker      uint64
+	name        uint64             // name in the store
+	cancel      context.CancelFunc // cancels the write
+	alwaysStore bool               // store the snapshot even if it is large
 
 	// The following fields are set once the snapshot is written. Either data or view is set.
 	root     id.ID
@@ -32,7 +32,7 @@ type snapshot struct {
 func (x *snapshot) written() bool { return x.manifest != nil }
 
 // free releases the resources of a snapshot.
-func (s *Snapshots) close(x *snapshot) {
+func (s *Snapshots) free(x *snapshot) {
 	if x.data != nil {
 		x.data.Close()
 	}
@@ -45,7 +45,7 @@ func (s *Snapshots) close(x *snapshot) {
 func (s *Snapshots) add(x *snapshot) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended {
+	if s.closed {
 		return false
 	}
 	if s.byMarker == nil {
@@ -62,7 +62,7 @@ func (s *Snapshots) Drop(marker uint64) {
 	if x := s.byMarker[marker]; x != nil {
 		s.dropLocked(x)
 		if x.data != nil {
-			s.store.Drop(x.index)
+			s.store.Drop(x.name)
 		}
 	}
 }
@@ -72,44 +72,44 @@ func (s *Snapshots) dropLocked(x *snapshot) {
 	x.cancel()
 	x.dropped = true
 	if x.readers == 0 {
-		s.close(x)
+		s.free(x)
 	}
 }
 
 func (s *Snapshots) releaseLocked(x *snapshot) {
 	x.readers--
 	if x.dropped && x.readers == 0 {
-		s.close(x)
+		s.free(x)
 	}
 }
 
 // reader reads a snapshot for one stream.
 type reader struct {
 	*snapshot
-	of     *Snapshots
-	cursor *cursor // set once a chunk was read from view
+	snapshots *Snapshots
+	cursor    *cursor // set once a chunk was read from view
 }
 
 // open returns a reader of the snapshot with the given root, or a status that explains why there is none.
-func (s *Snapshots) open(root id.ID) (*reader, snap.Reply) {
+func (s *Snapshots) open(root id.ID) (*reader, snap.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	reply := snap.Unknown
+	status := snap.StatusNotFound
 	for _, x := range s.byMarker {
 		if !x.written() {
-			reply = snap.NotYet // the root of this snapshot is not known yet
+			status = snap.StatusNotReady // the root of this snapshot is not known yet
 		} else if x.root == root {
 			x.readers++
-			return &reader{snapshot: x, of: s}, snap.Here
+			return &reader{snapshot: x, snapshots: s}, snap.StatusOK
 		}
 	}
-	return nil, reply
+	return nil, status
 }
 
 // valid reports whether the snapshot has not been dropped.
-func (r *reader) current() bool {
-	r.of.mu.Lock()
-	defer r.of.mu.Unlock()
+func (r *reader) valid() bool {
+	r.snapshots.mu.Lock()
+	defer r.snapshots.mu.Unlock()
 	return !r.dropped
 }
 
@@ -121,7 +121,7 @@ func (r *reader) chunk(n int, dst []byte) ([]byte, error) {
 			r.cursor = nil
 		}
 		if r.cursor == nil {
-			r.cursor = newCursor(r.of.driver.Contain, r.view, r.manifest.Chunk)
+			r.cursor = newCursor(r.snapshots.driver.Guard, r.view, r.manifest.Chunk)
 		}
 		return r.cursor.read(n, dst)
 	}
@@ -137,7 +137,7 @@ func (r *reader) close() {
 	if r.cursor != nil {
 		r.cursor.close()
 	}
-	r.of.mu.Lock()
-	defer r.of.mu.Unlock()
-	r.of.releaseLocked(r.snapshot)
+	r.snapshots.mu.Lock()
+	defer r.snapshots.mu.Unlock()
+	r.snapshots.releaseLocked(r.snapshot)
 }

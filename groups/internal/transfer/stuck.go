@@ -15,40 +15,40 @@ var ErrStuck = errors.New("groups: this member cannot get the state of the group
 
 // Stuck describes why a member cannot obtain the group's state. It is immutable.
 type Stuck struct {
-	Since time.Duration // time of the first failure since the last progress, or of that progress
-	Own   error         // error of the latest fetch; nil if none has failed
-	Peers []Complaint   // members that cannot write a snapshot, in the order of their reports
+	Since    time.Duration // time of the first failure since the last progress, or of that progress
+	FetchErr error         // error of the latest fetch; nil if none has failed
+	Peers    []PeerFailure // members that cannot write a snapshot, in the order of their reports
 
-	disk bool   // this member's disk has stalled
-	upTo uint64 // raft index of the snapshot in the latest fetch
+	disk       bool   // this member's disk has stalled
+	fetchIndex uint64 // raft index of the snapshot in the latest fetch
 
 	driver Driver
 }
 
 // PeerFailure is a member's report that it cannot write a snapshot.
-type Complaint struct {
+type PeerFailure struct {
 	Peer id.PeerID
 	Text string
 }
 
 // maxListedFailures limits the number of peer failures in one message.
-const complaintsTold = 3
+const maxListedFailures = 3
 
 // String returns the reason and how long it has lasted.
-func (s *Stuck) String() string { return s.Text("") }
+func (s *Stuck) String() string { return s.Describe("") }
 
 // Describe is like String but omits the facts that already appear in preceding, the message shown before it.
-func (s *Stuck) Text(told string) string {
+func (s *Stuck) Describe(preceding string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "no progress for %s", humanize.Span(s.driver.Now()-s.Since))
-	if s.disk && told == "" {
+	if s.disk && preceding == "" {
 		b.WriteString("; its disk is stalled")
 	}
-	if s.Own != nil && !strings.Contains(told, s.Own.Error()) {
-		fmt.Fprintf(&b, "; the last fetch failed: %s", strings.TrimPrefix(s.Own.Error(), "groups: "))
+	if s.FetchErr != nil && !strings.Contains(preceding, s.FetchErr.Error()) {
+		fmt.Fprintf(&b, "; the last fetch failed: %s", strings.TrimPrefix(s.FetchErr.Error(), "groups: "))
 	}
 	for i, c := range s.Peers {
-		if i == complaintsTold {
+		if i == maxListedFailures {
 			fmt.Fprintf(&b, "; and %d more members cannot either", len(s.Peers)-i)
 			break
 		}
@@ -58,18 +58,18 @@ func (s *Stuck) Text(told string) string {
 }
 
 // Err returns the error of calls on the member. It wraps [ErrStuck].
-func (s *Stuck) Err() error { return &stuckError{s.String(), s.Own} }
+func (s *Stuck) Err() error { return &stuckError{s.String(), s.FetchErr} }
 
 type stuckError struct {
-	text string
-	own  error // nil if other members are the cause
+	text  string
+	cause error // nil if other members are the cause
 }
 
 func (e *stuckError) Error() string { return ErrStuck.Error() + ": " + e.text }
 
 func (e *stuckError) Unwrap() []error {
-	if e.own == nil {
+	if e.cause == nil {
 		return []error{ErrStuck}
 	}
-	return []error{ErrStuck, e.own}
+	return []error{ErrStuck, e.cause}
 }

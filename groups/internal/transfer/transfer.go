@@ -46,7 +46,7 @@ type Driver interface {
 	Now() time.Duration
 
 	// Guard calls application code and converts a panic into an error.
-	Contain(call func()) error
+	Guard(call func()) error
 
 	// Open opens a [snap.Protocol] stream to a peer.
 	Open(ctx context.Context, peer id.PeerID) (transport.Stream, error)
@@ -59,18 +59,18 @@ type Driver interface {
 
 	// InitialState returns the initial state of a new history. It reads the backup in restored or, if restored is nil,
 	// the source that the application provided.
-	Begin(ctx context.Context, restored io.Reader) (*Beginning, error)
+	InitialState(ctx context.Context, restored io.Reader) (*InitialState, error)
 
 	// Notify passes an event to the group's loop. A snapshot causes a few events, plus one per second while it is being
 	// read.
-	Tell(ev Event)
+	Notify(ev Event)
 
 	// Restoring reports that the state machine is reading a chunk of a fetched snapshot. Chunks are counted from 1, and
 	// 0 means that the read has finished.
 	Restoring(piece core.Index)
 
 	// CountBytes counts snapshot bytes that were sent to and received from other members.
-	Moved(sent, received int)
+	CountBytes(sent, received int)
 }
 
 // Event reports the progress or the result of a snapshot operation to the engine.
@@ -119,8 +119,8 @@ type Snapshots struct {
 
 	mu       sync.Mutex // guards all following fields
 	byMarker map[uint64]*snapshot
-	first    *snapshot // see Pin
-	ended    bool
+	pinned   *snapshot // see Pin
+	closed   bool
 }
 
 // New returns the Snapshots of a group. It takes ownership of the snapshots in saved, which may be nil. m is nil if the
@@ -141,13 +141,13 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, log *slog.
 func (s *Snapshots) Stop() { s.stop() }
 
 // Close calls Stop and releases all snapshots. Snapshots in a durable store are not deleted.
-func (s *Snapshots) End() {
+func (s *Snapshots) Close() {
 	s.stop()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = true
-	if x := s.first; x != nil {
-		s.first = nil
+	s.closed = true
+	if x := s.pinned; x != nil {
+		s.pinned = nil
 		s.releaseLocked(x)
 	}
 	for _, x := range s.byMarker {

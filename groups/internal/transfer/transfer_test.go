@@ -18,7 +18,7 @@ import (
 )
 
 // firstMarker returns a marker with ID 1.
-func mark(index uint64) *core.Marker {
+func firstMarker(index uint64) *core.Marker {
 	return &core.Marker{ID: 1, Index: index, Chunk: 1 << 20, State: []byte("engine")}
 }
 
@@ -26,14 +26,14 @@ func mark(index uint64) *core.Marker {
 // then serves the snapshot itself, because its store is durable.
 func TestFetch(t *testing.T) {
 	t.Parallel()
-	for name, size := range map[string]int{"small": 100, "large": keptBytes + 5<<20 + 17} {
+	for name, size := range map[string]int{"small": 100, "large": maxInMemorySnapshot + 5<<20 + 17} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				state := strings.Repeat("0123456789abcdef", size/16+1)[:size]
 				a, b := w.member(state, memory(t)), w.member(state, memory(t))
-				c, d := w.member("", lasting{memory(t)}), w.member("", memory(t))
-				a.snapshots.Take(mark(7))
-				b.snapshots.Take(mark(7))
+				c, d := w.member("", durableImages{memory(t)}), w.member("", memory(t))
+				a.snapshots.Take(firstMarker(7))
+				b.snapshots.Take(firstMarker(7))
 				written := a.event(t, Written)
 				if again := b.event(t, Written); written.Err != nil || written.Root.IsZero() || again.Root != written.Root {
 					t.Fatalf("%+v, %+v", written, again)
@@ -81,21 +81,21 @@ func TestFetchFails(t *testing.T) {
 		text     string
 		unserved bool
 	}{
-		"rejected":      {func(source, _ *testMember) { source.refuses = true }, "rejected the request", true},
+		"rejected":      {func(source, _ *testMember) { source.rejects = true }, "rejected the request", true},
 		"dropped":       {func(source, _ *testMember) { source.snapshots.Drop(1) }, "does not have the state", true},
 		"cannot read":   {func(_, m *testMember) { m.fail = errors.New("unreadable") }, "the state machine's Restore: panic: unreadable", false},
-		"source closed": {func(source, _ *testMember) { source.snapshots.End() }, "does not have the state", true},
+		"source closed": {func(source, _ *testMember) { source.snapshots.Close() }, "does not have the state", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				a, b := w.member("state", memory(t)), w.member("", memory(t))
-				a.snapshots.Take(mark(7))
+				a.snapshots.Take(firstMarker(7))
 				root := a.event(t, Written).Root
 				b.sources = []*testMember{a}
 				x.prepare(a, b)
 				b.snapshots.Fetch(core.Fetch{ID: 1, Index: 7, Root: root})
 				err := b.event(t, Fetched).Err
-				if _, unserved := errors.AsType[*Unserved](err); err == nil || !strings.Contains(err.Error(), x.text) || unserved != x.unserved {
+				if _, unserved := errors.AsType[*UnservedError](err); err == nil || !strings.Contains(err.Error(), x.text) || unserved != x.unserved {
 					t.Errorf("%v", err)
 				}
 			})
@@ -106,7 +106,7 @@ func TestFetchFails(t *testing.T) {
 // Dropping a snapshot of an earlier history does not delete the current history's snapshot at the same raft index.
 func TestSameIndexInAnotherHistory(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		store := lasting{memory(t)}
+		store := durableImages{memory(t)}
 		m := w.member("old", store)
 		for marker, state := range []string{"old", "new"} {
 			m.state = []byte(state)
@@ -133,16 +133,16 @@ func TestTakeFails(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		m := w.member("state", memory(t))
 		m.fail = errors.New("broken")
-		m.snapshots.Take(mark(7))
+		m.snapshots.Take(firstMarker(7))
 		if ev := m.event(t, Written); !errors.Is(ev.Err, m.fail) || !ev.Root.IsZero() {
 			t.Errorf("%+v", ev)
 		}
 		m.fail = nil
-		m.snapshots.End()
-		m.snapshots.Take(mark(8))
+		m.snapshots.Close()
+		m.snapshots.Take(firstMarker(8))
 		final := m.snapshots.Final()
 		final.Drop()
-		final.Take()
+		final.Capture()
 		if _, err := final.WriteTo(new(strings.Builder)); !errors.Is(err, ErrStateGone) {
 			t.Error(err)
 		}
@@ -154,7 +154,7 @@ func TestFinalState(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		m := w.member("the end", memory(t))
 		final := m.snapshots.Final()
-		time.AfterFunc(time.Second, final.Take)
+		time.AfterFunc(time.Second, final.Capture)
 		var got strings.Builder
 		if _, err := final.WriteTo(&got); err != nil || got.String() != "the end" { // blocks until Capture
 			t.Errorf("%q, %v", got.String(), err)
@@ -168,9 +168,9 @@ func TestFinalState(t *testing.T) {
 
 // A snapshot survives a restart, even if the engine drops it before the state machine has read it. Damaged snapshots
 // are deleted.
-func TestSaved(t *testing.T) {
+func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		store := lasting{memory(t)}
+		store := durableImages{memory(t)}
 		m := w.member("as it was", store)
 		policy := wire.Policy{Expect: 1, MaxVoters: 1}
 		ancestry := wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{{ID: 1}}, Policy: policy}
@@ -195,9 +195,9 @@ func TestSaved(t *testing.T) {
 		}
 		next := &testMember{events: make(chan Event, 10)}
 		next.snapshots = New(next, group, next, store, slog.New(slog.DiscardHandler), saved)
-		defer next.snapshots.End()
+		defer next.snapshots.Close()
 		marker := saved.Engine()[0].Marker
-		next.snapshots.Hold(marker)
+		next.snapshots.Pin(marker)
 		next.snapshots.Drop(marker)
 		if err := next.snapshots.Restore(3); err != nil || string(next.state) != "as it was" {
 			t.Errorf("%q, %v", next.state, err)
@@ -213,9 +213,9 @@ func TestSaved(t *testing.T) {
 
 // A fetched snapshot is deleted from the store when the engine abandons it, before or after it is prepared for
 // installation.
-func TestFetchedInVain(t *testing.T) {
+func TestAbandonedFetchIsDeleted(t *testing.T) {
 	t.Parallel()
-	for name, giveUp := range map[string]func(*Snapshots){
+	for name, abandon := range map[string]func(*Snapshots){
 		"before it is installed": func(s *Snapshots) { s.Fetch(core.Fetch{}) },
 		"while the applier lags": func(s *Snapshots) {
 			in := &core.Install{Fetch: 5, UserIndex: 3, Marker: 1}
@@ -226,15 +226,15 @@ func TestFetchedInVain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				store := lasting{memory(t)}
+				store := durableImages{memory(t)}
 				a, b := w.member("state", memory(t)), w.member("", store)
-				a.snapshots.Take(mark(7))
+				a.snapshots.Take(firstMarker(7))
 				b.sources = []*testMember{a}
 				b.snapshots.Fetch(core.Fetch{ID: 5, Index: 7, Root: a.event(t, Written).Root})
 				if ev := b.event(t, Fetched); ev.Err != nil {
 					t.Fatal(ev.Err)
 				}
-				giveUp(b.snapshots)
+				abandon(b.snapshots)
 				synctest.Wait()
 				if list, err := store.List(); err != nil || len(list) > 0 {
 					t.Errorf("the store has %v, %v", list, err)

@@ -21,7 +21,7 @@ func (s *Snapshots) view() (v View, err error) {
 	if s.machine == nil {
 		return nil, ErrNotSnapshotter
 	}
-	if p := s.driver.Contain(func() { v, err = s.machine.View() }); p != nil {
+	if p := s.driver.Guard(func() { v, err = s.machine.View() }); p != nil {
 		return nil, p
 	}
 	if err == nil && v == nil {
@@ -31,11 +31,11 @@ func (s *Snapshots) view() (v View, err error) {
 }
 
 // release releases a view.
-func (s *Snapshots) release(v View) { _ = s.driver.Contain(v.Release) }
+func (s *Snapshots) release(v View) { _ = s.driver.Guard(v.Release) }
 
 // WriteView writes a view to w, and fails once ctx is done. guard is [Driver.Guard].
-func WriteView(ctx context.Context, contain func(func()) error, v View, w io.Writer) (err error) {
-	if p := contain(func() { _, err = v.WriteTo(guardedWriter{ctx, w}) }); p != nil {
+func WriteView(ctx context.Context, guard func(func()) error, v View, w io.Writer) (err error) {
+	if p := guard(func() { _, err = v.WriteTo(contextWriter{ctx, w}) }); p != nil {
 		err = p
 	}
 	if err != nil {
@@ -45,12 +45,12 @@ func WriteView(ctx context.Context, contain func(func()) error, v View, w io.Wri
 }
 
 // contextWriter fails once its context is done, which interrupts a view's WriteTo.
-type guardedWriter struct {
+type contextWriter struct {
 	ctx context.Context
 	to  io.Writer
 }
 
-func (w guardedWriter) Write(p []byte) (int, error) {
+func (w contextWriter) Write(p []byte) (int, error) {
 	if w.ctx.Err() != nil {
 		return 0, context.Cause(w.ctx)
 	}

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 var group = id.Of("group")
 
 // guard converts a panic into an error, as a driver does.
-func contain(call func()) (err error) {
+func guard(call func()) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("panic: %v", v)
@@ -61,7 +61,7 @@ type testMember struct {
 	fail     error // if set, View and Prepare fail
 	views    atomic.Int64
 	released atomic.Int64
-	refuses  bool // treat all peers as unbonded
+	rejects  bool // treat all peers as unbonded
 	sent     atomic.Int64
 }
 
@@ -75,13 +75,13 @@ func (w *world) member(state string, store logstore.Images) *testMember {
 	m := &testMember{host: h, state: []byte(state), events: make(chan Event, 100)}
 	m.snapshots = New(m, group, m, store, slog.New(slog.DiscardHandler), nil)
 	server := Serve(h, func(of id.ID, peer id.PeerID) *Snapshots {
-		if m.refuses || of != group {
+		if m.rejects || of != group {
 			return nil
 		}
 		return m.snapshots
 	})
 	w.Cleanup(func() {
-		m.snapshots.End()
+		m.snapshots.Close()
 		m.snapshots.Wait()
 		server.Close()
 		h.Close()
@@ -100,11 +100,11 @@ func (w *world) member(state string, store logstore.Images) *testMember {
 func (m *testMember) Now() time.Duration {
 	return time.Since(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)) + time.Second
 }
-func (m *testMember) Contain(call func()) error      { return contain(call) }
+func (m *testMember) Guard(call func()) error        { return guard(call) }
 func (m *testMember) Describe(peer id.PeerID) string { return peer.Short() }
-func (m *testMember) Tell(ev Event)                  { m.events <- ev }
+func (m *testMember) Notify(ev Event)                { m.events <- ev }
 func (m *testMember) Restoring(core.Index)           {}
-func (m *testMember) Moved(sent, _ int)              { m.sent.Add(int64(sent)) }
+func (m *testMember) CountBytes(sent, _ int)         { m.sent.Add(int64(sent)) }
 func (m *testMember) Sources() ([]id.PeerID, id.PeerID) {
 	var all []id.PeerID
 	for _, s := range m.sources {
@@ -117,7 +117,7 @@ func (m *testMember) Open(ctx context.Context, peer id.PeerID) (transport.Stream
 	return m.host.Open(ctx, peer, snap.Protocol)
 }
 
-func (m *testMember) Begin(_ context.Context, restored io.Reader) (*Beginning, error) {
+func (m *testMember) InitialState(_ context.Context, restored io.Reader) (*InitialState, error) {
 	return nil, errors.New("no initial state")
 }
 
@@ -173,6 +173,6 @@ func memory(t *testing.T) logstore.Images {
 }
 
 // durableImages is an in-memory snapshot store that claims to be durable.
-type lasting struct{ logstore.Images }
+type durableImages struct{ logstore.Images }
 
-func (lasting) Lasting() bool { return true }
+func (durableImages) Lasting() bool { return true }

@@ -14,7 +14,7 @@ import (
 // maxInMemorySnapshot is the size in bytes of the largest snapshot that is stored in memory. A larger snapshot is
 // rewritten for each member that fetches it. Storing three copies of 1 GiB made a join ten times slower, mostly because
 // of page faults.
-const keptBytes = 8 << 20
+const maxInMemorySnapshot = 8 << 20
 
 // newName returns a random name for a snapshot in the store. The raft index is not unique, because a snapshot of an
 // earlier history may have the same index.
@@ -28,11 +28,11 @@ func (s *Snapshots) Take(m *core.Marker) {
 	}
 	view, err := s.view()
 	if err != nil {
-		s.driver.Tell(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the state machine's Snapshot: %w", err)})
+		s.driver.Notify(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the state machine's Snapshot: %w", err)})
 		return
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	x := &snapshot{marker: m.ID, index: newName(), cancel: cancel}
+	x := &snapshot{marker: m.ID, name: newName(), cancel: cancel}
 	if !s.add(x) {
 		cancel()
 		s.release(view)
@@ -51,31 +51,31 @@ func (s *Snapshots) Take(m *core.Marker) {
 		if err != nil {
 			ev.Root = id.ID{}
 		}
-		s.driver.Tell(ev)
+		s.driver.Notify(ev)
 	})
 }
 
 // write writes the snapshot of a view. If the snapshot is too large to store, write keeps the view and returns true.
 func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view View) (kept bool, err error) {
-	w, err := s.store.Create(x.index)
+	w, err := s.store.Create(x.name)
 	if err != nil {
 		return false, err
 	}
 	defer w.Abort()
 	out := &boundedWriter{to: w}
-	if !s.store.Lasting() && !x.whole {
-		out.most = keptBytes
+	if !s.store.Lasting() && !x.alwaysStore {
+		out.limit = maxInMemorySnapshot
 	}
-	cutter := snap.NewCutter(out, m.Chunk, m.State)
-	if err := WriteView(ctx, s.driver.Contain, view, cutter); err != nil {
+	chunker := snap.NewChunker(out, m.Chunk, m.State)
+	if err := WriteView(ctx, s.driver.Guard, view, chunker); err != nil {
 		return false, err
 	}
-	manifest, err := cutter.Manifest()
+	manifest, err := chunker.Manifest()
 	if err != nil {
 		return false, err
 	}
 	raw := manifest.Encode()
-	if len(raw) > snap.ManifestMost {
+	if len(raw) > snap.MaxManifestSize {
 		return false, snap.ErrManifest
 	}
 	var data logstore.Image
@@ -83,7 +83,7 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 		if err := w.Commit(raw); err != nil {
 			return false, err
 		}
-		if data, err = s.store.Open(x.index); err != nil {
+		if data, err = s.store.Open(x.name); err != nil {
 			return false, err
 		}
 		view = nil
@@ -93,7 +93,7 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 	if x.dropped {
 		if data != nil {
 			data.Close()
-			s.store.Drop(x.index)
+			s.store.Drop(x.name)
 		}
 		return false, context.Canceled
 	}
@@ -103,15 +103,15 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 
 // boundedWriter writes a snapshot until it exceeds a limit, and then discards all of it.
 type boundedWriter struct {
-	to   logstore.ImageWriter
-	most int // in bytes; zero means no limit
-	size int
-	full bool
+	to    logstore.ImageWriter
+	limit int // in bytes; zero means no limit
+	size  int
+	full  bool
 }
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
 	w.size += len(p)
-	if w.full = w.full || w.most > 0 && w.size > w.most; w.full {
+	if w.full = w.full || w.limit > 0 && w.size > w.limit; w.full {
 		w.to.Abort()
 		return len(p), nil
 	}

@@ -13,12 +13,12 @@ import (
 // slowHost delays the opening of streams.
 type slowHost struct {
 	transport.Host
-	goOn chan struct{} // Open blocks until this channel is closed
+	release chan struct{} // Open blocks until this channel is closed
 }
 
 func (h slowHost) Open(ctx context.Context, p id.PeerID, protocol string) (transport.Stream, error) {
 	select {
-	case <-h.goOn:
+	case <-h.release:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -27,26 +27,26 @@ func (h slowHost) Open(ctx context.Context, p id.PeerID, protocol string) (trans
 
 // A dial that completes after the peer has opened a link does not disturb that link. That can happen with a dial to an
 // earlier incarnation of the peer.
-func TestLateDial(t *testing.T) {
+func TestLateDialKeepsExistingLink(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
-		goOn := make(chan struct{})
-		w.wrap = func(h transport.Host) transport.Host { return slowHost{h, goOn} }
+		release := make(chan struct{})
+		w.wrap = func(h transport.Host) transport.Host { return slowHost{h, release} }
 		n0 := w.node()
 		w.wrap = nil
 		n1 := w.node()
 		g := id.Of("g")
 		s0, s1 := n0.join(g, nil), n1.join(g, nil)
 		w.within(4*time.Second, "the bond dialed by the larger ID is up", bonded(s0, s1))
-		close(goOn)
+		close(release)
 		time.Sleep(time.Minute)
 		for _, s := range []*testSink{s0, s1} {
 			if up, ups, downs, _ := s.count(); up != 1 || ups != 1 || downs != 0 {
 				t.Errorf("%d bonds, %d ups, %d downs", up, ups, downs)
 			}
 		}
-		if !s0.bond(n1).Send(note("hello")) {
+		if !s0.bond(n1).Send(textMessage("hello")) {
 			t.Error("not sent")
 		}
-		w.within(time.Second, "the message arrives", func() bool { return len(s1.notes()) == 1 })
+		w.within(time.Second, "the message arrives", func() bool { return len(s1.messages()) == 1 })
 	})
 }

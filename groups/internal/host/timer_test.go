@@ -9,13 +9,13 @@ import (
 )
 
 // The timer fires at the latest deadline and ignores earlier deadlines.
-func TestAlarm(t *testing.T) {
+func TestWakeTimerFiresAtLatestDeadline(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		now := func() time.Duration { return time.Since(start) }
 		var woken []time.Duration
-		a := alarm{now: now, wake: func() { woken = append(woken, now()) }}
+		a := wakeTimer{now: now, wake: func() { woken = append(woken, now()) }}
 		expect := func(what string, want ...time.Duration) {
 			t.Helper()
 			time.Sleep(time.Second)
@@ -38,19 +38,19 @@ func TestAlarm(t *testing.T) {
 		a.set(at + 5*time.Millisecond)
 		expect("later", at+5*time.Millisecond)
 		a.set(now() + time.Millisecond)
-		a.end()
+		a.stop()
 		a.set(now() + time.Millisecond)
 		expect("ended")
 	})
 }
 
 // The engine is flushed at its deadline even if no event occurs.
-func TestEngineIsFlushedAgain(t *testing.T) {
+func TestEngineIsFlushedAtDeadline(t *testing.T) {
 	t.Parallel()
 	var g *Group
 	asked := time.Duration(0)
 	again := make(chan time.Duration, 1)
-	e := &lineEngine{before: func(out *core.Output) {
+	e := &fakeEngine{before: func(out *core.Output) {
 		switch now := g.svc.now(); {
 		case asked == 0:
 			asked = now + 5*time.Millisecond

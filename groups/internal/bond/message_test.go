@@ -7,11 +7,11 @@ import (
 )
 
 // textMessage returns a message that carries a string. textOf extracts the string.
-func note(text string) wire.Message {
+func textMessage(text string) wire.Message {
 	return &wire.Forward{Items: []wire.Item{{Count: 1, Payload: []byte(text)}}}
 }
 
-func noteOf(m wire.Message) string {
+func textOf(m wire.Message) string {
 	if h, is := m.(*wire.Hello); is {
 		return fmt.Sprintf("hello with condition %d", h.Condition)
 	}

@@ -16,19 +16,19 @@ import (
 // bootstrap while the member's key is being changed, because such a key implies that the group exists.
 
 // clashWarningTTL is how long the status includes the warning about a name clash.
-const namesakeNoteTime = time.Hour
+const clashWarningTTL = time.Hour
 
-const namesakeAdvice = "if its secret or ticket validators were changed, pass the original values to CreatedWith"
+const nameClashAdvice = "if its secret or ticket validators were changed, pass the original values to CreatedWith"
 
 // nameClash is a group that has the same name as a local group, and that a peer has joined but this node has not.
-type namesake struct {
+type nameClash struct {
 	peer  id.PeerID
 	group id.ID
 }
 
 // groupNameIndex indexes, by name, the groups that peers have joined and this node has not. All unjoined members of a
 // node read it on each tick.
-type namesakeIndex struct {
+type groupNameIndex struct {
 	mu      sync.Mutex
 	catalog discovery.Catalog // from which byName was built
 	builtAt time.Duration
@@ -44,7 +44,7 @@ type peerGroups struct {
 }
 
 // lookup returns the groups with the given name. The result must not be modified.
-func (x *namesakeIndex) named(name string, catalog discovery.Catalog, now time.Duration) []peerGroups {
+func (x *groupNameIndex) lookup(name string, catalog discovery.Catalog, now time.Duration) []peerGroups {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if catalog == x.catalog || now-x.builtAt < Tick/2 {
@@ -71,7 +71,7 @@ func (x *namesakeIndex) named(name string, catalog discovery.Catalog, now time.D
 }
 
 // hasGroup reports whether this node is in a group. Unlike the node's peer entry, the result is never stale.
-func (s *Service) has(group id.ID) bool {
+func (s *Service) hasGroup(group id.ID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.groups[group] != nil
@@ -79,47 +79,47 @@ func (s *Service) has(group id.ID) bool {
 
 // findNameClash returns a group that clashes with this group. It skips peers that are in both groups, because their
 // clash is intentional.
-func (l *loop) findNamesake() (namesake, bool) {
-	for _, x := range l.svc.namesakes.named(l.cfg.Name, l.svc.node.Disc.Catalog(), l.svc.now()) {
+func (l *loop) findNameClash() (nameClash, bool) {
+	for _, x := range l.svc.groupNames.lookup(l.cfg.Name, l.svc.node.Disc.Catalog(), l.svc.now()) {
 		if x.peer.HasGroup(l.cfg.ID) {
 			continue
 		}
 		for _, group := range x.groups {
-			if !l.svc.has(group) {
-				return namesake{x.peer.ID(), group}, true
+			if !l.svc.hasGroup(group) {
+				return nameClash{x.peer.ID(), group}, true
 			}
 		}
 	}
-	return namesake{}, false
+	return nameClash{}, false
 }
 
 // isIntentional reports whether this node or the peer has joined both groups since the clash was found.
-func (l *loop) intended(x namesake) bool {
+func (l *loop) isIntentional(x nameClash) bool {
 	p, known := l.svc.node.Disc.Catalog().Get(x.peer)
-	return l.svc.has(x.group) || known && p.HasGroup(x.group) && p.HasGroup(l.cfg.ID)
+	return l.svc.hasGroup(x.group) || known && p.HasGroup(x.group) && p.HasGroup(l.cfg.ID)
 }
 
-func (l *loop) describeNamesake(x namesake) string {
+func (l *loop) describeNameClash(x nameClash) string {
 	return fmt.Sprintf("%s has %q with another group id (%s, here %s)",
 		l.svc.node.Names.Describe(x.peer), l.cfg.Name, x.group.Short(), l.cfg.ID.Short())
 }
 
 // clashSearch is the search for name clashes that a new member runs until it has joined or bootstrapped the group.
-type namesakeWatch struct {
+type clashSearch struct {
 	since time.Duration // start time of the member; zero once the search is finished
-	found namesake      // latest clash; kept when its peer restarts
+	found nameClash     // latest clash; kept when its peer restarts
 }
 
 // clashWarning is a warning that the status includes until it expires.
-type namesakeNote struct {
+type clashWarning struct {
 	text  string
 	until time.Duration
 }
 
 // checkNameClash runs on each tick, before the engine can bootstrap the group. It warns once if the member has seen a
 // name clash and has not found its own group within the bootstrap delay.
-func (l *loop) watchNamesakes(now time.Duration) {
-	w := &l.namesakes
+func (l *loop) checkNameClash(now time.Duration) {
+	w := &l.clashSearch
 	if w.since == 0 {
 		return
 	}
@@ -127,25 +127,25 @@ func (l *loop) watchNamesakes(now time.Duration) {
 		w.since = 0
 		return
 	}
-	if x, ok := l.findNamesake(); ok {
+	if x, ok := l.findNameClash(); ok {
 		w.found = x
 	}
-	if w.found == (namesake{}) || now+Tick < w.since+l.cfg.Engine.BootstrapDelay || l.intended(w.found) {
+	if w.found == (nameClash{}) || now+Tick < w.since+l.cfg.Engine.BootstrapDelay || l.isIntentional(w.found) {
 		return
 	}
 	w.since = 0
-	text := "this member found no existing data and starts empty, while " + l.describeNamesake(w.found) + ": " + namesakeAdvice
+	text := "this member found no existing data and starts empty, while " + l.describeNameClash(w.found) + ": " + nameClashAdvice
 	if l.cfg.Named {
-		l.namesakeNote.Store(&namesakeNote{text, now + namesakeNoteTime})
-	} else if _, again := l.svc.namesakes.warned.LoadOrStore(l.cfg.Name, true); again {
+		l.clashWarning.Store(&clashWarning{text, now + clashWarningTTL})
+	} else if _, again := l.svc.groupNames.warned.LoadOrStore(l.cfg.Name, true); again {
 		return // all groups with the same state machine type share this name
 	}
 	l.log.Warn(text)
 }
 
 // nameClashNote returns the warning of checkNameClash, or an empty string if there is none or it has expired.
-func (g *Group) namesakeWarning() string {
-	if n := g.namesakeNote.Load(); n != nil && g.svc.now() < n.until {
+func (g *Group) nameClashNote() string {
+	if n := g.clashWarning.Load(); n != nil && g.svc.now() < n.until {
 		return n.text
 	}
 	return ""
@@ -153,18 +153,18 @@ func (g *Group) namesakeWarning() string {
 
 // nameClashObstacle returns the reason why a member whose key is being changed must not bootstrap the group, or an
 // empty string.
-func (l *loop) namesakeObstacle() string {
-	if !l.cfg.Named || !l.cfg.KeyChanging || l.awaits {
+func (l *loop) nameClashObstacle() string {
+	if !l.cfg.Named || !l.cfg.KeyChanging || l.seedPending {
 		return ""
 	}
 	const changing = "the secret is being changed, but "
-	if x, ok := l.findNamesake(); ok {
-		return changing + l.describeNamesake(x) + ": " + namesakeAdvice
+	if x, ok := l.findNameClash(); ok {
+		return changing + l.describeNameClash(x) + ": " + nameClashAdvice
 	}
-	stored, _ := l.svc.stores.others(l.cfg.Storage)
+	stored, _ := l.svc.stores.orphans(l.cfg.Storage)
 	for _, h := range stored {
 		if h.note.Name == l.cfg.Name {
-			return fmt.Sprintf("%sthe store has %s, and the group id here is %s: %s", changing, h, l.cfg.ID.Short(), namesakeAdvice)
+			return fmt.Sprintf("%sthe store has %s, and the group id here is %s: %s", changing, h, l.cfg.ID.Short(), nameClashAdvice)
 		}
 	}
 	return ""

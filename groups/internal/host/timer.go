@@ -8,44 +8,44 @@ import (
 // wakeTimer calls a function at a deadline, such as [core.Output].FlushAt. The engine sets a deadline for each strong
 // read and almost always clears it soon afterward. Resetting a timer that often is expensive, so a running timer is
 // left alone and checks the latest deadline when it fires.
-type alarm struct {
+type wakeTimer struct {
 	now  func() time.Duration
 	wake func() // called on the timer's goroutine
 
-	mu    sync.Mutex    // guards all following fields
-	at    time.Duration // time of the next wakeup; zero if there is none
-	timer *time.Timer   // nil until the first deadline is set
-	runs  bool          // whether timer is running
-	over  bool
+	mu       sync.Mutex    // guards all following fields
+	deadline time.Duration // time of the next wakeup; zero if there is none
+	timer    *time.Timer   // nil until the first deadline is set
+	running  bool          // whether timer is running
+	stopped  bool
 }
 
 // set replaces the deadline. Zero clears it.
-func (a *alarm) set(at time.Duration) {
+func (a *wakeTimer) set(at time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.at = at; !a.runs {
+	if a.deadline = at; !a.running {
 		a.startLocked()
 	}
 }
 
 // startLocked starts the timer if there is a deadline.
-func (a *alarm) startLocked() {
-	a.runs = a.at != 0 && !a.over
-	switch wait := a.at - a.now(); {
-	case !a.runs:
+func (a *wakeTimer) startLocked() {
+	a.running = a.deadline != 0 && !a.stopped
+	switch wait := a.deadline - a.now(); {
+	case !a.running:
 	case a.timer == nil:
-		a.timer = time.AfterFunc(wait, a.ring)
+		a.timer = time.AfterFunc(wait, a.fire)
 	default:
 		a.timer.Reset(wait)
 	}
 }
 
 // fire calls wake if the deadline has passed, and restarts the timer otherwise.
-func (a *alarm) ring() {
+func (a *wakeTimer) fire() {
 	a.mu.Lock()
-	due := a.at != 0 && a.at <= a.now() && !a.over
+	due := a.deadline != 0 && a.deadline <= a.now() && !a.stopped
 	if due {
-		a.at = 0
+		a.deadline = 0
 	}
 	a.startLocked()
 	a.mu.Unlock()
@@ -55,10 +55,10 @@ func (a *alarm) ring() {
 }
 
 // stop cancels all future wakeups.
-func (a *alarm) end() {
+func (a *wakeTimer) stop() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.over = true; a.timer != nil {
+	if a.stopped = true; a.timer != nil {
 		a.timer.Stop()
 	}
 }

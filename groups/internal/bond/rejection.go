@@ -9,14 +9,14 @@ import (
 )
 
 // Rejection describes why there is no bond to a peer.
-type Refusal struct {
+type Rejection struct {
 	Code   link.Code
 	Reason string // details; may be empty
 	Remote bool   // whether the peer rejected the bond
 }
 
 // String describes the rejection.
-func (r Refusal) String() string {
+func (r Rejection) String() string {
 	if r.Code == link.CodeGroupFailed && r.Remote {
 		return "the group failed on that node"
 	}
@@ -24,7 +24,7 @@ func (r Refusal) String() string {
 }
 
 // Permanent reports whether the rejection lasts until one of the nodes gets different settings or a different ticket.
-func (r Refusal) Lasting() bool {
+func (r Rejection) Permanent() bool {
 	switch r.Code {
 	case link.CodeGroupNotAllowed, link.CodeGroupSchemaMismatch, link.CodeGroupInvalidProof, link.CodeGroupInvalidHandshake:
 		return true
@@ -34,36 +34,36 @@ func (r Refusal) Lasting() bool {
 }
 
 // PeerRejection is the latest rejection for a peer, with its backoff state.
-type PeerRefusal struct {
-	Refusal
+type PeerRejection struct {
+	Rejection
 	Peer          id.PeerID
 	backoff.State // the backoff is cut short if the peer connects or its entry changes
 
-	told time.Time // time of the last report about this peer
-	what string    // label of the code in that report
+	reportedAt   time.Time // time of the last report about this peer
+	reportedCode string    // label of the code in that report
 }
 
 // minReportInterval limits the rate of reports per peer, because a peer can send any number of rejections.
-const reportEvery = time.Second
+const minReportInterval = time.Second
 
 // shouldReport reports whether the rejection should be passed to the sink, and records the report. It suppresses
 // repetitions and the codes that only mean that a peer is joining or leaving.
-func (r *PeerRefusal) report(now time.Time) bool {
+func (r *PeerRejection) shouldReport(now time.Time) bool {
 	switch r.Code {
 	case link.CodeShutdown, link.CodeGroupNotFound, link.CodeUnknownPeer, link.CodeGroupFailed:
 		return false
 	}
-	what := r.Code.Label()
-	if what == r.what || now.Sub(r.told) < reportEvery {
+	label := r.Code.Label()
+	if label == r.reportedCode || now.Sub(r.reportedAt) < minReportInterval {
 		return false
 	}
-	r.told, r.what = now, what
+	r.reportedAt, r.reportedCode = now, label
 	return true
 }
 
 // backoffFor returns the backoff policy for a rejection code. The delays are short for transient causes and long for
 // causes that an operator must fix.
-func pausesFor(code link.Code) backoff.Policy {
+func backoffFor(code link.Code) backoff.Policy {
 	switch code {
 	case link.CodeGroupNotFound, link.CodeShutdown, link.CodeUnknownPeer, link.CodeGroupFailed:
 		return backoff.Exponential(500*time.Millisecond, time.Minute)
@@ -77,23 +77,23 @@ func pausesFor(code link.Code) backoff.Policy {
 }
 
 // maxFailedPeers limits the number of rejections that are kept for unlisted peers on which the group has failed.
-const failedMost = 64
+const maxFailedPeers = 64
 
 // nextRejection returns the record for a new rejection. before is the previous record for the peer, or nil.
-func remember(before *PeerRefusal, peer id.PeerID, r Refusal, now time.Time) *PeerRefusal {
-	next := &PeerRefusal{Refusal: r, Peer: peer}
+func nextRejection(before *PeerRejection, peer id.PeerID, r Rejection, now time.Time) *PeerRejection {
+	next := &PeerRejection{Rejection: r, Peer: peer}
 	if before != nil {
-		next.told, next.what = before.told, before.what
+		next.reportedAt, next.reportedCode = before.reportedAt, before.reportedCode
 		if before.Code == r.Code {
 			next.State = before.State
 		}
 	}
-	next.RecordFailure(pausesFor(r.Code), now)
+	next.RecordFailure(backoffFor(r.Code), now)
 	return next
 }
 
 // truncateReason truncates a reason to the limit of the wire format.
-func describe(reason string) string {
+func truncateReason(reason string) string {
 	if len(reason) > maxReason {
 		return reason[:maxReason]
 	}

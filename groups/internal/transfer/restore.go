@@ -14,7 +14,7 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 	read := make(chan error, 1)
 	f.wg.Go(func() {
 		var err error
-		if p := f.driver.Contain(func() { f.state, err = f.machine.Prepare(r) }); p != nil {
+		if p := f.driver.Guard(func() { f.state, err = f.machine.Prepare(r) }); p != nil {
 			err = p
 		}
 		if err != nil {
@@ -32,7 +32,7 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 		} else {
 			w.Close()
 		}
-		f.driver.Restoring(f.given) // until the state machine has read the last chunk
+		f.driver.Restoring(f.chunksWritten) // until the state machine has read the last chunk
 		failed := <-read
 		f.driver.Restoring(0)
 		if failed != nil {
@@ -49,12 +49,12 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 	if !f.store.Lasting() {
 		for chunk := range feed {
-			if err := f.give(w, chunk); err != nil {
+			if err := f.writeChunk(w, chunk); err != nil {
 				return err
 			}
-			f.free.Put(&chunk)
+			f.buffers.Put(&chunk)
 		}
-		return f.fed()
+		return f.checkComplete()
 	}
 	out, err := f.store.Create(f.name)
 	if err != nil {
@@ -65,28 +65,28 @@ func (f *fetch) pump(feed <-chan []byte, w io.Writer) error {
 		if _, err := out.Write(chunk); err != nil {
 			return err
 		}
-		if err := f.give(w, chunk); err != nil {
+		if err := f.writeChunk(w, chunk); err != nil {
 			return err
 		}
-		f.free.Put(&chunk)
+		f.buffers.Put(&chunk)
 	}
-	if err := f.fed(); err != nil {
+	if err := f.checkComplete(); err != nil {
 		return err
 	}
 	return out.Commit(f.raw)
 }
 
 // writeChunk passes a chunk to the state machine.
-func (f *fetch) give(w io.Writer, chunk []byte) error {
-	f.given++
-	f.driver.Restoring(f.given)
+func (f *fetch) writeChunk(w io.Writer, chunk []byte) error {
+	f.chunksWritten++
+	f.driver.Restoring(f.chunksWritten)
 	defer f.driver.Restoring(0)
 	_, err := w.Write(chunk)
 	return err
 }
 
 // checkComplete returns an error if feed was closed before all chunks were sent.
-func (f *fetch) fed() error {
+func (f *fetch) checkComplete() error {
 	if !f.complete {
 		return errors.New("groups: the snapshot fetch was canceled")
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // The window adapts to the link: it keeps the link busy, and the queueing delay stays low.
-func TestFlight(t *testing.T) {
+func TestSendWindowAdaptsToLink(t *testing.T) {
 	t.Parallel()
 	const call = 8 << 10
 	for _, c := range []struct {
@@ -22,14 +22,14 @@ func TestFlight(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			var f flight
+			var f sendWindow
 			var now, free time.Duration // free is the time at which the link becomes idle
 			var due []time.Duration     // commit times of the calls in flight
 			var longest time.Duration
 			number, done := uint64(0), int64(0)
 			const begin, end = 10 * time.Second, 20 * time.Second
 			for now < end {
-				for f.open(len(due) * call) {
+				for f.hasRoom(len(due) * call) {
 					number++
 					free = max(free, now) + time.Duration(call/c.bytes*float64(time.Second))
 					due = append(due, free+c.trip)
@@ -48,8 +48,8 @@ func TestFlight(t *testing.T) {
 			if rate := float64(done) / (end - begin).Seconds(); rate < 0.9*c.bytes {
 				t.Errorf("throughput %.0f bytes/s on a link of %.0f bytes/s", rate, c.bytes)
 			}
-			least := time.Duration(flightLeast / c.bytes * float64(time.Second))
-			if most := 2*max(flightDelay, least) + c.trip; longest > most {
+			least := time.Duration(minWindow / c.bytes * float64(time.Second))
+			if most := 2*max(targetQueueDelay, least) + c.trip; longest > most {
 				t.Errorf("calls wait for %v in the link, want at most %v", longest, most)
 			}
 		})

@@ -13,7 +13,7 @@ import (
 )
 
 // leaderHeartbeatState returns the HeartbeatState of a real engine that is the leader.
-func leaderBeats(t *testing.T) core.HeartbeatState {
+func leaderHeartbeatState(t *testing.T) core.HeartbeatState {
 	t.Helper()
 	log, err := logstore.Memory().Open(id.ID{}, nil)
 	if err != nil {
@@ -51,10 +51,10 @@ func stepWaitsForMutex() bool {
 // The loop installs the HeartbeatState before it sends the messages of the same flush. Otherwise the member could
 // confirm a read for the old leader after voting for a new leader. The test holds the mutex that guards the
 // HeartbeatState, so nothing may be sent. It does not run in parallel, because it inspects all goroutines.
-func TestBeatsAreReplacedBeforeSending(t *testing.T) {
+func TestHeartbeatStateIsInstalledBeforeSending(t *testing.T) {
 	var g *Group
-	beats, locked := leaderBeats(t), make(chan struct{})
-	e := &lineEngine{}
+	beats, locked := leaderHeartbeatState(t), make(chan struct{})
+	e := &fakeEngine{}
 	e.before = func(out *core.Output) {
 		if len(e.reads) == 0 {
 			return
@@ -73,10 +73,10 @@ func TestBeatsAreReplacedBeforeSending(t *testing.T) {
 			break
 		}
 	}
-	early := g.meter.dropped.Get() // there is no bond, so each message that is sent counts as dropped
+	early := g.metrics.dropped.Get() // there is no bond, so each message that is sent counts as dropped
 	g.mu.Unlock()
 	<-r.done
-	if sent := g.meter.dropped.Get(); early != 0 || sent != 1 {
+	if sent := g.metrics.dropped.Get(); early != 0 || sent != 1 {
 		t.Errorf("%d of %d messages were sent before the HeartbeatState was installed", early, sent)
 	}
 }

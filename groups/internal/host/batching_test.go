@@ -9,10 +9,10 @@ import (
 )
 
 // Calls that arrive while the loop yields join the current batch.
-func TestCallsShareARound(t *testing.T) {
+func TestCallsShareBatch(t *testing.T) {
 	t.Parallel()
 	rounds := make(chan int, 8)
-	e := &lineEngine{gate: func(waiting int) int {
+	e := &fakeEngine{gate: func(waiting int) int {
 		if waiting > 0 {
 			rounds <- waiting
 		}
@@ -20,10 +20,10 @@ func TestCallsShareARound(t *testing.T) {
 	}}
 	g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 	var callers sync.WaitGroup
-	g.gathering.callers.Add(1) // simulates a second caller
-	g.gathering.yield = sync.OnceFunc(func() {
+	g.batcher.callers.Add(1) // simulates a second caller
+	g.batcher.yield = sync.OnceFunc(func() {
 		callers.Go(func() { g.Do(context.Background(), newTestCall("second")) })
-		for inWindow(g) < 2 {
+		for callsInFlight(g) < 2 {
 			runtime.Gosched()
 		}
 	})
@@ -32,27 +32,27 @@ func TestCallsShareARound(t *testing.T) {
 	if got := <-rounds; got != 2 {
 		t.Errorf("the first batch had %d calls, want 2", got)
 	}
-	g.gathering.callers.Add(-1)
+	g.batcher.callers.Add(-1)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	g.Do(ctx, newTestCall("cancelled"))
-	g.Await(ctx, NewRead())
-	if got := g.gathering.callers.Load(); got != 0 {
+	g.AwaitRead(ctx, NewRead())
+	if got := g.batcher.callers.Load(); got != 0 {
 		t.Errorf("%d callers are counted after all have returned", got)
 	}
 }
 
 // The loop does not yield for a single caller, and yields rarely if yields are slow.
-func TestYields(t *testing.T) {
+func TestSlowYieldsTriggerBackoff(t *testing.T) {
 	t.Parallel()
 	var clock, takes time.Duration
 	yields := 0
-	g := gathering{now: func() time.Duration { return clock }, yield: func() { yields++; clock += takes }}
+	g := batcher{now: func() time.Duration { return clock }, yield: func() { yields++; clock += takes }}
 	rounds := func(callers int32, took time.Duration) int {
 		g.callers.Store(callers)
 		yields, takes = 0, took
 		for end := clock + 10*time.Second; clock < end; clock += 100 * time.Microsecond {
-			g.gather()
+			g.maybeYield()
 		}
 		return yields
 	}
@@ -71,11 +71,11 @@ func TestYields(t *testing.T) {
 }
 
 // An occasional long yield, such as during garbage collection, does not trigger the backoff.
-func TestOneLongYield(t *testing.T) {
+func TestSingleSlowYieldIsTolerated(t *testing.T) {
 	t.Parallel()
 	var clock time.Duration
 	yields := 0
-	g := gathering{now: func() time.Duration { return clock }}
+	g := batcher{now: func() time.Duration { return clock }}
 	g.yield = func() {
 		if yields++; yields%100 == 0 {
 			clock += 3 * time.Millisecond
@@ -83,7 +83,7 @@ func TestOneLongYield(t *testing.T) {
 	}
 	g.callers.Store(16)
 	for range 1000 {
-		g.gather()
+		g.maybeYield()
 	}
 	if yields != 1000 {
 		t.Errorf("%d yields in 1,000 rounds", yields)

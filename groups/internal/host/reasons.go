@@ -25,70 +25,70 @@ import (
 )
 
 // maxListed limits the number of peers that one message lists.
-const whyMost = 3
+const maxListed = 3
 
 // OfflineReason explains why the group is offline in state s. It returns an empty string if the group is online.
-func (g *Group) Why(s *State) string { return g.offlineReason(s).Text }
+func (g *Group) OfflineReason(s *State) string { return g.offlineReason(s).Text }
 
 // offlineReason extends the engine's reason with facts that only the driver knows, such as rejected peers and slow
 // state machine calls. The code of the result identifies the root cause.
 func (g *Group) offlineReason(s *State) reason.Reason {
-	if s.Ended != nil {
-		return reason.New(g.failureCode(s.Ended), s.Reason)
+	if s.Err != nil {
+		return reason.New(g.failureCode(s.Err), s.Reason)
 	}
 	if s.Online || s.Fenced || s.BootstrapBlocked {
 		return reason.New(s.Code, s.Reason) // A blocked bootstrap already names the rejected peers.
 	}
-	refused := g.Refusals()
+	rejected := g.Rejections()
 	var primary reason.Reason
-	awaits := g.awaitsProgram(s)
+	awaits := g.awaitsUpgrade(s)
 	if awaits {
-		primary = g.whyAwaiting(s)
+		primary = g.upgradeReason(s)
 	} else {
-		primary = g.quorumReason(s, refused)
+		primary = g.quorumReason(s, rejected)
 	}
 	var faults reason.List // of this member
-	if s.NoSeed != "" && s.Role == core.RoleUnjoined {
+	if s.SeedError != "" && s.Role == core.RoleUnjoined {
 		faults.Add(status.CodeInitialStateUnreadable,
-			"this member cannot read the initial state of the group: "+strings.TrimPrefix(s.NoSeed, "groups: "))
+			"this member cannot read the initial state of the group: "+strings.TrimPrefix(s.SeedError, "groups: "))
 	}
 	if s.Stuck != nil {
-		faults.Add(status.CodeTransferStalled, s.Stuck.Text(s.Reason))
+		faults.Add(status.CodeTransferStalled, s.Stuck.Describe(s.Reason))
 	}
-	if s.Refused != "" {
-		faults.Add(status.CodeNotAllowed, s.unwelcome())
+	if s.TicketRejection != "" {
+		faults.Add(status.CodeNotAllowed, s.ownTicketNote())
 	}
-	faults.Add(status.CodeStateMachineSlow, g.Slow(s))
+	faults.Add(status.CodeStateMachineSlow, g.DescribeSlowCalls(s))
 	if s.DiskStalled != 0 {
 		faults.Addf(status.CodeDiskStalled, "the disk has confirmed no write for %s", humanize.Span(g.svc.now()-s.DiskStalled))
 	}
 	parts := append([]string{primary.Text}, faults.Texts()...)
-	for i, r := range refused {
-		if i == whyMost {
-			parts = append(parts, fmt.Sprintf("and no bond to %d more", len(refused)-i))
+	for i, r := range rejected {
+		if i == maxListed {
+			parts = append(parts, fmt.Sprintf("and no bond to %d more", len(rejected)-i))
 			break
 		}
 		parts = append(parts, fmt.Sprintf("no bond to %s: %s", g.Names().Describe(r.Peer), r))
 	}
-	if s.Role == core.RoleUnjoined && !awaits && len(s.Bonds) == 0 && len(refused) == 0 {
-		if n := g.elsewhere(); n > 0 {
+	if s.Role == core.RoleUnjoined && !awaits && len(s.Bonds) == 0 && len(rejected) == 0 {
+		if n := g.peersInOtherGroups(); n > 0 {
 			parts = append(parts, fmt.Sprintf("no peer is in this group, and %s in others: "+
 				"members need the same key, state machine signature and validators", humanize.Count(n, "peer")))
 		}
 	}
-	return reason.New(rootCause(primary.Code, faults.Codes(), refused), strings.Join(parts, "; "))
+	return reason.New(rootCause(primary.Code, faults.Codes(), rejected), strings.Join(parts, "; "))
 }
 
 // rootCause chooses the code of a reason that has several parts. A code that only describes what the member is waiting
 // for yields to a fault that explains the wait.
-func rootCause(primary status.Code, faults []status.Code, refused []bond.PeerRefusal) status.Code {
+func rootCause(primary status.Code, faults []status.Code, rejected []bond.PeerRejection) status.Code {
 	if primary != status.CodeHistoryConflict && slices.Contains(faults, status.CodeNotAllowed) {
 		return status.CodeNotAllowed // A member with a rejected ticket has no bonds at all.
 	}
 	switch primary {
 	case status.CodeTooFewMembers, status.CodeBootstrapping:
-		if i := slices.IndexFunc(refused, bond.PeerRefusal.Lasting); i >= 0 && len(faults) == 0 {
-			return reason.FromLink(refused[i].Code)
+		if i := slices.IndexFunc(rejected, bond.PeerRejection.Permanent); i >= 0 && len(faults) == 0 {
+			return reason.FromLink(rejected[i].Code)
 		}
 		fallthrough
 	case status.CodeJoining, status.CodeCatchingUp, status.CodeTransferStalled:
@@ -130,15 +130,15 @@ func (g *Group) failureCode(err error) status.Code {
 // quorumReason extends the engine's reason with the names of the missing voters, except for rejected voters. Known
 // causes that separate this node from the voters come first. They replace the advice to recover the group, which would
 // be wrong while the voters are running.
-func (g *Group) quorumReason(s *State, refused []bond.PeerRefusal) reason.Reason {
+func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Reason {
 	var causes reason.List
-	if g.awaitsMove(s) {
-		causes.Add(status.CodeIDChanged, whyMoving)
+	if g.awaitsIDChange(s) {
+		causes.Add(status.CodeIDChanged, idChangedReason)
 	}
 	if len(s.Missing) > 0 && s.Role != core.RoleUnjoined {
-		causes = append(causes, g.svc.apart(s.Missing)...)
+		causes = append(causes, g.svc.separationCauses(s.Missing)...)
 	}
-	next := outlook(s, refused)
+	next := quorumOutlook(s, rejected)
 	if len(causes) > 0 {
 		next = reason.Reason{Code: causes[0].Code}
 	}
@@ -146,16 +146,16 @@ func (g *Group) quorumReason(s *State, refused []bond.PeerRefusal) reason.Reason
 	b.WriteString(strings.Join(append(causes.Texts(), s.Reason), "; "))
 	listed := 0
 	for i, m := range s.Missing {
-		if !m.Dead && slices.ContainsFunc(refused, func(r bond.PeerRefusal) bool { return r.Peer == m.Peer }) {
+		if !m.Dead && slices.ContainsFunc(rejected, func(r bond.PeerRejection) bool { return r.Peer == m.Peer }) {
 			continue
 		}
-		if listed == whyMost {
+		if listed == maxListed {
 			fmt.Fprintf(&b, "; and %d more", len(s.Missing)-i)
 			break
 		}
 		b.WriteString([]string{"; missing: ", "; "}[min(listed, 1)])
 		listed++
-		if g.deserted(m.Peer) && !g.awaitsMove(s) {
+		if g.inOtherGroupsOnly(m.Peer) && !g.awaitsIDChange(s) {
 			fmt.Fprintf(&b, "%s, which is running but is only in other groups", g.svc.node.Names.Describe(m.Peer))
 			next = reason.New(status.CodeVersionMismatch,
 				"a later version of the program may have replaced this group: start the same version on all nodes")
@@ -174,14 +174,14 @@ func (g *Group) quorumReason(s *State, refused []bond.PeerRefusal) reason.Reason
 
 // quorumOutlook explains how the group will regain its quorum. It does not advise a recovery while voters are running
 // and are rejected because of a ticket or a secret. The code is empty unless such a rejection is the cause.
-func outlook(s *State, refused []bond.PeerRefusal) reason.Reason {
+func quorumOutlook(s *State, rejected []bond.PeerRejection) reason.Reason {
 	if s.Code != status.CodeQuorumLost {
 		return reason.Reason{Text: s.Outlook}
 	}
-	if s.Refused != "" {
+	if s.TicketRejection != "" {
 		return reason.Reason{Code: status.CodeNotAllowed} // The note about this node's ticket has the remedy.
 	}
-	for _, r := range refused {
+	for _, r := range rejected {
 		if !slices.ContainsFunc(s.Missing, func(m core.Missing) bool { return m.Peer == r.Peer }) {
 			continue
 		}
@@ -196,7 +196,7 @@ func outlook(s *State, refused []bond.PeerRefusal) reason.Reason {
 }
 
 // inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in this group.
-func (g *Group) deserted(peer id.PeerID) bool {
+func (g *Group) inOtherGroupsOnly(peer id.PeerID) bool {
 	p, known := g.svc.node.Disc.Catalog().Get(peer)
 	return known && len(p.Groups()) > 0 && !p.HasGroup(g.cfg.ID) && g.svc.node.Host.Connected(peer)
 }
@@ -206,33 +206,33 @@ func (g *Group) Note(s *State) string { return g.notes(s).String() }
 
 // notes returns the operations in progress and the problems that do not keep the group offline.
 func (g *Group) notes(s *State) reason.List {
-	if s.Ended != nil {
+	if s.Err != nil {
 		return nil
 	}
 	notes := slices.Clone(s.Notes)
 	if s.Stuck != nil && s.Online {
 		notes.Add(status.CodeTransferStalled, "this member lags and cannot fetch the state of the group: "+s.Stuck.String())
 	}
-	notes.Add(status.CodeUnjoinedGroups, g.orphans())
-	if s.Differs != "" {
-		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Differs)
+	notes.Add(status.CodeUnjoinedGroups, g.orphanNote())
+	if s.Mismatch != "" {
+		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Mismatch)
 	}
 	if s.Online {
-		notes.Add(status.CodeStateMachineSlow, g.Slow(s))
+		notes.Add(status.CodeStateMachineSlow, g.DescribeSlowCalls(s))
 	}
-	if s.Refused != "" && s.Online {
-		notes.Add(status.CodeNotAllowed, s.unwelcome())
+	if s.TicketRejection != "" && s.Online {
+		notes.Add(status.CodeNotAllowed, s.ownTicketNote())
 	}
-	if u := s.Unwritten; u != nil {
+	if u := s.SnapshotFailure; u != nil {
 		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot for other members (failing for %s): %v",
 			humanize.Span(g.svc.now()-u.Since), u.Err)
 	}
-	notes.Add(status.CodeNameReused, g.namesakeWarning())
-	notes.Add(status.CodeMembersOutdated, g.upgrading(s))
-	if parts, unmet := g.unmet(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.
+	notes.Add(status.CodeNameReused, g.nameClashNote())
+	notes.Add(status.CodeMembersOutdated, g.upgradeNote(s))
+	if parts, unmet := g.policyDiff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.
 		notes.Add(status.CodeSettingsDiffer, unmet)
 	}
-	notes.Add(status.CodeElectionTimeoutShort, g.impatient(s.ExtendedTimeout))
+	notes.Add(status.CodeElectionTimeoutShort, g.describeExtendedTimeout(s.ExtendedTimeout))
 	if r := g.svc.discoveryNote(); !r.IsZero() && !s.BootstrapBlocked {
 		notes = append(notes, r)
 	}
@@ -241,23 +241,23 @@ func (g *Group) notes(s *State) reason.List {
 
 // discoveryNote reports that another node uses this node's key, or that peers have a different network secret.
 func (s *Service) discoveryNote() reason.Reason {
-	r := reason.New(status.CodeSecretMismatch, s.strangers())
+	r := reason.New(status.CodeSecretMismatch, s.secretMismatchNote())
 	if !r.IsZero() && s.node.Agent.HasDuplicate() {
 		r.Code = status.CodeDuplicateKey
 	}
 	return r
 }
 
-var preferences = map[core.Preference]string{core.Normal: "Normal", core.Reluctant: "Reluctant", core.Observer: "Observer"}
+var preferenceNames = map[core.Preference]string{core.Normal: "Normal", core.Reluctant: "Reluctant", core.Observer: "Observer"}
 
 // ownTicketNote explains that the group's validators reject this node's ticket.
-func (s *State) unwelcome() string {
-	return "this node has no bonds, because the group's validators reject its ticket: " + s.Refused + "; " + remedy(link.CodeGroupNotAllowed)
+func (s *State) ownTicketNote() string {
+	return "this node has no bonds, because the group's validators reject its ticket: " + s.TicketRejection + "; " + remedy(link.CodeGroupNotAllowed)
 }
 
 // peersInOtherGroups returns the number of peers that are only in other groups. It returns zero if any peer is in this
 // group.
-func (g *Group) elsewhere() int {
+func (g *Group) peersInOtherGroups() int {
 	n := 0
 	for p := range g.svc.node.Disc.Catalog().Peers() {
 		switch {
@@ -272,36 +272,36 @@ func (g *Group) elsewhere() int {
 
 // discoveryCache caches discovery's reports about peers that should be connected but are not. Every unjoined group
 // reads them on each tick.
-type absent struct {
+type discoveryCache struct {
 	mu         sync.Mutex
 	at         time.Duration
-	strangers  []agent.SecretMismatch
+	mismatches []agent.SecretMismatch
 	unanswered []discovery.ContactStatus
 }
 
-func (s *Service) absentees() (strangers []agent.SecretMismatch, unanswered []discovery.ContactStatus) {
-	a, now := &s.absent, s.now()
+func (s *Service) missingPeers() (mismatches []agent.SecretMismatch, unanswered []discovery.ContactStatus) {
+	a, now := &s.discoveryCache, s.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if now-a.at >= Tick/2 {
-		a.at, a.strangers, a.unanswered = now, s.node.Agent.SecretMismatches(), s.node.Disc.Unanswered()
+		a.at, a.mismatches, a.unanswered = now, s.node.Agent.SecretMismatches(), s.node.Disc.Unanswered()
 	}
-	return a.strangers, a.unanswered
+	return a.mismatches, a.unanswered
 }
 
 // separationCauses returns the known causes that separate this node from running voters.
-func (s *Service) apart(missing []core.Missing) (out reason.List) {
-	lacks := func(p id.PeerID) bool {
+func (s *Service) separationCauses(missing []core.Missing) (out reason.List) {
+	isMissing := func(p id.PeerID) bool {
 		return slices.ContainsFunc(missing, func(m core.Missing) bool { return m.Peer == p })
 	}
-	strangers, unanswered := s.absentees()
-	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(strangers, func(x agent.SecretMismatch) bool { return lacks(x.Peer) }) {
+	mismatches, unanswered := s.missingPeers()
+	if s.node.Agent.HasDuplicate() || slices.ContainsFunc(mismatches, func(x agent.SecretMismatch) bool { return isMissing(x.Peer) }) {
 		r := s.discoveryNote()
 		out.Add(r.Code, r.Text)
 	}
 	for _, c := range unanswered {
 		// discoveryNote covers bad proofs
-		if c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof && lacks(c.Addr.ID) && len(out) < whyMost {
+		if c.Refusal() != "" && link.CodeOf(c.Err) != link.CodeBadProof && isMissing(c.Addr.ID) && len(out) < maxListed {
 			out.Add(c.ProblemCode(), c.Problem())
 		}
 	}
@@ -310,11 +310,11 @@ func (s *Service) apart(missing []core.Missing) (out reason.List) {
 
 // transientPeerTimeout is how long a rejected peer blocks bootstraps if it does not reconnect. Long-running nodes retry
 // sooner, but a command such as "mosaik status" does not retry.
-const visitFor = 10 * time.Second
+const transientPeerTimeout = 10 * time.Second
 
 // isTransient reports whether a rejected peer was present only briefly.
-func visited(x *agent.SecretMismatch) bool {
-	return time.Since(x.Last) > visitFor && x.Last.Sub(x.Since) < visitFor
+func isTransient(x *agent.SecretMismatch) bool {
+	return time.Since(x.Last) > transientPeerTimeout && x.Last.Sub(x.Since) < transientPeerTimeout
 }
 
 // obstacles returns the current reasons not to bootstrap the group, as the status shows them.
@@ -330,35 +330,35 @@ func (l *loop) obstacles() []core.Obstacle {
 
 // knownObstacles returns the obstacles that concern this node itself or a particular peer.
 func (l *loop) knownObstacles() []core.Obstacle {
-	var refused, silent []core.Obstacle
-	add := func(isRefused, isListed bool, format string, args ...any) {
-		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Rejected: isRefused, Listed: isListed}
-		if isRefused {
-			refused = append(refused, o)
+	var rejected, silent []core.Obstacle
+	add := func(isRejected, isListed bool, format string, args ...any) {
+		o := core.Obstacle{Text: fmt.Sprintf(format, args...), Rejected: isRejected, Listed: isListed}
+		if isRejected {
+			rejected = append(rejected, o)
 		} else {
 			silent = append(silent, o)
 		}
 	}
-	if own := l.State().Refused; own != "" {
+	if own := l.State().TicketRejection; own != "" {
 		text := fmt.Sprintf("the group's validators reject this node's ticket: %s; %s", own, remedy(link.CodeGroupNotAllowed))
-		refused = append(refused, core.Obstacle{Text: text, Code: status.CodeNotAllowed, Rejected: true, Listed: true, Ticket: true})
-	} else if l.svc.mesh.Judging(l.cfg.ID) {
+		rejected = append(rejected, core.Obstacle{Text: text, Code: status.CodeNotAllowed, Rejected: true, Listed: true, Ticket: true})
+	} else if l.svc.mesh.OwnTicketPending(l.cfg.ID) {
 		add(true, true, "the group's validators are checking this node's ticket")
 	}
-	if text := l.namesakeObstacle(); text != "" {
+	if text := l.nameClashObstacle(); text != "" {
 		add(true, true, "%s", text)
-		refused[len(refused)-1].Code = status.CodeNameReused
+		rejected[len(rejected)-1].Code = status.CodeNameReused
 	}
 	disc := l.svc.node.Disc
-	strangers, unanswered := l.svc.absentees()
+	mismatches, unanswered := l.svc.missingPeers()
 	address := make(map[id.PeerID]string) // as configured on this node
 	for _, c := range unanswered {
 		address[c.Addr.ID] = c.Address
 	}
-	refusedPeers := make(map[id.PeerID]bool)
-	for _, x := range strangers {
-		refusedPeers[x.Peer] = true
-		if visited(&x) {
+	rejectedPeers := make(map[id.PeerID]bool)
+	for _, x := range mismatches {
+		rejectedPeers[x.Peer] = true
+		if isTransient(&x) {
 			continue
 		}
 		peer := disc.Describe(x.Peer)
@@ -366,7 +366,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 			peer = names.Label(at, x.Peer.Short())
 		}
 		add(true, false, "peer %s of this network is rejected: another network secret; all nodes need the same secret, or none", peer)
-		refused[len(refused)-1].Code = status.CodeSecretMismatch
+		rejected[len(rejected)-1].Code = status.CodeSecretMismatch
 	}
 	for _, c := range unanswered {
 		peer := c.Address
@@ -375,17 +375,17 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		}
 		c.Address = peer
 		switch {
-		case refusedPeers[c.Addr.ID]:
+		case rejectedPeers[c.Addr.ID]:
 		case c.Refusal() != "":
 			add(true, false, "%s", c.Problem())
-			refused[len(refused)-1].Code = c.ProblemCode()
+			rejected[len(rejected)-1].Code = c.ProblemCode()
 		case l.svc.node.Agent.IsDNSError(c.Err):
 			add(false, false, "%s", c.Problem())
 		default:
 			add(false, false, "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
 		}
 	}
-	l.unbonded(func(p discovery.PeerInfo, r *bond.PeerRefusal) {
+	l.forEachUnbonded(func(p discovery.PeerInfo, r *bond.PeerRejection) {
 		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
 		switch {
 		case denied && !l.cfg.ValidatorsMayDiffer:
@@ -395,20 +395,20 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		case denied:
 			add(true, true, "no bond to %s: %s; it may run the group with the previous validators, and needs a ticket that the new validators accept",
 				disc.Describe(p.ID()), r)
-		case r != nil && r.Lasting():
+		case r != nil && r.Permanent():
 			add(true, true, "no bond to %s: %s; %s", disc.Describe(p.ID()), r, remedy(r.Code))
-			refused[len(refused)-1].Code = reason.FromLink(r.Code)
-			refused[len(refused)-1].Ticket = r.Code == link.CodeGroupNotAllowed
+			rejected[len(rejected)-1].Code = reason.FromLink(r.Code)
+			rejected[len(rejected)-1].Ticket = r.Code == link.CodeGroupNotAllowed
 		default:
 			add(false, true, "member %s cannot be reached; unless it returns, its peer entry expires at %s",
 				disc.Describe(p.ID()), humanize.Moment(disc.ExpiresAt(p)))
 		}
 	})
-	all := append(refused, silent...)
-	if len(all) <= whyMost+1 {
+	all := append(rejected, silent...)
+	if len(all) <= maxListed+1 {
 		return all
 	}
-	shown, more := all[:whyMost:whyMost], all[whyMost:]
+	shown, more := all[:maxListed:maxListed], all[maxListed:]
 	return append(shown, core.Obstacle{
 		Text: fmt.Sprintf("and %d more peers", len(more)), Rejected: more[0].Rejected,
 		Listed: !slices.ContainsFunc(more, func(o core.Obstacle) bool { return !o.Listed }),
@@ -417,19 +417,19 @@ func (l *loop) knownObstacles() []core.Obstacle {
 
 // forEachUnbonded calls do for each peer that lists the group and has no bond to this node. The rejection is nil if
 // none is known.
-func (l *loop) unbonded(do func(discovery.PeerInfo, *bond.PeerRefusal)) {
-	var refusals map[id.PeerID]*bond.PeerRefusal
+func (l *loop) forEachUnbonded(do func(discovery.PeerInfo, *bond.PeerRejection)) {
+	var rejections map[id.PeerID]*bond.PeerRejection
 	for p := range l.svc.node.Disc.Catalog().InGroup(l.cfg.ID) {
 		if l.bonds[p.ID()] != nil {
 			continue
 		}
-		if refusals == nil {
-			refusals = make(map[id.PeerID]*bond.PeerRefusal)
-			for _, r := range l.Refusals() {
-				refusals[r.Peer] = &r
+		if rejections == nil {
+			rejections = make(map[id.PeerID]*bond.PeerRejection)
+			for _, r := range l.Rejections() {
+				rejections[r.Peer] = &r
 			}
 		}
-		do(p, refusals[p.ID()])
+		do(p, rejections[p.ID()])
 	}
 }
 
@@ -460,10 +460,10 @@ type Note struct {
 	Online bool  // whether the group has been online on this node under that ID
 }
 
-const noteHead = 1 + 1 + id.Size
+const noteHeaderSize = 1 + 1 + id.Size
 
 func (n *Note) encode() []byte {
-	b := make([]byte, 2, noteHead+len(n.Name))
+	b := make([]byte, 2, noteHeaderSize+len(n.Name))
 	b[0] = 1
 	if n.Online {
 		b[1] = 1
@@ -478,10 +478,10 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 		return n, nil
 	}
 	b, err := book.LoadNote(group)
-	if err != nil || len(b) < noteHead || b[0] != 1 {
+	if err != nil || len(b) < noteHeaderSize || b[0] != 1 {
 		return n, err
 	}
-	return Note{Name: string(b[noteHead:]), ID: id.ID(b[2:noteHead]), Online: b[1] == 1}, nil
+	return Note{Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]), Online: b[1] == 1}, nil
 }
 
 // WriteNote stores the note of a group, if the store supports notes.
@@ -500,25 +500,25 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 }
 
 // updateNote stores the group's name and ID if they have changed.
-func (g *Group) introduce() {
+func (g *Group) updateNote() {
 	was, err := ReadNote(g.cfg.Storage, g.storedAs)
 	if err != nil {
 		g.log.Warn("cannot read the group's note from the store", "err", err)
 		return
 	}
 	now := Note{Name: g.cfg.Name, ID: g.cfg.ID, Online: was.Online && was.ID == g.cfg.ID}
-	g.moving.Store(g.storedAs != g.cfg.ID && !now.Online)
+	g.idChanged.Store(g.storedAs != g.cfg.ID && !now.Online)
 	if now != was {
-		g.keepNote(now)
+		g.writeNoteAsync(now)
 	}
 }
 
 // writeNoteAsync writes the note in the background, because the disk may be slow.
-func (g *Group) keepNote(n Note) {
+func (g *Group) writeNoteAsync(n Note) {
 	g.note.Store(&n)
 	g.svc.background(func() {
-		g.noting.Lock()
-		defer g.noting.Unlock()
+		g.noteMu.Lock()
+		defer g.noteMu.Unlock()
 		if err := WriteNote(g.cfg.Storage, g.storedAs, *g.note.Load()); err != nil {
 			g.log.Info("cannot write the group's note to the store", "err", err)
 		}
@@ -530,16 +530,16 @@ func (g *Group) keepNote(n Note) {
 // quorum.
 
 // finishIDChange records that the group is online under its current ID.
-func (l *loop) moved() {
-	if l.moving.CompareAndSwap(true, false) {
-		l.keepNote(Note{Name: l.cfg.Name, ID: l.cfg.ID, Online: true})
+func (l *loop) finishIDChange() {
+	if l.idChanged.CompareAndSwap(true, false) {
+		l.writeNoteAsync(Note{Name: l.cfg.Name, ID: l.cfg.ID, Online: true})
 	}
 }
 
 // awaitsIDChange reports whether the group is offline because most nodes still use its former ID.
-func (g *Group) awaitsMove(s *State) bool {
-	return g.moving.Load() && !s.Online && s.Ended == nil && len(s.Missing) > 0
+func (g *Group) awaitsIDChange(s *State) bool {
+	return g.idChanged.Load() && !s.Online && s.Err == nil && len(s.Missing) > 0
 }
 
-const whyMoving = "the group id has changed on this node because of a new key or release; the group continues here when " +
+const idChangedReason = "the group id has changed on this node because of a new key or release; the group continues here when " +
 	"most voters have the new id, so restart the next node; until then the other nodes accept commands"

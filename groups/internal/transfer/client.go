@@ -15,54 +15,54 @@ import (
 )
 
 // response is the result of one request.
-type answer struct {
-	peer  id.PeerID
-	what  snap.Request
-	reply snap.Reply
-	bytes []byte
-	err   error
+type response struct {
+	peer    id.PeerID
+	request snap.Request
+	status  snap.Status
+	bytes   []byte
+	err     error
 }
 
 // requestTimeout is the stream deadline for one request. The plan times out sooner.
-const answerMost = 15 * time.Second
+const requestTimeout = 15 * time.Second
 
 // dispatch passes a request to the goroutine for its peer.
-func (f *fetch) ask(a snap.Ask) {
-	requests := f.asks[a.Peer]
+func (f *fetch) dispatch(a snap.Assignment) {
+	requests := f.requests[a.Peer]
 	if requests == nil {
 		requests = make(chan snap.Request, 1)
-		f.asks[a.Peer] = requests
-		f.wg.Go(func() { f.converse(a.Peer, requests) })
+		f.requests[a.Peer] = requests
+		f.wg.Go(func() { f.runSource(a.Peer, requests) })
 	}
 	select {
 	case requests <- a.Request:
 	default:
 		// The peer is still processing a request that the plan has abandoned.
 		f.wg.Go(func() {
-			f.tell(answer{peer: a.Peer, what: a.Request, err: errors.New("is busy with an earlier request")})
+			f.deliver(response{peer: a.Peer, request: a.Request, err: errors.New("is busy with an earlier request")})
 		})
 	}
 }
 
-func (f *fetch) tell(a answer) {
+func (f *fetch) deliver(a response) {
 	select {
-	case f.done <- a:
+	case f.responses <- a:
 	case <-f.ctx.Done():
 	}
 }
 
 // runSource sends the requests for one peer sequentially. It reuses a stream until that stream fails.
-func (f *fetch) converse(peer id.PeerID, requests <-chan snap.Request) {
+func (f *fetch) runSource(peer id.PeerID, requests <-chan snap.Request) {
 	var s transport.Stream
 	var stop func() bool
-	end := func(code link.Code) {
+	abort := func(code link.Code) {
 		if s != nil {
 			stop()
 			s.Abort(code)
 			s = nil
 		}
 	}
-	defer end(link.CodeCancelled)
+	defer abort(link.CodeCancelled)
 	for {
 		var r snap.Request
 		select {
@@ -70,7 +70,7 @@ func (f *fetch) converse(peer id.PeerID, requests <-chan snap.Request) {
 		case <-f.ctx.Done():
 			return
 		}
-		a := answer{peer: peer, what: r}
+		a := response{peer: peer, request: r}
 		if s == nil {
 			if s, a.err = f.driver.Open(f.ctx, peer); a.err == nil {
 				open := s
@@ -80,45 +80,45 @@ func (f *fetch) converse(peer id.PeerID, requests <-chan snap.Request) {
 			}
 		}
 		if a.err == nil {
-			a.reply, a.bytes, a.err = f.question(s, r)
+			a.status, a.bytes, a.err = f.roundTrip(s, r)
 		}
 		if a.err != nil {
-			end(link.CodeOf(a.err))
+			abort(link.CodeOf(a.err))
 		}
-		f.tell(a)
+		f.deliver(a)
 	}
 }
 
 // roundTrip sends one request and returns the response.
-func (f *fetch) question(s transport.Stream, r snap.Request) (snap.Reply, []byte, error) {
-	q := wirefmt.Append(make([]byte, link.HeaderSize, questionFrame), &snap.Question{Group: f.group, Root: f.order.Root, Request: r})
+func (f *fetch) roundTrip(s transport.Stream, r snap.Request) (snap.Status, []byte, error) {
+	q := wirefmt.Append(make([]byte, link.HeaderSize, maxRequestSize), &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r})
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
-	deadline := time.Now().Add(answerMost)
+	deadline := time.Now().Add(requestTimeout)
 	s.SetWriteDeadline(deadline)
 	s.SetReadDeadline(deadline)
 	if _, err := s.Write(q); err != nil {
 		return 0, nil, err
 	}
-	return f.readAnswer(s)
+	return f.readResponse(s)
 }
 
 // readResponse reads a response frame, into a pooled buffer if possible.
-func (f *fetch) readAnswer(s io.Reader) (snap.Reply, []byte, error) {
+func (f *fetch) readResponse(s io.Reader) (snap.Status, []byte, error) {
 	var head [link.HeaderSize + 1]byte
 	if _, err := io.ReadFull(s, head[:]); err != nil {
 		return 0, nil, err
 	}
 	n := binary.BigEndian.Uint32(head[:])
-	if n > snap.FrameMost {
+	if n > snap.MaxFrameSize {
 		return 0, nil, &link.CloseError{Code: link.CodeFrameTooLarge}
 	}
-	reply := snap.Reply(head[link.HeaderSize])
-	if n == 0 || reply > snap.Refused || reply != snap.Here && n > 1 {
-		return 0, nil, violated(errAnswer)
+	status := snap.Status(head[link.HeaderSize])
+	if n == 0 || status > snap.StatusRejected || status != snap.StatusOK && n > 1 {
+		return 0, nil, protocolViolation(errMalformedResponse)
 	}
 	n--
 	var buf []byte
-	if b, ok := f.free.Get().(*[]byte); ok && cap(*b) >= int(n) {
+	if b, ok := f.buffers.Get().(*[]byte); ok && cap(*b) >= int(n) {
 		buf = (*b)[:n]
 	} else {
 		buf = make([]byte, n)
@@ -126,7 +126,7 @@ func (f *fetch) readAnswer(s io.Reader) (snap.Reply, []byte, error) {
 	if _, err := io.ReadFull(s, buf); err != nil {
 		return 0, nil, err
 	}
-	return reply, buf, nil
+	return status, buf, nil
 }
 
-var errAnswer = errors.New("malformed response")
+var errMalformedResponse = errors.New("malformed response")

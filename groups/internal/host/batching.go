@@ -7,9 +7,9 @@ import (
 
 // Limits of the batcher.
 const (
-	yieldMost = time.Millisecond // a longer yield indicates that unrelated work is using the processors
-	yieldWary = 8                // a second long yield within this many yields suspends yielding
-	yieldRest = 100              // yielding is suspended for this multiple of the long yield
+	maxYield           = time.Millisecond // a longer yield indicates that unrelated work is using the processors
+	probationYields    = 8                // a second long yield within this many yields suspends yielding
+	yieldBackoffFactor = 100              // yielding is suspended for this multiple of the long yield
 )
 
 // batcher lets calls that arrive in quick succession share one iteration of the loop, and thus one log entry and its
@@ -22,35 +22,35 @@ const (
 // If the application keeps all processors busy, a yield lasts until the scheduler preempts that work, which takes 10 ms
 // or more. The loop then stops yielding for a while, so that yields take at most 1% of its time. A single long yield
 // does not trigger this backoff, because garbage collection or hundreds of callers can also cause it.
-type gathering struct {
+type batcher struct {
 	callers atomic.Int32 // goroutines in Do and AwaitRead, including those that have yet to resume
 
 	// The loop owns the following fields.
 
-	now   func() time.Duration
-	yield func()        // lets other goroutines run
-	after time.Duration // yielding is suspended until this time
-	wary  int           // remaining yields of the current probationYields
+	now            func() time.Duration
+	yield          func()        // lets other goroutines run
+	suspendedUntil time.Duration // yielding is suspended until this time
+	probation      int           // remaining yields of the current probationYields
 }
 
 // maybeYield yields if that may add calls to the batch. The loop calls it before it drains the mailbox.
-func (g *gathering) gather() {
+func (g *batcher) maybeYield() {
 	if g.callers.Load() < 2 {
 		return
 	}
-	began := g.now()
-	if began < g.after {
+	start := g.now()
+	if start < g.suspendedUntil {
 		return
 	}
 	g.yield()
-	ended := g.now()
-	took := ended - began
-	if took <= yieldMost {
-		g.wary = max(g.wary-1, 0)
+	end := g.now()
+	took := end - start
+	if took <= maxYield {
+		g.probation = max(g.probation-1, 0)
 		return
 	}
-	if g.wary > 0 {
-		g.after = ended + yieldRest*took
+	if g.probation > 0 {
+		g.suspendedUntil = end + yieldBackoffFactor*took
 	}
-	g.wary = yieldWary
+	g.probation = probationYields
 }

@@ -8,20 +8,20 @@ import (
 
 // isolationWarnDelay is how long an unjoined member waits on a node without peers before it logs the possible causes.
 // Nodes that start together find each other within seconds.
-const aloneFor = 30 * time.Second
+const isolationWarnDelay = 30 * time.Second
 
 // checkIsolation runs on each tick. It warns only once per node, because the cause affects all groups of the node.
-func (l *loop) watchAlone(now time.Duration) {
+func (l *loop) checkIsolation(now time.Duration) {
 	s := l.State()
 	if s.Role != core.RoleUnjoined || s.BootstrapBlocked || l.svc.peers() > 0 {
-		l.aloneSince = 0
+		l.isolatedSince = 0
 		return
 	}
-	if l.aloneSince == 0 {
-		l.aloneSince = now
+	if l.isolatedSince == 0 {
+		l.isolatedSince = now
 	}
-	if now-l.aloneSince >= aloneFor {
-		l.svc.warnedAlone.Do(func() {
+	if now-l.isolatedSince >= isolationWarnDelay {
+		l.svc.isolationWarning.Do(func() {
 			l.log.Warn("this node has found no peers, and a group is waiting for more members: "+l.svc.node.Apart(), "reason", s.Reason)
 		})
 	}

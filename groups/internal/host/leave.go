@@ -15,56 +15,56 @@ import (
 )
 
 // departure selects how a member stops.
-type parting uint8
+type departure uint8
 
 const (
-	retire parting = iota + 1 // the member will restart, so it keeps its membership
-	leave                     // the member exits even if the group does not acknowledge it
-	resign                    // the member leaves only if the group acknowledges it
-	stay                      // cancels departRequest
+	departShutdown departure = iota + 1 // the member will restart, so it keeps its membership
+	departExit                          // the member exits even if the group does not acknowledge it
+	departRequest                       // the member leaves only if the group acknowledges it
+	departCancel                        // cancels departRequest
 )
 
 // ErrLastCopy reports that the last member with the in-memory state of a group has left. Package groups documents it.
 var ErrLastCopy = node.ErrLastCopy
 
 // errStillMember is wrapped by the error of a leave request that the group did not acknowledge.
-var errStays = errors.New("not acknowledged, this node is still a member")
+var errStillMember = errors.New("not acknowledged, this node is still a member")
 
 // errNotLeft is wrapped by the error of a departure from a group that had already failed on this node.
 var errNotLeft = errors.New("the group failed on this node, so the other members were not notified")
 
 // handoverTimeout is how long a departure waits for a state handover that makes no progress.
-const handOverPause = 2 * time.Second
+const handoverTimeout = 2 * time.Second
 
 // depart rejects new calls, finishes the calls in flight, transfers leadership and, depending on how, gives up the
 // membership. It returns when that is done or the group has stopped. It also returns when ctx is done, unless another
 // member is still receiving the state.
-func (g *Group) depart(ctx context.Context, how parting) error {
+func (g *Group) depart(ctx context.Context, how departure) error {
 	g.mu.Lock()
 	g.leaving = true
-	g.orders.eager = true
-	g.mail.in.part = how
-	g.kickLocked()
+	g.applyQueue.eager = true
+	g.mailbox.in.departure = how
+	g.startLoopLocked()
 	g.mu.Unlock()
 	done := ctx.Done()
 	for {
 		select {
 		case <-g.left:
-			return g.departed(how)
-		case <-g.over:
-			if has(g.left) {
-				return g.departed(how)
+			return g.checkDataLoss(how)
+		case <-g.done:
+			if isClosed(g.left) {
+				return g.checkDataLoss(how)
 			}
-			return g.notLeft(how)
+			return g.notLeftError(how)
 		case <-done:
 		}
 		switch {
-		case how == resign:
-			return g.remain(context.Cause(ctx))
-		case g.takenOver():
-			done = after(handOverPause)
+		case how == departRequest:
+			return g.cancelLeave(context.Cause(ctx))
+		case g.handoverActive():
+			done = after(handoverTimeout)
 			continue
-		case how == retire:
+		case how == departShutdown:
 			g.log.Warn("closed without transferring leadership", "err", context.Cause(ctx))
 			return nil
 		default:
@@ -75,9 +75,9 @@ func (g *Group) depart(ctx context.Context, how parting) error {
 }
 
 // handoverActive reports whether another member is receiving the state and making progress.
-func (g *Group) takenOver() bool {
-	at := time.Duration(g.handingOver.Load())
-	return at != 0 && g.svc.now()-at < handOverPause
+func (g *Group) handoverActive() bool {
+	at := time.Duration(g.lastHandover.Load())
+	return at != 0 && g.svc.now()-at < handoverTimeout
 }
 
 func after(d time.Duration) <-chan struct{} {
@@ -88,10 +88,10 @@ func after(d time.Duration) <-chan struct{} {
 
 // checkDataLoss runs after a departure. It returns an error that wraps ErrLastCopy if the remaining members do not have
 // the state.
-func (g *Group) departed(how parting) error {
+func (g *Group) checkDataLoss(how departure) error {
 	s := g.State()
 	switch {
-	case how == retire || g.cfg.Engine.Durable || s.Committed == 0:
+	case how == departShutdown || g.cfg.Engine.Durable || s.Committed == 0:
 		return nil
 	case g.abandoned:
 		g.log.Warn("the last member with the state has left: commands are lost", "commands", s.Committed)
@@ -103,28 +103,28 @@ func (g *Group) departed(how parting) error {
 }
 
 // cancelLeave cancels a leave request. It returns nil if the group has acknowledged the request in the meantime.
-func (g *Group) remain(cause error) error {
+func (g *Group) cancelLeave(cause error) error {
 	g.mu.Lock()
-	g.mail.in.part = stay
-	g.kickLocked()
+	g.mailbox.in.departure = departCancel
+	g.startLoopLocked()
 	g.mu.Unlock()
 	select {
 	case <-g.left:
 		return nil
-	case <-g.over:
-		return g.notLeft(resign)
-	case <-g.stays:
+	case <-g.done:
+		return g.notLeftError(departRequest)
+	case <-g.leaveCanceled:
 	}
 	g.mu.Lock()
 	g.leaving = false
 	g.mu.Unlock()
-	return fmt.Errorf("groups: leave %s: %w: %w", g.cfg.label(), errStays, cause)
+	return fmt.Errorf("groups: leave %s: %w: %w", g.cfg.label(), errStillMember, cause)
 }
 
 // notLeftError returns the error for a departure that was interrupted because the group stopped.
-func (g *Group) notLeft(how parting) error {
-	cause := g.End()
-	if how == retire || how == leave && cause == ErrClosed {
+func (g *Group) notLeftError(how departure) error {
+	cause := g.Err()
+	if how == departShutdown || how == departExit && cause == ErrClosed {
 		return nil
 	}
 	what := "not acknowledged"
@@ -136,8 +136,8 @@ func (g *Group) notLeft(how parting) error {
 
 // closedLeaveError returns the result of Leave on a closed group: nil if the member has left, and an error if it has
 // kept its membership.
-func (g *Group) leftBefore() error {
-	if !g.kept {
+func (g *Group) closedLeaveError() error {
+	if !g.membershipKept {
 		return nil
 	}
 	return fmt.Errorf("groups: leave %s: the group is already closed, so the membership and the log are kept: %w", g.cfg.label(), ErrClosed)
@@ -145,28 +145,28 @@ func (g *Group) leftBefore() error {
 
 // departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace is
 // added to it. The timeout does not apply while another member is receiving the state.
-const departGrace = 4 * time.Second
+const departTimeout = 4 * time.Second
 
 // claimClose gives the caller the exclusive right to close the group. If another call holds that right, claimClose
 // waits for it. It returns false if the group is already closed, if ctx is done, or if onlyUnused is set and the group
 // has handles.
-func (s *Service) claim(ctx context.Context, m *membership, unused bool) bool {
+func (s *Service) claimClose(ctx context.Context, m *membership, onlyUnused bool) bool {
 	for {
 		s.mu.Lock()
-		gone := m.gone
+		closed := m.closed
 		switch {
-		case m.late || s.groups[m.group.cfg.ID] != m:
+		case m.lingering || s.groups[m.group.cfg.ID] != m:
 			s.mu.Unlock()
 			return false
-		case !m.last:
-			mine := !unused || m.refs == 0
-			m.last = mine
+		case !m.closing:
+			claimed := !onlyUnused || m.refs == 0
+			m.closing = claimed
 			s.mu.Unlock()
-			return mine
+			return claimed
 		}
 		s.mu.Unlock()
 		select {
-		case <-gone:
+		case <-closed:
 		case <-ctx.Done():
 			return false
 		}
@@ -174,20 +174,20 @@ func (s *Service) claim(ctx context.Context, m *membership, unused bool) bool {
 }
 
 // abortClose undoes claimClose and leaves the group running.
-func (s *Service) unclaim(m *membership) {
+func (s *Service) abortClose(m *membership) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.last = false
-	close(m.gone)
-	m.gone = make(chan struct{})
+	m.closing = false
+	close(m.closed)
+	m.closed = make(chan struct{})
 }
 
 // closeMode returns how the member departs when the application closes the group.
-func (g *Group) parts() parting {
+func (g *Group) closeMode() departure {
 	if g.cfg.Engine.Durable {
-		return retire
+		return departShutdown
 	}
-	return leave
+	return departExit
 }
 
 // Release releases the reference from one Join. Releasing the last reference leaves the group, or shuts the member down
@@ -202,12 +202,12 @@ func (s *Service) Release(g *Group) error {
 	}
 	m.refs--
 	s.mu.Unlock()
-	if !s.claim(context.Background(), m, true) {
+	if !s.claimClose(context.Background(), m, true) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), departGrace)
+	ctx, cancel := context.WithTimeout(context.Background(), departTimeout)
 	defer cancel()
-	if err := s.leave(ctx, m, g.parts()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
+	if err := s.closeGroup(ctx, m, g.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
 		return err
 	}
 	return nil
@@ -224,98 +224,98 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	m := s.groups[g.cfg.ID]
 	s.mu.Unlock()
 	if m == nil || m.group != g {
-		return true, g.leftBefore()
+		return true, g.closedLeaveError()
 	}
-	if !s.claim(ctx, m, false) {
+	if !s.claimClose(ctx, m, false) {
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
 		}
-		return true, g.leftBefore()
+		return true, g.closedLeaveError()
 	}
-	err = s.leave(ctx, m, resign)
-	return !errors.Is(err, errStays), err
+	err = s.closeGroup(ctx, m, departRequest)
+	return !errors.Is(err, errStillMember), err
 }
 
 // closeGroup departs within ctx, stops the engine and the state machine, closes the bonds, updates the peer entry and
 // closes the log. With departRequest, the group keeps running if the departure is not acknowledged. The caller must
 // have claimed m or hold the only reference to it. If application code does not return in time, a background goroutine
 // finishes the cleanup later.
-func (s *Service) leave(ctx context.Context, m *membership, how parting) error {
+func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) error {
 	g := m.group
 	err := g.depart(ctx, how)
-	if errors.Is(err, errStays) {
-		s.unclaim(m)
+	if errors.Is(err, errStillMember) {
+		s.abortClose(m)
 		return err
 	}
-	keep := how == retire || errors.Is(err, errNotLeft)
-	g.kept = keep && g.cfg.Engine.Durable
-	ended := g.stop(ctx) // before the bonds close, so that the peers learn that this member has stopped
+	keep := how == departShutdown || errors.Is(err, errNotLeft)
+	g.membershipKept = keep && g.cfg.Engine.Durable
+	exited := g.stop(ctx) // before the bonds close, so that the peers learn that this member has stopped
 	s.withdraw(g, s.mesh.Remove)
 	if !keep {
 		s.node.Agent.SetExpectedMembers(g.cfg.ID, nil)
 	}
 	release := func() {
 		if !keep {
-			g.forgetLog()
+			g.deleteLog()
 		}
 		g.closeLog()
 		if !keep {
-			g.forgetSnapshots() // after the log, which may depend on them
-			g.forgetRest()
+			g.deleteSnapshots() // after the log, which may depend on them
+			g.deleteLeftovers()
 		}
 	}
-	if has(ended) {
+	if isClosed(exited) {
 		release()
-		s.forget(m)
+		s.removeMembership(m)
 		return err
 	}
-	s.linger(m, ended, release)
+	s.releaseLater(m, exited, release)
 	return errors.Join(err, fmt.Errorf("groups: close %s: %w", g.cfg.label(), ErrMachineBusy))
 }
 
 // releaseLater calls release in the background once the application code of a stopped group has returned. The log stays
 // open until then.
-func (s *Service) linger(m *membership, ended <-chan struct{}, release func()) {
+func (s *Service) releaseLater(m *membership, exited <-chan struct{}, release func()) {
 	m.group.log.Warn("group closed, but a state machine call is still running; the log is released when it returns")
 	s.mu.Lock()
-	m.late = true
-	close(m.gone)
+	m.lingering = true
+	close(m.closed)
 	s.mu.Unlock()
-	s.inactive(m.group)
+	s.markInactive(m.group)
 	go func() {
-		<-ended
+		<-exited
 		release()
 		s.mu.Lock()
 		delete(s.groups, m.group.cfg.ID)
 		s.mu.Unlock()
-		s.metrics.forget(m.group.meter)
+		s.metrics.unregister(m.group.metrics)
 		m.group.log.Info("state machine call returned after close; log released")
 	}()
 }
 
 // withdraw removes a group from the peer entry and closes its bonds.
-func (s *Service) withdraw(g *Group, end func(id.ID)) {
+func (s *Service) withdraw(g *Group, closeBonds func(id.ID)) {
 	if err := s.node.Agent.RemoveGroups(g.cfg.ID); err != nil {
 		s.log.Warn("cannot withdraw a group from the peer entry", "group", g.cfg.label(), "err", err)
 	}
-	end(g.cfg.ID)
+	closeBonds(g.cfg.ID)
 }
 
-func (s *Service) forget(m *membership) {
+func (s *Service) removeMembership(m *membership) {
 	s.mu.Lock()
 	delete(s.groups, m.group.cfg.ID)
-	close(m.gone)
+	close(m.closed)
 	s.mu.Unlock()
-	s.inactive(m.group)
-	s.metrics.forget(m.group.meter)
+	s.markInactive(m.group)
+	s.metrics.unregister(m.group.metrics)
 }
 
 // markInactive removes a group from the gauge of active groups.
-func (s *Service) inactive(g *Group) { g.inactive.Do(s.metrics.active.Dec) }
+func (s *Service) markInactive(g *Group) { g.inactiveOnce.Do(s.metrics.active.Dec) }
 
 // withdrawFailed withdraws a failed group in the background. The membership remains until all handles are closed.
-func (s *Service) retire(g *Group) {
-	s.inactive(g)
+func (s *Service) withdrawFailed(g *Group) {
+	s.markInactive(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
@@ -330,16 +330,16 @@ func (s *Service) Close(ctx context.Context) error {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var errs []error
-	for _, m := range s.shut() {
+	for _, m := range s.startClosing() {
 		wg.Go(func() {
 			<-m.ready
 			if m.err != nil {
 				return
 			}
-			if !s.claim(context.Background(), m, false) {
+			if !s.claimClose(context.Background(), m, false) {
 				return
 			}
-			err := s.leave(ctx, m, m.group.parts())
+			err := s.closeGroup(ctx, m, m.group.closeMode())
 			// the application did not ask to leave
 			if err != nil && (!errors.Is(err, errNotLeft) || errors.Is(err, ErrMachineBusy)) {
 				mu.Lock()
@@ -353,13 +353,13 @@ func (s *Service) Close(ctx context.Context) error {
 	s.mesh.Close()
 	s.stopTicker()
 	s.wg.Wait()
-	s.dismiss()
+	s.closeWorkers()
 	return errors.Join(errs...)
 }
 
 // Kill stops all groups immediately, without notifying the peers.
 func (s *Service) Kill() {
-	all := s.shut()
+	all := s.startClosing()
 	s.stopTicker()
 	s.snapshots.Close()
 	s.mesh.Kill()
@@ -370,38 +370,38 @@ func (s *Service) Kill() {
 			if m.err != nil {
 				return
 			}
-			ended := m.group.kill()
-			if !s.claim(context.Background(), m, false) {
+			exited := m.group.kill()
+			if !s.claimClose(context.Background(), m, false) {
 				return // the call that closed the group has closed the log
 			}
-			m.group.kept = m.group.cfg.Engine.Durable
+			m.group.membershipKept = m.group.cfg.Engine.Durable
 			switch {
-			case has(ended):
+			case isClosed(exited):
 				m.group.closeLog()
-				s.forget(m)
+				s.removeMembership(m)
 			default:
-				s.linger(m, ended, m.group.closeLog)
+				s.releaseLater(m, exited, m.group.closeLog)
 			}
 		})
 	}
 	wg.Wait()
 	s.wg.Wait()
-	s.dismiss()
+	s.closeWorkers()
 }
 
 // closeWorkers closes the worker pool. It waits for the workers unless one of them is blocked in application code.
-func (s *Service) dismiss() {
+func (s *Service) closeWorkers() {
 	s.mu.Lock()
 	linger := false
 	for _, m := range s.groups {
-		linger = linger || m.late
+		linger = linger || m.lingering
 	}
 	s.mu.Unlock()
 	s.workers.close(!linger)
 }
 
 // startClosing rejects further joins and returns all memberships.
-func (s *Service) shut() []*membership {
+func (s *Service) startClosing() []*membership {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
@@ -413,28 +413,28 @@ func (s *Service) shut() []*membership {
 }
 
 const (
-	removalPatience = 10 * time.Second
-	removalEvery    = 250 * time.Millisecond // the request is repeated in case the leader changes
+	removeTimeout       = 10 * time.Second
+	removeRetryInterval = 250 * time.Millisecond // the request is repeated in case the leader changes
 )
 
 // Remove removes a peer that is disconnected or whose disk is stalled, and waits until this member has applied the
 // removal. On error, sent reports whether the request may have reached a leader and may still take effect.
 func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID) (sent bool, err error) {
-	late := time.NewTimer(removalPatience)
-	defer late.Stop()
+	timeout := time.NewTimer(removeTimeout)
+	defer timeout.Stop()
 	failure := errors.New("there is no healthy quorum without the peer, or the leader is connected to it")
 	var history core.HistoryID
-	var meant []core.MemberID // the peer's member IDs at the first request in this history; it may rejoin with a new ID
+	var targets []core.MemberID // the peer's member IDs at the first request in this history; it may rejoin with a new ID
 	for {
 		s := g.State()
-		is, stalled := s.memberships(peer)
-		if s.HistoryID != history || !sent || len(meant) == 0 {
-			history, meant = s.HistoryID, is
+		ids, stalled := s.memberIDs(peer)
+		if s.HistoryID != history || !sent || len(targets) == 0 {
+			history, targets = s.HistoryID, ids
 		}
-		remains := slices.ContainsFunc(is, func(m core.MemberID) bool { return slices.Contains(meant, m) })
+		remains := slices.ContainsFunc(ids, func(m core.MemberID) bool { return slices.Contains(targets, m) })
 		switch {
-		case s.Ended != nil:
-			return sent, s.Ended
+		case s.Err != nil:
+			return sent, s.Err
 		case s.bonded(peer) && !stalled && (remains || !sent):
 			return sent, errors.New("the peer is connected: a running member must leave on its own")
 		case remains || !s.Online: // an offline member may not know all members
@@ -444,39 +444,39 @@ func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID
 		default:
 			return false, errors.New("the peer is not a member")
 		}
-		_, err := g.Ask(ctx, done, &core.Request{Kind: core.RequestRemove, Peer: peer})
-		if _, unanswered := errors.AsType[*Unanswered](err); unanswered {
+		_, err := g.Request(ctx, done, &core.Request{Kind: core.RequestRemove, Peer: peer})
+		if _, unanswered := errors.AsType[*NoResponseError](err); unanswered {
 			return true, err
 		}
-		again := time.NewTimer(removalEvery)
+		retry := time.NewTimer(removeRetryInterval)
 		if err == nil {
 			sent = true
 		}
 		select {
-		case <-again.C:
+		case <-retry.C:
 		case <-s.next:
-		case <-late.C:
+		case <-timeout.C:
 			if err == nil {
 				err = failure
 			}
 			return sent, err
 		case <-done:
 			return sent, ErrClosed
-		case <-g.over:
-			return sent, g.End()
+		case <-g.done:
+			return sent, g.Err()
 		case <-ctx.Done():
 			return sent, context.Cause(ctx)
 		}
-		again.Stop()
+		retry.Stop()
 	}
 }
 
 // memberIDs returns the member IDs of a peer, and whether its disk is stalled.
-func (s *State) memberships(peer id.PeerID) (is []core.MemberID, stalled bool) {
+func (s *State) memberIDs(peer id.PeerID) (ids []core.MemberID, stalled bool) {
 	for i := range s.Members {
 		if m := &s.Members[i]; m.Peer == peer {
-			is, stalled = append(is, m.ID), stalled || m.Stalled != 0
+			ids, stalled = append(ids, m.ID), stalled || m.Stalled != 0
 		}
 	}
-	return is, stalled
+	return ids, stalled
 }

@@ -11,7 +11,7 @@ import (
 
 // Remove does not report success while this member changes histories and does not know the members yet. It repeats the
 // request until the peer is also removed from the new history.
-func TestRemovalThroughAMove(t *testing.T) {
+func TestRemoveRetriesAcrossHistoryChange(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		peer := id.PeerID{1}
@@ -23,7 +23,7 @@ func TestRemovalThroughAMove(t *testing.T) {
 			{Role: core.RoleFollower, HistoryID: core.HistoryID{2}, Online: true},
 		}
 		asked := 0
-		e := &lineEngine{status: &core.Status{Role: core.RoleFollower, HistoryID: core.HistoryID{1}, Online: true, Members: with}}
+		e := &fakeEngine{status: &core.Status{Role: core.RoleFollower, HistoryID: core.HistoryID{1}, Online: true, Members: with}}
 		e.before = func(out *core.Output) {
 			for i := range out.Responses {
 				out.Responses[i].Failure = ""
@@ -34,7 +34,7 @@ func TestRemovalThroughAMove(t *testing.T) {
 			}
 		}
 		g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
-		g.tick(0, new(bond.Round))
+		g.tick(0, new(bond.PulseBatch))
 		synctest.Wait()
 		if sent, err := g.Remove(t.Context(), nil, peer); !sent || err != nil || asked != len(then) {
 			t.Errorf("after %d requests: sent %v, %v", asked, sent, err)
