@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik"
@@ -14,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
@@ -54,11 +54,8 @@ type collection struct {
 	// lifetime is canceled by close, with the cause ErrClosed.
 	lifetime context.Context
 	cancel   context.CancelFunc
-	// mu guards closed, and prevents calls of wg.Go after close.
-	mu     sync.Mutex
-	closed bool
-	// wg tracks the background goroutines of the handle.
-	wg      sync.WaitGroup
+	// tasks tracks the background goroutines of the handle.
+	tasks   service.TaskGroup
 	turns   turns
 	updates updateBatcher
 
@@ -143,9 +140,9 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	}
 	if o.quota != nil && !reader && k != kindLock {
 		c.pendingQuota.Store(o.quota)
-		c.wg.Go(func() { c.storeQuota(node.Of(net), *o.quota, logger) })
+		c.tasks.Go(func() { c.storeQuota(node.Of(net), *o.quota, logger) })
 	}
-	c.wg.Go(func() {
+	c.tasks.Go(func() {
 		err := c.when().Online(c.lifetime)
 		if err == nil && len(o.key.Former()) > 0 {
 			warnLegacyName(net, g.ID(), k.name+" "+name, logger)
@@ -202,12 +199,9 @@ func (c *collection) close() error {
 	if c.claimer != nil {
 		c.claimer.close()
 	}
-	c.mu.Lock()
-	first := !c.closed
-	c.closed = true
-	c.mu.Unlock()
+	first := c.tasks.Close()
 	c.cancel()
-	c.wg.Wait()
+	c.tasks.Wait()
 	if first {
 		unused, last := c.instance.removeHandle(c, c.types)
 		if unused && !last {
@@ -223,14 +217,7 @@ func (c *collection) close() error {
 }
 
 // background runs f in a goroutine that Close waits for. It returns false if the handle is closed.
-func (c *collection) background(f func()) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed {
-		c.wg.Go(f)
-	}
-	return !c.closed
-}
+func (c *collection) background(f func()) bool { return c.tasks.TryGo(f) }
 
 // apply executes a command in the group, or on the transaction's copy if the handle belongs to a transaction. The
 // result is never nil.

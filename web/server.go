@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -31,9 +32,7 @@ type server struct {
 	startErr  error           // set by startOnce
 	baseCtx   context.Context // canceled when the node closes
 	cancel    context.CancelCauseFunc
-	mu        sync.Mutex // guards closed, and prevents wg.Go after Kill
-	closed    bool
-	wg        sync.WaitGroup
+	tasks     service.TaskGroup // goroutines that Kill waits for
 
 	handles       handleCache
 	producers     producerCache
@@ -102,14 +101,7 @@ func (s *server) sweepLoop() {
 }
 
 // spawn runs f in a goroutine that Kill waits for. If the server is closed, spawn returns false and does not run f.
-func (s *server) spawn(f func()) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.closed {
-		s.wg.Go(f)
-	}
-	return !s.closed
-}
+func (s *server) spawn(f func()) bool { return s.tasks.TryGo(f) }
 
 // Describe implements node.Service. The server adds nothing to the node's status.
 func (s *server) Describe(*status.Node) {}
@@ -122,9 +114,7 @@ func (s *server) Close(context.Context) error {
 
 // Kill implements node.Service.
 func (s *server) Kill() {
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
+	s.tasks.Close()
 	s.cancel(node.ErrClosed)
-	s.wg.Wait()
+	s.tasks.Wait()
 }

@@ -72,6 +72,7 @@ var layers = []layer{
 	{31, "groups/logstore/...", "kinds of log stores are chosen by programs and unknown to the rest"},
 	{31, "internal/admission", "judges entries of the catalog for whatever a node offers"},
 	{40, "internal/node", "a node is a transport, discovery and the services attached to it"},
+	{41, "internal/service", "common parts of the services that attach to a node"},
 	{50, ".", "the public node; services take it as an argument, it knows none of them"},
 	{51, "internal/testutil/tickettest", "gives tickets to the nodes of tests"},
 	{58, "internal/monitor", "watches a network by what its nodes say, whatever runs on them"},

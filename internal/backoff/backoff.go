@@ -26,8 +26,17 @@ func Exponential(initial, maxDelay time.Duration) Policy { return Policy{initial
 // supplies random, a random number in [0, 1).
 func (p Policy) Delay(failures int, random float64) time.Duration {
 	d := min(float64(p.Initial)*math.Pow(p.Factor, float64(failures-1)), float64(p.Max))
-	return time.Duration(d * (1 - p.Jitter + 2*p.Jitter*random))
+	return time.Duration(p.jitter(d, random))
 }
+
+// Next is Delay for a caller that stores the last delay instead of a failure count, so that it can switch between
+// policies. last is the previous result base, or zero after a success. delay is base with jitter applied.
+func (p Policy) Next(last time.Duration, random float64) (base, delay time.Duration) {
+	base = min(max(time.Duration(float64(last)*p.Factor), p.Initial), p.Max)
+	return base, time.Duration(p.jitter(float64(base), random))
+}
+
+func (p Policy) jitter(d, random float64) float64 { return d * (1 - p.Jitter + 2*p.Jitter*random) }
 
 // State counts consecutive failures. The zero value means that the last attempt did not fail.
 type State struct {

@@ -89,12 +89,12 @@ func (c *Caller) settle(k *candidate, r *result, err error) error {
 	now := time.Now()
 	switch {
 	case errors.Is(err, errTryOther):
-		k.postpone(now, rand.IntN)
+		k.postpone(now, rand.Float64())
 		return err
 	case err != nil:
 		return err
 	case r.lost:
-		k.postpone(now, rand.IntN)
+		k.postpone(now, rand.Float64())
 		return fmt.Errorf("%w: the connection to %s was lost", ErrUnknown, c.svc.called(k.peer))
 	case r.failure == nil || r.failure.Outcome == wire.Failed:
 		k.answered(r.load)
@@ -113,7 +113,7 @@ func (c *Caller) settle(k *candidate, r *result, err error) error {
 		return errTryOther
 	}
 	k.full = true
-	k.postpone(now, rand.IntN)
+	k.postpone(now, rand.Float64())
 	return errBusy
 }
 

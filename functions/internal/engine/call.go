@@ -117,7 +117,7 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 		if k != nil {
 			k.inFlight++
 			if k.full { // only one call probes it; the others wait for the answer
-				k.postpone(now, rand.IntN)
+				k.postpone(now, rand.Float64())
 			}
 			c.mu.Unlock()
 			return k, nil

@@ -73,7 +73,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	c := &Caller{svc: s, cfg: cfg, changed: make(chan struct{}), places: make(chan *candidate),
 		signature: unique.Make(signature{cfg.Function, cfg.Request, cfg.Response})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
-		c.admission = admission.New(cfg.Policy, s.check)
+		c.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
 	s.mu.Lock()
 	if s.closing.Load() {

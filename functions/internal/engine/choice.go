@@ -5,6 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // candidate is a node that serves a function, as one caller sees it. The caller's mutex guards all fields but
@@ -83,20 +84,20 @@ func choose(all []*candidate, now time.Time, nearest bool, random func(n int) in
 	return ready[i], again
 }
 
-// Bounds of the back-off.
-const (
-	pauseFirst = 5 * time.Millisecond // after a candidate was busy or unreachable
-	pauseMost  = time.Second
-
-	refusedFirst = 250 * time.Millisecond // after it has rejected the caller
-	refusedMost  = 15 * time.Second
+var (
+	// busyBackoff applies to a candidate that is busy or unreachable.
+	busyBackoff = backoff.Policy{Initial: 5 * time.Millisecond, Max: time.Second, Factor: 2, Jitter: 0.5}
+	// rejectedBackoff applies to a candidate that has rejected the caller.
+	rejectedBackoff = backoff.Policy{Initial: 250 * time.Millisecond, Max: 15 * time.Second, Factor: 2}
 )
 
 // postpone excludes a busy or unreachable candidate for a random time, whose mean doubles with each failure
 // in a row.
-func (c *candidate) postpone(now time.Time, random func(n int) int) {
-	c.backoff = min(max(2*c.backoff, pauseFirst), pauseMost)
-	c.retryAt = now.Add(c.backoff/2 + time.Duration(random(int(c.backoff))))
+func (c *candidate) postpone(now time.Time, random float64) { c.backOff(busyBackoff, now, random) }
+
+func (c *candidate) backOff(p backoff.Policy, now time.Time, random float64) {
+	base, delay := p.Next(c.backoff, random)
+	c.backoff, c.retryAt = base, now.Add(delay)
 }
 
 // answered records an answer. A full candidate stays excluded: Caller.passOn gives its capacity to waiting
@@ -114,8 +115,7 @@ func (c *candidate) readmit() { c.full, c.backoff, c.retryAt = false, 0, time.Ti
 // refuse records that the candidate rejects this caller.
 func (c *candidate) refuse(why error, now time.Time) {
 	c.refused = why
-	c.backoff = min(max(2*c.backoff, refusedFirst), refusedMost)
-	c.retryAt = now.Add(c.backoff)
+	c.backOff(rejectedBackoff, now, 0)
 }
 
 // clearRefusal makes a candidate available again that has rejected the caller. It reports whether it had.

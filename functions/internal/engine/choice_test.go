@@ -43,13 +43,13 @@ func TestPauses(t *testing.T) {
 	c := &candidate{}
 	last := time.Duration(0)
 	for range 20 {
-		c.postpone(now, func(n int) int { return n / 2 })
-		if c.backoff < last || c.backoff > pauseMost || !c.retryAt.Equal(now.Add(c.backoff)) {
+		c.postpone(now, 0.5)
+		if c.backoff < last || c.backoff > busyBackoff.Max || !c.retryAt.Equal(now.Add(c.backoff)) {
 			t.Fatalf("after %v a pause of %v, until %v", last, c.backoff, c.retryAt)
 		}
 		last = c.backoff
 	}
-	if last != pauseMost {
+	if last != busyBackoff.Max {
 		t.Errorf("the longest pause is %v", last)
 	}
 	if c.answered(5); c.load != 5 || c.backoff != 0 || now.Before(c.retryAt) {

@@ -11,7 +11,6 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/link"
-	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
 // Close ends the service: it waits for running calls until ctx ends, and rejects waiting ones.
@@ -37,7 +36,7 @@ const lastCalls = time.Second
 func (s *Service) shut(ctx context.Context) bool {
 	closed := make(chan struct{})
 	defer close(closed)
-	s.start(func() { // functions that do not heed their context may wait for a call without a limit
+	s.rt.Tasks.TryGo(func() { // functions that do not heed their context may wait for a call without a limit
 		select {
 		case <-ctx.Done():
 		case <-closed:
@@ -120,8 +119,7 @@ func (s *Service) closeCallers() {
 // end closes all callers and links, and waits for the goroutines of the service. With flush, unsent answers
 // are sent first, and if all calls that have begun are answered, callers may repeat the others.
 func (s *Service) end(flush, answered bool) {
-	s.host.Handle(wire.Protocol, transport.Refuse)
-	s.host.Handle(wire.TypesProtocol, transport.Refuse)
+	s.rt.StopServing()
 	s.mu.Lock()
 	served := s.served.All()
 	s.mu.Unlock()
@@ -138,10 +136,7 @@ func (s *Service) end(flush, answered bool) {
 		}
 		closing.Wait() // the answers are sent before the links are torn down
 	}
-	s.cancel()
+	s.rt.Cancel()
 	s.links.Close(flush)
-	s.ending.Lock()
-	s.ending.now = true
-	s.ending.Unlock()
-	s.wg.Wait()
+	s.rt.Wait()
 }

@@ -67,7 +67,7 @@ type Handler struct {
 func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 	h := &Handler{svc: s, cfg: cfg, gate: gate{most: cfg.Concurrency, waits: cfg.Queue}, live: make(map[*Call]struct{}), turned: make(map[id.PeerID]error), idle: make(chan struct{})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
-		h.admission = admission.New(cfg.Policy, s.check)
+		h.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
 	s.mu.Lock()
 	if s.closing.Load() {
@@ -94,7 +94,7 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 		h.Close(context.Background())
 		return nil, fmt.Errorf("enter function %q in the peer entry: %w", cfg.Name, err)
 	}
-	s.nudge()
+	s.rt.Wake()
 	return h, nil
 }
 
@@ -167,7 +167,7 @@ func (h *Handler) clearLocked(keep func(*Call) bool) {
 // turnAway rejects a call without blocking. The mutex is held.
 func (h *Handler) turnAway(c *Call, o wire.Outcome, code link.Code) {
 	h.answers.Add(1)
-	h.svc.wg.Go(func() {
+	h.svc.rt.Tasks.Go(func() {
 		defer h.answers.Done()
 		c.refuse(o, code, "")
 	})
@@ -318,7 +318,7 @@ func (h *Handler) startLocked(c *Call) {
 	h.live[c] = struct{}{}
 	h.answers.Add(1)
 	h.svc.running.Add(1)
-	h.svc.wg.Add(1)
+	h.svc.rt.Tasks.Add(1)
 	go h.work(c)
 }
 
@@ -333,7 +333,7 @@ func (h *Handler) giveUp(c *Call) {
 
 // work runs a call and answers it.
 func (h *Handler) work(c *Call) {
-	defer h.svc.wg.Done()
+	defer h.svc.rt.Tasks.Done()
 	defer h.answers.Done()
 	if c.unwait != nil {
 		c.unwait()

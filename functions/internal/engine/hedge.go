@@ -19,7 +19,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (A
 	}
 	outcomes := make(chan outcome, 2)
 	start := func(k *candidate) {
-		if !c.svc.start(func() { // ends with ctx at the latest
+		if !c.svc.rt.Tasks.TryGo(func() { // ends with ctx at the latest
 			a, err := c.ask(ctx, k, request)
 			outcomes <- outcome{a, err}
 		}) {

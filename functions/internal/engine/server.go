@@ -48,11 +48,11 @@ type binding struct {
 // serve handles a link from a caller's node until it ends.
 func (s *Service) serve(stream transport.Stream) {
 	v := &server{Link: peerlink.New(stream, frames), svc: s, bindings: make(map[uint64]*binding), calls: make(map[uint64]*Call)}
-	defer context.AfterFunc(s.ctx, func() { v.Abort(link.CodeShutdown) })()
+	defer context.AfterFunc(s.rt.Context(), func() { v.Abort(link.CodeShutdown) })()
 	s.mu.Lock()
 	s.served.Add(v.Link)
 	s.mu.Unlock()
-	s.nudge()
+	s.rt.Wake()
 	v.Run(s.host, s.log, func() error {
 		err := v.read()
 		s.mu.Lock()

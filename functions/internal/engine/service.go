@@ -29,6 +29,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -47,14 +48,7 @@ type Service struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // the loop, checks, calls
-	kick   chan struct{}  // capacity one
-	ending struct {       // prevents start after end
-		sync.Mutex
-		now bool
-	}
+	rt       service.Runtime
 	closing  atomic.Bool   // no handler or caller is opened any more; written with mu held
 	running  atomic.Int64  // calls that functions of this node have begun and not completed
 	quiet    chan struct{} // capacity one; signals that running is zero
@@ -77,25 +71,22 @@ func Start(n *node.Node) (*Service, error) {
 	}
 	s := &Service{
 		node: n, host: n.Host, self: n.ID(), log: n.Logger, metrics: count,
-		kick:     make(chan struct{}, 1),
 		quiet:    make(chan struct{}, 1),
 		handlers: make(map[id.ID]*Handler),
 		serving:  make(map[*Handler]struct{}),
 		callers:  make(map[*Caller]struct{}),
 		linked:   make(chan struct{}),
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.rt.Init(n)
 	s.links = peerlink.Open(&s.mu, peerlink.Config[*client]{
 		Frames:   frames,
 		Host:     s.host,
 		Logger:   s.log,
 		Protocol: wire.Protocol,
-		Changed:  s.nudge,
+		Changed:  s.rt.Wake,
 		Open:     s.openClient,
 	})
-	s.host.Handle(wire.Protocol, s.serve)
-	s.host.Handle(wire.TypesProtocol, s.serveTypes)
-	s.wg.Go(s.loop)
+	s.rt.Start(service.Handlers{wire.Protocol: s.serve, wire.TypesProtocol: s.typesProtocol().Serve}, s.reconcile)
 	return s, nil
 }
 
@@ -104,87 +95,46 @@ var frames = peerlink.Frames{
 	Ping: (&wire.Frame{Kind: wire.KindPing}).Append,
 }
 
-// nudge wakes the loop.
-func (s *Service) nudge() {
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
-}
-
-// start runs fn in a goroutine of the service. It returns false if the service has ended.
-func (s *Service) start(fn func()) bool {
-	s.ending.Lock()
-	defer s.ending.Unlock()
-	if !s.ending.now {
-		s.wg.Go(fn)
-	}
-	return !s.ending.now
-}
-
-// check runs a check of tickets in a goroutine of the service, and wakes the loop for new verdicts.
-func (s *Service) check(fn func(context.Context) bool) {
-	s.start(func() {
-		if fn(s.ctx) {
-			s.nudge()
+// reconcile is one pass.
+func (s *Service) reconcile() time.Time {
+	now := time.Now()
+	s.mu.Lock()
+	close(s.linked)
+	s.linked = make(chan struct{})
+	for c := range s.links.All() {
+		if c.busy(now) {
+			s.links.Keep(c.Peer, now)
 		}
-	})
-}
-
-func (s *Service) loop() {
-	changed, stop := s.node.Disc.Watch()
-	defer stop()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-s.kick:
-		case <-changed:
-		case <-timer.C:
-		case <-s.ctx.Done():
+	}
+	busy := s.links.Tend(now)
+	busy = s.served.KeepAlive() || busy
+	callers := make([]*Caller, 0, len(s.callers))
+	for c := range s.callers {
+		callers = append(callers, c)
+	}
+	var next time.Time // when a verdict on a peer can change
+	tend := func(a *admission.Controller) {
+		if a == nil {
 			return
 		}
-		now := time.Now()
-		s.mu.Lock()
-		close(s.linked)
-		s.linked = make(chan struct{})
-		for c := range s.links.All() {
-			if c.busy(now) {
-				s.links.Keep(c.Peer, now)
-			}
-		}
-		busy := s.links.Tend(now)
-		busy = s.served.KeepAlive() || busy
-		callers := make([]*Caller, 0, len(s.callers))
-		for c := range s.callers {
-			callers = append(callers, c)
-		}
-		var next time.Time // when a verdict on a peer can change
-		tend := func(a *admission.Controller) {
-			if a == nil {
-				return
-			}
-			if due := a.Tend(now); !due.IsZero() && (next.IsZero() || due.Before(next)) {
-				next = due
-			}
-		}
-		serving := slices.Collect(maps.Keys(s.serving))
-		s.mu.Unlock()
-		for _, h := range serving {
-			h.expel()
-			tend(h.admission)
-		}
-		for _, c := range callers {
-			c.update(now)
-			tend(c.admission)
-		}
-		if busy && (next.IsZero() || next.Sub(now) > tendEvery) {
-			next = now.Add(tendEvery)
-		}
-		if !next.IsZero() {
-			timer.Reset(max(0, time.Until(next)))
+		if due := a.Tend(now); !due.IsZero() && (next.IsZero() || due.Before(next)) {
+			next = due
 		}
 	}
+	serving := slices.Collect(maps.Keys(s.serving))
+	s.mu.Unlock()
+	for _, h := range serving {
+		h.expel()
+		tend(h.admission)
+	}
+	for _, c := range callers {
+		c.update(now)
+		tend(c.admission)
+	}
+	if busy && (next.IsZero() || next.Sub(now) > tendEvery) {
+		next = now.Add(tendEvery)
+	}
+	return next
 }
 
 // link returns the link to a peer. It opens one if there is none, and waits for that.
@@ -215,7 +165,7 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 		}
 		select {
 		case <-linked:
-		case <-s.ctx.Done():
+		case <-s.rt.Context().Done():
 			return nil, ErrClosed
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)

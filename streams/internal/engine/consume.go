@@ -256,7 +256,7 @@ func (s *Service) refused(in *consumerSide, code link.Code, detail string) {
 	if code == link.CodeStreamSchemaMismatch {
 		s.learn(t)
 	}
-	s.nudge()
+	s.rt.Wake()
 }
 
 // introduce makes the producer's node know this one, by an exchange of catalogs.
@@ -266,8 +266,8 @@ func (s *Service) introduce(t *subscription) {
 		return
 	}
 	t.syncing = true
-	s.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, syncTimeout)
+	s.rt.Tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(s.rt.Context(), syncTimeout)
 		defer cancel()
 		err := s.disc.SyncWith(ctx, info.Addr())
 		s.post(func() {
@@ -301,7 +301,7 @@ func (s *Service) ended(in *consumerSide, e wire.End) {
 		t.attempts.settled()
 	}
 	s.failed(t, e.Code, e.Detail, true)
-	s.nudge()
+	s.rt.Wake()
 }
 
 // failed notes why a subscription is not up.
@@ -314,7 +314,7 @@ func (s *Service) failed(t *subscription, code link.Code, detail string, remote 
 func (s *Service) encourage(src *Source, peer id.PeerID) {
 	if t := src.subs[peer]; t != nil && t.state == subIdle {
 		t.prompt(time.Now())
-		s.nudge()
+		s.rt.Wake()
 	}
 }
 

@@ -20,12 +20,12 @@ func (s *Service) denied(k *Sink, consumer id.PeerID) {
 	r := Refusal{Peer: consumer, Code: link.CodeStreamNotAllowed, Detail: deniedDetail, Remote: true}
 	s.post(func() {
 		s.note(key.stream, r)
-		if s.whys[key] || len(s.whys) >= whysMost || s.ctx.Err() != nil {
+		if s.whys[key] || len(s.whys) >= whysMost || s.rt.Context().Err() != nil {
 			return
 		}
 		s.whys[key] = true
-		s.wg.Go(func() {
-			answer, err := transport.Ask(s.ctx, s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
+		s.rt.Tasks.Go(func() {
+			answer, err := transport.Ask(s.rt.Context(), s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
 			s.post(func() {
 				delete(s.whys, key)
 				if err != nil || len(answer) == 0 {

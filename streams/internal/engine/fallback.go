@@ -118,7 +118,7 @@ func (s *Service) settle(k *Sink) {
 		k.schema = schema
 		s.mu.Unlock()
 		close(f.settled)
-		s.nudge() // consumers that were refused are told
+		s.rt.Wake() // consumers that were refused are told
 	})
 	for {
 		select {

@@ -23,7 +23,7 @@ func (s *Service) openLinks() *peerlink.Table[*client] {
 		Host:     s.host,
 		Logger:   s.log,
 		Protocol: wire.Protocol,
-		Changed:  s.nudge,
+		Changed:  s.rt.Wake,
 		Open: func(l *peerlink.Link) *client {
 			c := &client{Link: l, svc: s, subs: make(map[uint32]*consumerSide), retries: make(map[id.ID]struct{})}
 			c.Control(func(dst []byte) []byte { return wire.AppendPreface(dst, s.node.Network) })
@@ -60,7 +60,7 @@ func (s *Service) serve(stream transport.Stream) {
 		Link: peerlink.New(stream, peerlink.Frames{MaxSent: wire.MaxFrame, MaxReceived: wire.MaxControl, Ping: wire.AppendPing}),
 		svc:  s, subs: make(map[uint32]*producerSide), asked: make(map[uint32]*request),
 	}
-	defer context.AfterFunc(s.ctx, func() { v.Abort(link.CodeShutdown) })()
+	defer context.AfterFunc(s.rt.Context(), func() { v.Abort(link.CodeShutdown) })()
 	s.mu.Lock()
 	if !s.closing {
 		s.served.Add(v.Link)

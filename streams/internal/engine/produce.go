@@ -225,7 +225,7 @@ func (s *Service) freed(o *producerSide) {
 	code, detail := o.channel.Reason()
 	s.log.Debug("a consumer is gone", "stream", o.sink.cfg.Name, "peer", o.channel.Consumer,
 		"reason", code.Explain(detail))
-	s.nudge()
+	s.rt.Wake()
 }
 
 // cutStuck ends the subscription of a consumer that the producer has waited for while it took nothing, if that lasted

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/names"
-	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -20,33 +20,18 @@ var ErrNoStream = errors.New("the node neither produces nor consumes the stream"
 
 // Schema asks a node what the items of a stream are: those of its producer, or of a consumer there if it has none.
 func (s *Service) Schema(ctx context.Context, peer id.PeerID, stream id.ID) (wire.Schema, error) {
-	if peer == s.self {
-		if schema, ok := s.schemaHere(stream); ok {
-			return schema, nil
-		}
-		return wire.Schema{}, ErrNoStream
-	}
-	answer, err := transport.Ask(ctx, s.host, peer, wire.SchemaProtocol, stream[:], wire.MaxSchema)
-	if err != nil {
-		return wire.Schema{}, err
-	}
-	if len(answer) == 0 {
-		return wire.Schema{}, ErrNoStream
-	}
-	var schema wire.Schema
-	err = schema.Decode(answer)
-	return schema, err
+	return s.schemaProtocol().Request(ctx, s.host, peer, stream)
 }
 
-// serveSchema answers Schema.
-func (s *Service) serveSchema(c transport.Stream) {
-	transport.Answer(c, func(stream id.ID) []byte {
-		schema, ok := s.schemaHere(stream)
-		if !ok {
-			return nil
-		}
-		return schema.Append(nil)
-	})
+func (s *Service) schemaProtocol() service.SchemaProtocol[wire.Schema] {
+	return service.SchemaProtocol[wire.Schema]{
+		ID:       wire.SchemaProtocol,
+		MaxSize:  wire.MaxSchema,
+		NotFound: ErrNoStream,
+		Lookup:   s.schemaHere,
+		Append:   (*wire.Schema).Append,
+		Decode:   (*wire.Schema).Decode,
+	}
 }
 
 func (s *Service) schemaHere(stream id.ID) (wire.Schema, bool) {
@@ -85,8 +70,8 @@ func (s *Service) learn(t *subscription) {
 		return
 	}
 	t.syncing = true
-	s.wg.Go(func() {
-		schema, err := s.Schema(s.ctx, t.peer, t.src.cfg.Stream)
+	s.rt.Tasks.Go(func() {
+		schema, err := s.Schema(s.rt.Context(), t.peer, t.src.cfg.Stream)
 		known := err == nil && schema.Codec != "" // one that has no name does not know its type yet
 		var decoder any
 		if known {
@@ -108,7 +93,7 @@ func (s *Service) learn(t *subscription) {
 				t.attempts.settled()
 				t.prompt(time.Now())
 			}
-			s.nudge()
+			s.rt.Wake()
 		})
 	})
 }

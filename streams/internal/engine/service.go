@@ -22,6 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
+	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
@@ -39,11 +40,7 @@ type Service struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // the loop, checks
-	kick   chan struct{}  // capacity one
-	looped chan struct{}  // closed when the loop has ended
+	rt service.Runtime
 
 	postMu sync.Mutex
 	posted []func() // for the loop to run
@@ -70,37 +67,26 @@ func Start(n *node.Node) (*Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("streams: %w", err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
 	s := &Service{
 		node: n, disc: n.Disc, host: n.Host, self: n.ID(), log: n.Logger,
 		metrics: count,
-		ctx:     ctx,
-		cancel:  cancel,
-		kick:    make(chan struct{}, 1),
-		looped:  make(chan struct{}),
 		sinks:   make(map[id.ID]*Sink),
 		sources: make(map[*Source]struct{}),
 		turned:  make(map[turnedKey]*Refusal),
 		whys:    make(map[turnedKey]bool),
 	}
+	s.rt.Init(n)
 	s.links = s.openLinks()
-	s.host.Handle(wire.Protocol, s.serve)
-	s.host.Handle(wire.SchemaProtocol, s.serveSchema)
-	s.host.Handle(wire.DeniedProtocol, s.serveDenied)
-	go s.loop()
+	s.rt.Start(service.Handlers{
+		wire.Protocol:       s.serve,
+		wire.SchemaProtocol: s.schemaProtocol().Serve,
+		wire.DeniedProtocol: s.serveDenied,
+	}, s.reconcile)
 	return s, nil
 }
 
 // Self returns the node's identity.
 func (s *Service) Self() id.PeerID { return s.self }
-
-// nudge wakes the loop.
-func (s *Service) nudge() {
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
-}
 
 // post has the loop run fn. After the loop has ended nothing runs any more. What peers can cause to be posted is
 // bounded: by the subscriptions that this node asked for, by those that it lets them ask for, and by one for each link.
@@ -108,37 +94,7 @@ func (s *Service) post(fn func()) {
 	s.postMu.Lock()
 	s.posted = append(s.posted, fn)
 	s.postMu.Unlock()
-	s.nudge()
-}
-
-// check runs a check of tickets in a goroutine of its own, and wakes the loop for new verdicts.
-func (s *Service) check(fn func(context.Context) bool) {
-	s.wg.Go(func() {
-		if fn(s.ctx) {
-			s.nudge()
-		}
-	})
-}
-
-func (s *Service) loop() {
-	defer close(s.looped)
-	changed, stop := s.disc.Watch()
-	defer stop()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-s.kick:
-		case <-changed:
-		case <-timer.C:
-		case <-s.ctx.Done():
-			return
-		}
-		next := s.reconcile()
-		if !next.IsZero() {
-			timer.Reset(max(0, time.Until(next)))
-		}
-	}
+	s.rt.Wake()
 }
 
 // reconcile runs what was posted and makes subscriptions and links match the catalog. It returns when the next pass is
@@ -245,7 +201,7 @@ func (s *Service) addSink(cfg SinkConfig, owner func(*Sink) any) (*Sink, error) 
 	k := newSink(s, cfg)
 	k.refs = 1
 	if k.IsFallback() {
-		s.wg.Go(func() { s.settle(k) })
+		s.rt.Tasks.Go(func() { s.settle(k) })
 	} else {
 		k.owner = owner(k)
 	}
@@ -256,7 +212,7 @@ func (s *Service) addSink(cfg SinkConfig, owner func(*Sink) any) (*Sink, error) 
 		s.ReleaseSink(context.Background(), k)
 		return nil, fmt.Errorf("enter stream %s in the peer entry: %w", cfg.Name, err)
 	}
-	s.nudge()
+	s.rt.Wake()
 	return k, nil
 }
 
@@ -320,7 +276,7 @@ func (s *Service) forget(k *Sink) {
 	if there { // its last Close and that of the service may meet here
 		s.metrics.producers.Dec()
 		close(k.forgotten)
-		s.nudge()
+		s.rt.Wake()
 	}
 }
 
@@ -333,7 +289,7 @@ func (s *Service) Consume(cfg SourceConfig) (*Source, error) {
 	}
 	src := newSource(s, cfg)
 	s.sources[src] = struct{}{}
-	s.nudge()
+	s.rt.Wake()
 	return src, nil
 }
 
@@ -355,7 +311,7 @@ func (s *Service) ReleaseSource(src *Source) {
 	})
 	select {
 	case <-done:
-	case <-s.looped:
+	case <-s.rt.LoopDone():
 	}
 }
 
@@ -392,7 +348,7 @@ func (s *Service) Close(ctx context.Context) error {
 // Kill ends everything at once. The host is gone already, and with it all links.
 func (s *Service) Kill() {
 	sinks, sources := s.shut()
-	s.cancel()
+	s.rt.Cancel()
 	s.links.Close(false)
 	for _, k := range sinks {
 		k.kill()
@@ -409,12 +365,9 @@ func (s *Service) shut() (sinks []*Sink, sources []*Source) {
 }
 
 func (s *Service) end(sources []*Source) {
-	s.host.Handle(wire.Protocol, transport.Refuse)
-	s.host.Handle(wire.SchemaProtocol, transport.Refuse)
-	s.host.Handle(wire.DeniedProtocol, transport.Refuse)
-	s.cancel()
-	<-s.looped
-	s.wg.Wait()
+	s.rt.StopServing()
+	s.rt.Cancel()
+	s.rt.Wait()
 	for s.runPosted() {
 	}
 	for _, src := range sources {

@@ -90,8 +90,8 @@ func newSource(svc *Service, cfg SourceConfig) *Source {
 		held:    make(map[id.PeerID]fan.Limits),
 		subs:    make(map[id.PeerID]*subscription),
 	}
-	s.roster = newRoster(cfg.Online, svc.nudge)
-	s.admission = admission.New(cfg.Admit, svc.check)
+	s.roster = newRoster(cfg.Online, svc.rt.Wake)
+	s.admission = admission.New(cfg.Admit, svc.rt.RunCheck)
 	s.releaseValidators = svc.node.UseValidators(cfg.Admit.Validators)
 	s.metrics.waiting = s.queued
 	svc.metrics.sources.Add(thing(cfg.Name, cfg.Stream), s.metrics)
@@ -283,7 +283,7 @@ func (s *Source) lightenLocked(p *parcel) {
 		s.held[p.in.peer] = after
 	}
 	if heavy(before, p.in.window) && !heavy(after, p.in.window) {
-		s.svc.nudge()
+		s.svc.rt.Wake()
 	}
 }
 

@@ -17,7 +17,7 @@ func (s *Service) inLoop(fn func()) {
 	})
 	select {
 	case <-done:
-	case <-s.looped:
+	case <-s.rt.LoopDone():
 		select {
 		case <-done:
 		default: // the service has ended; fn does not run
