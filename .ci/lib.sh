@@ -45,7 +45,7 @@ packages_with() {
 }
 
 # The simulator's scenarios that also run with seeds that no earlier run has used.
-random_scenarios='^Test(Simulation|Durable|Expels|Orders|Rivals|RivalsWithCutLogs|Availability)$'
+random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability)$'
 
 # simulate_fresh SEEDS runs these scenarios with so many new seeds each.
 simulate_fresh() {

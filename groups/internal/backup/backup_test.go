@@ -24,7 +24,7 @@ var header = Header{
 	Commands: "postcard i64", Schema: []byte{1, 2}, Taken: time.Unix(1e9, 0).UTC(),
 }
 
-// write returns a backup of a state and some calls.
+// write returns a backup with the given state and calls.
 func write(t testing.TB, state []byte, calls ...Call) []byte {
 	t.Helper()
 	return writeAs(t, &header, state, calls...)
@@ -53,7 +53,7 @@ func writeAs(t testing.TB, h *Header, state []byte, calls ...Call) []byte {
 	return out.Bytes()
 }
 
-// read returns what a backup has, and an error unless all of it is there.
+// read returns the contents of a backup, or an error if the backup is incomplete or invalid.
 func read(b []byte) (h Header, state []byte, calls []Call, err error) {
 	r, err := NewReader(bytes.NewReader(b))
 	if err != nil {
@@ -80,7 +80,7 @@ func sample(t testing.TB) []byte {
 
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{0, 1, pieceSize - 1, pieceSize, 3*pieceSize + 5} {
+	for _, size := range []int{0, 1, chunkSize - 1, chunkSize, 3*chunkSize + 5} {
 		state := bytes.Repeat([]byte{7, 8, 9}, size/3+1)[:size]
 		h, got, calls, err := read(write(t, state))
 		if err != nil || !bytes.Equal(got, state) || len(calls) != 0 || fmt.Sprint(h) != fmt.Sprint(header) {
@@ -100,27 +100,28 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// No backup that is cut off, has a bit changed, or is too long, is taken for whole.
-func TestDamage(t *testing.T) {
+// The reader rejects every backup that is truncated, has a flipped bit, or has trailing data.
+func TestCorruptionIsDetected(t *testing.T) {
 	t.Parallel()
-	whole := sample(t)
-	refused := func(what string, b []byte) {
+	valid := sample(t)
+	wantRejected := func(what string, b []byte) {
 		if _, _, _, err := read(b); !errors.Is(err, ErrFormat) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	for n := range whole {
-		refused(fmt.Sprintf("cut off after %d bytes", n), whole[:n])
-		b := bytes.Clone(whole)
+	for n := range valid {
+		wantRejected(fmt.Sprintf("truncated to %d bytes", n), valid[:n])
+		b := bytes.Clone(valid)
 		b[n] ^= 1 << (n % 8)
-		refused(fmt.Sprintf("a bit of byte %d is changed", n), b)
+		wantRejected(fmt.Sprintf("bit flipped in byte %d", n), b)
 	}
-	refused("something follows", append(bytes.Clone(whole), 0))
-	refused("twice", append(bytes.Clone(whole), whole...))
+	wantRejected("trailing byte", append(bytes.Clone(valid), 0))
+	wantRejected("concatenated with itself", append(bytes.Clone(valid), valid...))
 }
 
-// A backup of unknown origin says nothing to a terminal but text, and leaves the group indices for its commands.
-func TestHostileHeader(t *testing.T) {
+// The reader strips terminal escape sequences from an untrusted header, and rejects an index that leaves no room for
+// new commands.
+func TestUntrustedHeader(t *testing.T) {
 	t.Parallel()
 	with := func(change func(*Header)) (Header, error) {
 		h := header
@@ -137,29 +138,29 @@ func TestHostileHeader(t *testing.T) {
 		return h, err
 	}
 	h, err := with(func(h *Header) { h.History, h.Commands = "\x1b[2Jabc", strings.Repeat("\x1b[2J", 1<<16) })
-	if err != nil || strings.Contains(h.History+h.Commands, "\x1b") || len(h.Commands) > commandsMax {
+	if err != nil || strings.Contains(h.History+h.Commands, "\x1b") || len(h.Commands) > maxCommandsSize {
 		t.Errorf("%v, %q, %d bytes of commands", err, h.History, len(h.Commands))
 	}
 	if _, err := with(func(h *Header) { h.Index = math.MaxUint64 }); !errors.Is(err, ErrFormat) {
-		t.Errorf("a state after as many commands as there can be: %v", err)
+		t.Errorf("state at the maximum index: %v", err)
 	}
 }
 
-// FuzzFrames has the reader take frames with right checks and any content.
+// FuzzFrames passes the reader frames with valid checksums and arbitrary content.
 func FuzzFrames(f *testing.F) {
 	f.Add([]byte(`{"index":3}`), byte(kindState), []byte("state"), byte(kindCommands), []byte{1, 2, 'a', 'b'}, []byte{5})
 	f.Add([]byte(`{}`), byte(kindCommands), []byte{0x80}, byte(kindEnd), []byte{0}, []byte{})
 	f.Fuzz(func(t *testing.T, head []byte, k1 byte, c1 []byte, k2 byte, c2, end []byte) {
 		var out bytes.Buffer
-		w := &Writer{to: &out, hash: blake3.New()}
-		w.put([]byte(magic))
-		w.begin()
+		w := &Writer{dst: &out, hash: blake3.New()}
+		w.write([]byte(magic))
+		w.startFrame()
 		for _, x := range []struct {
 			kind byte
 			b    []byte
 		}{{kindHeader, head}, {k1, c1}, {k2, c2}, {kindEnd, end}} {
 			w.frame = append(w.frame, x.b...)
-			w.end(x.kind)
+			w.flushFrame(x.kind)
 		}
 		if _, _, _, err := read(out.Bytes()); err != nil && !errors.Is(err, ErrFormat) {
 			t.Errorf("%v", err)

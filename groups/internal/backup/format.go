@@ -1,11 +1,13 @@
-// Package backup is the format of a group's backup: the state of its machine at one index, with all that is needed to
-// tell whether a machine can read it.
+// Package backup implements the file format of group backups. A backup holds the state of the state machine at one
+// index, and the metadata needed to check whether a state machine can read it.
 //
-//	magic, then frames: kind (1 byte), length of the content (4 bytes, big endian), content, check (16 bytes)
+// The file consists of a magic string followed by frames:
 //
-// The check is the beginning of the BLAKE3 hash of all bytes before it, so a frame that was changed, moved, repeated or
-// left out is found where it stands. The first frame is the header, as JSON. Pieces of the state follow, then commands
-// that the state does not contain, if there are any, then the end. Nothing follows the end.
+//	kind (1 byte), content length (4 bytes, big endian), content, checksum (16 bytes)
+//
+// The checksum is a prefix of the BLAKE3 hash of all preceding bytes of the file, so a modified, moved, repeated or
+// missing frame is detected at its position. The first frame is the header, in JSON. It is followed by the chunks of
+// the state, the calls that were committed after the state, if any, and an end frame. No data may follow the end frame.
 package backup
 
 import (
@@ -16,12 +18,12 @@ import (
 )
 
 const (
-	magic     = "mosaik backup 1\n"
-	sumSize   = 16
-	frameHead = 1 + 4
+	magic           = "mosaik backup 1\n"
+	checksumSize    = 16
+	frameHeaderSize = 1 + 4
 )
 
-// Kinds of frames, in the order in which they may come.
+// Frame kinds, in the order in which they must appear.
 const (
 	kindHeader byte = iota + 1
 	kindState
@@ -29,57 +31,57 @@ const (
 	kindEnd
 )
 
-// Bounds of a frame's content.
+// Size limits of a frame's content, in bytes.
 const (
-	pieceSize  = 256 << 10 // of the state, as it is written
-	contentMax = 4 << 20   // of any frame, as it is read
+	chunkSize      = 256 << 10 // size of the state chunks that the writer produces
+	maxContentSize = 4 << 20   // largest content that the reader accepts
 )
 
-// Bounds of what a header says.
+// Limits on the values in a backup.
 const (
-	indexMax    = 1 << 62 // so that a group has indices left
-	commandsMax = 4 << 10 // bytes of Header.Commands
-	timeMax     = 1 << 42 // milliseconds
+	maxIndex        = 1 << 62 // leaves room for new commands after a restore
+	maxCommandsSize = 4 << 10 // size of Header.Commands in bytes
+	maxTime         = 1 << 42 // time of a call in milliseconds since the Unix epoch
 )
 
-// ErrFormat reports bytes that are not a whole backup.
+// ErrFormat is returned for data that is not a complete, valid backup.
 var ErrFormat = errors.New("the backup cannot be used")
 
-// Header says what a backup is of.
+// Header describes the contents of a backup.
 type Header struct {
-	ID        id.ID     `json:"id"` // names the state: two backups with one id have the same
+	ID        id.ID     `json:"id"` // identifies the state; backups with equal IDs have equal states
 	Network   id.ID     `json:"network,omitzero"`
 	Group     id.ID     `json:"group"`
-	Name      string    `json:"name,omitzero"`      // what the program calls the group
-	Signature id.ID     `json:"signature,omitzero"` // of the machine, zero if it is not known
-	History   string    `json:"history"`            // short name
-	Index     uint64    `json:"index"`              // of the last command in the state
-	State     bool      `json:"state"`              // false: the state is that of a new machine, and not part of the backup
-	Commands  string    `json:"commands"`           // codec and type of the commands, as text
-	Schema    []byte    `json:"schema"`             // the same, for programs
-	Taken     time.Time `json:"taken"`
-	Time      time.Time `json:"time,omitzero"`  // of the group, at the end of the state; zero if it is not known
-	Timed     bool      `json:"timed,omitzero"` // calls have times
+	Name      string    `json:"name,omitzero"`      // the application's name for the group
+	Signature id.ID     `json:"signature,omitzero"` // signature of the state machine; zero if unknown
+	History   string    `json:"history"`            // short ID of the history
+	Index     uint64    `json:"index"`              // index of the last command that the state includes
+	State     bool      `json:"state"`              // if false, the state is the initial state and is omitted
+	Commands  string    `json:"commands"`           // human-readable codec and type of the commands
+	Schema    []byte    `json:"schema"`             // machine-readable form of Commands
+	Taken     time.Time `json:"taken"`              // wall-clock time of the backup
+	Time      time.Time `json:"time,omitzero"`      // group time as of Index; zero if unknown
+	Timed     bool      `json:"timed,omitzero"`     // each call has a time
 
-	// From is the histories that History continues, the nearest first; nil if they are not known. Only a backup with
-	// calls needs them.
+	// From lists the ancestors of History, nearest first, or is nil if they are unknown. Only a backup with calls needs
+	// them.
 	From []Ancestor `json:"from,omitzero"`
 }
 
-// Ancestor is a history that another one continues.
+// Ancestor is a history from which another history descends.
 type Ancestor struct {
-	History  string `json:"history"` // short name
+	History  string `json:"history"` // short ID of the history
 	Commands uint64 `json:"commands"`
 	How      uint8  `json:"how"`
 	Lossy    bool   `json:"lossy,omitzero"`
 }
 
-// Call is commands that were committed as one, after those that the state contains. One without commands has the types
-// that the payloads of those that follow are read with.
+// Call is a batch of commands that was committed atomically after the state. A Call without commands carries the list
+// of types for decoding the payloads of the following calls.
 type Call struct {
 	First   uint64 // index of the first command
 	Term    uint64
 	Count   int
-	Time    time.Time // of the group, in milliseconds; zero if it is not known
+	Time    time.Time // group time with millisecond resolution; zero if unknown
 	Payload []byte
 }

@@ -14,68 +14,68 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Reader reads a backup: its header, its state through Read, then its calls. Nothing that came before may be used unless
-// Next has returned [io.EOF]: only then the backup is known to be whole.
+// Reader reads a backup: first the header, then the state through Read, and then the calls through Next. The backup is
+// known to be complete only when Next returns [io.EOF], so the caller must not use any data before that.
 type Reader struct {
 	Header Header
 
-	from io.Reader
-	hash *blake3.Hasher
-	at   int64
-	kind byte   // of the frame at hand
-	rest []byte // of its content, not yet read
-	buf  []byte
-	last uint64
-	err  error
+	src    io.Reader
+	hash   *blake3.Hasher
+	offset int64
+	kind   byte   // kind of the current frame
+	rest   []byte // unread content of the current frame
+	buf    []byte
+	last   uint64
+	err    error
 }
 
-// NewReader reads the header. Every error of the Reader that is not one of from wraps [ErrFormat].
-func NewReader(from io.Reader) (*Reader, error) {
-	r := &Reader{from: from, hash: blake3.New()}
-	begin := make([]byte, len(magic))
-	if n, err := io.ReadFull(from, begin); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && string(begin) != magic {
-		if v, ok := bytes.CutPrefix(begin[:n], []byte("mosaik backup ")); ok && err == nil {
-			return nil, fmt.Errorf("%w: it has format %q, and this program reads 1", ErrFormat, bytes.TrimSpace(v))
+// NewReader reads the header of a backup. All errors of the Reader wrap [ErrFormat], except for I/O errors of src.
+func NewReader(src io.Reader) (*Reader, error) {
+	r := &Reader{src: src, hash: blake3.New()}
+	prefix := make([]byte, len(magic))
+	if n, err := io.ReadFull(src, prefix); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && string(prefix) != magic {
+		if v, ok := bytes.CutPrefix(prefix[:n], []byte("mosaik backup ")); ok && err == nil {
+			return nil, fmt.Errorf("%w: unsupported format %q; this release reads format 1", ErrFormat, bytes.TrimSpace(v))
 		}
-		return nil, fmt.Errorf("%w: it does not begin like one", ErrFormat)
+		return nil, fmt.Errorf("%w: not a mosaik backup", ErrFormat)
 	} else if err != nil {
 		return nil, err
 	}
-	r.hash.Write(begin)
-	r.at = int64(len(magic))
-	if r.next(); r.err != nil {
+	r.hash.Write(prefix)
+	r.offset = int64(len(magic))
+	if r.nextFrame(); r.err != nil {
 		return nil, r.err
 	}
 	if r.kind != kindHeader {
-		return nil, r.bad("it has no header")
+		return nil, r.fail("missing header")
 	}
 	if err := json.Unmarshal(r.rest, &r.Header); err != nil {
-		return nil, r.bad("its header cannot be read: " + err.Error())
+		return nil, r.fail("invalid header: " + err.Error())
 	}
 	h := &r.Header
-	if h.Index > indexMax {
-		return nil, r.bad(fmt.Sprintf("it says to end at command %d", h.Index))
+	if h.Index > maxIndex {
+		return nil, r.fail(fmt.Sprintf("command index %d is out of range", h.Index))
 	}
-	h.History, h.Commands = names.Clean(h.History), names.Line(h.Commands, commandsMax) // shown in terminals
+	h.History, h.Commands = names.Clean(h.History), names.Line(h.Commands, maxCommandsSize) // both are printed to terminals
 	r.last = h.Index
-	r.next()
+	r.nextFrame()
 	return r, r.err
 }
 
-func (r *Reader) bad(why string) error {
+func (r *Reader) fail(why string) error {
 	r.err = fmt.Errorf("%w: %s", ErrFormat, why)
 	return r.err
 }
 
-// next reads a frame.
-func (r *Reader) next() {
-	var head [frameHead]byte
-	if !r.read(head[:]) {
+// nextFrame reads and verifies the next frame. It sets r.err on failure.
+func (r *Reader) nextFrame() {
+	var head [frameHeaderSize]byte
+	if !r.readFull(head[:]) {
 		return
 	}
 	size := binary.BigEndian.Uint32(head[1:])
-	if kind := head[0]; kind < max(r.kind, kindHeader) || kind > kindEnd || kind == r.kind && kind == kindHeader || size > contentMax {
-		r.bad(fmt.Sprintf("it is damaged at byte %d", r.at-frameHead))
+	if kind := head[0]; kind < max(r.kind, kindHeader) || kind > kindEnd || kind == r.kind && kind == kindHeader || size > maxContentSize {
+		r.fail(fmt.Sprintf("invalid frame at byte %d", r.offset-frameHeaderSize))
 		return
 	}
 	r.kind = head[0]
@@ -83,26 +83,26 @@ func (r *Reader) next() {
 		r.buf = make([]byte, size)
 	}
 	r.rest = r.buf[:size]
-	var sum [sumSize]byte
-	if !r.read(r.rest) {
+	var sum [checksumSize]byte
+	if !r.readFull(r.rest) {
 		return
 	}
-	want := r.hash.Sum(nil)[:sumSize]
-	if !r.read(sum[:]) {
+	want := r.hash.Sum(nil)[:checksumSize]
+	if !r.readFull(sum[:]) {
 		return
 	}
 	if !bytes.Equal(want, sum[:]) {
-		r.bad(fmt.Sprintf("it is damaged before byte %d: a checksum does not match", r.at))
+		r.fail(fmt.Sprintf("checksum mismatch in the frame before byte %d", r.offset))
 	}
 }
 
-// read fills b with what comes next.
-func (r *Reader) read(b []byte) bool {
-	n, err := io.ReadFull(r.from, b)
-	r.at += int64(n)
+// readFull fills b and adds it to the hash. It reports whether it succeeded.
+func (r *Reader) readFull(b []byte) bool {
+	n, err := io.ReadFull(r.src, b)
+	r.offset += int64(n)
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		r.bad(fmt.Sprintf("it is cut off after %d bytes", r.at))
+		r.fail(fmt.Sprintf("truncated after %d bytes", r.offset))
 	case err != nil:
 		r.err = err
 	}
@@ -110,10 +110,10 @@ func (r *Reader) read(b []byte) bool {
 	return r.err == nil
 }
 
-// Read returns the state. It ends with [io.EOF].
+// Read reads the state. It returns [io.EOF] at the end of the state.
 func (r *Reader) Read(p []byte) (int, error) {
 	for r.err == nil && r.kind == kindState && len(r.rest) == 0 {
-		r.next()
+		r.nextFrame()
 	}
 	if r.err != nil {
 		return 0, r.err
@@ -126,50 +126,50 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Next returns the next call. It skips what is left of the state. It returns [io.EOF] if there is no call left and the
-// backup is whole.
+// Next returns the next call, skipping any unread state. It returns [io.EOF] if no calls remain and the backup is
+// complete.
 func (r *Reader) Next() (Call, error) {
 	for r.err == nil && r.kind == kindState {
-		r.next()
+		r.nextFrame()
 	}
 	if r.err != nil {
 		return Call{}, r.err
 	}
 	term, n := binary.Uvarint(r.rest)
 	if n <= 0 {
-		return Call{}, r.bad("a number cannot be read")
+		return Call{}, r.fail("invalid varint")
 	}
 	if r.kind == kindEnd {
-		return Call{}, r.whole(term, r.rest[n:])
+		return Call{}, r.verifyEnd(term, r.rest[n:])
 	}
 	count, k := binary.Uvarint(r.rest[n:])
-	if k <= 0 || count > contentMax {
-		return Call{}, r.bad("a number cannot be read")
+	if k <= 0 || count > maxContentSize {
+		return Call{}, r.fail("invalid command count")
 	}
 	c := Call{First: r.last + 1, Term: term, Count: int(count), Payload: r.rest[n+k:]}
 	if r.Header.Timed {
 		at, n := binary.Uvarint(c.Payload)
-		if n <= 0 || at > timeMax {
-			return Call{}, r.bad("a time cannot be read")
+		if n <= 0 || at > maxTime {
+			return Call{}, r.fail("invalid time")
 		}
 		if c.Payload = c.Payload[n:]; at > 0 {
 			c.Time = time.UnixMilli(int64(at)).UTC()
 		}
 	}
 	r.last += count
-	r.buf = nil // the payload keeps it
-	r.next()
+	r.buf = nil // the payload owns the buffer
+	r.nextFrame()
 	return c, nil
 }
 
-// whole checks the end.
-func (r *Reader) whole(last uint64, rest []byte) error {
+// verifyEnd checks the end frame and that no data follows it. It returns io.EOF on success.
+func (r *Reader) verifyEnd(last uint64, rest []byte) error {
 	if last != r.last || len(rest) > 0 {
-		return r.bad(fmt.Sprintf("it ends at command %d and should at %d", r.last, last))
+		return r.fail(fmt.Sprintf("last command is %d, expected %d", r.last, last))
 	}
-	switch n, err := io.ReadFull(r.from, make([]byte, 1)); {
+	switch n, err := io.ReadFull(r.src, make([]byte, 1)); {
 	case n > 0:
-		return r.bad("something follows its end")
+		return r.fail("unexpected data after the end")
 	case !errors.Is(err, io.EOF):
 		r.err = err
 	default:

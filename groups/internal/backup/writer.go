@@ -11,80 +11,80 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// Writer writes a backup: first the state, through Write, then calls, then Close.
+// Writer writes a backup. Call Write for the state, then WriteCall for each call, and finally Close.
 type Writer struct {
-	to     io.Writer
-	hash   *blake3.Hasher
-	frame  []byte // a head with room for its content, and the beginning of that
-	last   uint64
-	called bool
-	timed  bool
-	err    error
+	dst       io.Writer
+	hash      *blake3.Hasher
+	frame     []byte // the frame being built: a placeholder header and the content so far
+	last      uint64 // index of the last command
+	stateDone bool   // the state is complete
+	timed     bool
+	err       error
 }
 
-// NewWriter writes the header.
-func NewWriter(to io.Writer, h *Header) (*Writer, error) {
-	w := &Writer{to: to, hash: blake3.New(), last: h.Index, timed: h.Timed}
+// NewWriter writes the header to dst and returns a Writer for the rest of the backup.
+func NewWriter(dst io.Writer, h *Header) (*Writer, error) {
+	w := &Writer{dst: dst, hash: blake3.New(), last: h.Index, timed: h.Timed}
 	b, err := json.Marshal(h)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	if len(b) > contentMax {
-		return nil, fmt.Errorf("backup: a header of %d bytes", len(b))
+	if len(b) > maxContentSize {
+		return nil, fmt.Errorf("backup: header too large (%d bytes)", len(b))
 	}
-	w.put([]byte(magic))
-	w.begin()
+	w.write([]byte(magic))
+	w.startFrame()
 	w.frame = append(w.frame, b...)
-	w.end(kindHeader)
+	w.flushFrame(kindHeader)
 	return w, w.err
 }
 
-func (w *Writer) put(b []byte) {
+func (w *Writer) write(b []byte) {
 	if w.err == nil {
 		w.hash.Write(b)
-		_, w.err = w.to.Write(b)
+		_, w.err = w.dst.Write(b)
 	}
 }
 
-func (w *Writer) begin() { w.frame = append(w.frame[:0], make([]byte, frameHead)...) }
+func (w *Writer) startFrame() { w.frame = append(w.frame[:0], make([]byte, frameHeaderSize)...) }
 
-// end writes the frame, with its check, and begins the next one.
-func (w *Writer) end(kind byte) {
+// flushFrame writes the current frame and its checksum, and starts a new frame.
+func (w *Writer) flushFrame(kind byte) {
 	w.frame[0] = kind
-	binary.BigEndian.PutUint32(w.frame[1:], uint32(len(w.frame)-frameHead))
-	w.put(w.frame)
-	w.put(w.hash.Sum(nil)[:sumSize])
-	w.begin()
+	binary.BigEndian.PutUint32(w.frame[1:], uint32(len(w.frame)-frameHeaderSize))
+	w.write(w.frame)
+	w.write(w.hash.Sum(nil)[:checksumSize])
+	w.startFrame()
 }
 
-// Write takes a part of the state.
+// Write appends p to the state. It fails after the first WriteCall.
 func (w *Writer) Write(p []byte) (n int, err error) {
-	if w.called {
-		return 0, errors.New("backup: state after commands")
+	if w.stateDone {
+		return 0, errors.New("backup: cannot write state after commands")
 	}
 	for n < len(p) && w.err == nil {
-		part := p[n:min(len(p), n+pieceSize-(len(w.frame)-frameHead))]
+		part := p[n:min(len(p), n+chunkSize-(len(w.frame)-frameHeaderSize))]
 		w.frame = append(w.frame, part...)
 		n += len(part)
-		if len(w.frame)-frameHead == pieceSize {
-			w.end(kindState)
+		if len(w.frame)-frameHeaderSize == chunkSize {
+			w.flushFrame(kindState)
 		}
 	}
 	return n, w.err
 }
 
-func (w *Writer) endState() {
-	if !w.called && len(w.frame) > frameHead {
-		w.end(kindState)
+func (w *Writer) flushState() {
+	if !w.stateDone && len(w.frame) > frameHeaderSize {
+		w.flushFrame(kindState)
 	}
-	w.called = true
+	w.stateDone = true
 }
 
-// Call adds the call that follows what the backup has.
+// WriteCall appends a call, which must directly follow the last command in the backup.
 func (w *Writer) WriteCall(c Call) error {
-	w.endState()
-	if c.First != w.last+1 || c.Count < 0 || len(c.Payload) > contentMax-64 {
-		return fmt.Errorf("backup: %d commands at index %d, after %d", c.Count, c.First, w.last)
+	w.flushState()
+	if c.First != w.last+1 || c.Count < 0 || len(c.Payload) > maxContentSize-64 {
+		return fmt.Errorf("backup: invalid call with %d commands at index %d after index %d", c.Count, c.First, w.last)
 	}
 	w.last += uint64(c.Count)
 	w.frame = binary.AppendUvarint(w.frame, c.Term)
@@ -93,11 +93,11 @@ func (w *Writer) WriteCall(c Call) error {
 		w.frame = binary.AppendUvarint(w.frame, milliseconds(c.Time))
 	}
 	w.frame = append(w.frame, c.Payload...)
-	w.end(kindCommands)
+	w.flushFrame(kindCommands)
 	return w.err
 }
 
-// milliseconds returns those since 1970, zero for the zero time.
+// milliseconds returns t in milliseconds since the Unix epoch, or zero for the zero time.
 func milliseconds(t time.Time) uint64 {
 	if t.IsZero() {
 		return 0
@@ -105,13 +105,13 @@ func milliseconds(t time.Time) uint64 {
 	return uint64(max(t.UnixMilli(), 0))
 }
 
-// Last returns the index of the last command that the backup has.
+// Last returns the index of the last command in the backup.
 func (w *Writer) Last() uint64 { return w.last }
 
-// Close writes the end, without which the backup cannot be used. It does not close what the Writer writes to.
+// Close writes the end frame, without which the backup is invalid. It does not close the underlying writer.
 func (w *Writer) Close() error {
-	w.endState()
+	w.flushState()
 	w.frame = binary.AppendUvarint(w.frame, w.last)
-	w.end(kindEnd)
+	w.flushFrame(kindEnd)
 	return w.err
 }

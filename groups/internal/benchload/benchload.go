@@ -10,13 +10,13 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Latencies collects the durations of many goroutines.
+// Latencies is a latency histogram. Record is safe for concurrent use.
 type Latencies struct {
 	mu sync.Mutex
 	h  *hdrhistogram.Histogram
 }
 
-// NewLatencies returns an empty collection.
+// NewLatencies returns an empty histogram.
 func NewLatencies() *Latencies {
 	return &Latencies{h: hdrhistogram.New(1, int64(time.Minute), 3)}
 }
@@ -25,7 +25,7 @@ func NewLatencies() *Latencies {
 func (l *Latencies) Record(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_ = l.h.RecordValue(int64(d)) // It fails only above a minute.
+	_ = l.h.RecordValue(int64(d)) // fails only for durations above one minute
 }
 
 func (l *Latencies) merge(o *hdrhistogram.Histogram) {
@@ -40,14 +40,15 @@ func (l *Latencies) Report(b *testing.B) {
 	b.ReportMetric(float64(l.h.ValueAtQuantile(99))/1e3, "p99-us")
 }
 
-// Drive runs b.N calls of op in the given number of goroutines, each counting as so many commands.
+// Run executes b.N commands on the given number of goroutines and reports throughput and latency. Each call of op
+// counts as the given number of commands.
 func Run(b *testing.B, workers, commands int, op func() error) {
 	b.Helper()
 	lat := NewLatencies()
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	b.ResetTimer()
-	begin := time.Now()
+	start := time.Now()
 	for range workers {
 		wg.Go(func() {
 			h := hdrhistogram.New(1, int64(time.Minute), 3)
@@ -63,8 +64,8 @@ func Run(b *testing.B, workers, commands int, op func() error) {
 		})
 	}
 	wg.Wait()
-	took := time.Since(begin)
+	elapsed := time.Since(start)
 	b.StopTimer()
-	b.ReportMetric(float64(b.N)/took.Seconds(), "commands/s")
+	b.ReportMetric(float64(b.N)/elapsed.Seconds(), "commands/s")
 	lat.Report(b)
 }

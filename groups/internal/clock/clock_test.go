@@ -15,10 +15,10 @@ const (
 	day = 24 * 3600 * sec
 )
 
-// What a leader's time is, by what it has heard.
+// TestLead checks a new leader's time for various clock states.
 func TestLead(t *testing.T) {
 	t.Parallel()
-	heard := func(t Time, at time.Duration) Clock {
+	observed := func(t Time, at time.Duration) Clock {
 		var c Clock
 		c.ObserveLeader(at, t, 1)
 		return c
@@ -27,24 +27,24 @@ func TestLead(t *testing.T) {
 		name  string
 		clock Clock
 		at    Reading
-		last  Time // in the log
+		last  Time // latest time in the log
 		want  Time
 	}{
-		{"the first of a group", Clock{}, Reading{time.Hour, day}, 0, day},
+		{"first leader", Clock{}, Reading{time.Hour, day}, 0, day},
 		{"without a wall clock", Clock{}, Reading{time.Hour, 0}, 0, 0},
-		{"without a wall clock, after others", Clock{}, Reading{time.Hour, 0}, day, day},
-		{"all started again", Clock{}, Reading{time.Hour, 2 * day}, day, 2 * day},
-		{"all started again, wall clock behind", Clock{}, Reading{time.Hour, day}, 2 * day, 2 * day},
-		{"wall clock beyond belief", Clock{}, Reading{time.Hour, 1<<63 - 1}, 0, MaxTime},
-		{"took over", heard(day, time.Hour), Reading{time.Hour + time.Second, day + sec}, day, day + sec},
-		{"took over, wall clock ahead", heard(day, time.Hour), Reading{time.Hour + time.Second, 2 * day}, day, day + sec + sec/1000},
-		{"took over, wall clock behind", heard(day, time.Hour), Reading{time.Hour + time.Second, 1}, day, day + sec - sec/1000},
-		{"took over, wall clock almost right", heard(day, time.Hour), Reading{time.Hour + time.Second, day + sec + 5}, day, day + sec + 5},
-		{"after a long rest", heard(day, time.Hour), Reading{25 * time.Hour, 9 * day}, day, 2*day + Time(MaxCorrection)},
-		{"at the same moment", heard(day, time.Hour), Reading{time.Hour, 2 * day}, day, day},
-		{"the log is later than what was heard", heard(day, time.Hour), Reading{time.Hour, day}, day + 3, day + 3},
-		{"wall clock behind, and the log late", heard(day, time.Hour), Reading{time.Hour + time.Second, 1}, day + sec, day + sec},
-		{"steady clock that falls", heard(day, time.Hour), Reading{0, day}, day, day},
+		{"without a wall clock, non-empty log", Clock{}, Reading{time.Hour, 0}, day, day},
+		{"all restarted", Clock{}, Reading{time.Hour, 2 * day}, day, 2 * day},
+		{"all restarted, wall clock behind", Clock{}, Reading{time.Hour, day}, 2 * day, 2 * day},
+		{"wall clock out of range", Clock{}, Reading{time.Hour, 1<<63 - 1}, 0, MaxTime},
+		{"failover", observed(day, time.Hour), Reading{time.Hour + time.Second, day + sec}, day, day + sec},
+		{"failover, wall clock ahead", observed(day, time.Hour), Reading{time.Hour + time.Second, 2 * day}, day, day + sec + sec/1000},
+		{"failover, wall clock behind", observed(day, time.Hour), Reading{time.Hour + time.Second, 1}, day, day + sec - sec/1000},
+		{"failover, wall clock almost right", observed(day, time.Hour), Reading{time.Hour + time.Second, day + sec + 5}, day, day + sec + 5},
+		{"after a long idle period", observed(day, time.Hour), Reading{25 * time.Hour, 9 * day}, day, 2*day + Time(MaxCorrection)},
+		{"at the same moment", observed(day, time.Hour), Reading{time.Hour, 2 * day}, day, day},
+		{"log ahead of the clock", observed(day, time.Hour), Reading{time.Hour, day}, day + 3, day + 3},
+		{"wall clock behind, log ahead", observed(day, time.Hour), Reading{time.Hour + time.Second, 1}, day + sec, day + sec},
+		{"monotonic clock goes backward", observed(day, time.Hour), Reading{0, day}, day, day},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -52,14 +52,14 @@ func TestLead(t *testing.T) {
 				t.Errorf("%v, want %v", got.UTC(), c.want.UTC())
 			}
 			if got := c.clock.LeaderTime(c.at.Monotonic); got != c.want {
-				t.Errorf("the clock shows %v then, want %v", got.UTC(), c.want.UTC())
+				t.Errorf("the clock shows %v afterward, want %v", got.UTC(), c.want.UTC())
 			}
 		})
 	}
 }
 
-// What a member shows that does not lead.
-func TestHear(t *testing.T) {
+// TestFollowerTime checks the time that a follower reports.
+func TestFollowerTime(t *testing.T) {
 	t.Parallel()
 	var c Clock
 	show := func(what string, at time.Duration, want Time) {
@@ -70,20 +70,20 @@ func TestHear(t *testing.T) {
 	}
 	show("new", time.Hour, 0)
 	if !Time(0).UTC().IsZero() || !day.UTC().Equal(time.Unix(24*3600, 0)) {
-		t.Error("moments are converted wrongly")
+		t.Error("UTC returned the wrong time")
 	}
 	c.ObserveEntry(day)
 	c.ObserveEntry(day - 1)
 	show("replayed", time.Hour, day)
 	c.ObservePeer(time.Hour, 2*day, 0)
-	show("told by a voter", time.Hour+1, 2*day+1)
+	show("time from a voter", time.Hour+1, 2*day+1)
 	c.ObservePeer(time.Hour, 9*day, 0)
 	c.ObserveEntry(9 * day)
-	show("told by another voter", time.Hour+1, 2*day+1)
+	show("time from another voter", time.Hour+1, 2*day+1)
 	c.ObserveLeader(time.Hour, 2*day+5*sec, 1)
-	show("told by the leader", time.Hour, 2*day+5*sec)
+	show("time from the leader", time.Hour, 2*day+5*sec)
 	c.ObserveLeader(time.Hour, 2*day+3*sec, 1)
-	show("told late by the leader", time.Hour, 2*day+5*sec)
+	show("delayed time from the leader", time.Hour, 2*day+5*sec)
 	show("a second later", time.Hour+time.Second, 2*day+5*sec+sec/2)
 	show("four seconds later", time.Hour+4*time.Second, 2*day+7*sec)
 	show("ten seconds later", time.Hour+10*time.Second, 2*day+13*sec)
@@ -91,56 +91,57 @@ func TestHear(t *testing.T) {
 	show("in another history", time.Hour, day)
 	for _, odd := range []Time{0, -1, MaxTime + 1} {
 		c.ObserveLeader(time.Hour, odd, 1)
-		show("told nonsense", time.Hour, day)
+		show("invalid time", time.Hour, day)
 	}
 }
 
-// A member that was stopped for a while reads what the leader sent before. If it leads next, the voters know better.
-func TestLeadsAfterAStop(t *testing.T) {
+// A member whose process was stopped receives stale times from the leader. If it becomes leader, the voters correct its
+// time.
+func TestVotersCorrectStaleLeader(t *testing.T) {
 	t.Parallel()
 	var stopped, voter, behind Clock
 	now := time.Hour + 5*time.Second
-	stopped.ObserveLeader(now, day, 3) // was sent five seconds ago
+	stopped.ObserveLeader(now, day, 3) // sent five seconds ago
 	voter.ObserveLeader(time.Hour, day, 3)
-	behind.ObserveLeader(now, day+9*sec, 2) // of an earlier leader
+	behind.ObserveLeader(now, day+9*sec, 2) // from an earlier leader
 	for _, c := range []Clock{behind, voter} {
 		stopped.ObservePeer(now, c.LeaderTime(now), c.Term())
 	}
 	if got := stopped.Lead(Reading{Monotonic: now}, day, 4); got != day+5*sec {
-		t.Errorf("the leader begins at %v", got.UTC())
+		t.Errorf("the leader starts at %v", got.UTC())
 	}
-	stopped.ObservePeer(now, voter.LeaderTime(now)+sec, voter.Term()) // a vote that comes late
+	stopped.ObservePeer(now, voter.LeaderTime(now)+sec, voter.Term()) // a late vote
 	if got := stopped.Lead(Reading{Monotonic: now}, day, 4); got != day+5*sec {
 		t.Errorf("the leader continues at %v", got.UTC())
 	}
 }
 
-// model is a group of clocks, with messages that take their time and wall clocks that show anything.
+// model is a group of clocks with delayed messages and arbitrary wall clocks.
 type model struct {
 	*rapid.T
 	real    time.Duration
 	members []*modelMember
 	leader  int
 	term    uint64
-	log     []stamped
+	log     []entry
 }
 
 type modelMember struct {
 	Clock
-	boot time.Duration // the steady clock counts from there
-	skew Time
-	mail []letter
+	boot  time.Duration // origin of the monotonic clock
+	skew  Time
+	inbox []message
 }
 
-type letter struct {
+type message struct {
 	sent time.Duration
 	time Time
 	term uint64
 }
 
-type stamped struct {
-	made time.Duration
-	time Time
+type entry struct {
+	realTime time.Duration
+	time     Time
 }
 
 func (m *model) reading(x *modelMember) Reading {
@@ -154,56 +155,57 @@ func (m *model) last() Time {
 	return m.log[len(m.log)-1].time
 }
 
-// wait lets time pass. What the leader sent before comes to the others.
+// wait advances real time and delivers the leader's pending messages.
 func (m *model) wait() {
 	m.real += time.Duration(rapid.OneOf(rapid.Int64Range(0, int64(time.Second)), rapid.Int64Range(0, int64(24*time.Hour))).Draw(m.T, "passes"))
 	for _, x := range m.members {
-		for _, l := range x.mail {
-			x.hear(m, l)
+		for _, l := range x.inbox {
+			x.receive(m, l)
 		}
-		x.mail = nil
+		x.inbox = nil
 	}
 }
 
-func (x *modelMember) hear(m *model, l letter) {
+func (x *modelMember) receive(m *model, l message) {
 	before := x.Now(m.reading(x).Monotonic)
 	runs := x.Running()
 	x.ObserveLeader(m.reading(x).Monotonic, l.time, l.term)
-	if now := x.Now(m.reading(x).Monotonic); runs && now < before && before-now <= Time(aheadMost) {
+	if now := x.Now(m.reading(x).Monotonic); runs && now < before && before-now <= Time(maxAhead) {
 		m.Fatalf("a member's time went back by %v", time.Duration(before-now))
 	}
 }
 
-// stamp has the leader write an entry and tell the others.
-func (m *model) stamp() {
+// appendEntry makes the leader append an entry and send its time to the other members.
+func (m *model) appendEntry() {
 	l := m.members[m.leader]
 	now := l.Lead(m.reading(l), m.last(), m.term)
-	m.log = append(m.log, stamped{m.real, now})
+	m.log = append(m.log, entry{m.real, now})
 	for i, x := range m.members {
 		if i != m.leader {
-			x.mail = append(x.mail, letter{m.real, now, m.term})
+			x.inbox = append(x.inbox, message{m.real, now, m.term})
 		}
 	}
 }
 
-// elect has another member lead, that has the log, and so has heard of what was written. The others vote.
+// elect elects a random member. That member has the whole log, so it first receives its pending messages. All other
+// members vote.
 func (m *model) elect() {
 	m.leader = rapid.IntRange(0, len(m.members)-1).Draw(m.T, "leader")
 	l := m.members[m.leader]
-	for _, x := range l.mail {
-		l.hear(m, x)
+	for _, x := range l.inbox {
+		l.receive(m, x)
 	}
-	l.mail = nil
+	l.inbox = nil
 	m.term++
 	for i, x := range m.members {
 		if i != m.leader && x.Running() {
 			l.ObservePeer(m.reading(l).Monotonic, x.LeaderTime(m.reading(x).Monotonic), x.Term())
 		}
 	}
-	m.stamp()
+	m.appendEntry()
 }
 
-// restart begins a new life of a member, with another wall clock.
+// restart restarts a member with a new wall clock.
 func (m *model) restart(i int) {
 	m.members[i] = &modelMember{
 		boot: m.real - time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(m.T, "uptime")),
@@ -212,8 +214,8 @@ func (m *model) restart(i int) {
 	m.members[i].ObserveEntry(m.last())
 }
 
-// While a member is up, time in the log passes like real time, whichever member leads. It never goes back, even if all
-// start again.
+// While any member stays up, the time in the log passes like real time, whichever member leads. It never goes backward,
+// even if all members restart.
 func TestTimePassesLikeRealTime(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -221,18 +223,18 @@ func TestTimePassesLikeRealTime(t *testing.T) {
 		for i := range m.members {
 			m.restart(i)
 		}
-		m.stamp()
-		since := 0 // entry since which a member has been up all the time
+		m.appendEntry()
+		since := 0 // index of the first entry after the last full restart
 		t.Repeat(map[string]func(*rapid.T){
 			"wait":  func(t *rapid.T) { m.T = t; m.wait() },
-			"stamp": func(t *rapid.T) { m.T = t; m.stamp() },
+			"stamp": func(t *rapid.T) { m.T = t; m.appendEntry() },
 			"elect": func(t *rapid.T) { m.T = t; m.elect() },
 			"set a wall clock": func(t *rapid.T) {
 				m.members[rapid.IntRange(0, len(m.members)-1).Draw(t, "whose")].skew += Time(rapid.Int64Range(-int64(time.Hour), int64(time.Hour)).Draw(t, "step"))
 			},
 			"restart": func(t *rapid.T) {
 				m.T = t
-				m.wait() // those that stay have the log
+				m.wait() // so that the surviving member has the whole log
 				stays := rapid.IntRange(-1, len(m.members)-1).Draw(t, "stays")
 				for i := range m.members {
 					if i != stays {
@@ -247,12 +249,12 @@ func TestTimePassesLikeRealTime(t *testing.T) {
 			"": func(t *rapid.T) {
 				last := m.log[len(m.log)-1]
 				for i, e := range m.log[:len(m.log)-1] {
-					passed, real := time.Duration(last.time-e.time), last.made-e.made
+					passed, real := time.Duration(last.time-e.time), last.realTime-e.realTime
 					if passed < 0 {
 						t.Fatalf("time went back by %v", -passed)
 					}
 					if i >= since && passed > real+real/SlewDivisor+MaxCorrection {
-						t.Fatalf("%v passed in %v", passed, real)
+						t.Fatalf("%v of group time passed in %v of real time", passed, real)
 					}
 				}
 			},

@@ -8,29 +8,29 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A history is founded by a single-decree Paxos (Lamport, Paxos Made Simple) among members that are in no history: the
-// value is the ancestry of the history, whose first voters are members that promised. With quorum floor(n/2)+1 for n
-// members that are expected a second history cannot be founded while at most twice the quorum less one incarnations of
-// members take part, since any two quorums then have one in common. With n = 1 a member founds by itself.
+// Unjoined members bootstrap a history with single-decree Paxos (Lamport, Paxos Made Simple). The value is the ancestry
+// of the history, and its initial voters are the members that promised. For n expected members, the quorum is Q =
+// floor(n/2)+1. As long as at most 2Q-1 member incarnations take part, any two quorums intersect, so no second history
+// can be bootstrapped. With n = 1, a member bootstraps alone.
 
-// A vote may be released once the lives of all founders of its value are over. A value has as many founders as a
-// quorum, and only they can begin it. If no more than twice the quorum less one lives take part, and a quorum of them
-// are over, the others are fewer than a quorum, so nothing else can be founded any more; whether they remember votes
-// does not matter. If more take part the promise is void in any case, but without the release those that remember would
-// propose for ever what can never begin.
+// A vote may be released once all initial voters of its value are dead. A value has Q initial voters, and only they can
+// start the history. If at most 2Q-1 incarnations take part and Q of them are dead, the rest are fewer than a quorum
+// and cannot bootstrap anything, whether or not they remember their votes. If more incarnations take part, the
+// guarantee does not hold anyway. Without the release, members that remember the vote would forever propose a history
+// that can never start.
 
-// Quorum returns how many members must vote for an ancestry.
+// Quorum returns the number of votes that a bootstrap with the given number of expected members requires.
 func Quorum(expect int) int { return expect/2 + 1 }
 
-// Ballot is the part of a member that is in no history in founding. The zero value has neither promised nor voted; a
-// member that is durable must not forget its Ballot.
+// Ballot is the Paxos acceptor state of an unjoined member. The zero value has neither promised nor voted. A durable
+// member must persist its Ballot.
 type Ballot struct {
-	Promised wire.Ballot
-	Voted    wire.Ballot
-	Value    wire.Ancestry // of Voted
+	Promised wire.Ballot   // highest ballot promised
+	Voted    wire.Ballot   // last ballot voted in
+	Value    wire.Ancestry // value of that vote
 }
 
-// Prepare answers a request to take part in a ballot; self is as which the member would begin.
+// HandlePrepare returns the response to a Prepare. self is the row that this member would have as an initial voter.
 func (b *Ballot) HandlePrepare(m *wire.Prepare, self wire.Member) *wire.Promise {
 	if m.Ballot.Less(b.Promised) {
 		return &wire.Promise{Ballot: m.Ballot, Refused: true, Promised: b.Promised}
@@ -39,7 +39,7 @@ func (b *Ballot) HandlePrepare(m *wire.Prepare, self wire.Member) *wire.Promise 
 	return &wire.Promise{Ballot: m.Ballot, Voter: self, Voted: b.Voted, Value: b.Value}
 }
 
-// Accept answers a request for a vote.
+// HandleAccept returns the response to an Accept.
 func (b *Ballot) HandleAccept(m *wire.Accept) *wire.Accepted {
 	if m.Ballot.Less(b.Promised) {
 		return &wire.Accepted{Ballot: m.Ballot, Refused: true, Promised: b.Promised}
@@ -48,22 +48,22 @@ func (b *Ballot) HandleAccept(m *wire.Accept) *wire.Accepted {
 	return &wire.Accepted{Ballot: m.Ballot}
 }
 
-// Campaign is one member's try to have a history founded.
+// Campaign is the Paxos proposer state for one attempt to bootstrap a history.
 type Campaign struct {
 	Ballot  wire.Ballot
-	Expect  int // members that it counts on
-	Started time.Duration
-	Value   wire.Ancestry // once enough have promised
+	Expect  int           // number of expected members
+	Started time.Duration // engine time at which the attempt started
+	Value   wire.Ancestry // proposed value; zero until a quorum has promised
 
 	quorum   int
 	promises map[id.PeerID]*wire.Promise
 	votes    map[id.PeerID]bool
 }
 
-// Release forgets the vote. It is sound once the lives of all of the value's founders are over, see above.
+// Release discards the vote. This is safe once all initial voters of its value are dead; see the top of this file.
 func (b *Ballot) Release() { b.Voted, b.Value = wire.Ballot{}, wire.Ancestry{} }
 
-// NewCampaign begins a try. Its ballot must be one that its member never used before.
+// NewCampaign starts an attempt. The member must not have used the ballot before.
 func NewCampaign(ballot wire.Ballot, expect int, now time.Duration) *Campaign {
 	return &Campaign{
 		Ballot: ballot, Expect: expect, Started: now, quorum: Quorum(expect),
@@ -71,12 +71,13 @@ func NewCampaign(ballot wire.Ballot, expect int, now time.Duration) *Campaign {
 	}
 }
 
-// Alone reports whether no other vote is needed.
+// Alone reports whether the proposer's own vote is a quorum.
 func (c *Campaign) Alone() bool { return c.quorum == 1 }
 
-// Promise takes in a promise. It returns the request for votes once enough have promised: for what the highest of their
-// votes was for, or for the ancestry that fresh makes for those who promised.
-func (c *Campaign) HandlePromise(from id.PeerID, m *wire.Promise, fresh func(voters []wire.Member) wire.Ancestry) *wire.Accept {
+// HandlePromise records a promise. It returns the Accept to send when a quorum has promised, and nil otherwise. The
+// proposed value is the value of the highest earlier vote. If there was no vote, newValue creates it from the members
+// that promised.
+func (c *Campaign) HandlePromise(from id.PeerID, m *wire.Promise, newValue func(voters []wire.Member) wire.Ancestry) *wire.Accept {
 	if m.Ballot != c.Ballot || m.Refused || !c.Value.HistoryID.IsZero() || m.Voter.ID == 0 || m.Voter.Peer != from {
 		return nil
 	}
@@ -94,12 +95,12 @@ func (c *Campaign) HandlePromise(from id.PeerID, m *wire.Promise, fresh func(vot
 	}
 	if c.Value.HistoryID.IsZero() {
 		slices.SortFunc(voters, func(a, b wire.Member) int { return a.Peer.Compare(b.Peer) })
-		c.Value = fresh(voters)
+		c.Value = newValue(voters)
 	}
 	return &wire.Accept{Ballot: c.Ballot, Expect: c.Expect, Value: c.Value}
 }
 
-// Accepted takes in a vote. It reports whether the ancestry is chosen.
+// HandleAccepted records a vote and reports whether the value is chosen.
 func (c *Campaign) HandleAccepted(from id.PeerID, m *wire.Accepted) bool {
 	if m.Ballot != c.Ballot || m.Refused || c.Value.HistoryID.IsZero() {
 		return false

@@ -9,9 +9,10 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// electorate plays ballots among members that campaign at random, over a network that loses, doubles and delays, while up
-// to spare members lose their memory and come back as others. It returns the histories that were founded.
-func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
+// runBallots simulates members that start ballots at random on a network that drops, duplicates and delays messages.
+// Members restart without their state until the given total of incarnations is reached. It returns the bootstrapped
+// histories.
+func runBallots(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	type voter struct {
 		peer     id.PeerID
@@ -20,17 +21,17 @@ func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 		campaign *Campaign
 		life     uint64
 	}
-	lives := 0
-	fresh := func(i int) *voter {
-		lives++
+	started := 0
+	newVoter := func(i int) *voter {
+		started++
 		p := id.PeerID{byte(i + 1)}
-		return &voter{peer: p, life: uint64(lives), self: wire.Member{ID: uint64(lives), Peer: p, Nonce: uint64(lives)}}
+		return &voter{peer: p, life: uint64(started), self: wire.Member{ID: uint64(started), Peer: p, Nonce: uint64(started)}}
 	}
 	var all []*voter
 	for i := range expect {
-		all = append(all, fresh(i))
+		all = append(all, newVoter(i))
 	}
-	founded := make(map[ID]bool)
+	bootstrapped := make(map[ID]bool)
 	var net []func()
 	send := func(to int, deliver func(*voter)) {
 		life := all[to].life
@@ -48,9 +49,9 @@ func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 	round := uint64(0)
 	for range 400 {
 		switch k := rng.IntN(20); {
-		case k == 0 && lives < incarnations:
+		case k == 0 && started < incarnations:
 			i := rng.IntN(expect)
-			all[i] = fresh(i)
+			all[i] = newVoter(i)
 		case k < 3:
 			i := rng.IntN(expect)
 			round++
@@ -71,10 +72,10 @@ func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 						}
 						for j := range expect {
 							send(j, func(v *voter) {
-								answer := v.ballot.HandleAccept(e)
+								resp := v.ballot.HandleAccept(e)
 								send(i, func(me *voter) {
-									if me.campaign == c && c.HandleAccepted(v.peer, answer) {
-										founded[c.Value.HistoryID] = true
+									if me.campaign == c && c.HandleAccepted(v.peer, resp) {
+										bootstrapped[c.Value.HistoryID] = true
 									}
 								})
 							})
@@ -95,53 +96,53 @@ func electorate(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 			}
 		}
 	}
-	return founded
+	return bootstrapped
 }
 
-// At most one history is founded while no more than 2Q-1 incarnations take part, whatever is lost or late; and one is,
-// most of the time.
-func TestOneFounding(t *testing.T) {
+// With at most 2Q-1 incarnations, at most one history is bootstrapped, whichever messages are lost or delayed. Most
+// runs do bootstrap a history.
+func TestAtMostOneBootstrap(t *testing.T) {
 	t.Parallel()
 	done := 0
 	for seed := range uint64(3000) {
 		expect := 2 + int(seed%5)
 		q := Quorum(expect)
-		founded := electorate(seed, expect, 2*q-1, q)
-		if len(founded) > 1 {
-			t.Fatalf("seed %d: %d histories were founded", seed, len(founded))
+		bootstrapped := runBallots(seed, expect, 2*q-1, q)
+		if len(bootstrapped) > 1 {
+			t.Fatalf("seed %d: %d histories were bootstrapped", seed, len(bootstrapped))
 		}
-		done += len(founded)
+		done += len(bootstrapped)
 	}
 	if done < 2500 {
-		t.Errorf("only %d of 3000 founded anything", done)
+		t.Errorf("only %d of 3000 runs bootstrapped a history", done)
 	}
 }
 
-// With a quorum that is no majority there are two now and then, so the test above can fail.
-func TestTwoFoundings(t *testing.T) {
+// A quorum that is not a majority sometimes bootstraps two histories. This shows that the previous test can fail.
+func TestMinorityQuorumBootstrapsTwice(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3000) {
-		if len(electorate(seed, 4, 4, 2)) > 1 {
+		if len(runBallots(seed, 4, 4, 2)) > 1 {
 			return
 		}
 	}
-	t.Error("half of the members never founded twice")
+	t.Error("a quorum of half the members never bootstrapped two histories")
 }
 
-// A vote is a promise too: a member that voted without having been asked to prepare refuses all earlier ballots.
+// A vote implies a promise: a member that voted without receiving a Prepare rejects all lower ballots.
 func TestVoteIsAPromise(t *testing.T) {
 	t.Parallel()
 	early, late := wire.Ballot{Round: 1, Who: 9}, wire.Ballot{Round: 2, Who: 1}
 	value := wire.Ancestry{HistoryID: wire.HistoryID{2}, Founders: []wire.Member{{ID: 1}}}
 	var b Ballot
 	if v := b.HandleAccept(&wire.Accept{Ballot: late, Value: value}); v.Refused {
-		t.Fatal("a first vote was refused")
+		t.Fatal("the first Accept was rejected")
 	}
 	if v := b.HandleAccept(&wire.Accept{Ballot: early, Value: wire.Ancestry{HistoryID: wire.HistoryID{1}}}); !v.Refused || v.Promised != late {
-		t.Errorf("an earlier ballot got a vote after a later one: %+v", v)
+		t.Errorf("a lower ballot got a vote after a higher ballot: %+v", v)
 	}
 	if p := b.HandlePrepare(&wire.Prepare{Ballot: early}, wire.Member{ID: 1}); !p.Refused || p.Promised != late {
-		t.Errorf("an earlier ballot got a promise after a vote in a later one: %+v", p)
+		t.Errorf("a lower ballot got a promise after a vote in a higher ballot: %+v", p)
 	}
 	if b.Value.HistoryID != value.HistoryID {
 		t.Error("the vote was replaced")

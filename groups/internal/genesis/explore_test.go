@@ -12,65 +12,65 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// The explorer plays the merging protocol with random schedules. A history is modelled as one log that takes entries
-// atomically; whatever is between histories is as bad as can be: messages are lost, doubled and late, what leaders know
-// of each other is old, and leaders change.
+// This file runs the merge protocol under random schedules. Each history is modeled as a single log with atomic
+// appends. Communication between histories is unreliable: messages are dropped, duplicated and delayed, leaders have
+// stale information about each other, and leaders change.
 
-// bugs are put in on purpose, to see that the checks find them.
+// bugs selects deliberate bugs that the checks must detect.
 type bugs struct {
-	dissolveEarly bool // a history dissolves before all its commands are taken in elsewhere
-	ignoreAttempt bool // answers to earlier attempts count, and so do requests
+	dissolveEarly bool // a history dissolves before all of its commands are transferred
+	ignoreAttempt bool // requests and responses of earlier attempts are accepted
 }
 
 type command struct{ session, number uint64 }
 
-// history is one history.
+// history is the model of one history.
 type history struct {
 	id         ID
 	mergeState MergeState
-	log        []command // that count
+	log        []command // accepted commands
 	sessions   *member.Sessions
 	merger     Merger
-	pending    bool // an entry about merging is on its way into the log
+	pending    bool // a merge entry is proposed but not committed
 	seen       map[ID]Rival
 }
 
 func (h *history) key() Key { return Key{Commands: uint64(len(h.log)), ID: h.id} }
 
-func (h *history) take(c command) {
+func (h *history) accept(c command) {
 	if h.mergeState.Phase == Active && h.sessions.Accept(c.session, c.number) {
 		h.log = append(h.log, c)
 	}
 }
 
 type world struct {
-	rng    *rand.Rand
-	bugs   bugs
-	now    time.Duration
-	loss   float64
-	lag    time.Duration
-	plan   map[time.Duration][]func()
-	groups []*history
-	issued []command
-	home   []ID // of each client
-	calls  []uint64
+	rng           *rand.Rand
+	bugs          bugs
+	now           time.Duration
+	loss          float64
+	lag           time.Duration
+	schedule      map[time.Duration][]func()
+	histories     []*history
+	issued        []command
+	clientHistory []ID // current history of each client
+	calls         []uint64
 }
 
 const (
 	step  = 10 * time.Millisecond
-	churn = time.Minute // for so long leaders change
+	churn = time.Minute // leaders change only during this initial period
 )
 
 func (w *world) after(d time.Duration, do func()) {
 	at := w.now + max(d/step, 1)*step
-	w.plan[at] = append(w.plan[at], do)
+	w.schedule[at] = append(w.schedule[at], do)
 }
 
 func (w *world) random(d time.Duration) time.Duration {
 	return time.Duration(w.rng.Int64N(int64(d) + 1))
 }
 
-// send delivers a message, or not, or more than once.
+// send delivers a message zero or more times.
 func (w *world) send(deliver func()) {
 	for w.rng.Float64() >= w.loss {
 		w.after(w.random(w.lag), deliver)
@@ -81,10 +81,10 @@ func (w *world) send(deliver func()) {
 }
 
 func (w *world) get(g ID) *history {
-	return w.groups[slices.IndexFunc(w.groups, func(h *history) bool { return h.id == g })]
+	return w.histories[slices.IndexFunc(w.histories, func(h *history) bool { return h.id == g })]
 }
 
-// propose puts an entry into a log, a little later, or loses it, as when the leader changes.
+// propose commits an entry after a delay, or loses it as in a leader change.
 func (w *world) propose(h *history, e Entry) {
 	h.pending = true
 	lost := w.now < churn && w.rng.Float64() < w.loss/4
@@ -99,15 +99,15 @@ func (w *world) propose(h *history, e Entry) {
 }
 
 func newWorld(seed uint64, b bugs, clients int) *world {
-	w := &world{rng: rand.New(rand.NewPCG(seed, 1)), bugs: b, plan: make(map[time.Duration][]func())}
+	w := &world{rng: rand.New(rand.NewPCG(seed, 1)), bugs: b, schedule: make(map[time.Duration][]func())}
 	w.loss = []float64{0, 0.1, 0.4}[w.rng.IntN(3)]
 	w.lag = []time.Duration{50 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second}[w.rng.IntN(3)]
 	for i := range 2 + w.rng.IntN(4) {
 		h := &history{id: ID{byte(i + 1)}, sessions: member.NewSessions(0), seen: make(map[ID]Rival)}
-		w.groups = append(w.groups, h)
+		w.histories = append(w.histories, h)
 	}
 	for c := range clients {
-		w.home = append(w.home, w.groups[w.rng.IntN(len(w.groups))].id)
+		w.clientHistory = append(w.clientHistory, w.histories[w.rng.IntN(len(w.histories))].id)
 		w.calls = append(w.calls, 0)
 		for range w.rng.IntN(5) {
 			w.call(c)
@@ -116,36 +116,36 @@ func newWorld(seed uint64, b bugs, clients int) *world {
 	return w
 }
 
-// call has a client do a command where it is at home, if that takes one.
+// call submits a command from client c to its current history, unless that history is frozen.
 func (w *world) call(c int) {
-	h := w.get(w.home[c])
+	h := w.get(w.clientHistory[c])
 	for h.mergeState.Phase == Dissolved {
 		h = w.get(h.mergeState.Into)
 	}
-	w.home[c] = h.id
+	w.clientHistory[c] = h.id
 	if h.mergeState.Phase == Frozen {
 		return
 	}
 	w.calls[c]++
 	x := command{uint64(c + 1), w.calls[c]}
-	h.take(x)
+	h.accept(x)
 	w.issued = append(w.issued, x)
 }
 
-// tick lets each leader do what it wants.
+// tick runs one step of every leader.
 func (w *world) tick() {
-	for _, h := range w.groups {
+	for _, h := range w.histories {
 		if w.now < churn && w.rng.Float64() < 0.002 && w.loss > 0 {
-			h.merger = Merger{} // another leader
+			h.merger = Merger{} // leader change
 		}
-		for _, o := range w.groups {
+		for _, o := range w.histories {
 			if o != h && o.mergeState.Phase != Dissolved && w.rng.Float64() < 0.05 {
 				r := Rival{Key: o.key(), Frozen: o.mergeState.Phase == Frozen}
 				w.send(func() { h.seen[r.Key.ID] = r })
 			}
 		}
 		v := &View{Now: w.now, MergeState: &h.mergeState, Busy: h.pending, Own: h.key(), Random: w.rng.Int64N}
-		for _, o := range w.groups {
+		for _, o := range w.histories {
 			r, ok := h.seen[o.id]
 			if ok && o.mergeState.Phase == Dissolved && w.rng.Float64() < 0.2 {
 				delete(h.seen, o.id)
@@ -171,7 +171,7 @@ func (w *world) act(h *history, a Action) {
 		w.propose(h, Entry{Kind: Dissolve, Attempt: a.Attempt})
 	case RequestAbsorb, RequestBooking:
 		x := &wire.Absorb{HistoryID: o.id, From: h.id, Attempt: a.Attempt, Done: a.Step == RequestBooking, Commands: uint64(len(h.log))}
-		w.send(func() { w.asked(h, o, x) })
+		w.send(func() { w.handleAbsorb(h, o, x) })
 	case SendPending:
 		at := min(a.At, uint64(len(h.log)))
 		n := min(uint64(1+w.rng.IntN(3)), uint64(len(h.log))-at)
@@ -185,7 +185,7 @@ func (w *world) act(h *history, a Action) {
 				return
 			}
 			for _, c := range chunk {
-				o.take(c)
+				o.accept(c)
 			}
 			w.send(func() {
 				attempt := a.Attempt
@@ -198,7 +198,7 @@ func (w *world) act(h *history, a Action) {
 	}
 }
 
-func (w *world) asked(h, o *history, x *wire.Absorb) {
+func (w *world) handleAbsorb(h, o *history, x *wire.Absorb) {
 	v, e := HandleAbsorb(&o.mergeState, o.id, x)
 	if e != nil {
 		if o.pending {
@@ -221,10 +221,10 @@ func (w *world) asked(h, o *history, x *wire.Absorb) {
 	})
 }
 
-// run plays until one history is left and returns what is wrong.
+// run runs until one history is left, and returns an error if an invariant is violated.
 func (w *world) run(live bool) error {
 	active := func() (n int) {
-		for _, h := range w.groups {
+		for _, h := range w.histories {
 			if h.mergeState.Phase != Dissolved {
 				n++
 			}
@@ -233,10 +233,10 @@ func (w *world) run(live bool) error {
 	}
 	quiet := 0
 	for ; w.now < 20*time.Minute && quiet < 500; w.now += step {
-		for _, do := range w.plan[w.now] {
+		for _, do := range w.schedule[w.now] {
 			do()
 		}
-		delete(w.plan, w.now)
+		delete(w.schedule, w.now)
 		w.tick()
 		if live && w.now < 20*time.Second {
 			for c := range w.calls {
@@ -254,17 +254,17 @@ func (w *world) run(live bool) error {
 	if n := active(); n != 1 {
 		return fmt.Errorf("%d histories are left after %v", n, w.now)
 	}
-	for _, h := range w.groups {
+	for _, h := range w.histories {
 		if h.mergeState.Phase == Dissolved {
 			continue
 		}
 		if len(h.log) != len(w.issued) {
-			return fmt.Errorf("%d commands of %d are left", len(h.log), len(w.issued))
+			return fmt.Errorf("the final log has %d of %d commands", len(h.log), len(w.issued))
 		}
 		next := make(map[uint64]uint64)
 		for _, c := range h.log {
 			if next[c.session]++; next[c.session] != c.number {
-				return fmt.Errorf("call %d of session %d stands where %d should", c.number, c.session, next[c.session])
+				return fmt.Errorf("call %d of session %d is at the position of call %d", c.number, c.session, next[c.session])
 			}
 		}
 	}
@@ -275,8 +275,8 @@ func explore(seed uint64, b bugs) error {
 	return newWorld(seed, b, 1+int(seed%4)).run(seed%2 == 0)
 }
 
-// TestExploreMerging plays random schedules: however they go one history is left, with every command exactly once and in
-// the order of its session.
+// TestExploreMerging checks that every random schedule ends with one history that contains each command exactly once,
+// in session order.
 func TestExploreMerging(t *testing.T) {
 	t.Parallel()
 	runs := tier.Pick[uint64](100, 1000, 1000)
@@ -287,12 +287,12 @@ func TestExploreMerging(t *testing.T) {
 	}
 }
 
-// TestExplorerFindsBugs makes sure that the checks can fail.
+// TestExplorerFindsBugs shows that the checks can fail.
 func TestExplorerFindsBugs(t *testing.T) {
 	t.Parallel()
 	for name, b := range map[string]bugs{
-		"dissolve before all is proposed": {dissolveEarly: true},
-		"ignore the attempt number":       {ignoreAttempt: true},
+		"dissolve before all commands are transferred": {dissolveEarly: true},
+		"ignore the attempt number":                    {ignoreAttempt: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -302,7 +302,7 @@ func TestExplorerFindsBugs(t *testing.T) {
 					return
 				}
 			}
-			t.Error("nothing found")
+			t.Error("no seed detected the bug")
 		})
 	}
 }

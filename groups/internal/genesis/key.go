@@ -1,25 +1,28 @@
-// Package genesis decides how the histories of a group begin and end: the ballot by which one is founded, and the
-// protocol by which two that were founded apart become one. All of it is pure: what a log says is folded into a
-// [MergeState], what a leader does about it is decided by a [Merger], and a [Ballot] answers messages.
+// Package genesis implements two protocols for the histories of a group: the ballot that bootstraps a history, and the
+// merge of two separate histories. The package does no I/O and reads no clock. [Ballot] and [Campaign] are the acceptor
+// and proposer of a bootstrap. [MergeState] is the merge state that replicas derive from the log, and [Merger] decides
+// the leader's next step.
 //
 // # Merging
 //
-// Of two histories that meet the one with the lower [Key] loses. Its leader
+// When two histories meet, the history with the lower [Key] loses. Its leader takes four steps:
 //
-//  1. freezes it: from that entry of its log on it takes no commands, so all it holds is final;
-//  2. asks the leader of the other history to absorb it, which that grants by an entry of its own log;
-//  3. proposes its commands there, in their order and under their original session numbers, so that each of them is
-//     taken once however often this is tried, and whatever detours it takes;
-//  4. dissolves it, by a last entry of its log, once all are committed there. Its members join the other history.
+//   - It freezes the history with a log entry. The history then rejects commands, so its content is final.
+//   - It asks the leader of the winning history to absorb it. That leader grants the request with an entry in its own
+//     log.
+//   - It reproposes its commands in the winning history, in order and with their original sessions and sequence
+//     numbers. Each command is therefore accepted once, even after retries or merges through other histories.
+//   - Once all commands are committed there, the winner books the merge, and the loser dissolves with a final log
+//     entry. Its members join the winning history.
 //
-// A history can be proposed again if its log reaches back to where the other one parts from it. One that cannot is fixed:
-// the other loses, if that can be proposed again. If both are fixed, the one with the lower key loses all the
-// same, without step 3: its members hand what it held to the application.
+// A history can be reproposed only if its log reaches back to the point where the two histories diverged. Otherwise it
+// is fixed. A fixed history wins against a history that is not fixed. If both are fixed, the lower key still loses, but
+// the third step is skipped and the loser's members pass its state to the application.
 //
-// An attempt that makes no progress is given up: the history thaws and later tries again, under a higher number, and
-// answers to lower numbers are ignored. A history grants only while it is not frozen itself; of two that are frozen and
-// wait for each other the one with the higher key thaws. So no cycle of dissolved histories can come about: along it,
-// each would have to have granted before it froze.
+// An attempt that makes no progress is aborted: the history thaws and later retries with a higher attempt number.
+// Responses to earlier attempts are ignored. A history grants requests only while it is not frozen. If two frozen
+// histories wait for each other, the history with the higher key thaws. Dissolved histories therefore cannot form a
+// cycle, because each history in the cycle would have had to grant a request before it froze.
 package genesis
 
 import (
@@ -28,19 +31,19 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// ID names a history.
+// ID identifies a history.
 type ID = wire.HistoryID
 
-// Key orders the histories of a group.
+// Key ranks the histories of a group for a merge.
 type Key struct {
-	Fixed    bool   // cannot be proposed again in the other history
-	Forced   uint64 // forks that were forced on the way here
-	Commands uint64
+	Fixed    bool   // the commands cannot be reproposed in the other history
+	Forced   uint64 // number of forced forks that led to this history
+	Commands uint64 // number of committed commands
 	ID       ID
 }
 
-// Beats reports whether a history with key k absorbs one with key o. One that is fixed stays; then the one
-// that left the agreed line less often, which is the one that kept a majority; then the longer one.
+// Beats reports whether a history with key k absorbs a history with key o. A fixed history wins. Next, the history with
+// fewer forced forks wins, because it kept its quorum. The remaining criteria are more commands and then the lower ID.
 func (k Key) Beats(o Key) bool {
 	switch {
 	case k.Fixed != o.Fixed:

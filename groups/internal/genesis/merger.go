@@ -6,47 +6,52 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Times of merging.
+// Intervals and timeouts of a merge.
 const (
-	resendEvery = 250 * time.Millisecond
-	resendCalls = time.Second     // a message with calls may need that long on a slow link, and the next copy waits behind it
-	stuckAfter  = 2 * time.Second // an attempt without progress is given up; longer after every one that was
-	stuckMost   = 16 * time.Second
-	holdFirst   = 500 * time.Millisecond
-	holdMost    = 8 * time.Second
+	// resendInterval is the delay before a request without a response is sent again.
+	resendInterval = 250 * time.Millisecond
+	// resendCallsInterval replaces resendInterval for messages with calls. Such a message can take this long on a slow
+	// link, and a copy would queue behind it.
+	resendCallsInterval = time.Second
+	// An attempt is aborted after minStallTimeout without progress. The timeout doubles after each abort.
+	minStallTimeout = 2 * time.Second
+	maxStallTimeout = 16 * time.Second
+	// The backoff between attempts doubles from minBackoff to maxBackoff, and has jitter.
+	minBackoff = 500 * time.Millisecond
+	maxBackoff = 8 * time.Second
 )
 
-// Rival is another history that the leader can talk to.
+// Rival is another history whose leader is reachable.
 type Rival struct {
 	Key    Key
 	Frozen bool
-	Fixed  bool // the own history is, as far as this one goes
+	Fixed  bool // the local history is fixed with respect to this rival
 }
 
-// View is what the leader of a history knows when it decides.
+// View is the input for a leader's decision.
 type View struct {
 	Now        time.Duration
-	MergeState *MergeState // as of what is committed
-	Busy       bool        // an entry about merging is in the log and not committed
-	Own        Key         // Fixed is that of each Rival
+	MergeState *MergeState // state as of the commit index
+	Busy       bool        // a merge entry is in the log but not yet committed
+	Own        Key         // key of the local history; Rival.Fixed overrides its Fixed field
 	Rivals     []Rival
-	Random     func(n int64) int64 // below n
+	Random     func(n int64) int64 // returns a random number in [0, n)
 }
 
-// Step is what the leader should do next.
+// Step is the leader's next step in a merge.
 type Step uint8
 
 const (
 	DoNothing      Step = iota
-	DoFreeze            // propose a Freeze for Target
-	DoThaw              // propose a Thaw
-	DoDissolve          // propose a Dissolve
+	DoFreeze            // propose a Freeze entry for Target
+	DoThaw              // propose a Thaw entry
+	DoDissolve          // propose a Dissolve entry
 	RequestAbsorb       // ask Target to absorb this history
-	RequestBooking      // ask Target to book it
-	SendPending         // propose the calls from At on to Target
+	RequestBooking      // ask Target to book the merge
+	SendPending         // send calls to Target, starting at position At
 )
 
-// Action is a step with what it needs.
+// Action is a Step with its parameters.
 type Action struct {
 	Step    Step
 	Target  ID
@@ -57,29 +62,29 @@ type Action struct {
 type stage uint8
 
 const (
-	asking stage = iota
+	requesting stage = iota
 	sending
 	booking
 	dissolving
 )
 
-// Merger is what the leader of a losing history remembers. A new leader starts with a zero Merger, asks again,
-// and loses nothing but time.
+// Merger is the volatile state of the leader of a losing history. A new leader starts with the zero value and repeats
+// the requests, which costs only time.
 type Merger struct {
-	attempt uint64 // that the rest is about
-	stage   stage
-	target  ID
-	moved   time.Duration // last progress
-	sent    time.Duration
-	asked   bool // sent counts
-	at      uint64
-	thaw    bool // give up the attempt
-	tries   int  // attempts in a row that were given up
-	hold    time.Duration
-	done    map[ID]uint64 // how many calls each target is known to have, which outlives attempts
+	attempt      uint64 // number of the attempt that the other fields describe
+	stage        stage
+	target       ID
+	lastProgress time.Duration // time of the last progress
+	lastSent     time.Duration // time of the last request
+	requested    bool          // a request was sent since the last progress
+	nextCall     uint64        // position of the next call to send
+	aborting     bool          // the attempt must be aborted
+	aborts       int           // number of consecutive aborted attempts
+	backoffUntil time.Duration // end of the backoff
+	committed    map[ID]uint64 // number of calls that each target has committed; kept across attempts
 }
 
-// Target returns the history that v's should merge into, if there is one.
+// Target returns the highest-ranking rival that beats the local history, or false if there is none.
 func (v *View) Target() (Rival, bool) {
 	var best Rival
 	found := false
@@ -93,21 +98,21 @@ func (v *View) Target() (Rival, bool) {
 	return best, found
 }
 
-// Next returns what to do now.
+// Next returns the leader's next action.
 func (m *Merger) Next(v *View) Action {
 	if v.MergeState.Phase == Active {
-		return m.whileActive(v)
+		return m.nextWhileActive(v)
 	}
 	if v.MergeState.Phase != Frozen || v.Busy {
 		return Action{}
 	}
 	l := v.MergeState
 	if m.attempt != l.Attempt || m.target != l.Into {
-		m.begin(l.Attempt, l.Into, v.Now)
+		m.startAttempt(l.Attempt, l.Into, v.Now)
 	}
 	act := Action{Target: l.Into, Attempt: l.Attempt}
-	if m.thaw || v.Now-m.moved >= min(stuckAfter<<min(m.tries, 8), stuckMost) {
-		m.thaw = true
+	if m.aborting || v.Now-m.lastProgress >= min(minStallTimeout<<min(m.aborts, 8), maxStallTimeout) {
+		m.aborting = true
 		act.Step = DoThaw
 		return act
 	}
@@ -115,33 +120,33 @@ func (m *Merger) Next(v *View) Action {
 		act.Step = DoDissolve
 		return act
 	}
-	every := resendEvery
+	interval := resendInterval
 	if m.stage == sending {
-		every = resendCalls
+		interval = resendCallsInterval
 	}
-	if m.asked && v.Now-m.sent < every {
+	if m.requested && v.Now-m.lastSent < interval {
 		return Action{}
 	}
-	m.asked, m.sent = true, v.Now
+	m.requested, m.lastSent = true, v.Now
 	switch m.stage {
-	case asking:
+	case requesting:
 		act.Step = RequestAbsorb
 	case sending:
-		act.Step, act.At = SendPending, m.at
+		act.Step, act.At = SendPending, m.nextCall
 	case booking:
 		act.Step = RequestBooking
 	}
 	return act
 }
 
-func (m *Merger) whileActive(v *View) Action {
-	if m.thaw { // it has thawed
-		m.thaw = false
-		m.tries++
-		hold := min(holdFirst<<min(m.tries-1, 8), holdMost)
-		m.hold = v.Now + hold/2 + time.Duration(v.Random(int64(hold)))
+func (m *Merger) nextWhileActive(v *View) Action {
+	if m.aborting { // the Thaw entry is committed
+		m.aborting = false
+		m.aborts++
+		backoff := min(minBackoff<<min(m.aborts-1, 8), maxBackoff)
+		m.backoffUntil = v.Now + backoff/2 + time.Duration(v.Random(int64(backoff)))
 	}
-	if v.Busy || v.Now < m.hold {
+	if v.Busy || v.Now < m.backoffUntil {
 		return Action{}
 	}
 	best, ok := v.Target()
@@ -151,30 +156,30 @@ func (m *Merger) whileActive(v *View) Action {
 	return Action{Step: DoFreeze, Target: best.Key.ID, Attempt: v.MergeState.Attempt + 1}
 }
 
-func (m *Merger) begin(attempt uint64, target ID, now time.Duration) {
-	m.attempt, m.target, m.stage = attempt, target, asking
-	m.moved, m.asked, m.thaw = now, false, false
+func (m *Merger) startAttempt(attempt uint64, target ID, now time.Duration) {
+	m.attempt, m.target, m.stage = attempt, target, requesting
+	m.lastProgress, m.requested, m.aborting = now, false, false
 }
 
-// progress goes to a stage, or further in one.
+// progress records progress and sets the stage.
 func (m *Merger) progress(now time.Duration, s stage) {
-	m.stage, m.moved, m.asked = s, now, false
+	m.stage, m.lastProgress, m.requested = s, now, false
 }
 
-// current reports whether an answer is about the attempt under way.
-func (m *Merger) current(of ID, attempt uint64, l *MergeState) bool {
-	return l.Phase == Frozen && of == l.Into && attempt == l.Attempt && attempt == m.attempt && of == m.target && !m.thaw
+// isCurrent reports whether a response belongs to the attempt in progress.
+func (m *Merger) isCurrent(of ID, attempt uint64, l *MergeState) bool {
+	return l.Phase == Frozen && of == l.Into && attempt == l.Attempt && attempt == m.attempt && of == m.target && !m.aborting
 }
 
-// Verdict takes in an answer to RequestAbsorb or RequestBooking.
+// HandleVerdict handles the response to RequestAbsorb or RequestBooking.
 func (m *Merger) HandleVerdict(now time.Duration, l *MergeState, own ID, x *wire.Verdict) {
-	if !m.current(x.Of, x.Attempt, l) {
+	if !m.isCurrent(x.Of, x.Attempt, l) {
 		return
 	}
 	switch x.Verdict {
 	case wire.Granted:
-		if m.stage == asking {
-			m.at = m.done[x.Of]
+		if m.stage == requesting {
+			m.nextCall = m.committed[x.Of]
 			m.progress(now, sending)
 		}
 	case wire.Booked:
@@ -185,22 +190,22 @@ func (m *Merger) HandleVerdict(now time.Duration, l *MergeState, own ID, x *wire
 		mine := l.Key
 		mine.ID = own
 		if mine.Beats(Key{Forced: x.Forced, Commands: x.Commands, ID: x.Of}) {
-			m.thaw = true
+			m.aborting = true
 		}
 	case wire.Moved:
-		m.thaw = true
+		m.aborting = true
 	}
 }
 
-// Sent takes in that the target has committed the calls before at; last says that there are no more.
+// HandleReproposed records that the target has committed the calls before position at. last means that no calls remain.
 func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attempt, at uint64, last bool) {
-	if !m.current(of, attempt, l) || m.stage != sending || at < m.at {
+	if !m.isCurrent(of, attempt, l) || m.stage != sending || at < m.nextCall {
 		return
 	}
-	if m.done == nil {
-		m.done = make(map[ID]uint64)
+	if m.committed == nil {
+		m.committed = make(map[ID]uint64)
 	}
-	m.at, m.done[of] = at, at
+	m.nextCall, m.committed[of] = at, at
 	if last {
 		m.progress(now, booking)
 	} else {
@@ -208,11 +213,12 @@ func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attem
 	}
 }
 
-// Abort ends the attempt under way.
-func (m *Merger) Abort() { m.thaw = true }
+// Abort aborts the attempt in progress.
+func (m *Merger) Abort() { m.aborting = true }
 
-// Answer returns what a history says to one that asks to be absorbed, given its log as of what is committed: a verdict,
-// or an entry that must be committed first, or neither, for a request that is out of date.
+// HandleAbsorb decides how a history with the committed state l responds to a request to absorb another history. It
+// returns either a verdict or an entry that must be committed first. Both results are nil if the request is stale or
+// the history is fenced.
 func HandleAbsorb(l *MergeState, own ID, x *wire.Absorb) (*wire.Verdict, *Entry) {
 	v := &wire.Verdict{HistoryID: x.From, Of: own, Attempt: x.Attempt}
 	switch {

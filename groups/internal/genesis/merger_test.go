@@ -7,8 +7,9 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// A question without an answer is repeated soon. Calls are large, and take their time on a slow link.
-func TestMergerRepeats(t *testing.T) {
+// A request without a response is resent quickly. Calls are resent less often, because they are large and take time on
+// a slow link.
+func TestMergerResendsRequests(t *testing.T) {
 	t.Parallel()
 	own, into := ID{1}, ID{2}
 	state := &MergeState{Phase: Frozen, Into: into, Attempt: 1}

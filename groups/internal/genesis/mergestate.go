@@ -7,36 +7,37 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Phase of a history.
+// Phase is the phase of a history.
 type Phase uint8
 
 const (
-	Active Phase = iota
-	Frozen
-	Dissolved
-	Fenced // it takes no commands any more, and merges into nothing
+	Active    Phase = iota // accepts commands
+	Frozen                 // rejects commands during a merge attempt
+	Dissolved              // has merged into another history
+	Fenced                 // rejects commands permanently and never merges
 )
 
-// MergeState is what the log of a history says about merging. The zero value is that of an empty log.
+// MergeState is the merge state that a history's log defines. The zero value is the state of an empty log.
 type MergeState struct {
 	Phase    Phase
-	Attempt  uint64 // number of the latest freeze
-	Into     ID     // where to, while frozen or dissolved
-	Key      Key    // when it froze
+	Attempt  uint64 // attempt number of the latest Freeze entry
+	Into     ID     // the merge target, while the history is frozen or dissolved
+	Key      Key    // the key at the time of the freeze
 	Absorbed []Absorption
 }
 
-// Absorption is another history that this one took in, or began to.
+// Absorption records a history that this history has absorbed or is absorbing.
 type Absorption struct {
 	From     ID
 	Attempt  uint64
-	Booked   bool   // all its commands are here
-	Commands uint64 // of From, once booked
-	Lost     bool   // none of its commands are here: its log was cut
+	Booked   bool   // the merge is complete
+	Commands uint64 // number of commands in From; set once the merge is booked
+	Lost     bool   // no commands were transferred, because the log of From was compacted
 }
 
-// absorbedMost bounds what is remembered of other histories. One that is forgotten while it merges is granted again.
-const absorbedMost = 64
+// maxAbsorbed limits the length of MergeState.Absorbed. A history that is evicted during its merge receives a new
+// grant.
+const maxAbsorbed = 64
 
 // Clone returns a copy.
 func (l *MergeState) Clone() MergeState {
@@ -45,7 +46,7 @@ func (l *MergeState) Clone() MergeState {
 	return c
 }
 
-// Grant returns the attempt of a history that this one has agreed to take in, zero if none.
+// Grant returns the attempt number that this history has granted to the history from, or zero.
 func (l *MergeState) Grant(from ID) uint64 {
 	for _, a := range l.Absorbed {
 		if a.From == from {
@@ -55,12 +56,12 @@ func (l *MergeState) Grant(from ID) uint64 {
 	return 0
 }
 
-// Booked reports whether the attempt of from is booked.
+// Booked reports whether the given attempt of the history from is booked.
 func (l *MergeState) Booked(from ID, attempt uint64) bool {
 	return slices.ContainsFunc(l.Absorbed, func(a Absorption) bool { return a.From == from && a.Attempt == attempt && a.Booked })
 }
 
-// Kinds of entries.
+// Kinds of merge entries.
 const (
 	Freeze byte = iota + 2
 	Absorb
@@ -68,21 +69,23 @@ const (
 	Dissolve
 )
 
-// Entry is an entry of the log that is about merging.
+// Entry is a log entry of the merge protocol.
 type Entry struct {
-	Kind     byte
-	Attempt  uint64
-	Other    ID     // the one to join, for Freeze; the one to take in, for Absorb
-	Key      Key    // without its ID, for Freeze
-	Booked   bool   // for Absorb
-	Lost     bool   // likewise
-	Commands uint64 // of the other history, for Absorb; for Dissolve, the raft index up to which both logs are the same
+	Kind    byte
+	Attempt uint64
+	Other   ID   // for Freeze, the merge target; for Absorb, the history to absorb
+	Key     Key  // for Freeze, the key without its ID
+	Booked  bool // for Absorb
+	Lost    bool // for Absorb
+	// For Absorb, Commands is the number of commands in the other history. For Dissolve, it is the raft index up to
+	// which both logs are identical.
+	Commands uint64
 }
 
-// errEntry reports an entry that cannot be read.
-var errEntry = errors.New("historyID: malformed entry in the log")
+// errEntry is returned for an entry of an unknown kind.
+var errEntry = errors.New("genesis: malformed merge entry in the log")
 
-// Fields implements [wirefmt.Message]. They are those of the entry in the log, without its kind.
+// Fields implements [wirefmt.Message]. The encoding does not include Kind.
 func (e *Entry) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &e.Attempt)
 	c.Array(e.Other[:])
@@ -93,7 +96,7 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 		}
 	}
 	if wirefmt.Byte(c, &flags); flags > 7 {
-		c.Fail("an entry with the flags %x", flags)
+		c.Fail("invalid entry flags %x", flags)
 	}
 	if !c.Writes() {
 		e.Key.Fixed, e.Booked, e.Lost = flags&1 != 0, flags&2 != 0, flags&4 != 0
@@ -103,10 +106,10 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &e.Commands)
 }
 
-// Append appends the entry as it stands in the log, without its kind.
+// Append appends the encoded entry, without its kind, to b.
 func (e *Entry) Append(b []byte) []byte { return wirefmt.Append(b, e) }
 
-// Decode reads what Append wrote.
+// Decode decodes the output of Append as an entry of the given kind.
 func Decode(kind byte, b []byte) (Entry, error) {
 	e := Entry{Kind: kind}
 	if kind < Freeze || kind > Dissolve {
@@ -116,8 +119,8 @@ func Decode(kind byte, b []byte) (Entry, error) {
 	return e, err
 }
 
-// Apply follows an entry. It reports whether the entry had an effect; one that no longer fits has none, on all replicas
-// alike.
+// Apply applies a committed entry and reports whether it had an effect. All replicas ignore an entry that is invalid in
+// the current state.
 func (l *MergeState) Apply(e *Entry) bool {
 	switch e.Kind {
 	case Freeze:
@@ -151,14 +154,14 @@ func (l *MergeState) absorb(e *Entry) bool {
 	}
 	if i >= 0 {
 		l.Absorbed = slices.Delete(slices.Clone(l.Absorbed), i, i+1)
-	} else if len(l.Absorbed) >= absorbedMost {
+	} else if len(l.Absorbed) >= maxAbsorbed {
 		l.Absorbed = slices.Clone(l.Absorbed[1:])
 	}
 	l.Absorbed = append(l.Absorbed, Absorption{From: e.Other, Attempt: e.Attempt, Booked: e.Booked, Commands: e.Commands, Lost: e.Lost})
 	return true
 }
 
-// Fence ends the history for commands. It reports whether it had an effect.
+// Fence makes an active history reject commands permanently. It reports whether the phase changed.
 func (l *MergeState) Fence() bool {
 	if l.Phase != Active {
 		return false
@@ -170,27 +173,27 @@ func (l *MergeState) Fence() bool {
 // Fields implements [wirefmt.Message].
 func (l *MergeState) Fields(c *wirefmt.Cursor) {
 	if wirefmt.Byte(c, &l.Phase); l.Phase > Fenced {
-		c.Fail("phase %d", l.Phase)
+		c.Fail("invalid phase %d", l.Phase)
 	}
 	freeze := Entry{Attempt: l.Attempt, Other: l.Into, Key: l.Key}
-	sized(c, &freeze)
+	lengthPrefixed(c, &freeze)
 	if !c.Writes() {
 		l.Attempt, l.Into, l.Key = freeze.Attempt, freeze.Other, freeze.Key
 	}
 	c.Array(l.Key.ID[:])
-	wirefmt.List(c, &l.Absorbed, absorbedMost, 1, (*Absorption).Fields)
+	wirefmt.List(c, &l.Absorbed, maxAbsorbed, 1, (*Absorption).Fields)
 }
 
-// Fields implements [wirefmt.Message]. They are those of the entry in the log.
+// Fields implements [wirefmt.Message]. An Absorption is encoded like its log entry.
 func (a *Absorption) Fields(c *wirefmt.Cursor) {
 	e := Entry{Attempt: a.Attempt, Other: a.From, Booked: a.Booked, Commands: a.Commands, Lost: a.Lost}
-	if sized(c, &e); !c.Writes() {
+	if lengthPrefixed(c, &e); !c.Writes() {
 		*a = Absorption{From: e.Other, Attempt: e.Attempt, Booked: e.Booked, Commands: e.Commands, Lost: e.Lost}
 	}
 }
 
-// sized is an entry with its length in front.
-func sized(c *wirefmt.Cursor, e *Entry) {
+// lengthPrefixed encodes or decodes an entry with a length prefix.
+func lengthPrefixed(c *wirefmt.Cursor, e *Entry) {
 	var b []byte
 	if c.Writes() {
 		b = e.Append(nil)

@@ -1,26 +1,26 @@
 package member
 
-// State is what a leader knows of one member when it decides.
+// State is the leader's view of one member, and the input for membership decisions.
 type State struct {
 	ID       uint64
 	Voter    bool
 	Observer bool
-	Willing  bool   // wants to lead
-	Leader   bool   // the one that decides
+	Willing  bool   // is willing to lead
+	Leader   bool   // is the leader that makes the decision
 	Durable  bool   // has a durable log
-	Volatile bool   // has none, and gives its vote up where others have one
-	Healthy  bool   // reachable, heard from lately, and its log advances
-	Away     bool   // was not healthy for so long that a spare may take its vote
-	CaughtUp bool   // holds the log up to what was committed a moment ago, and may vote as far as its past goes
-	Leaving  bool   // asked to be taken out
-	Closing  bool   // its process ends, and it stays a member
-	Match    uint64 // last entry that it is known to have, zero if it has not answered lately
-	Dead     bool   // will not come back under this id, or was silent too long
+	Volatile bool   // has no durable log, and yields its vote to durable members
+	Healthy  bool   // is reachable, has responded recently, and its log advances
+	Away     bool   // has been unhealthy for long enough that a spare may replace it as a voter
+	CaughtUp bool   // has all but the most recently committed entries, and is eligible to vote
+	Leaving  bool   // has asked to be removed
+	Closing  bool   // is shutting down but remains a member
+	Match    uint64 // index of its last known entry; zero if it has not responded recently
+	Dead     bool   // will never return under this ID, or has exceeded the removal timeout
 }
 
-// PreferDurable takes volatile members for observers, which get no vote, if the members with a durable log can do without
-// them. A member in memory is lost with its process, so a few that end at once could take the majority with them for
-// good; those on disk come back.
+// PreferDurable marks the volatile members as observers if a majority of the eligible durable members is healthy. A
+// volatile member is lost when its process exits, so a few simultaneous exits could cause permanent quorum loss.
+// Durable members return after a restart.
 func PreferDurable(all []State) {
 	total, healthy := 0, 0
 	for _, m := range all {
@@ -43,11 +43,12 @@ func PreferDurable(all []State) {
 	}
 }
 
-// Target returns how many of n members should vote: one of one, two of two, so that what is acknowledged is on both, and
-// otherwise the largest odd number, since an even one tolerates no more failures than the odd one below it.
-func TargetVoters(n, most int) int {
-	if n > most {
-		n = most
+// TargetVoters returns how many of n members should vote, given a limit. The result is the largest possible odd number,
+// because an even number tolerates no more failures than the odd number below it. The exception is two members: both
+// vote, so that both hold every acknowledged command.
+func TargetVoters(n, limit int) int {
+	if n > limit {
+		n = limit
 	}
 	if n > 2 && n%2 == 0 {
 		n--
@@ -55,69 +56,69 @@ func TargetVoters(n, most int) int {
 	return n
 }
 
-// Plan returns the next change to make, if one is due: one member at a time, and never one that would leave the voters
-// without a healthy majority or that needs a majority which is not healthy now (the rules of Consul's autopilot).
+// Plan returns the next membership change, or false if no change is needed or safe. It changes one member at a time and
+// requires a healthy quorum both before and after the change, like Consul's autopilot.
 //
-// A dead voter goes before another takes its place: without it the others tolerate as many failures as with it, and a
-// newcomer that fails at once does no harm. One that leaves while it is healthy goes after another has taken its place.
-//
-// A voter whose process ends in order has passed its vote to a spare before: several may end at once.
-//
-// A voter that is away but not given up loses its vote, in the same order, if a spare can take it, and keeps it
-// otherwise. It stays a member, and is the spare when it is back. A member without a durable log does not replace one
-// that has it.
+//   - A dead voter is removed before it is replaced. The removal does not reduce fault tolerance, and it does no harm
+//     if the replacement fails immediately.
+//   - A healthy voter that is leaving is replaced before it is removed.
+//   - A voter that is shutting down passes its vote to a spare first, because several voters may shut down at once.
+//   - A voter that is away but not dead is demoted if a spare can replace it, and the spare is promoted afterward. The
+//     demoted member becomes a spare when it returns.
+//   - A volatile spare does not replace a durable voter that is away or shutting down.
 func Plan(all []State, maxVoters int) (Op, bool) {
-	if !majority(all, 0, false) {
-		return Op{}, false // nothing can be agreed on
+	if !hasQuorum(all, 0, false) {
+		return Op{}, false // nothing can be committed
 	}
 	for _, m := range all {
-		if m.Dead && !m.Leader && (!m.Voter || majority(all, m.ID, false)) {
-			return op(Remove, m), true
+		if m.Dead && !m.Leader && (!m.Voter || hasQuorum(all, m.ID, false)) {
+			return newOp(Remove, m), true
 		}
 	}
-	target, standing, closing := TargetVoters(staying(all), maxVoters), 0, 0
+	target, voters, closing := TargetVoters(countEligible(all), maxVoters), 0, 0
 	for _, m := range all {
 		if m.Voter && !m.Observer && !m.Leaving && !m.Dead {
-			standing++
+			voters++
 			if m.Closing {
 				closing++
 			}
 		}
 	}
-	if standing < target && sparesCandidate(all) {
-		if m := candidate(all); m != nil {
-			return op(Promote, *m), true
+	if voters < target && safeToPromote(all) {
+		if m := promotionCandidate(all); m != nil {
+			return newOp(Promote, *m), true
 		}
 	}
-	if standing-closing < target && sparesCandidate(all) {
-		if m, spare := closer(all), candidate(all); m != nil && spare != nil && (spare.Durable || !m.Durable) {
-			return op(Promote, *spare), true
+	if voters-closing < target && safeToPromote(all) {
+		if m, spare := closingVoter(all), promotionCandidate(all); m != nil && spare != nil && (spare.Durable || !m.Durable) {
+			return newOp(Promote, *spare), true
 		}
 	}
-	if m, spare := absentee(all), candidate(all); m != nil && spare != nil && (spare.Durable || !m.Durable) && majority(all, m.ID, false) {
-		return op(Demote, *m), true
+	if m, spare := awayVoter(all), promotionCandidate(all); m != nil && spare != nil && (spare.Durable || !m.Durable) && hasQuorum(all, m.ID, false) {
+		return newOp(Demote, *m), true
 	}
 	for _, m := range all {
-		if m.Leaving && !m.Leader && (!m.Voter || majority(all, m.ID, false)) {
-			return op(Remove, m), true
+		if m.Leaving && !m.Leader && (!m.Voter || hasQuorum(all, m.ID, false)) {
+			return newOp(Remove, m), true
 		}
 	}
-	// An observer votes where it has saved a group that lost all others, a volatile member until there are disks.
+	// An observer can be a voter if it recovered a group as the last survivor. A volatile member that PreferDurable
+	// marked as an observer can be a voter because it was promoted before durable members joined.
 	for _, m := range all {
-		if m.Voter && m.Observer && !m.Leader && standing > 0 && majority(all, m.ID, false) {
-			return op(Demote, m), true
+		if m.Voter && m.Observer && !m.Leader && voters > 0 && hasQuorum(all, m.ID, false) {
+			return newOp(Demote, m), true
 		}
 	}
-	if standing > target {
-		if m := surplus(all); m != nil && majority(all, m.ID, false) {
-			return op(Demote, *m), true
+	if voters > target {
+		if m := demotionCandidate(all); m != nil && hasQuorum(all, m.ID, false) {
+			return newOp(Demote, *m), true
 		}
 	}
 	return Op{}, false
 }
 
-// Calm reports whether the members are as they should be, so that nothing is to be done before something happens: all
-// are healthy and stay, and as many vote as should.
+// Stable reports whether the membership needs no change: all members are healthy, none is departing, and the number of
+// voters equals the target.
 func Stable(all []State, maxVoters int) bool {
 	voters := 0
 	for _, m := range all {
@@ -128,10 +129,10 @@ func Stable(all []State, maxVoters int) bool {
 			voters++
 		}
 	}
-	return voters == TargetVoters(staying(all), maxVoters)
+	return voters == TargetVoters(countEligible(all), maxVoters)
 }
 
-// Complete reports whether as many members vote as should.
+// HasTargetVoters reports whether the number of voters, excluding observers, has reached the target.
 func HasTargetVoters(all []State, maxVoters int) bool {
 	voters := 0
 	for _, m := range all {
@@ -139,16 +140,16 @@ func HasTargetVoters(all []State, maxVoters int) bool {
 			voters++
 		}
 	}
-	return voters >= TargetVoters(staying(all), maxVoters)
+	return voters >= TargetVoters(countEligible(all), maxVoters)
 }
 
-func op(k OpKind, m State) Op {
+func newOp(k OpKind, m State) Op {
 	o := Op{Kind: k}
 	o.Member.ID = m.ID
 	return o
 }
 
-// HasQuorumWithoutLeader reports whether the other voters are a healthy majority without the leader.
+// HasQuorumWithoutLeader reports whether the healthy voters other than the leader form a quorum.
 func HasQuorumWithoutLeader(all []State) bool {
 	total, healthy := 0, 0
 	for _, m := range all {
@@ -162,9 +163,9 @@ func HasQuorumWithoutLeader(all []State) bool {
 	return healthy > total/2
 }
 
-// Successor returns the voter that the leader should hand over to, and whether that one wants to lead: of the healthy
-// voters that stay one that wants to before one that does not, and then the one with the longest log. It returns zero
-// if there is none.
+// Successor returns the best target for a leadership transfer and whether it is willing to lead. Among the healthy
+// voters that are not departing, it prefers willing members and then the longest log. The ID is zero if there is no
+// such voter.
 func Successor(all []State) (id uint64, willing bool) {
 	var pick State
 	for _, m := range all {
@@ -182,8 +183,9 @@ func Successor(all []State) (id uint64, willing bool) {
 	return pick.ID, pick.Willing
 }
 
-// staying counts the members that may vote and will be there. A learner that is away will not vote soon.
-func staying(all []State) int {
+// countEligible counts the members that may vote and are not departing. It excludes learners that are away, because
+// they cannot be promoted soon.
+func countEligible(all []State) int {
 	n := 0
 	for _, m := range all {
 		if !m.Observer && !m.Leaving && !m.Dead && (m.Voter || !m.Away) {
@@ -193,8 +195,8 @@ func staying(all []State) int {
 	return n
 }
 
-// candidate returns a learner that can vote at once, one with a durable log if there is one, nil if there is none.
-func candidate(all []State) *State {
+// promotionCandidate returns a learner that can be promoted immediately, or nil. It prefers durable learners.
+func promotionCandidate(all []State) *State {
 	var pick *State
 	for i := range all {
 		m := &all[i]
@@ -205,8 +207,8 @@ func candidate(all []State) *State {
 	return pick
 }
 
-// closer returns a voter that is there and about to close, nil if there is none.
-func closer(all []State) *State {
+// closingVoter returns a healthy voter that is shutting down, or nil.
+func closingVoter(all []State) *State {
 	for i := range all {
 		if m := &all[i]; m.Voter && m.Closing && (m.Healthy || m.Leader) && !m.Leaving && !m.Dead {
 			return m
@@ -215,8 +217,8 @@ func closer(all []State) *State {
 	return nil
 }
 
-// absentee returns a voter that is away and not given up, nil if there is none.
-func absentee(all []State) *State {
+// awayVoter returns a voter that is away but not dead, or nil.
+func awayVoter(all []State) *State {
 	for i := range all {
 		if m := &all[i]; m.Voter && m.Away && !m.Leader && !m.Dead {
 			return m
@@ -225,9 +227,9 @@ func absentee(all []State) *State {
 	return nil
 }
 
-// sparesCandidate reports whether one more voter does no harm even if it fails at once: the others are most of the voters
-// without it. Where all are healthy one may be added in any case, or a group would never grow beyond its founder.
-func sparesCandidate(all []State) bool {
+// safeToPromote reports whether the group keeps its quorum if a new voter fails right after its promotion. It also
+// returns true if all voters are healthy, because a group could otherwise never grow beyond one voter.
+func safeToPromote(all []State) bool {
 	total, healthy := 0, 0
 	for _, m := range all {
 		if m.Voter {
@@ -240,11 +242,12 @@ func sparesCandidate(all []State) bool {
 	return healthy == total || healthy > (total+1)/2
 }
 
-// surplus returns the voter to demote: one in memory before one on disk, then one that closes, then one that is not
-// healthy. It is never the leader: if that closes it hands over first, and its successor demotes it.
-func surplus(all []State) *State {
+// demotionCandidate returns the voter to demote, or nil. It prefers volatile voters, then voters that are shutting
+// down, then unhealthy voters. It never returns the leader: a leader that is shutting down transfers leadership first,
+// and its successor demotes it.
+func demotionCandidate(all []State) *State {
 	var pick *State
-	worth := func(m *State) (n int) {
+	score := func(m *State) (n int) {
 		for i, has := range []bool{m.Healthy, !m.Closing, m.Durable} {
 			if has {
 				n |= 1 << i
@@ -256,15 +259,16 @@ func surplus(all []State) *State {
 		switch m := &all[i]; {
 		case m.Leader && m.Closing:
 			return nil
-		case m.Voter && !m.Leader && !m.Leaving && !m.Dead && (pick == nil || worth(m) < worth(pick)):
+		case m.Voter && !m.Leader && !m.Leaving && !m.Dead && (pick == nil || score(m) < score(pick)):
 			pick = m
 		}
 	}
 	return pick
 }
 
-// majority reports whether most of the voters are healthy, when the changed member votes or not as given.
-func majority(all []State, changed uint64, votes bool) bool {
+// hasQuorum reports whether a majority of the voters is healthy. The member with the ID changed counts as a voter if
+// and only if votes is set. An ID of zero changes nothing.
+func hasQuorum(all []State, changed uint64, votes bool) bool {
 	total, healthy := 0, 0
 	for _, m := range all {
 		voter := m.Voter

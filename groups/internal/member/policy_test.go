@@ -13,24 +13,24 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // defects: 17
-func TestTarget(t *testing.T) {
+func TestTargetVoters(t *testing.T) {
 	t.Parallel()
 	for n, want := range []int{0, 1, 2, 3, 3, 5, 5, 5, 5} {
 		if got := TargetVoters(n, 5); got != want {
-			t.Errorf("of %d members %d vote, want %d", n, got, want)
+			t.Errorf("%d members: %d voters, want %d", n, got, want)
 		}
 	}
-	for most, want := range map[int]int{1: 1, 2: 2, 3: 3, 4: 3, 6: 5, 7: 7} {
-		if got := TargetVoters(9, most); got != want {
-			t.Errorf("of 9 members, %d at most, %d vote, want %d", most, got, want)
+	for limit, want := range map[int]int{1: 1, 2: 2, 3: 3, 4: 3, 6: 5, 7: 7} {
+		if got := TargetVoters(9, limit); got != want {
+			t.Errorf("9 members, limit %d: %d voters, want %d", limit, got, want)
 		}
 	}
 }
 
-// parse reads members: a letter each, capital for voters, with what is wrong after it.
+// parse parses a list of members. Each member is a letter, in upper case for a voter, followed by flags:
 //
-//   - leads   ? not healthy   ^ away   ! dead   - leaving   ~ behind   o observer   # durable   + votes in any case
-//     x closes
+//   - leader      ?  unhealthy   ^  away       !  dead      -  leaving
+//     ~  behind      o  observer    #  durable    x  closing   +  votes although it is volatile
 func parse(t *testing.T, text string) (all []State) {
 	for _, f := range strings.Fields(text) {
 		s := State{ID: uint64(f[0] | 0x20), Voter: f[0] < 'a', Healthy: true, CaughtUp: true, Volatile: true}
@@ -57,7 +57,7 @@ func parse(t *testing.T, text string) (all []State) {
 			case 'o':
 				s.Observer = true
 			default:
-				t.Fatalf("%q in %q", c, text)
+				t.Fatalf("unknown flag %q in %q", c, text)
 			}
 		}
 		all = append(all, s)
@@ -66,7 +66,7 @@ func parse(t *testing.T, text string) (all []State) {
 	return all
 }
 
-// What is planned in situations that come up, with five voters at most.
+// TestPlan checks the planned change in common situations, with a limit of five voters.
 func TestPlan(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct{ members, want string }{
@@ -82,14 +82,14 @@ func TestPlan(t *testing.T) {
 		{"A* B C D e", "promote e"},
 		{"A* B C D E f g", "none"},
 		{"A* B c d", "promote c"},
-		// One that may fail at once must not cost the majority: {A, B, C, d} would need three.
+		// A new voter that fails immediately must not cause quorum loss: {A, B, C, d} would need three healthy voters.
 		{"A* B C? d e", "none"},
-		{"A* B C D? e f", "promote e"}, // three of five are there without it
+		{"A* B C D? e f", "promote e"}, // three of five voters are healthy without e
 		// Shrinking.
 		{"A* B C D", "demote b"},
 		{"A* B C D?", "demote d"},
 		{"A* B? C D?", "none"},
-		// The dead go first, and their place is taken afterwards.
+		// Dead members are removed before they are replaced.
 		{"A* B C! d", "remove c"},
 		{"A* B C!", "remove c"},
 		{"A* B!", "none"},
@@ -99,11 +99,11 @@ func TestPlan(t *testing.T) {
 		{"A* B? C D! E", "remove d"},
 		{"A* b!", "remove b"},
 		{"A* B? c!", "none"},
-		// A member that is away loses its vote to a spare, and to no other.
+		// A voter that is away is demoted only if there is a spare.
 		{"A* B C^ d", "demote c"},
 		{"A* B c^ d", "promote d"},
 		{"A* B c^ D", "none"},
-		{"A* B c D", "none"}, // back, and the spare now
+		{"A* B c D", "none"}, // c has returned and is the spare
 		{"A* B C^", "none"},
 		{"A* B C? d", "none"},
 		{"A* B C^ d?", "none"},
@@ -116,7 +116,7 @@ func TestPlan(t *testing.T) {
 		{"A* B C D^ E^ f", "demote d"},
 		{"A* B C d^ E^ f", "promote f"},
 		{"A* B C F d^ E^", "none"},
-		// Who closes passes its vote to a spare while it is there, and keeps it otherwise.
+		// A closing voter passes its vote to a spare if there is one, and keeps the vote otherwise.
 		{"A*# B# C#x d#", "promote d"},
 		{"A*# B# C#x D#", "demote c"},
 		{"A*# B# C#x d# e#", "promote d"},
@@ -126,7 +126,7 @@ func TestPlan(t *testing.T) {
 		{"A*# B# C#x D# E# F# g#", "demote c"},
 		{"A*# B# C#x D+", "demote d"},
 		{"A*# B# C#x D#?", "demote c"},
-		{"A*#x B# C# D#", "none"}, // a leader hands over first, to a spare if no voter stays
+		{"A*#x B# C# D#", "none"}, // the leader first transfers leadership, to a spare if necessary
 		{"A*#x b#", "promote b"},
 		{"A*#x B#x C#x d#", "promote d"},
 		{"A*# B# C#x", "none"},
@@ -137,12 +137,12 @@ func TestPlan(t *testing.T) {
 		{"A*# B#x C#x D# E# f#", "promote f"},
 		{"A*# B#x C#x D# E# F#", "demote b"},
 		{"A*# b#x C#x D# E# F#", "none"},
-		// Nor does one in memory replace one on disk.
+		// A volatile spare does not replace a durable voter.
 		{"A*# B# C^# d", "none"},
 		{"A*# B# C^# d e#", "demote c"},
 		{"A*# B# c^# d e#", "promote e"},
 		{"A* B C^ d#", "demote c"},
-		// Where others are on disk, one in memory gets no vote, and gives up the one that it has.
+		// If there are durable members, volatile members are demoted and not promoted.
 		{"A*# b", "none"},
 		{"A*# B# C# d e", "none"},
 		{"A*# B# C# D E", "demote d"},
@@ -151,37 +151,37 @@ func TestPlan(t *testing.T) {
 		{"A*# b#", "promote b"},
 		{"A* b#", "promote b"},
 		{"A* B C d#", "promote d"},
-		{"A* B C d#~", "none"}, // the disk has nothing yet
+		{"A* B C d#~", "none"}, // the durable member has not caught up
 		{"A* B C d e#~", "promote d"},
-		{"A* B#", "none"}, // a leader hands over first
+		{"A* B#", "none"}, // the leader first transfers leadership
 		{"A B*#", "demote a"},
 		{"A*# b c#o", "none"},
-		{"A* b c#o", "promote b"}, // an observer's disk does not count
-		{"A*-# b", "promote b"},   // nor that of one that leaves
-		// But not before the disks are a majority by themselves.
+		{"A* b c#o", "promote b"}, // a durable observer does not count
+		{"A*-# b", "promote b"},   // a durable member that is leaving does not count
+		// Volatile members keep their votes until a majority of the durable members is healthy.
 		{"A*# B#^ C", "none"},
 		{"A*# B#^ C D", "demote c"},
 		{"A*# B#^ C D E", "none"},
 		{"A*# B# C#^ D E", "demote d"},
-		// One that is told to vote does.
+		// A volatile member that is configured to vote is promoted.
 		{"A*# b+", "promote b"},
 		{"A*# B# C+", "none"},
 		{"A*# B# C# d+ e+", "promote d"},
 		{"A*# B# C# d+ e", "none"},
-		// A learner that is away is not counted on to make the number odd.
+		// A learner that is away does not count toward an odd number of voters.
 		{"A* B C d e^", "none"},
 		{"A* B C D e^", "demote b"},
 		{"A* B c^", "none"},
-		// Who leaves while it is there goes after another has taken its place.
+		// A healthy voter that is leaving is replaced before it is removed.
 		{"A* B C- d", "promote d"},
 		{"A* B C- D", "remove c"},
 		{"A* B C-", "remove c"},
 		{"A* B-", "remove b"},
 		{"A* b-", "remove b"},
 		{"A* B-?", "none"},
-		{"A* B? C-", "none"}, // without C there would be one of two
+		{"A* B? C-", "none"}, // without C, only one of two voters would be healthy
 		{"A* B? C- d", "none"},
-		// A leader that leaves is not taken out by itself; a member that can follow it gets a vote.
+		// A leader that is leaving does not remove itself. It promotes a possible successor.
 		{"A*- B C", "none"},
 		{"A*- b c", "promote b"},
 		{"A*-", "none"},
@@ -237,8 +237,8 @@ func count(all []State) (voters, healthy int) {
 	return voters, healthy
 }
 
-// carry changes the members as an operation says.
-func carry(t *rapid.T, all []State, op Op) (out []State) {
+// applyOp returns the members after op, and fails the test if op is invalid.
+func applyOp(t *rapid.T, all []State, op Op) (out []State) {
 	found := false
 	for _, m := range all {
 		if m.ID != op.Member.ID {
@@ -266,13 +266,13 @@ func carry(t *rapid.T, all []State, op Op) (out []State) {
 		out = append(out, m)
 	}
 	if !found {
-		t.Fatalf("%+v is about no member", op)
+		t.Fatalf("%+v refers to an unknown member", op)
 	}
 	return out
 }
 
-// handOver makes another voter the leader if the present one is to have no vote, as leaders do.
-func handOver(all, seen []State) bool {
+// transferLeadership makes another voter the leader if the current leader should not vote, as the engine does.
+func transferLeadership(all, seen []State) bool {
 	leader := slices.IndexFunc(seen, func(m State) bool { return m.Leader })
 	next := slices.IndexFunc(seen, func(m State) bool { return m.Voter && m.Healthy && !m.Observer && !m.Leader })
 	if !seen[leader].Observer || next < 0 {
@@ -282,17 +282,17 @@ func handOver(all, seen []State) bool {
 	return true
 }
 
-// No change is planned without a healthy majority of voters, before and after it; following the plan ends, and if all who
-// should be there are, it ends with the right number of voters and none that is gone.
-func TestPlanIsSafeAndEnds(t *testing.T) {
+// Every planned change has a healthy quorum before and after it, and the sequence of changes terminates. If all live
+// members are healthy, it ends with the target number of voters and without dead or leaving members.
+func TestPlanIsSafeAndTerminates(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawStates(t)
-		most := rapid.IntRange(1, 7).Draw(t, "most")
-		well := true
+		limit := rapid.IntRange(1, 7).Draw(t, "most")
+		allHealthy := true
 		for _, m := range all {
 			if !m.Leader && !m.Dead && (!m.Healthy || !m.CaughtUp) || m.Leaving && m.Leader || m.Observer && m.Voter {
-				well = false
+				allHealthy = false
 			}
 		}
 		_, first := count(all)
@@ -302,45 +302,45 @@ func TestPlanIsSafeAndEnds(t *testing.T) {
 		for step := 0; ; step++ {
 			seen = slices.Clone(all)
 			PreferDurable(seen)
-			op, ok := Plan(seen, most)
-			if !ok && handOver(all, seen) {
+			op, ok := Plan(seen, limit)
+			if !ok && transferLeadership(all, seen) {
 				continue
 			}
 			if !ok {
 				break
 			}
 			if step > steps {
-				t.Fatalf("no end: %+v", all)
+				t.Fatalf("plan does not terminate: %+v", all)
 			}
 			before, healthy := count(all)
 			if healthy <= before/2 {
 				t.Fatalf("%+v with %d of %d voters healthy", op, healthy, before)
 			}
-			all = carry(t, all, op)
+			all = applyOp(t, all, op)
 			if after, healthy := count(all); after == 0 || healthy <= after/2 {
 				t.Fatalf("%+v leaves %d of %d voters healthy", op, healthy, after)
 			}
 		}
-		if !well || first <= voters/2 {
+		if !allHealthy || first <= voters/2 {
 			return
 		}
 		got, _ := count(all)
 		for _, m := range all {
 			if m.Dead || m.Leaving {
-				t.Fatalf("%+v is still there: %+v", m, all)
+				t.Fatalf("%+v was not removed: %+v", m, all)
 			}
 		}
-		if want := TargetVoters(staying(seen), most); got != want {
-			t.Fatalf("%d vote, want %d: %+v", got, want, seen)
+		if want := TargetVoters(countEligible(seen), limit); got != want {
+			t.Fatalf("%d voters, want %d: %+v", got, want, seen)
 		}
-		if !Stable(seen, most) {
-			t.Fatalf("nothing is to be done, and the members are not taken for well: %+v", seen)
+		if !Stable(seen, limit) {
+			t.Fatalf("no change is planned, but the membership is not stable: %+v", seen)
 		}
 	})
 }
 
-// A group can do without its leader only if the others are a majority of the voters.
-func TestSparesLeader(t *testing.T) {
+// A group survives the loss of its leader only if the other healthy voters form a quorum.
+func TestHasQuorumWithoutLeader(t *testing.T) {
 	t.Parallel()
 	for members, want := range map[string]bool{
 		"A* B C": true, "A* B C?": false, "A* B": false, "A*": false, "A* B c": false, "A* B C D E?": true, "A* B C D? E?": false,
@@ -351,8 +351,8 @@ func TestSparesLeader(t *testing.T) {
 	}
 }
 
-// A candidate that fails the moment it votes does not cost the majority, unless all others were well.
-func TestPromotionSurvivesTheCandidate(t *testing.T) {
+// A voter that fails right after its promotion does not cause quorum loss, except if all other voters were healthy.
+func TestQuorumSurvivesFailureOfNewVoter(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawStates(t)
@@ -367,8 +367,7 @@ func TestPromotionSurvivesTheCandidate(t *testing.T) {
 	})
 }
 
-// A leader hands over to a healthy voter that stays: first to one that wants to lead, then to the one with the longest
-// log.
+// The successor is a healthy voter that is not departing. Willing voters come first, and then the longest log.
 func TestSuccessor(t *testing.T) {
 	t.Parallel()
 	leader := State{ID: 1, Voter: true, Leader: true, Healthy: true, Willing: true, Match: 99}
@@ -385,15 +384,15 @@ func TestSuccessor(t *testing.T) {
 		want    uint64
 		willing bool
 	}{
-		"alone":               {},
-		"the longest log":     {[]State{voter(2, 5, nil), voter(3, 7, nil), voter(4, 6, nil)}, 3, true},
-		"equal logs":          {[]State{voter(3, 5, nil), voter(2, 5, nil)}, 2, true},
-		"one wants to":        {[]State{voter(2, 9, reluctant), voter(3, 5, nil), voter(4, 8, reluctant)}, 3, true},
-		"none wants to":       {[]State{voter(2, 5, reluctant), voter(3, 7, reluctant)}, 3, false},
-		"one leaves":          {[]State{voter(2, 9, func(s *State) { s.Leaving = true }), voter(3, 5, nil)}, 3, true},
-		"one is not healthy":  {[]State{voter(2, 9, func(s *State) { s.Healthy = false }), voter(3, 5, nil)}, 3, true},
-		"one does not vote":   {[]State{voter(2, 9, func(s *State) { s.Voter = false }), voter(3, 5, nil)}, 3, true},
-		"one does not answer": {[]State{voter(2, 0, nil)}, 0, false},
+		"alone":              {},
+		"longest log":        {[]State{voter(2, 5, nil), voter(3, 7, nil), voter(4, 6, nil)}, 3, true},
+		"equal logs":         {[]State{voter(3, 5, nil), voter(2, 5, nil)}, 2, true},
+		"one willing voter":  {[]State{voter(2, 9, reluctant), voter(3, 5, nil), voter(4, 8, reluctant)}, 3, true},
+		"no willing voter":   {[]State{voter(2, 5, reluctant), voter(3, 7, reluctant)}, 3, false},
+		"leaving voter":      {[]State{voter(2, 9, func(s *State) { s.Leaving = true }), voter(3, 5, nil)}, 3, true},
+		"unhealthy voter":    {[]State{voter(2, 9, func(s *State) { s.Healthy = false }), voter(3, 5, nil)}, 3, true},
+		"learner":            {[]State{voter(2, 9, func(s *State) { s.Voter = false }), voter(3, 5, nil)}, 3, true},
+		"unresponsive voter": {[]State{voter(2, 0, nil)}, 0, false},
 	} {
 		if got, willing := Successor(append([]State{leader}, x.others...)); got != x.want || willing != x.willing {
 			t.Errorf("%s: %d, willing %v; want %d, %v", name, got, willing, x.want, x.willing)

@@ -2,12 +2,13 @@ package member
 
 import "container/list"
 
-// Sessions counts the calls of every session that the log holds. It depends on the log alone: all replicas forget the
-// same sessions, those that were silent for longest, when there are too many.
+// Sessions deduplicates calls by tracking the last sequence number of each session in the log. When the table is full,
+// it evicts the least recently used session. Its content depends only on the log, so all replicas evict the same
+// sessions. It is not safe for concurrent use.
 type Sessions struct {
-	most int
-	by   map[uint64]*list.Element
-	use  *list.List // of *session, the latest use last
+	limit int
+	byID  map[uint64]*list.Element
+	lru   *list.List // elements are *session, least recently used first
 }
 
 type session struct {
@@ -15,33 +16,34 @@ type session struct {
 	calls uint64
 }
 
-// sessionsMost is how many sessions are remembered if nothing else is said.
-const sessionsMost = 4096
+// defaultMaxSessions is the default capacity of a Sessions table.
+const defaultMaxSessions = 4096
 
-// NewSessions returns an empty table for at most so many sessions, 4096 if most is not positive.
-func NewSessions(most int) *Sessions {
-	if most <= 0 {
-		most = sessionsMost
+// NewSessions returns an empty table with the given capacity. The capacity is 4096 if limit is not positive.
+func NewSessions(limit int) *Sessions {
+	if limit <= 0 {
+		limit = defaultMaxSessions
 	}
-	return &Sessions{most: most, by: make(map[uint64]*list.Element), use: list.New()}
+	return &Sessions{limit: limit, byID: make(map[uint64]*list.Element), lru: list.New()}
 }
 
-// Calls returns the number of the session's last call, zero if none is known.
+// Calls returns the sequence number of the session's last call, or zero if the session is unknown.
 func (s *Sessions) Calls(id uint64) uint64 {
-	if e := s.by[id]; e != nil {
+	if e := s.byID[id]; e != nil {
 		return e.Value.(*session).calls
 	}
 	return 0
 }
 
-// Take takes a call in if it is the next one of its session.
+// Accept records a call and returns true if its sequence number is the next in its session. Otherwise it changes
+// nothing.
 func (s *Sessions) Accept(id, number uint64) bool {
-	e := s.by[id]
+	e := s.byID[id]
 	if e == nil {
 		if number != 1 {
 			return false
 		}
-		s.set(id, 1)
+		s.add(id, 1)
 		return true
 	}
 	x := e.Value.(*session)
@@ -49,43 +51,43 @@ func (s *Sessions) Accept(id, number uint64) bool {
 		return false
 	}
 	x.calls = number
-	s.use.MoveToBack(e)
+	s.lru.MoveToBack(e)
 	return true
 }
 
-// set adds a session.
-func (s *Sessions) set(id, calls uint64) {
-	s.by[id] = s.use.PushBack(&session{id, calls})
-	if s.use.Len() > s.most {
-		delete(s.by, s.use.Remove(s.use.Front()).(*session).id)
+// add adds a session, and evicts the least recently used session if the table is full.
+func (s *Sessions) add(id, calls uint64) {
+	s.byID[id] = s.lru.PushBack(&session{id, calls})
+	if s.lru.Len() > s.limit {
+		delete(s.byID, s.lru.Remove(s.lru.Front()).(*session).id)
 	}
 }
 
 // Len returns the number of sessions.
-func (s *Sessions) Len() int { return s.use.Len() }
+func (s *Sessions) Len() int { return s.lru.Len() }
 
-// All calls yield for each session, in the order of their last use.
+// All calls yield for each session, least recently used first.
 func (s *Sessions) All(yield func(id, calls uint64) bool) {
-	for e := s.use.Front(); e != nil; e = e.Next() {
+	for e := s.lru.Front(); e != nil; e = e.Next() {
 		if x := e.Value.(*session); !yield(x.id, x.calls) {
 			return
 		}
 	}
 }
 
-// Load replaces the content by sessions as All gave them.
+// Load replaces the content of the table with the given sessions, which must be in the order of All.
 func (s *Sessions) Load(each func(yield func(id, calls uint64) bool)) {
-	clear(s.by)
-	s.use.Init()
+	clear(s.byID)
+	s.lru.Init()
 	each(func(id, calls uint64) bool {
-		s.set(id, calls)
+		s.add(id, calls)
 		return true
 	})
 }
 
 // Clone returns a copy.
 func (s *Sessions) Clone() *Sessions {
-	c := NewSessions(s.most)
+	c := NewSessions(s.limit)
 	c.Load(s.All)
 	return c
 }

@@ -14,7 +14,7 @@ func TestSessions(t *testing.T) {
 	}{
 		{1, 2, false}, {1, 1, true}, {1, 1, false}, {1, 3, false}, {1, 2, true},
 		{2, 1, true}, {1, 3, true},
-		{3, 1, true}, // 2 was silent for longest
+		{3, 1, true}, // evicts session 2, the least recently used
 		{2, 2, false}, {2, 1, true}, {1, 4, false},
 	} {
 		if ok := s.Accept(step.id, step.number); ok != step.ok {
@@ -27,6 +27,6 @@ func TestSessions(t *testing.T) {
 	c := s.Clone()
 	c.Accept(4, 1)
 	if s.Calls(3) != 1 || c.Calls(3) != 0 || c.Calls(4) != 1 {
-		t.Errorf("a copy is not one: %v, %v", maps.Collect(s.All), maps.Collect(c.All))
+		t.Errorf("the clone is not independent: %v, %v", maps.Collect(s.All), maps.Collect(c.All))
 	}
 }

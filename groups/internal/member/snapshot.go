@@ -6,9 +6,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Fields implements [wirefmt.Message]: members in order, each as a change that adds it, and its vote; then who was taken
-// out; then the sessions by their last use, with the number of the last call. Tables with equal content have equal
-// encodings. A table that is read must be empty.
+// Fields implements [wirefmt.Message]. The encoding consists of three lists:
+//
+//   - the members in the order of All, each as an Add operation and a voter flag;
+//   - the IDs of the removed members;
+//   - the sessions, least recently used first, each with its last sequence number.
+//
+// Equal tables have equal encodings. To decode, t must be empty.
 func (t *Table) Fields(c *wirefmt.Cursor) {
 	var rows []*Row
 	if c.Writes() {
@@ -25,12 +29,12 @@ func (t *Table) Fields(c *wirefmt.Cursor) {
 			return
 		}
 		if (*r).Member = op.Member; t.rows[op.Member.ID] != nil {
-			c.Fail("member %d twice", op.Member.ID)
+			c.Fail("duplicate member %d", op.Member.ID)
 		}
 		t.rows[op.Member.ID] = *r
 	})
-	wirefmt.List(c, &t.removed, removedKept, 1, func(id *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, id) })
-	n := c.Length(t.Sessions.Len(), t.Sessions.most, 2)
+	wirefmt.List(c, &t.removed, maxRemoved, 1, func(id *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, id) })
+	n := c.Length(t.Sessions.Len(), t.Sessions.limit, 2)
 	if c.Writes() {
 		for id, calls := range t.Sessions.All {
 			wirefmt.Uint(c, &id)
@@ -43,9 +47,9 @@ func (t *Table) Fields(c *wirefmt.Cursor) {
 		wirefmt.Uint(c, &id)
 		wirefmt.Uint(c, &calls)
 		if id == 0 || calls == 0 || t.Sessions.Calls(id) != 0 {
-			c.Fail("a session without number or calls, or twice")
+			c.Fail("session is duplicated, or has no ID or no calls")
 			return
 		}
-		t.Sessions.set(id, calls)
+		t.Sessions.add(id, calls)
 	}
 }

@@ -1,5 +1,5 @@
-// Package member holds who is in a group: the table that every replica builds from the log, and the policy by which a
-// leader changes it. Both are pure.
+// Package member implements group membership: the member table that every replica derives from the log, and the policy
+// by which the leader changes it. The package does no I/O and reads no clock.
 package member
 
 import (
@@ -11,46 +11,47 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Preference of a member, as in its row.
+// Leadership preferences, as stored in a Row.
 const (
 	Normal uint8 = iota
 	Reluctant
 	Observer
 )
 
-// Row is one member.
+// Row is a member in the table.
 type Row struct {
 	wire.Member
 	Voter bool
 }
 
-// Table is the members and sessions of a group at some position of its log. It depends on the log alone.
+// Table holds the members and sessions of a group at one log position. Its content depends only on the log. It is not
+// safe for concurrent use.
 type Table struct {
 	Sessions *Sessions
 
 	rows    map[uint64]*Row
-	removed []uint64 // the latest that were taken out, oldest first
+	removed []uint64 // IDs of the most recently removed members, oldest first
 }
 
-// removedKept is how many removed members are remembered, to tell them if they come back.
-const removedKept = 4096
+// maxRemoved is the number of removed members that the table remembers, so that they can be notified if they return.
+const maxRemoved = 4096
 
-// NewTable returns the table with which a history begins: its founders, who vote.
-func NewTable(founders []wire.Member, sessions *Sessions) *Table {
+// NewTable returns the initial table of a history, which contains only its initial voters.
+func NewTable(voters []wire.Member, sessions *Sessions) *Table {
 	t := &Table{Sessions: sessions, rows: make(map[uint64]*Row)}
-	for _, f := range founders {
+	for _, f := range voters {
 		t.rows[f.ID] = &Row{Member: f, Voter: true}
 	}
 	return t
 }
 
-// Get returns a member's row, nil if there is none. The row belongs to the table.
+// Get returns a member's row, or nil if there is no such member. The table owns the row.
 func (t *Table) Get(member uint64) *Row { return t.rows[member] }
 
 // Len returns the number of members.
 func (t *Table) Len() int { return len(t.rows) }
 
-// All returns all rows, by peer and then by member id.
+// All returns all rows, sorted by peer ID and then by member ID.
 func (t *Table) All() []*Row {
 	out := make([]*Row, 0, len(t.rows))
 	for _, r := range t.rows {
@@ -62,7 +63,7 @@ func (t *Table) All() []*Row {
 	return out
 }
 
-// Voters returns the number of members that vote.
+// Voters returns the number of voters.
 func (t *Table) Voters() int {
 	n := 0
 	for _, r := range t.rows {
@@ -73,7 +74,7 @@ func (t *Table) Voters() int {
 	return n
 }
 
-// Durable reports whether a member has a durable log.
+// Durable reports whether any member has a durable log.
 func (t *Table) Durable() bool {
 	for _, r := range t.rows {
 		if r.Durable {
@@ -83,7 +84,8 @@ func (t *Table) Durable() bool {
 	return false
 }
 
-// Has reports whether a peer has a row. It has more than one when it came back before its old life was taken out.
+// Has reports whether a peer has a row. A peer has several rows if it rejoined before its previous incarnation was
+// removed.
 func (t *Table) Has(p id.PeerID) bool {
 	for _, r := range t.rows {
 		if r.Peer == p {
@@ -98,28 +100,29 @@ func (t *Table) ByPeer(p id.PeerID) []*Row {
 	return slices.DeleteFunc(t.All(), func(r *Row) bool { return r.Peer != p })
 }
 
-// WasRemoved reports whether the member was taken out, as far as is remembered.
+// WasRemoved reports whether the member is among the most recently removed members.
 func (t *Table) WasRemoved(member uint64) bool { return slices.Contains(t.removed, member) }
 
-// OpKind says what a change does with a member.
+// OpKind is the kind of a membership change.
 type OpKind uint8
 
 const (
-	Add     OpKind = iota + 1 // as a learner, which gets the log and does not vote
-	Promote                   // to voter
-	Demote                    // to learner
+	Add     OpKind = iota + 1 // adds a learner, which receives the log but does not vote
+	Promote                   // makes a learner a voter
+	Demote                    // makes a voter a learner
 	Remove
 )
 
-// Op changes one member. One at a time is enough, and is safe without joint configurations: the majorities before and
-// after it have a member in common (Ongaro, Consensus: Bridging Theory and Practice, §4.1).
+// Op is a change to a single member. Such changes are safe without joint consensus, because any quorums of the old and
+// new configurations intersect (Ongaro, Consensus: Bridging Theory and Practice, §4.1).
 type Op struct {
 	Kind   OpKind
-	Member wire.Member // only ID matters unless Kind is Add
+	Member wire.Member // only the ID is used, unless Kind is Add
 }
 
-// Apply changes the table and reports whether it did. An operation that does not fit is ignored, on all replicas alike;
-// in particular a member that was taken out never comes back under its id, and the last voter stays.
+// Apply applies op and reports whether the table changed. All replicas ignore an operation that is invalid in the
+// current state. In particular, the ID of a removed member is never added again, and the last voter is never demoted or
+// removed.
 func (t *Table) Apply(op Op) bool {
 	r := t.rows[op.Member.ID]
 	switch op.Kind {
@@ -144,8 +147,8 @@ func (t *Table) Apply(op Op) bool {
 		}
 		delete(t.rows, op.Member.ID)
 		t.removed = append(t.removed, op.Member.ID)
-		if len(t.removed) > removedKept {
-			t.removed = slices.Delete(t.removed, 0, len(t.removed)-removedKept)
+		if len(t.removed) > maxRemoved {
+			t.removed = slices.Delete(t.removed, 0, len(t.removed)-maxRemoved)
 		}
 	default:
 		return false
@@ -153,7 +156,7 @@ func (t *Table) Apply(op Op) bool {
 	return true
 }
 
-// opSize is the length of an encoded operation.
+// opSize is the size of an encoded operation in bytes.
 const opSize = 1 + 8 + id.Size + 8 + 1 + 1
 
 // Fields implements [wirefmt.Message].
@@ -165,14 +168,14 @@ func (op *Op) Fields(c *wirefmt.Cursor) {
 	wirefmt.Byte(c, &op.Member.Preference)
 	c.Bool(&op.Member.Durable)
 	if op.Kind < Add || op.Kind > Remove || op.Member.ID == 0 || op.Member.Preference > Observer {
-		c.Fail("a change of members that means nothing")
+		c.Fail("invalid membership change")
 	}
 }
 
-// Encode returns an operation as it stands in the log.
+// Encode returns the encoding of op for the log.
 func Encode(op Op) []byte { return wirefmt.Append(make([]byte, 0, opSize), &op) }
 
-// Decode reads what Encode wrote.
+// Decode decodes the output of Encode.
 func Decode(b []byte) (op Op, err error) {
 	err = wirefmt.Decode(b, &op)
 	return op, err

@@ -5,29 +5,29 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Plan is what a recovery would do.
+// Plan describes the outcome of a recovery.
 type Plan struct {
 	HistoryID wire.HistoryID
-	Survivors []Survivor // members that have reported, the one that plans too
-	Missing   []Missing  // voters that are not here
-	Forker    id.PeerID  // the survivor that begins the new history, with its log
-	Lossless  bool       // no command that was acknowledged can be missing afterwards
-	Needed    bool       // there is no majority, and the member that plans is offline
+	Survivors []Survivor // members that have reported, including the coordinator
+	Missing   []Missing  // unreachable voters
+	Forker    id.PeerID  // the survivor that forks the new history from its log
+	Lossless  bool       // the new history is guaranteed to contain every acknowledged command
+	Needed    bool       // there is no quorum, and the coordinator is offline
 }
 
-// Survivor is what a member reports of itself.
+// Survivor is a member's report on its log.
 type Survivor struct {
 	Peer     id.PeerID
 	Member   uint64
 	Voter    bool
-	Term     uint64 // of the last entry of its log
-	Last     uint64 // raft index of that entry
-	Commands uint64 // applied
+	Term     uint64 // term of the last log entry
+	Last     uint64 // raft index of the last log entry
+	Commands uint64 // number of applied commands
 }
 
-// beyond reports whether the log of s reaches further than that of o. Of equal ones the lower member counts, so that
-// all decide alike.
-func (s *Survivor) beyond(o *Survivor) bool {
+// moreUpToDate reports whether the log of s is more up to date than the log of o. The lower member ID wins a tie, so
+// that all members reach the same decision.
+func (s *Survivor) moreUpToDate(o *Survivor) bool {
 	switch {
 	case s.Term != o.Term:
 		return s.Term > o.Term
@@ -38,18 +38,18 @@ func (s *Survivor) beyond(o *Survivor) bool {
 	}
 }
 
-// Change is a change of voters that is in a log and not known to be committed.
+// Change is a change of voters that is in the log but is not known to be committed.
 type Change struct {
 	Member uint64
-	Votes  bool // from then on
+	Votes  bool // the member is a voter after the change
 }
 
-// Decide plans a recovery. pending is the changes of voters in the log of the member that plans, oldest first. all says
-// that these are known, and that every member that was asked has reported.
+// Decide plans a recovery. pending lists the changes of voters in the coordinator's log, oldest first. all means that
+// pending is complete and that every member that was asked has reported.
 func Decide(v View, pending []Change, reports []Survivor, all bool) Plan {
 	ok, missing := v.HasQuorum()
 	p := Plan{Survivors: reports, Missing: missing, Needed: !ok}
-	voters, here := make(map[uint64]bool), make(map[uint64]bool)
+	voters, reported := make(map[uint64]bool), make(map[uint64]bool)
 	for _, m := range v {
 		if m.Voter {
 			voters[m.ID] = true
@@ -58,29 +58,29 @@ func Decide(v View, pending []Change, reports []Survivor, all bool) Plan {
 	var best *Survivor
 	for i := range reports {
 		s := &reports[i]
-		s.Voter, here[s.Member] = voters[s.Member], true
-		if best == nil || s.beyond(best) {
+		s.Voter, reported[s.Member] = voters[s.Member], true
+		if best == nil || s.moreUpToDate(best) {
 			best, p.Forker = s, s.Peer
 		}
 	}
-	p.Lossless = all && !outvoted(voters, here, pending)
+	p.Lossless = all && !missingMayBeQuorum(voters, reported, pending)
 	return p
 }
 
-// outvoted reports whether the voters that have not reported may be a majority by themselves, and so may have
-// acknowledged a command that no survivor holds. Each pending change counts together with those before it, since it may
-// be committed.
-func outvoted(voters, here map[uint64]bool, pending []Change) bool {
-	majority := func() bool {
-		away := 0
+// missingMayBeQuorum reports whether the voters that have not reported could form a quorum. If so, they may have
+// acknowledged a command that no survivor holds. Any prefix of pending may be committed, so each prefix is checked. The
+// function modifies voters.
+func missingMayBeQuorum(voters, reported map[uint64]bool, pending []Change) bool {
+	isQuorum := func() bool {
+		missing := 0
 		for m := range voters {
-			if !here[m] {
-				away++
+			if !reported[m] {
+				missing++
 			}
 		}
-		return away >= quorum(len(voters))
+		return missing >= quorum(len(voters))
 	}
-	if majority() {
+	if isQuorum() {
 		return true
 	}
 	for _, c := range pending {
@@ -89,7 +89,7 @@ func outvoted(voters, here map[uint64]bool, pending []Change) bool {
 		} else {
 			delete(voters, c.Member)
 		}
-		if majority() {
+		if isQuorum() {
 			return true
 		}
 	}

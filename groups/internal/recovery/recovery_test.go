@@ -12,9 +12,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// parse reads members: a letter each, capital for voters, with what is wrong after it.
+// parse parses a list of members. Each member is a letter, in upper case for a voter, followed by flags:
 //
-//	? not reachable   ! dead   ~ connected, and has not said who it is
+//	?  unreachable   !  dead   ~  connected, but has not sent a hello
 func parse(t *testing.T, text string) (v View) {
 	for _, f := range strings.Fields(text) {
 		m := Member{ID: uint64(f[0] | 0x20), Peer: id.PeerID{f[0] | 0x20}, Voter: f[0] < 'a', Reachable: true, Confirmed: true}
@@ -27,7 +27,7 @@ func parse(t *testing.T, text string) (v View) {
 			case '~':
 				m.Confirmed = false
 			default:
-				t.Fatalf("%q in %q", c, text)
+				t.Fatalf("unknown flag %q in %q", c, text)
 			}
 		}
 		v = append(v, m)
@@ -68,18 +68,18 @@ func TestView(t *testing.T) {
 				name += "!"
 			}
 			if (m.Reason == NotReachable) == m.Dead {
-				t.Errorf("%s: %s is missing, because: %s", x.members, name, m.Reason)
+				t.Errorf("%s: %s is missing for the wrong reason: %s", x.members, name, m.Reason)
 			}
 			names = append(names, name)
 		}
 		if got := strings.Join(names, " "); ok != x.majority || got != x.missing || v.QuorumLost() != x.lost || v.Complete() != x.complete {
-			t.Errorf("%s: majority %v, missing %q, lost %v, complete %v; want %v, %q, %v, %v",
+			t.Errorf("%s: quorum %v, missing %q, lost %v, complete %v; want %v, %q, %v, %v",
 				x.members, ok, got, v.QuorumLost(), v.Complete(), x.majority, x.missing, x.lost, x.complete)
 		}
 	}
 }
 
-// reports reads what members say of their logs: a letter, the term of the last entry and its index, as in a2.17.
+// reports parses log reports. Each report is a letter, followed by the term and index of the last entry, as in a2.17.
 func reports(t *testing.T, text string) (out []Survivor) {
 	for _, f := range strings.Fields(text) {
 		s := Survivor{Peer: id.PeerID{f[0]}, Member: uint64(f[0])}
@@ -98,19 +98,19 @@ func TestDecide(t *testing.T) {
 		founder                   string
 		lossless                  bool
 	}{
-		// The longest log continues: its last entry has the highest term, then the highest index.
+		// The most up-to-date log wins: the highest term of the last entry, and then the highest index.
 		{"A B! C!", "", "a1.5", "a", false},
 		{"A B C! D!", "", "a1.9 b2.3", "b", true},
 		{"A B C! D!", "", "a2.9 b2.3", "a", true},
 		{"A B C! D!", "", "b2.3 a2.3", "a", true},
-		// A single voter of two that are left holds all that was acknowledged, since both had to acknowledge it.
+		// Either of two voters holds every acknowledged command, because a commit required both.
 		{"A B?", "", "a1.5", "a", true},
 		{"A B!", "", "a1.5", "a", true},
 		{"A B C? D?", "", "a1.5 b1.5", "a", true},
 		{"A B C? D? E?", "", "a1.5 b1.5", "a", false},
-		// A learner may lack what the voters had acknowledged.
+		// A learner may lack commands that the voters acknowledged.
 		{"a B!", "", "a1.5", "a", false},
-		// Changes that may be committed count, each with those before it.
+		// Any prefix of the pending changes may be committed.
 		{"A B?", "-b", "a1.5", "a", true},
 		{"A B? c?", "+c", "a1.5", "a", false},
 		{"A B c?", "+c", "a1.5 b1.5", "a", true},
@@ -123,18 +123,18 @@ func TestDecide(t *testing.T) {
 		v, from := parse(t, x.members), reports(t, x.reports)
 		p := Decide(v, pending, from, true)
 		if p.Forker != (id.PeerID{x.founder[0]}) || p.Lossless != x.lossless {
-			t.Errorf("%s, pending %q, reports %q: %s continues, lossless %v; want %s, %v",
+			t.Errorf("%s, pending %q, reports %q: %s forks, lossless %v; want %s, %v",
 				x.members, x.pending, x.reports, p.Forker[:1], p.Lossless, x.founder, x.lossless)
 		}
 		if Decide(v, pending, from, false).Lossless {
-			t.Errorf("%s, reports %q: lossless though a member has not reported", x.members, x.reports)
+			t.Errorf("%s, reports %q: lossless although a member has not reported", x.members, x.reports)
 		}
 		if ok, _ := v.HasQuorum(); p.Needed == ok || len(p.Survivors) != len(from) {
-			t.Errorf("%s: needed %v with a majority %v, %d survivors", x.members, p.Needed, ok, len(p.Survivors))
+			t.Errorf("%s: needed %v with quorum %v, %d survivors", x.members, p.Needed, ok, len(p.Survivors))
 		}
 		for _, s := range p.Survivors {
 			if want := strings.ContainsRune(x.members, rune(s.Member&^0x20)); s.Voter != want {
-				t.Errorf("%s: survivor %c votes: %v", x.members, rune(s.Member), s.Voter)
+				t.Errorf("%s: survivor %c has Voter = %v", x.members, rune(s.Member), s.Voter)
 			}
 		}
 	}

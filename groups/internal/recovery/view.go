@@ -1,6 +1,6 @@
-// Package recovery decides about a history that may have lost the majority of its voters: whether it has, whether that
-// is for good, which of the remaining members continues the group, and whether a command that was acknowledged can be
-// missing afterwards. It is pure: the engine says what it sees of the members and what they report of their logs.
+// Package recovery makes the decisions for a history that may have lost its quorum: whether the quorum is lost, whether
+// the loss is permanent, which survivor forks the history, and whether acknowledged commands can be lost. The package
+// does no I/O. The engine passes in its view of the members and their log reports.
 package recovery
 
 import (
@@ -9,35 +9,35 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Member is a member of the history, as one node sees it.
+// Member is the local view of a member of the history.
 type Member struct {
-	ID      uint64 // of this incarnation
+	ID      uint64 // member ID of this incarnation
 	Peer    id.PeerID
 	Voter   bool
-	Durable bool // has a durable log
+	Durable bool // the member has a durable log
 
-	Reachable   bool          // it is the node that looks, or is connected to it and not dead
-	Confirmed   bool          // the same, and it has said itself that it is this member
-	Dead        string        // why it will never act again under its ID; empty while that is not proven
-	LastContact time.Duration // clock of the last contact, zero if there was none
+	Reachable   bool          // the member is the local node, or is connected and not dead
+	Confirmed   bool          // the member is reachable and has confirmed its ID in a hello
+	Dead        string        // the proof that the member will never act under its ID again; empty if there is none
+	LastContact time.Duration // engine time of the last contact; zero if there was no contact
 }
 
-// View is all members of the history.
+// View is the local view of all members of the history.
 type View []Member
 
-// Missing is a voter that is not here.
+// Missing is an unreachable voter.
 type Missing struct {
 	Peer        id.PeerID
 	Reason      string
-	Dead        bool          // it will not come back as the member it was
-	LastContact time.Duration // clock of the last contact, zero if there was none
-	Durable     bool          // it has a durable log
+	Dead        bool          // the voter will never return under its member ID
+	LastContact time.Duration // engine time of the last contact; zero if there was no contact
+	Durable     bool          // the voter has a durable log
 }
 
-// NotReachable is why a voter is missing that may come back.
+// NotReachable is the Reason of a missing voter that may return.
 const NotReachable = "not reachable"
 
-// Majority reports whether more than half of the voters are here, and returns those that are not.
+// HasQuorum reports whether a quorum is reachable, and returns the unreachable voters.
 func (v View) HasQuorum() (ok bool, missing []Missing) {
 	voters := 0
 	for i := range v {
@@ -58,7 +58,7 @@ func (v View) HasQuorum() (ok bool, missing []Missing) {
 	return voters-len(missing) >= quorum(voters), missing
 }
 
-// Able reports whether more than half of the voters are here and known, so that they can elect a leader.
+// CanElect reports whether a quorum is confirmed, so that a leader election can succeed.
 func (v View) CanElect() bool {
 	voters, known := 0, 0
 	for i := range v {
@@ -72,8 +72,8 @@ func (v View) CanElect() bool {
 	return known >= quorum(voters)
 }
 
-// Lost reports whether so many voters are dead that these voters will never have a majority again. Other members may
-// know of later voters, so all must be asked.
+// QuorumLost reports whether too many voters are dead for this configuration to ever regain a quorum. Other members may
+// know a later configuration, so the caller must still ask all of them.
 func (v View) QuorumLost() bool {
 	voters, dead := 0, 0
 	for i := range v {
@@ -87,7 +87,7 @@ func (v View) QuorumLost() bool {
 	return voters-dead < quorum(voters)
 }
 
-// Complete reports whether every member is here and known, except for those that are dead.
+// Complete reports whether every member is either confirmed or dead.
 func (v View) Complete() bool {
 	for i := range v {
 		if !v[i].Confirmed && v[i].Dead == "" {

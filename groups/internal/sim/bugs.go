@@ -9,36 +9,37 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Bugs are put in on purpose, to see that the checks find them: some in the engine, the others around it.
+// Bugs selects deliberate bugs that the checks must detect. The bugs in Core are in the engine, and the others are in
+// the simulated driver, disks and clocks.
 type Bugs struct {
 	Core core.InjectedBugs
 
-	DoubleApply bool // an item is applied twice now and then
-	LoseApply   bool // an item is skipped now and then
-	SwapApply   bool // two neighbours are applied in the wrong order now and then
-	LocalRead   bool // a strong read asks no other member
-	EarlyAck    bool // a call is acknowledged when it is sent now and then
-	AckAppended bool // a call is acknowledged when it is in the leader's log
+	DoubleApply bool // an item is occasionally applied twice
+	LoseApply   bool // an item is occasionally skipped
+	SwapApply   bool // adjacent items are applied in the wrong order
+	LocalRead   bool // a strong read contacts no other member
+	EarlyAck    bool // a call is occasionally acknowledged as soon as it is sent
+	AckAppended bool // a call is acknowledged as soon as the leader has appended it
 
-	VoteTwice    bool // a vote that was given away is given to the next who asks as well
-	AckUnstored  bool // a follower acknowledges entries that it does not have now and then
-	StaleBeats   bool // a member answers read rounds of leaders that it followed before
-	Unanswered   bool // a leader serves reads of direct rounds without an answer
-	StoppedClock bool // leases are measured by a clock that stands still while the machine is suspended
-	WrongClocks  bool // clocks differ by more than members were told
-	TrustClocks  bool // leaders allow for clocks that differ by 10 ms, and these differ by ten times that
-	SameID       bool // a member comes back empty under the id it had
-	SafeTooSoon  bool // a disk says that a write is safe before it is
-	LoseSynced   bool // a disk loses writes that it said were safe
+	VoteTwice         bool // a member grants its vote to a second candidate
+	AckUnstored       bool // a follower occasionally acknowledges entries that it has not stored
+	StaleHeartbeats   bool // a member confirms read rounds of previous leaders
+	UnconfirmedDirect bool // a leader serves the reads of a direct round without a response
+	StoppedClock      bool // the lease clock stops while the host is suspended
+	WrongClocks       bool // clock drift exceeds the configured bound
+	TrustClocks       bool // leaders allow for a clock error of 10 ms, but the real error is ten times as large
+	SameID            bool // a member restarts with an empty log under its previous ID
+	DurableTooEarly   bool // a disk reports a write as durable before it is synced
+	LoseSynced        bool // a disk loses writes that it reported as durable
 
-	SnapshotIndex    bool // snapshots have a user index that is one too low
-	SnapshotSessions bool // snapshots do not know which calls they contain
-	SnapshotVotes    bool // snapshots do not know who votes
-	UncheckedState   bool // state is changed on its way, and no member checks its hash
-	OddSnapshots     bool // one node's snapshots differ from the others'. This is no bug of ours and must do no harm
+	SnapshotIndex      bool // the user index of snapshots is too low by one
+	SnapshotSessions   bool // snapshots omit the session table
+	SnapshotVotes      bool // snapshots omit the voter flags
+	UncheckedState     bool // a snapshot is corrupted in transit, and its hash is not verified
+	DivergentSnapshots bool // one node's snapshots differ from the others; an application bug that must do no harm
 }
 
-// apply is what a buggy applier makes of a run.
+// apply returns the items that a buggy applier would apply.
 func (b *Bugs) apply(n *Node, items []core.Item) []core.Item {
 	if !b.DoubleApply && !b.LoseApply && !b.SwapApply {
 		return items
@@ -62,7 +63,7 @@ func (b *Bugs) apply(n *Node, items []core.Item) []core.Item {
 	return items
 }
 
-// receive is what a buggy member makes of a message before its engine sees it; nil if the engine does not.
+// receive returns the message that a buggy member would pass to its engine, or nil if it would drop the message.
 func (b *Bugs) receive(n, from *Node, m wire.Message) wire.Message {
 	raft, ok := m.(*wire.Raft)
 	if !ok {

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// input and output of an operation as the checker sees them.
+// input and output describe an operation to the linearizability checker.
 type input struct {
 	read bool
 	do   []command
@@ -26,37 +26,37 @@ type output struct {
 	value string
 }
 
-// model is one register.
+// model is the sequential specification of one register.
 var model = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, in, out any) (bool, any) {
 		have, i, o := state.(string), in.(input), out.(output)
-		answer := have
+		result := have
 		for _, c := range i.do {
-			have, answer = c.do(have)
+			have, result = c.do(have)
 		}
-		return !o.known || o.value == answer, have
+		return !o.known || o.value == result, have
 	},
 }
 
-// Linearizable checks a history with porcupine, each register by itself. An operation whose outcome is not known may
-// have happened at any time after it began.
+// Linearizable checks a history with porcupine, one register at a time. An operation with an unknown outcome may have
+// taken effect at any time after its start. limit is the timeout for each register.
 func Linearizable(history []*Op, limit time.Duration) porcupine.CheckResult {
 	registers := make(map[string][]porcupine.Operation)
 	for _, o := range history {
-		x := porcupine.Operation{ClientId: o.Client, Input: input{read: o.Call == ""}, Call: int64(o.Begin), Return: int64(o.End)}
+		x := porcupine.Operation{ClientId: o.Client, Input: input{read: o.Call == ""}, Call: int64(o.Start), Return: int64(o.End)}
 		if o.Call != "" {
 			x.Input = input{do: commands(o.Call)}
 		}
 		switch {
 		case o.OK:
-			x.Output = output{!o.Mute, o.Out}
-		case o.Call == "" || o.Done && !o.Maybe:
-			continue // a read that failed, or what did not happen
+			x.Output = output{!o.NoResult, o.Result}
+		case o.Call == "" || o.Done && !o.Unknown:
+			continue // a failed read, or a call that had no effect
 		default:
 			x.Output, x.Return = output{}, math.MaxInt64
 		}
-		registers[o.Name] = append(registers[o.Name], x)
+		registers[o.Register] = append(registers[o.Register], x)
 	}
 	worst := porcupine.Ok
 	for _, name := range slices.Sorted(maps.Keys(registers)) {
@@ -70,46 +70,47 @@ func Linearizable(history []*Op, limit time.Duration) porcupine.CheckResult {
 	return worst
 }
 
-// observer compares what nodes show with each other while a scenario runs. All of it holds at any time, whatever fails.
-type observer struct {
-	logs    map[core.HistoryID]map[core.Index]Entry // what stands at each index, on whatever replica
-	seen    map[*Node]seenLog
-	leaders map[string]core.MemberID // by history and term
-	in      map[*Node]core.HistoryID // the history that it is part of
-	members map[*Node]map[core.MemberID]bool
-	gone    map[*Node]map[core.MemberID]bool
-	broken  error
-	policies
+// checker verifies invariants across nodes while a scenario runs. The invariants must hold at all times, under any
+// fault.
+type checker struct {
+	logs    map[core.HistoryID]map[core.Index]Entry // the entry at each index, as first applied by any replica
+	seen    map[*Node]seenLog                       // how much of each node's log has been compared
+	leaders map[string]core.MemberID                // by history and term
+	history map[*Node]core.HistoryID                // current history of each node
+	members map[*Node]map[core.MemberID]bool        // members in the latest status of each node
+	removed map[*Node]map[core.MemberID]bool        // members that each node has seen removed
+	err     error                                   // first violation
+	policyChecker
 }
 
 type seenLog struct{ epoch, entries int }
 
-func newObserver() *observer {
-	return &observer{
+func newChecker() *checker {
+	return &checker{
 		logs: make(map[core.HistoryID]map[core.Index]Entry), seen: make(map[*Node]seenLog),
-		leaders: make(map[string]core.MemberID), policies: newPolicies(),
-		in:      make(map[*Node]core.HistoryID),
-		members: make(map[*Node]map[core.MemberID]bool), gone: make(map[*Node]map[core.MemberID]bool),
+		leaders: make(map[string]core.MemberID), policyChecker: newPolicyChecker(),
+		history: make(map[*Node]core.HistoryID),
+		members: make(map[*Node]map[core.MemberID]bool), removed: make(map[*Node]map[core.MemberID]bool),
 	}
 }
 
-func (b *observer) fail(format string, args ...any) {
-	if b.broken == nil {
-		b.broken = fmt.Errorf(format, args...)
+func (b *checker) fail(format string, args ...any) {
+	if b.err == nil {
+		b.err = fmt.Errorf(format, args...)
 	}
 }
 
-// notice looks at what a node shows: there is one leader in a term, and members that were taken out stay out.
-func (b *observer) notice(n *Node) {
+// checkStatus checks a node's new status: each term has at most one leader, and removed members never return.
+func (b *checker) checkStatus(n *Node) {
 	if n.Fatal != nil {
-		b.fail("%v gave up: %w", n, n.Fatal)
+		b.fail("%v failed: %w", n, n.Fatal)
 		return
 	}
 	st := n.Status
 	if st == nil {
 		return
 	}
-	if err := b.look(n); err != nil {
+	if err := b.checkPolicy(n); err != nil {
 		b.fail("%w", err)
 	}
 	if st.Role == core.RoleLeader {
@@ -117,36 +118,37 @@ func (b *observer) notice(n *Node) {
 		if have, ok := b.leaders[key]; ok && have != st.Member {
 			b.fail("two leaders in term %d: members %x and %x", st.Term, have, st.Member)
 		}
-		if o := n.rival(); o != nil && b.leaders[key] == 0 {
-			b.fail("%v leads in term %d while %v has a lease", n, st.Term, o)
+		if o := n.otherLeaseHolder(); o != nil && b.leaders[key] == 0 {
+			b.fail("%v leads in term %d while %v holds a lease", n, st.Term, o)
 		}
 		b.leaders[key] = st.Member
 	}
-	if b.in[n] != st.HistoryID {
-		b.in[n] = st.HistoryID // in which one that never began in the other may be a member under the same id
-		delete(b.gone, n)
+	if b.history[n] != st.HistoryID {
+		b.history[n] = st.HistoryID // a member ID that was removed in one history may be valid in another
+		delete(b.removed, n)
 		delete(b.members, n)
 	}
 	now := make(map[core.MemberID]bool)
 	for _, m := range st.Members {
 		now[m.ID] = true
-		if b.gone[n][m.ID] {
-			b.fail("%v sees member %x again, which had been taken out", n, m.ID)
+		if b.removed[n][m.ID] {
+			b.fail("%v lists the removed member %x again", n, m.ID)
 		}
 	}
 	for id := range b.members[n] {
 		if !now[id] {
-			if b.gone[n] == nil {
-				b.gone[n] = make(map[core.MemberID]bool)
+			if b.removed[n] == nil {
+				b.removed[n] = make(map[core.MemberID]bool)
 			}
-			b.gone[n][id] = true
+			b.removed[n][id] = true
 		}
 	}
 	b.members[n] = now
 }
 
-// compare looks at what the nodes have applied since the last time: the same at each index, without a gap.
-func (b *observer) compare(nodes []*Node) {
+// compareLogs checks the entries applied since the previous call: all nodes apply the same entry at each index, without
+// gaps, and time never goes backward.
+func (b *checker) compareLogs(nodes []*Node) {
 	for _, n := range nodes {
 		at := b.seen[n]
 		if at.epoch != n.epoch {
@@ -168,7 +170,7 @@ func (b *observer) compare(nodes []*Node) {
 		}
 		for _, e := range n.Log[at.entries:] {
 			if e.Index != next {
-				b.fail("%v applied index %d where %d was due", n, e.Index, next)
+				b.fail("%v applied index %d, want %d", n, e.Index, next)
 				return
 			}
 			next += core.Index(len(commands(e.Cmd)))
@@ -187,11 +189,11 @@ func (b *observer) compare(nodes []*Node) {
 	}
 }
 
-// sameMembers compares who the nodes take for members, and for voters, at the end.
+// sameMembers checks that all nodes agree on the members and voters.
 func sameMembers(nodes []*Node) error {
 	for _, n := range nodes[1:] {
 		if len(n.Status.Members) != len(nodes[0].Status.Members) {
-			return fmt.Errorf("%v has %d members, and %v has %d", n, len(n.Status.Members), nodes[0], len(nodes[0].Status.Members))
+			return fmt.Errorf("%v has %d members, but %v has %d", n, len(n.Status.Members), nodes[0], len(nodes[0].Status.Members))
 		}
 		for i, m := range n.Status.Members {
 			if o := nodes[0].Status.Members[i]; o.ID != m.ID || o.Voter != m.Voter {
@@ -202,13 +204,13 @@ func sameMembers(nodes []*Node) error {
 	return nil
 }
 
-// outcomes compares what callers were told with the log at the end, when all is quiet: every call that was acknowledged
-// is in it once, what was refused is not in it, and the calls of a node are in the order in which they were made.
-func outcomes(history []*Op, nodes []*Node) error {
+// checkOutcomes compares the results that callers received with the final log. Every acknowledged call is in the log
+// once, no rejected call is in the log, and the calls of each node are in submission order.
+func checkOutcomes(history []*Op, nodes []*Node) error {
 	log := nodes[0].Log
 	for _, n := range nodes {
 		if len(n.Log) != len(log) || !maps.Equal(n.State, nodes[0].State) {
-			return fmt.Errorf("%v ends with %d items and %v, %v with %d and %v", n, len(n.Log), n.State, nodes[0], len(log), nodes[0].State)
+			return fmt.Errorf("%v has %d items and state %v, but %v has %d and %v", n, len(n.Log), n.State, nodes[0], len(log), nodes[0].State)
 		}
 	}
 	at := make(map[int]Entry)
@@ -217,7 +219,7 @@ func outcomes(history []*Op, nodes []*Node) error {
 		number, _, _ := strings.Cut(e.Cmd, ":")
 		op, err := strconv.Atoi(number)
 		if err != nil {
-			return fmt.Errorf("item %q in the log", e.Cmd)
+			return fmt.Errorf("malformed item %q in the log", e.Cmd)
 		}
 		if have, twice := at[op]; twice {
 			return fmt.Errorf("call %d is in the log twice, at %d and at %d", op, have.Index, e.Index)
@@ -237,12 +239,12 @@ func outcomes(history []*Op, nodes []*Node) error {
 			return fmt.Errorf("%v was acknowledged at index %d and is not in the log", o, o.Index)
 		case o.OK && o.Index != 0 && e.Index != o.Index:
 			return fmt.Errorf("%v was acknowledged at index %d and is at %d", o, o.Index, e.Index)
-		case o.Done && !o.OK && !o.Maybe && is:
-			return fmt.Errorf("%v was refused and is in the log at %d", o, e.Index)
+		case o.Done && !o.OK && !o.Unknown && is:
+			return fmt.Errorf("%v was rejected but is in the log at %d", o, e.Index)
 		case o.Acked && is && e.Term == o.Term && e.Index != o.Index:
 			return fmt.Errorf("%v was appended at index %d in term %d and is at %d", o, o.Index, o.Term, e.Index)
 		case o.Acked && !is && o.Node.Alive && o.Node.epoch == 0 && !o.Node.Left:
-			return fmt.Errorf("%v was appended, its node lives on, and it is not in the log", o)
+			return fmt.Errorf("%v was appended and its node is alive, but it is not in the log", o)
 		}
 	}
 	latest := make(map[*Node]int)

@@ -11,31 +11,32 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// installations is two histories of two members each: nodes 0 and 1 with two commands, and nodes 2 and 3 with one.
-type installations struct {
-	*stage
+// twoHistories is a fixture with two histories of two members each. Nodes 0 and 1 have two commands, and nodes 2 and 3
+// have one.
+type twoHistories struct {
+	*fixture
 	first, second core.HistoryID
 }
 
-// newInstallations bootstraps the histories apart and then connects them. onDisk and released are by history; released
-// members behave like those of v0.3.
-func newInstallations(t *testing.T, expect int, onDisk, released [2]bool) *installations {
+// newTwoHistories bootstraps the histories separately and then connects them. onDisk and released have an element for
+// each history. The members of a released history behave like v0.3.
+func newTwoHistories(t *testing.T, expect int, onDisk, released [2]bool) *twoHistories {
 	cryptotest.SetGlobalRandom(t, 1)
-	s := emptyStage(t, 1)
+	s := emptyFixture(t, 1)
 	s.Program = "1"
 	s.Tune = func(c *core.Config) {
 		if i := int(c.Self[0]) - 1; i < 4 {
 			c.Bugs.MergeAll = released[i/2]
 		}
 	}
-	s.isolate(func(i int) int { return i / 2 }, 4)
+	s.partition(func(i int) int { return i / 2 }, 4)
 	for i := range 4 {
 		if onDisk[i/2] {
 			s.Disks[i] = s.newDisk()
 		}
 		s.Start(i, core.Normal, expect)
 	}
-	x := &installations{stage: s}
+	x := &twoHistories{fixture: s}
 	x.online()
 	for _, i := range []int{0, 1, 2} {
 		s.add(s.nodes[i], time.Second)
@@ -45,7 +46,7 @@ func newInstallations(t *testing.T, expect int, onDisk, released [2]bool) *insta
 	return x
 }
 
-func (x *installations) online() {
+func (x *twoHistories) online() {
 	x.t.Helper()
 	x.within(30*time.Second, "two histories online", func() bool {
 		for _, n := range x.nodes {
@@ -57,8 +58,8 @@ func (x *installations) online() {
 	})
 }
 
-// stayApart checks that the histories keep their own commands and that neither is frozen for long.
-func (x *installations) stayApart() {
+// stayApart checks that the histories keep their own commands and that neither stays frozen.
+func (x *twoHistories) stayApart() {
 	x.t.Helper()
 	x.Run(2 * time.Second)
 	x.Until(20*time.Second, func() bool {
@@ -72,41 +73,41 @@ func (x *installations) stayApart() {
 	})
 }
 
-func (x *installations) reportsConflict(n *Node, with core.HistoryID) {
+func (x *twoHistories) reportsConflict(n *Node, with core.HistoryID) {
 	x.t.Helper()
 	if s := n.Status; len(s.Conflicts) != 1 || s.Conflicts[0].HistoryID != with || !strings.HasPrefix(s.Note, "history conflict") {
 		x.t.Fatalf("%v has the conflicts %v and the note %q", n, s.Conflicts, s.Note)
 	}
 }
 
-// order asks a member to merge with another history and waits for the answer.
-func (x *installations) order(n *Node, other core.HistoryID) (answer core.Response) {
+// orderMerge asks a member to merge with another history and waits for the response.
+func (x *twoHistories) orderMerge(n *Node, other core.HistoryID) (result core.Response) {
 	x.t.Helper()
-	q := &core.Request{Kind: core.RequestMerge, History: other, Host: func(a core.Response) { answer = a }}
+	q := &core.Request{Kind: core.RequestMerge, History: other, Host: func(a core.Response) { result = a }}
 	n.do(func() { n.eng.HandleRequest(n.clock(), q) })
-	x.within(30*time.Second, "answer", func() bool { return answer.Request != nil })
-	return answer
+	x.within(30*time.Second, "a response", func() bool { return result.Request != nil })
+	return result
 }
 
-func (x *installations) merged() {
+func (x *twoHistories) merged() {
 	x.t.Helper()
-	x.within(30*time.Second, "one history", x.Whole)
+	x.within(30*time.Second, "one history", x.Converged)
 	if sum := x.read(x.nodes[3]); sum != "3" || len(x.nodes[0].Status.Conflicts) > 0 {
 		x.t.Fatalf("the sum is %s, and the conflicts are %v", sum, x.nodes[0].Status.Conflicts)
 	}
 }
 
-// follower returns the member of the first or second history that does not lead.
-func (x *installations) follower(history int) *Node {
+// follower returns the follower of history 0 or 1.
+func (x *twoHistories) follower(history int) *Node {
 	if n := x.nodes[2*history]; n.Status.Role != core.RoleLeader {
 		return n
 	}
 	return x.nodes[2*history+1]
 }
 
-// Histories on disk that were bootstrapped separately stay apart, also after a restart and if one of them runs v0.3,
-// until any one member orders a merge.
-func TestConflict(t *testing.T) {
+// Durable histories that were bootstrapped separately do not merge until a member orders a merge. This also holds after
+// a restart, and if one history runs v0.3.
+func TestConflictingHistoriesMergeOnlyByOrder(t *testing.T) {
 	for name, c := range map[string]struct {
 		released [2]bool
 		orders   int // history whose follower orders the merge
@@ -117,7 +118,7 @@ func TestConflict(t *testing.T) {
 		"the loser runs v0.3":   {released: [2]bool{false, true}, orders: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newInstallations(t, 2, [2]bool{true, true}, c.released)
+			x := newTwoHistories(t, 2, [2]bool{true, true}, c.released)
 			x.stayApart()
 			for i, n := range x.nodes {
 				x.Crash(n, false)
@@ -127,34 +128,35 @@ func TestConflict(t *testing.T) {
 			x.stayApart()
 			n, other := x.follower(c.orders), []core.HistoryID{x.second, x.first}[c.orders]
 			x.reportsConflict(n, other)
-			if answer := x.order(n, other); answer.Failure != "" {
-				t.Fatalf("the order ended with %+v", answer)
+			if result := x.orderMerge(n, other); result.Failure != "" {
+				t.Fatalf("merge order returned %+v", result)
 			}
 			x.merged()
 		})
 	}
 }
 
-// The two sides of a conflict do not end up in one history by merging into a third one that is longer than both.
+// Two conflicting histories do not merge indirectly through a third history that is longer than both.
 func TestNoMergeThroughThirdHistory(t *testing.T) {
-	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
-	x.isolate(func(i int) int { return i / 4 }, 5)
+	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
+	x.partition(func(i int) int { return i / 4 }, 5)
 	x.Tune = func(c *core.Config) { c.FoundAlone = true }
 	third := x.Start(4, core.Normal, 1)
 	for range 3 {
 		x.add(third, 30*time.Second)
 	}
 	for i := range 4 { // unlike Heal, this keeps the bonds between the two sides
-		delete(x.cut, [2]int{i, 4})
-		delete(x.cut, [2]int{4, i})
+		delete(x.blocked, [2]int{i, 4})
+		delete(x.blocked, [2]int{4, i})
 	}
 	x.within(10*time.Second, "bonds", func() bool { return len(third.bonds) == 4 })
 	x.stayApart()
 }
 
-// Each side of a conflict upgrades its type of commands by itself. An order fails while the other side cannot read them.
+// Each side of a conflict upgrades its command type independently. A merge order fails while the other side cannot
+// decode the commands.
 func TestUpgradeDuringConflict(t *testing.T) {
-	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
+	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
 	x.Program = "2"
 	for i, n := range x.nodes[:2] {
 		x.Crash(n, false)
@@ -165,64 +167,64 @@ func TestUpgradeDuringConflict(t *testing.T) {
 	n := x.nodes[0]
 	x.add(n, 10*time.Second)
 	if got := n.Status.Policy.Types.Last(); got != "2" {
-		t.Errorf("the type in force is %q", got)
+		t.Errorf("the current type is %q", got)
 	}
-	if answer := x.order(n, x.second); !strings.Contains(answer.Failure, "same version") {
-		t.Errorf("the order ended with %+v", answer)
+	if result := x.orderMerge(n, x.second); !strings.Contains(result.Failure, "same version") {
+		t.Errorf("merge order returned %+v", result)
 	}
 }
 
-// An order fails while the other leader is unreachable, and has no effect later.
+// A merge order fails while the other leader is unreachable, and has no effect later.
 func TestMergeOrderNeedsBothLeaders(t *testing.T) {
-	x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
+	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
 	x.Run(time.Second)
-	x.isolate(func(i int) int { return i / 2 }, 4)
-	if answer := x.order(x.nodes[0], x.second); answer.Outcome != core.FailedOffline {
-		t.Errorf("the order ended with %+v", answer)
+	x.partition(func(i int) int { return i / 2 }, 4)
+	if result := x.orderMerge(x.nodes[0], x.second); result.Outcome != core.FailedOffline {
+		t.Errorf("merge order returned %+v", result)
 	}
 	x.Heal()
 	x.stayApart()
 }
 
-// Histories still merge by themselves if one is in memory, or if they do not expect several members.
+// Histories merge automatically if one of them is volatile, or if they expect only one member.
 func TestNoConflict(t *testing.T) {
-	t.Run("one in memory", func(t *testing.T) { newInstallations(t, 2, [2]bool{true, false}, [2]bool{}).merged() })
+	t.Run("one in memory", func(t *testing.T) { newTwoHistories(t, 2, [2]bool{true, false}, [2]bool{}).merged() })
 	t.Run("one member expected", func(t *testing.T) {
-		s := emptyStage(t, 1)
-		s.isolate(func(i int) int { return i }, 2)
+		s := emptyFixture(t, 1)
+		s.partition(func(i int) int { return i }, 2)
 		for i := range 2 {
 			s.Disks[i] = s.newDisk()
 			s.Tune = func(c *core.Config) { c.FoundAlone = true }
 			s.add(s.Start(i, core.Normal, 1), 30*time.Second)
 		}
 		s.Heal()
-		s.within(30*time.Second, "one history", s.Whole)
+		s.within(30*time.Second, "one history", s.Converged)
 	})
 }
 
-// A fork of a protected history has a common ancestor with it, so the two merge.
+// A fork of a protected history shares an ancestor with that history, so the two merge.
 func TestForkIsNoConflict(t *testing.T) {
-	s := emptyStage(t, 1)
+	s := emptyFixture(t, 1)
 	s.Tune = func(c *core.Config) { c.AvailabilityFirst = 3 * time.Second }
 	for i := range 3 {
 		s.Disks[i] = s.newDisk()
 		s.Start(i, core.Normal, 3)
 	}
-	s.within(30*time.Second, "a group", func() bool { return s.Whole() && s.nodes[0].Status.Voters == 3 })
-	s.isolate(func(i int) int { return min(i, 1) }, 3)
+	s.within(30*time.Second, "a group", func() bool { return s.Converged() && s.nodes[0].Status.Voters == 3 })
+	s.partition(func(i int) int { return min(i, 1) }, 3)
 	s.within(time.Minute, "a fork", func() bool {
 		return s.nodes[0].Status.Online && s.nodes[0].Status.HistoryID != s.nodes[1].Status.HistoryID
 	})
 	s.Heal()
-	s.within(time.Minute, "one history", s.Whole)
+	s.within(time.Minute, "one history", s.Converged)
 }
 
-// A new member that sees both histories joins the one of its bootstrap peers, and none if it has no such peers.
+// A new member that sees both histories joins the history of its bootstrap peers. Without such peers, it joins neither.
 func TestJoinDuringConflict(t *testing.T) {
 	for _, configured := range [][]id.PeerID{nil, {{3}}} {
-		x := newInstallations(t, 2, [2]bool{true, true}, [2]bool{})
+		x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
 		x.Tune = func(c *core.Config) { c.BootstrapPeers = func() []id.PeerID { return configured } }
-		x.Filter = func(_, _ *Node, m wire.Message) bool { // until it has heard of both
+		x.Filter = func(_, _ *Node, m wire.Message) bool { // block joins until the member knows both histories
 			_, joins := m.(*wire.Join)
 			return !joins
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// describe prints a message for the trace.
+// describe formats a message for the trace.
 type describe struct{ m wire.Message }
 
 func (d describe) String() string {

@@ -11,36 +11,36 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// disk is what a machine's log is kept on: it survives the machine's crashes, but for what was not synced. It syncs
-// after a while, like a disk under load, everything that was submitted until then.
+// disk is a simulated disk that holds a node's log. Synced writes survive a crash. A sync takes a random time, as on a
+// busy disk, and covers all writes that were submitted before it started.
 type disk struct {
-	w         *World
-	ops       []func(logstore.Log) // everything since the beginning, in order
-	synced    int                  // of ops
-	open      *diskLog
-	wait      time.Duration        // longest time of a sync
-	hung      time.Duration        // no sync ends before
-	snapshots map[uint64]*snapshot // by name
-	names     uint64               // of snapshots that were taken here
+	w              *World
+	ops            []func(logstore.Log) // all writes so far, in order
+	synced         int                  // number of ops that are synced
+	open           *diskLog
+	maxSyncTime    time.Duration        // maximum duration of a sync
+	hungUntil      time.Duration        // no sync completes before this time
+	snapshots      map[uint64]*snapshot // by name
+	localSnapshots uint64               // number of snapshots taken on this disk
 }
 
 // newDisk returns an empty disk.
 func (w *World) newDisk() *disk {
-	return &disk{w: w, snapshots: make(map[uint64]*snapshot), wait: time.Duration(1+w.Rng.IntN(40)) * time.Millisecond}
+	return &disk{w: w, snapshots: make(map[uint64]*snapshot), maxSyncTime: time.Duration(1+w.Rng.IntN(40)) * time.Millisecond}
 }
 
-// diskLog is the log of one life: what it was when it began and everything since, in memory.
+// diskLog is the log of one incarnation: the contents of the disk at startup and all later writes.
 type diskLog struct {
-	logstore.Log // in memory
+	logstore.Log // in-memory copy that serves reads
 	disk         *disk
 	node         *Node
 	state        *raftpb.HardState
 	seq          uint64
-	due          uint64 // seq to report with the next sync
+	due          uint64 // sequence number that the next sync will confirm
 	syncing      bool
 }
 
-// start returns the log for a new life of the machine.
+// start opens the log for a new incarnation.
 func (d *disk) start(n *Node) *diskLog {
 	mem, err := logstore.Memory().Open(GroupID, nil)
 	if err != nil {
@@ -55,7 +55,7 @@ func (d *disk) start(n *Node) *diskLog {
 	return l
 }
 
-// crash loses what was not synced, or, since a disk writes when it likes, some of it.
+// crash discards a random suffix of the unsynced writes.
 func (d *disk) crash() {
 	kept := d.synced
 	if lost := len(d.ops) - d.synced; lost > 0 {
@@ -68,15 +68,15 @@ func (d *disk) crash() {
 	d.ops, d.synced, d.open = d.ops[:kept:kept], kept, nil
 }
 
-func (l *diskLog) Images() logstore.Images { return lasting{l.Log.Images()} }
+func (l *diskLog) Images() logstore.Images { return durableImages{l.Log.Images()} }
 
-// lasting says that snapshots outlive the process. The simulation keeps them by itself.
-type lasting struct{ logstore.Images }
+// durableImages reports that snapshots survive the process. The simulator stores them itself.
+type durableImages struct{ logstore.Images }
 
-func (lasting) Lasting() bool { return true }
+func (durableImages) Lasting() bool { return true }
 
-// saved returns the snapshots of earlier lives, and makes them ones of this life.
-func (n *Node) saved() (out []core.SavedSnapshot) {
+// loadSnapshots returns the snapshots of earlier incarnations and registers them with n.
+func (n *Node) loadSnapshots() (out []core.SavedSnapshot) {
 	for _, index := range slices.Sorted(maps.Keys(n.disk.snapshots)) {
 		s := n.disk.snapshots[index]
 		state, err := core.DecodeState(s.engine)
@@ -85,29 +85,30 @@ func (n *Node) saved() (out []core.SavedSnapshot) {
 		}
 		marker := uint64(len(out) + 1)
 		n.snapshots[marker] = s
-		n.at[marker] = index
+		n.diskNames[marker] = index
 		out = append(out, core.SavedSnapshot{Marker: marker, State: state, Root: s.root})
 	}
 	return out
 }
 
-// keep stores a snapshot on the disk, if there is one, under a name of its own.
-func (n *Node) keep(marker uint64, s *snapshot) {
+// saveSnapshot stores a snapshot under a new name if the node has a disk.
+func (n *Node) saveSnapshot(marker uint64, s *snapshot) {
 	if n.disk != nil {
-		n.disk.names++
-		n.disk.snapshots[ownNames+n.disk.names] = s
-		n.at[marker] = ownNames + n.disk.names
+		n.disk.localSnapshots++
+		n.disk.snapshots[localNameBase+n.disk.localSnapshots] = s
+		n.diskNames[marker] = localNameBase + n.disk.localSnapshots
 	}
 }
 
-// ownNames is above all raft indices, which are the names of what was fetched.
-const ownNames = 1 << 32
+// localNameBase is the offset for the names of local snapshots. It exceeds all raft indexes, which name fetched
+// snapshots.
+const localNameBase = 1 << 32
 
-// forget removes the snapshot of a marker from the disk.
-func (n *Node) forget(marker uint64) {
-	if index, ok := n.at[marker]; ok && n.disk != nil {
+// deleteSnapshot removes the snapshot of a marker from the disk.
+func (n *Node) deleteSnapshot(marker uint64) {
+	if index, ok := n.diskNames[marker]; ok && n.disk != nil {
 		delete(n.disk.snapshots, index)
-		delete(n.at, marker)
+		delete(n.diskNames, marker)
 	}
 }
 
@@ -128,7 +129,7 @@ func (l *diskLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 		lazy = lazy && b.State.GetTerm() == l.state.GetTerm() && b.State.GetVote() == l.state.GetVote()
 		l.state = b.State
 	}
-	if lazy || d.w.Bugs.SafeTooSoon {
+	if lazy || d.w.Bugs.DurableTooEarly {
 		return l.seq, true, nil
 	}
 	l.due = l.seq
@@ -136,7 +137,7 @@ func (l *diskLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	return l.seq, false, nil
 }
 
-// sync begins to sync, unless that is under way; then another sync follows.
+// sync starts a sync. If a sync is in progress, the next sync starts when it completes.
 func (l *diskLog) sync() {
 	if l.syncing {
 		return
@@ -144,13 +145,13 @@ func (l *diskLog) sync() {
 	l.syncing = true
 	d := l.disk
 	n, seq := len(d.ops), l.due
-	var end func()
-	end = func() {
+	var complete func()
+	complete = func() {
 		if d.open != l || !l.node.Alive {
-			return // the machine has crashed
+			return // the node has crashed
 		}
-		if d.hung > d.w.now {
-			d.w.After(d.hung-d.w.now, end)
+		if d.hungUntil > d.w.now {
+			d.w.After(d.hungUntil-d.w.now, complete)
 			return
 		}
 		l.syncing = false
@@ -160,19 +161,21 @@ func (l *diskLog) sync() {
 			l.sync()
 		}
 	}
-	d.w.After(time.Millisecond+time.Duration(d.w.Rng.Int64N(int64(d.wait))), end)
+	d.w.After(time.Millisecond+time.Duration(d.w.Rng.Int64N(int64(d.maxSyncTime))), complete)
 }
 
-// Hang has the disk of a machine take writes and confirm none for a while.
-func (w *World) Hang(index int, d time.Duration) {
+// HangDisk makes a node's disk accept writes but confirm none for d.
+func (w *World) HangDisk(index int, d time.Duration) {
 	w.tracef("disk of n%d hangs for %v", index, d)
-	w.Disks[index].hung = w.now + d
+	w.Disks[index].hungUntil = w.now + d
 }
 
-// hungLately reports whether the disk hangs or has done so a short while ago.
-func (d *disk) hungLately(within time.Duration) bool { return d.hung > 0 && d.w.now-d.hung < within }
+// hungRecently reports whether the disk hangs, or hung within the given time.
+func (d *disk) hungRecently(within time.Duration) bool {
+	return d.hungUntil > 0 && d.w.now-d.hungUntil < within
+}
 
-// Disks says which machines of a scenario have one.
+// Disks selects which nodes of a scenario have a disk.
 type Disks uint8
 
 const (
@@ -181,22 +184,23 @@ const (
 	AllDisks
 )
 
-// equip gives a machine a disk, if it is to have one.
-func (s *Scenario) equip(index int) {
+// assignDisk gives a node a disk if s.Disks calls for it.
+func (s *Scenario) assignDisk(index int) {
 	w := s.World
 	if s.Disks == AllDisks || s.Disks == SomeDisks && w.Rng.IntN(2) == 0 {
 		w.Disks[index] = w.newDisk()
 	}
 }
 
-// wipe gives the machine an empty disk for its next life.
+// wipe gives the node an empty disk for its next incarnation.
 func (n *Node) wipe() {
 	n.disk = nil
 	n.w.Disks[n.Index] = n.w.newDisk()
 }
 
-// crashWithDisk crashes a machine that has a disk, which needs no other member to be spared; or all machines at once,
-// if all have one. Now and then the disk is lost as well, which is like any loss of memory.
+// crashWithDisk crashes a durable node, which is safe regardless of the other members. If all nodes are durable, it
+// sometimes crashes all of them at once. Occasionally the disk is lost too, under the same condition as the crash of a
+// volatile node.
 func (s *Scenario) crashWithDisk(x *Node) {
 	w := s.World
 	victims := []*Node{x}
@@ -214,12 +218,12 @@ func (s *Scenario) crashWithDisk(x *Node) {
 		}
 		s.Stats.Crashes++
 		w.Crash(n, w.Rng.IntN(3) == 0)
-		w.After(time.Duration(50+w.Rng.IntN(20000))*time.Millisecond, func() { s.replace(n) })
+		w.After(time.Duration(50+w.Rng.IntN(20000))*time.Millisecond, func() { s.restart(n) })
 	}
 }
 
-// close ends a life in order: the member stays one, and comes back.
-func (s *Scenario) close(n *Node) {
+// shutDown shuts a node down gracefully and restarts it later. The node remains a member.
+func (s *Scenario) shutDown(n *Node) {
 	w := s.World
 	s.Stats.Closes++
 	w.tracef("%v closes", n)
@@ -233,7 +237,7 @@ func (s *Scenario) close(n *Node) {
 		default:
 			n.disk.synced = len(n.disk.ops)
 			w.Crash(n, false)
-			w.After(time.Duration(50+w.Rng.IntN(3000))*time.Millisecond, func() { s.replace(n) })
+			w.After(time.Duration(50+w.Rng.IntN(3000))*time.Millisecond, func() { s.restart(n) })
 		}
 	}
 	wait()

@@ -7,19 +7,19 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// faultLater plans the next fault.
-func (s *Scenario) faultLater() {
+// scheduleFault schedules the next fault.
+func (s *Scenario) scheduleFault() {
 	w := s.World
 	w.After(time.Duration(200+w.Rng.IntN(4000))*time.Millisecond, func() {
 		if s.stopped {
 			return
 		}
 		s.fault()
-		s.faultLater()
+		s.scheduleFault()
 	})
 }
 
-// victim draws a node, the leader more often than others.
+// victim picks a random node, with a bias toward the leader.
 func (s *Scenario) victim() *Node {
 	w := s.World
 	n := w.nodes[w.Rng.IntN(len(w.nodes))]
@@ -39,27 +39,27 @@ func (s *Scenario) fault() {
 	x := s.victim()
 	a, b := x.Index, w.Rng.IntN(len(w.nodes))
 	switch w.Rng.IntN(19) {
-	case 0, 1: // one against the rest
+	case 0, 1: // isolate one node
 		s.isolate(x)
 		if w.LeaseError > 0 && w.Rng.IntN(3) > 0 {
-			s.hangUp(x)
+			s.closeBonds(x)
 		}
-	case 2: // two halves
+	case 2: // partition into two sides
 		for i := range w.nodes {
 			for j := range w.nodes {
 				if i != j && (i <= a) != (j <= a) {
-					w.Cut(i, j)
+					w.Block(i, j)
 				}
 			}
 		}
-	case 3: // one pair
+	case 3: // block one link
 		if a != b {
-			w.Cut(a, b)
-			w.Cut(b, a)
+			w.Block(a, b)
+			w.Block(b, a)
 		}
-	case 4: // one direction
+	case 4: // block one direction of a link
 		if a != b {
-			w.Cut(a, b)
+			w.Block(a, b)
 		}
 	case 5:
 		if a != b {
@@ -71,15 +71,15 @@ func (s *Scenario) fault() {
 		} else if s.mayCrash(x) {
 			s.Stats.Crashes++
 			w.Crash(x, w.Rng.IntN(3) == 0)
-			w.After(time.Duration(500+w.Rng.IntN(20000))*time.Millisecond, func() { s.replace(x) })
+			w.After(time.Duration(500+w.Rng.IntN(20000))*time.Millisecond, func() { s.restart(x) })
 		}
 	case 8:
 		if x.disk != nil && w.Rng.IntN(2) == 0 {
 			s.Stats.Hangs++
-			w.Hang(x.Index, time.Duration(w.Rng.IntN(15000))*time.Millisecond)
+			w.HangDisk(x.Index, time.Duration(w.Rng.IntN(15000))*time.Millisecond)
 			return
 		}
-		x.Slow = time.Duration(w.Rng.IntN(300)) * time.Millisecond
+		x.ApplyDelay = time.Duration(w.Rng.IntN(300)) * time.Millisecond
 	case 9:
 		s.drift(x)
 	case 10:
@@ -96,94 +96,94 @@ func (s *Scenario) fault() {
 		}
 	case 12:
 		if x.Alive && !x.Left && x.disk != nil && w.Rng.IntN(2) == 0 {
-			s.close(x)
+			s.shutDown(x)
 		} else if x.Alive && !x.Left {
 			s.Stats.Leaves++
 			w.tracef("%v leaves", x)
-			x.leaves = true
+			x.leaving = true
 			x.do(func() { x.eng.Leave(x.clock()) })
-			s.retire(x)
+			s.stopAfterLeave(x)
 		}
 	case 13:
-		if len(w.nodes) < s.most {
+		if len(w.nodes) < s.maxNodes {
 			s.Stats.Joins++
-			s.equip(len(w.nodes))
+			s.assignDisk(len(w.nodes))
 			w.Start(len(w.nodes), core.Normal, joinOnly)
 		}
 	case 14:
-		s.ambush = true
+		s.isolateAfterAck = true
 	default:
 		w.Heal()
 	}
 }
 
-// isolate cuts a node off from all others.
+// isolate blocks all links of a node.
 func (s *Scenario) isolate(n *Node) {
 	for i := range s.World.nodes {
 		if i != n.Index {
-			s.World.Cut(n.Index, i)
-			s.World.Cut(i, n.Index)
+			s.World.Block(n.Index, i)
+			s.World.Block(i, n.Index)
 		}
 	}
 }
 
-// ended is told of operations. In an ambush the leader is cut off at the worst moment: it has just told a caller that
-// something is done, and no other node knows.
-func (s *Scenario) ended(o *Op) {
-	if s.ambush && !s.stopped && o.OK && o.Call != "" && o.Node.Status.Role == core.RoleLeader {
-		s.ambush = false
+// onOpDone isolates the leader at the worst moment if that fault is armed: right after it has acknowledged a call,
+// before any other node knows of the commit.
+func (s *Scenario) onOpDone(o *Op) {
+	if s.isolateAfterAck && !s.stopped && o.OK && o.Call != "" && o.Node.Status.Role == core.RoleLeader {
+		s.isolateAfterAck = false
 		s.World.tracef("ambush")
 		s.isolate(o.Node)
 		if s.World.LeaseError > 0 {
-			s.hangUp(o.Node)
+			s.closeBonds(o.Node)
 		}
 	}
 }
 
-// replace starts a node again that is down, unless that has happened.
-func (s *Scenario) replace(n *Node) {
+// restart restarts a crashed node, unless it has already been restarted.
+func (s *Scenario) restart(n *Node) {
 	if w := s.World; w.nodes[n.Index] == n && !n.Alive {
 		w.Start(n.Index, core.Normal, joinOnly)
 	}
 }
 
-// joinOnly is an expectation that is never met. A node that comes later never founds: cut off from the others it would
-// begin a second history, as it should, and this scenario is about one.
+// joinOnly is a number of expected members that is never reached, so the node never bootstraps. An isolated new node
+// would otherwise correctly start a second history, and a Scenario tests only one.
 const joinOnly = 100
 
-// retire stops a node that leaves once it may go: the group has taken it out, or can spare it.
-func (s *Scenario) retire(n *Node) {
+// stopAfterLeave stops a leaving node once the group has removed it or can tolerate its loss.
+func (s *Scenario) stopAfterLeave(n *Node) {
 	w := s.World
 	w.After(200*time.Millisecond, func() {
 		if !n.Alive {
 			return
 		}
-		if !n.Left || !s.released(n) && !s.mayCrash(n) && !s.copied(n) {
-			s.retire(n)
+		if !n.Left || !s.isRemoved(n) && !s.mayCrash(n) && !s.isReplicated(n) {
+			s.stopAfterLeave(n)
 			return
 		}
 		if n.disk != nil {
-			n.wipe() // it forgets the log of a group that it has left
+			n.wipe() // a node deletes the log of a group that it has left
 		}
 		w.Crash(n, false)
 		back := time.Duration(500+w.Rng.IntN(10000)) * time.Millisecond
 		if s.stopped {
 			back = 0
 		}
-		w.After(back, func() { s.replace(n) })
+		w.After(back, func() { s.restart(n) })
 	})
 }
 
-// copied reports whether the faults are over and another node has all that this one has: where few vote the group then
-// forks without it.
-func (s *Scenario) copied(n *Node) bool {
-	return s.stopped && s.quiet() && slices.ContainsFunc(s.World.nodes, func(o *Node) bool {
+// isReplicated reports whether the faults have stopped and another node has all of n's data. A group with few voters
+// then forks without n.
+func (s *Scenario) isReplicated(n *Node) bool {
+	return s.stopped && s.idle() && slices.ContainsFunc(s.World.nodes, func(o *Node) bool {
 		return o != n && o.Alive && !o.Left && o.Status != nil && o.Status.Online && o.Status.HistoryID == n.Status.HistoryID
 	})
 }
 
-// released reports whether the node knows that it is out, or some leader no longer counts on it.
-func (s *Scenario) released(n *Node) bool {
+// isRemoved reports whether the node, or a current leader, no longer lists the node as a member.
+func (s *Scenario) isRemoved(n *Node) bool {
 	if st := n.Status; st != nil && !slices.ContainsFunc(st.Members, func(m core.Member) bool { return m.ID == st.Member }) {
 		return true
 	}
@@ -192,19 +192,19 @@ func (s *Scenario) released(n *Node) bool {
 			o.Status.HistoryID != n.Status.HistoryID || o.Status.Term < n.Status.Term {
 			continue
 		}
-		is := false
+		listed := false
 		for _, m := range o.Status.Members {
-			is = is || m.ID == n.Status.Member
+			listed = listed || m.ID == n.Status.Member
 		}
-		if !is {
+		if !listed {
 			return true
 		}
 	}
 	return false
 }
 
-// mayCrash reports whether the group survives the loss of the node's memory: what is committed is on a majority of the
-// voters, so fewer than a majority may be lost, as any member sees it, until the group has replaced them.
+// mayCrash reports whether the group survives the loss of n's state. Committed entries are on a quorum, so in every
+// member's view only a minority of the voters may be lost until the group has replaced them.
 func (s *Scenario) mayCrash(n *Node) bool {
 	if !n.Alive {
 		return false

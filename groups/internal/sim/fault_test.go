@@ -15,7 +15,7 @@ import (
 var (
 	seeds = flag.Int("sim.seeds", tier.Pick(3, 30, 300), "number of seeds that each scenario runs")
 	first = flag.Uint64("sim.first", 1, "first seed of each scenario")
-	trace = flag.Bool("sim.trace", false, "print everything that happens; for one seed")
+	trace = flag.Bool("sim.trace", false, "print every event; use with a single seed")
 )
 
 // sample returns how many of a scenario's n fixed seeds run in this tier.
@@ -25,78 +25,78 @@ func sample(n uint64) uint64 { return tier.Pick(min(n, 3), n, n) }
 // seed.
 func manySeeds() bool { return tier.Current() > tier.Default && *seeds > 20 }
 
-// injectsBugs marks a test that breaks the engine on purpose, and searches for a seed with which the checks notice.
+// injectsBugs marks a test that injects a bug and searches for a seed that detects it.
 func injectsBugs(t *testing.T) {
 	t.Helper()
 	tier.Need(t, tier.CI, "it searches many seeds for an injected bug")
 }
 
-// play runs one seed.
-func play(t *testing.T, seed uint64, bugs Bugs, keep bool, check time.Duration) (*Scenario, error) {
-	// The raft library draws its election timeouts from crypto/rand; this makes them repeat as well.
+// runSeed runs one seed of TestSimulation.
+func runSeed(t *testing.T, seed uint64, bugs Bugs, keep bool, check time.Duration) (*Scenario, error) {
+	// The raft library draws its election timeouts from crypto/rand, so that must be seeded too.
 	cryptotest.SetGlobalRandom(t, seed)
-	s := &Scenario{Seed: seed, Bugs: bugs, Length: 60 * time.Second, Check: check, World: New(seed, Network{})}
+	s := &Scenario{Seed: seed, Bugs: bugs, Length: 60 * time.Second, CheckTimeout: check, World: New(seed, Network{})}
 	s.World.OneHost = seed%5 == 0
 	if keep {
-		s.World.Keep()
+		s.World.EnableTrace()
 	}
 	return s, s.Run()
 }
 
-// TestSimulation plays random schedules of partitions, crashes, departures, lost and doubled messages, slow appliers,
-// pauses and clocks that drift and jump. A failing seed prints itself, and runs again, exactly as it was, with
-// -sim.first and -sim.seeds=1.
+// TestSimulation runs random schedules of partitions, crashes, departures, lost and duplicated messages, slow appliers,
+// pauses, clock drift and clock jumps. A failure prints its seed, which replays exactly with -sim.first and
+// -sim.seeds=1.
 //
 // defects: 3, 4, 5, 10, 18, 36
 func TestSimulation(t *testing.T) {
 	var sum Stats
 	failures := 0
 	for seed := *first; seed < *first+uint64(*seeds); seed++ {
-		s, err := play(t, seed, Bugs{}, *trace, 20*time.Second)
+		s, err := runSeed(t, seed, Bugs{}, *trace, 20*time.Second)
 		sum.Add(s.Stats)
 		if *trace {
 			t.Log("\n" + strings.Join(s.World.Trace(), "\n"))
 		}
-		if errors.Is(err, errMajorityLost) {
+		if errors.Is(err, errQuorumLost) {
 			t.Logf("seed %d: %.80v", seed, err)
 		} else if err != nil {
 			t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestSimulation -sim.first=%d -sim.seeds=1 -sim.trace -v",
 				seed, err, seed)
 			if failures++; failures == 5 {
-				t.Fatal("that is enough")
+				t.Fatal("too many failures")
 			}
 		}
 	}
 	t.Logf("%d seeds: %+v", *seeds, sum)
-	// In about 15 of 1,000 runs the random crashes take most voters within seconds. Chance alone exceeds this bound
-	// less than once in 300 times.
+	// In about 15 of 1,000 runs, random crashes destroy a quorum within seconds. Chance alone exceeds this bound in
+	// fewer than 1 of 300 test runs.
 	if sum.Lost+sum.Forks > 3+*seeds/40 {
-		t.Errorf("%d groups were destroyed, %d had to be saved", sum.Lost, sum.Forks)
+		t.Errorf("%d groups lost their quorum permanently, %d were forked", sum.Lost, sum.Forks)
 	}
 	if *seeds > 20 && sum.Installed < *seeds {
 		t.Errorf("only %d snapshots were installed", sum.Installed)
 	}
-	if *seeds > 20 && sum.Rested < 100**seeds {
-		t.Errorf("engines rested for %d ticks only", sum.Rested)
+	if *seeds > 20 && sum.QuiescentTicks < 100**seeds {
+		t.Errorf("engines were quiescent for only %d ticks", sum.QuiescentTicks)
 	}
-	if *seeds > 20 && sum.Answered < 10**seeds {
-		t.Errorf("only %d heartbeats were answered without the engine", sum.Answered)
+	if *seeds > 20 && sum.DriverHeartbeats < 10**seeds {
+		t.Errorf("only %d heartbeats were handled without the engine", sum.DriverHeartbeats)
 	}
 	if *seeds > 20 && sum.Direct < 10**seeds {
 		t.Errorf("only %d reads were confirmed without the engine", sum.Direct)
 	}
 	if sum.Done < 100**seeds {
-		t.Errorf("only %d operations went through", sum.Done)
+		t.Errorf("only %d operations succeeded", sum.Done)
 	}
 }
 
-// TestSameSeedSameRun makes sure that a failing seed can be replayed: every message and every outcome is the same.
+// TestSameSeedSameRun checks that a seed replays exactly, with the same messages and outcomes.
 //
 // defects: 40
 func TestSameSeedSameRun(t *testing.T) {
 	for seed := uint64(1); seed <= sample(10); seed++ {
 		run := func() string {
-			s, err := play(t, seed, Bugs{}, false, 20*time.Second)
+			s, err := runSeed(t, seed, Bugs{}, false, 20*time.Second)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-func (s *stage) fence(nodes ...*Node) {
+func (s *fixture) fence(nodes ...*Node) {
 	s.t.Helper()
 	for _, n := range nodes {
 		n.do(func() { n.eng.Fence(n.clock()) })
@@ -19,25 +19,25 @@ func (s *stage) fence(nodes ...*Node) {
 	})
 }
 
-// A fed command whose leader dies before it is committed comes before a fence that the next leader is asked for at
-// once, also if the member that fed it hears of that leader late.
+// The leader crashes before it commits a fed command, and the next leader immediately receives a fence request. The
+// command is still ordered before the fence, even if its submitter learns of the new leader late.
 func TestFenceComesAfterFedCommands(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= sample(30); seed++ {
-		s := newStage(t, seed, 5)
-		s.Run(time.Second) // so that all know who votes
+		s := newFixture(t, seed, 5)
+		s.Run(time.Second) // let all members learn the voters
 		lead := s.leader()
 		feeder := s.other(lead)
 		s.Filter = func(from, _ *Node, m wire.Message) bool {
 			_, log := m.(*wire.Raft)
 			return from != lead || !log
 		}
-		fed := &Op{ID: 1, Name: "x", Call: "1:a x 1", Feed: true}
+		fed := &Op{ID: 1, Register: "x", Call: "1:a x 1", Feed: true}
 		s.Submit(feeder, fed, nil)
-		s.within(time.Second, "place in the log", func() bool { return fed.Acked })
+		s.within(time.Second, "the feed to be appended", func() bool { return fed.Acked })
 		s.Crash(lead, false)
-		led := time.Duration(0) // since when there is another leader
-		s.Notice = func(n *Node) {
+		led := time.Duration(0) // time at which the new leader was elected
+		s.OnStatus = func(n *Node) {
 			if led == 0 && n != lead && n.Status != nil && n.Status.Role == core.RoleLeader {
 				led = s.Now()
 			}
@@ -52,10 +52,10 @@ func TestFenceComesAfterFedCommands(t *testing.T) {
 	}
 }
 
-// A change of the settings of a group that takes no commands any more fails at once.
+// A policy change fails immediately in a fenced group.
 func TestConfigureAfterFence(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, 1, 3)
+	s := newFixture(t, 1, 3)
 	s.fence(s.nodes...)
 	for _, n := range s.nodes {
 		var got *core.Response
@@ -63,9 +63,9 @@ func TestConfigureAfterFence(t *testing.T) {
 			Kind: core.RequestPolicy, Update: core.PolicyUpdate{Parts: core.PartExpect, Policy: core.Policy{Expect: 3}}, Host: func(a core.Response) { got = &a },
 		}
 		n.do(func() { n.eng.HandleRequest(n.clock(), q) })
-		s.within(2*time.Second, "answer", func() bool { return got != nil })
+		s.within(2*time.Second, "a response", func() bool { return got != nil })
 		if got.Failure == "" || got.Outcome != core.FailedFenced {
-			t.Errorf("answer %+v", got)
+			t.Errorf("response %+v, want FailedFenced", got)
 		}
 	}
 }

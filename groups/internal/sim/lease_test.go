@@ -9,70 +9,70 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// playLeases runs one seed with leaders that hold leases.
-func playLeases(t *testing.T, seed uint64, disks Disks, bugs Bugs) (*Scenario, error) {
+// runLeases runs one seed with leader leases.
+func runLeases(t *testing.T, seed uint64, disks Disks, bugs Bugs) (*Scenario, error) {
 	cryptotest.SetGlobalRandom(t, seed)
 	bugs.Core.NoLeaseMargin = seed%2 == 0
-	s := &Scenario{Seed: seed, Bugs: bugs, Length: 60 * time.Second, Check: 10 * time.Second, World: New(seed, Network{}), Disks: disks}
+	s := &Scenario{Seed: seed, Bugs: bugs, Length: 60 * time.Second, CheckTimeout: 10 * time.Second, World: New(seed, Network{}), Disks: disks}
 	s.World.LeaseError = core.MinLeaseError
 	if *trace {
-		s.World.Keep()
+		s.World.EnableTrace()
 	}
 	return s, s.Run()
 }
 
-// TestLeases is TestSimulation with leaders that answer strong reads by themselves. Clocks run apart as far as members
-// were told, machines are suspended, and leaders that are cut off are replaced as soon as the promises allow it.
+// TestLeases is like TestSimulation, but leaders serve strong reads under a lease. Clocks drift up to the configured
+// bound, hosts are suspended, and isolated leaders are replaced as soon as the promises expire.
 func TestLeases(t *testing.T) {
 	for name, disks := range map[string]Disks{"in memory": NoDisks, "on disk": AllDisks} {
 		t.Run(name, func(t *testing.T) {
 			var sum Stats
 			failures := 0
 			for seed := *first; seed < *first+uint64(*seeds); seed++ {
-				s, err := playLeases(t, seed, disks, Bugs{})
+				s, err := runLeases(t, seed, disks, Bugs{})
 				sum.Add(s.Stats)
 				if *trace {
 					for _, line := range s.World.Trace() {
 						t.Log(line)
 					}
 				}
-				if err != nil && !errors.Is(err, errMajorityLost) {
+				if err != nil && !errors.Is(err, errQuorumLost) {
 					t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run 'TestLeases/%s' -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, name, seed)
 					if failures++; failures == 3 {
-						t.Fatal("that is enough")
+						t.Fatal("too many failures")
 					}
 				}
 			}
 			t.Logf("%d seeds: %+v", *seeds, sum)
 			if *seeds > 20 && sum.Leased < 10**seeds {
-				t.Errorf("only %d reads were answered by a lease", sum.Leased)
+				t.Errorf("only %d reads were served under a lease", sum.Leased)
 			}
 		})
 	}
 }
 
-// TestBrokenLeases breaks what leases rest on, and expects the checks to find out.
-func TestBrokenLeases(t *testing.T) {
+// TestBrokenLeasesAreCaught violates the assumptions of leases and checks that each violation is detected.
+func TestBrokenLeasesAreCaught(t *testing.T) {
 	injectsBugs(t)
 	for _, b := range []struct {
 		name  string
-		first uint64 // seed to begin with, near one that finds it
+		first uint64 // first seed to try, close to a seed that detects the bug
 		bugs  Bugs
 	}{
 		{"members do not keep their promises", 1, Bugs{Core: core.InjectedBugs{BreakPromises: true}}},
-		{"a leader that hands over keeps its lease", 1, Bugs{Core: core.InjectedBugs{KeepLease: true}}},
-		{"the clock of leases stands still while the machine is suspended", 58, Bugs{StoppedClock: true}},
-		{"clocks differ by more than members were told", 70, Bugs{WrongClocks: true}},
-		{"leaders trust clocks that are corrected", 1, Bugs{TrustClocks: true}},
+		{"a leader keeps its lease during a transfer", 1, Bugs{Core: core.InjectedBugs{KeepLease: true}}},
+		{"the lease clock stops while the host is suspended", 58, Bugs{StoppedClock: true}},
+		{"clock drift exceeds the configured bound", 70, Bugs{WrongClocks: true}},
+		{"leaders underestimate the clock error", 1, Bugs{TrustClocks: true}},
 	} {
 		t.Run(b.name, func(t *testing.T) {
 			for seed := b.first; seed < b.first+500; seed++ {
-				if _, err := playLeases(t, seed, NoDisks, b.bugs); err != nil && !errors.Is(err, errMajorityLost) && !errors.Is(err, errUnchecked) {
+				if _, err := runLeases(t, seed, NoDisks, b.bugs); err != nil && !errors.Is(err, errQuorumLost) && !errors.Is(err, errUnchecked) {
 					t.Logf("seed %d: %.200v", seed, err)
 					return
 				}
 			}
-			t.Error("500 seeds found nothing")
+			t.Error("not detected in 500 seeds")
 		})
 	}
 }

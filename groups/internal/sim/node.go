@@ -11,66 +11,67 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// GroupID is the group of all worlds.
+// GroupID is the ID of the simulated group.
 var GroupID = id.Of("simulated group")
 
 const tick = 100 * time.Millisecond
 
-// Node is one machine in one life: an engine, and the driver around it.
+// Node is one incarnation of a simulated node: an engine and its driver. A restart creates a new Node with the same
+// Index.
 type Node struct {
-	w       *World
-	Index   int
-	Peer    id.PeerID
-	Life    int
-	nonce   uint64 // of the engine
-	Alive   bool
-	program string // its version, see World.Program
-	disk    *disk  // nil: the log is in memory
-	eng     *core.Replica
-	out     core.Output
-	bonds   map[int]*bond
+	w           *World
+	Index       int // position in World.Nodes
+	Peer        id.PeerID
+	Incarnation int    // number of earlier incarnations
+	nonce       uint64 // the engine's boot nonce
+	Alive       bool   // false after a crash
+	program     string // application version; see World.Program
+	disk        *disk  // nil if the log is in memory
+	eng         *core.Replica
+	out         core.Output
+	bonds       map[int]*bond // by the index of the peer
 
-	// The clock shows base at the time baseAt and runs at a rate of its own.
-	base, baseAt time.Duration
-	rate         float64
-	uptime       time.Duration // of its machine, when the world began
-	paused       bool          // the process does not run; what happens to it waits in the mailbox
-	lagging      bool          // the process runs, but not its engine
-	mailbox      []func()
-	woken        bool          // will look into the mailbox
-	slept        time.Duration // the machine was suspended, by its own clock, which stood still meanwhile
-	wake         func()        // ends that
-	rest         *core.Quiescence
-	again        time.Duration // clock at which the engine is flushed again, zero: it need not be
-	lease        core.Lease
-	beats        core.HeartbeatState
-	past         []core.HeartbeatState // that were replaced, for Bugs.StaleBeats
-	direct       direct
-	kept         map[*bond]func() // heartbeats that the engine gets with whatever comes next
-	turn         int              // ticks since it was started
+	// The engine's clock read base at the virtual time baseAt, and advances at the given rate.
+	base, baseAt   time.Duration
+	rate           float64
+	uptime         time.Duration // uptime of the host at virtual time zero
+	paused         bool          // the process is stopped, and events wait in the mailbox
+	lagging        bool          // the process runs, but its engine is stalled
+	mailbox        []func()
+	drainScheduled bool             // a drain of the mailbox is scheduled
+	suspended      time.Duration    // total time suspended, which the engine's clock has missed
+	endSuspend     func()           // ends a suspension; nil if the node is not suspended
+	quiescence     *core.Quiescence // nil unless the engine is quiescent
+	flushAt        time.Duration    // engine time of the next scheduled flush; zero if none
+	lease          core.Lease
+	heartbeats     core.HeartbeatState
+	pastHeartbeats []core.HeartbeatState // previous heartbeat states, for Bugs.StaleHeartbeats
+	direct         directRound
+	deferred       map[*bond]func() // heartbeats that the engine receives with the next event
+	ticks          int              // ticks since the start
 
-	State   Machine
-	Log     []Entry // everything applied, for comparing replicas
-	Slow    time.Duration
-	applyQ  []core.Apply
-	busy    bool // the applier is at work
-	epoch   int  // of the state machine
-	raftAt  uint64
-	waiting []core.ReadReady
+	State        StateMachine
+	Log          []Entry       // all applied entries, for comparing replicas
+	ApplyDelay   time.Duration // time that it takes to apply a batch
+	applyQ       []core.Apply
+	applying     bool             // a batch is being applied
+	epoch        int              // incremented when the state machine is reset
+	appliedIndex uint64           // raft index of the last applied entry
+	waiting      []core.ReadReady // confirmed reads that wait for their index to be applied
 
-	Status    *core.Status
-	Left      bool
-	leaves    bool // it was told to
-	Fatal     error
-	snapshots map[uint64]*snapshot // by marker
-	at        map[uint64]uint64    // name of each on the disk, if there is one
-	readyAt   uint64               // raft index of what is ready
-	fetch     core.Fetch
-	first     *snapshot // with which the engine begins
-	ready     *snapshot // fetched, and not installed
-	seeding   uint64    // marker of the snapshot that a history is to begin with, while it is written
-	News      []core.Event
-	Kept      [][]Entry // what was applied in histories that gave way and whose commands were not all in the log
+	Status         *core.Status         // latest status; nil until the engine reports one
+	Left           bool                 // the engine has completed its departure or shutdown
+	leaving        bool                 // the scenario has asked the node to leave
+	Fatal          error                // the error that stopped the engine
+	snapshots      map[uint64]*snapshot // by marker
+	diskNames      map[uint64]uint64    // name of each snapshot on the disk, by marker
+	fetchedIndex   uint64               // raft index of fetched
+	fetch          core.Fetch
+	startSnapshot  *snapshot    // the saved snapshot from which the engine starts
+	fetched        *snapshot    // fetched but not yet installed
+	seeding        uint64       // marker of the seed snapshot that is being written; zero if none
+	Events         []core.Event // all events that the engine has reported
+	SurfacedStates [][]Entry    // states of merged histories whose commands could not all be reproposed
 }
 
 // Entry is one applied item.
@@ -81,13 +82,14 @@ type Entry struct {
 	Cmd   string
 }
 
+// bond is one node's side of a connection.
 type bond struct {
-	epoch uint64
-	since time.Duration
-	last  time.Duration // arrival of the latest message, so that order is kept
+	epoch uint64        // identifies the connection; equal on both sides
+	since time.Duration // virtual time at which it was established
+	last  time.Duration // arrival time of the latest message, which keeps messages in order
 }
 
-// config is what engines run with unless a world tunes it.
+// config returns the engine configuration, after World.Tune has adjusted it.
 func (n *Node) config(pref core.Preference, expect int) core.Config {
 	cfg := core.Config{
 		Group: GroupID, Self: n.Peer, BootNonce: n.w.Rng.Uint64(), Seed: n.w.Rng.Uint64(),
@@ -95,7 +97,7 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 		Tick: tick, Heartbeat: 5 * tick, ElectionTimeout: 20 * tick,
 		BootstrapDelay: 3 * time.Second, VolatileRemoval: 10 * time.Second, DurableRemoval: 5 * time.Minute, Patience: 10 * time.Second,
 		MaxVoters: 5, MaxInflight: 4, MaxEntryBytes: 1 << 20, MaxPendingCalls: 1024, MaxPendingBytes: 8 << 20,
-		MaxUncommitted: 64 << 20, Durable: n.disk != nil, HasSeed: n.w.Begin != nil, Bugs: n.w.Bugs.Core,
+		MaxUncommitted: 64 << 20, Durable: n.disk != nil, HasSeed: n.w.LoadInitialState != nil, Bugs: n.w.Bugs.Core,
 	}
 	if n.w.Bugs.SameID {
 		cfg.BootNonce, cfg.Seed = uint64(n.Index)+1, uint64(n.Index)+1
@@ -122,21 +124,20 @@ func (n *Node) config(pref core.Preference, expect int) core.Config {
 	return cfg
 }
 
-// Start adds a machine, or starts one that is down in a new life, with nothing of the old one but its disk, if it has
-// one.
+// Start adds a node or restarts a crashed node. A restarted node keeps only its disk, if it has one.
 func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	n := &Node{
-		w: w, Index: index, Alive: true, program: w.Program, bonds: make(map[int]*bond), State: Machine{}, baseAt: w.now, rate: 1,
-		snapshots: make(map[uint64]*snapshot), at: make(map[uint64]uint64), kept: make(map[*bond]func()),
+		w: w, Index: index, Alive: true, program: w.Program, bonds: make(map[int]*bond), State: StateMachine{}, baseAt: w.now, rate: 1,
+		snapshots: make(map[uint64]*snapshot), diskNames: make(map[uint64]uint64), deferred: make(map[*bond]func()),
 	}
 	n.Peer = id.PeerID{byte(index + 1)}
 	if index < len(w.nodes) {
-		n.Life = w.nodes[index].Life + 1
+		n.Incarnation = w.nodes[index].Incarnation + 1
 		w.nodes[index] = n
 	} else {
 		w.nodes = append(w.nodes, n)
 	}
-	n.uptime = time.Duration(n.Life+index) * time.Hour
+	n.uptime = time.Duration(n.Incarnation+index) * time.Hour
 	log, err := logstore.Memory().Open(GroupID, nil)
 	if err != nil {
 		panic(err)
@@ -146,16 +147,15 @@ func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	}
 	cfg := n.config(pref, expect)
 	if n.disk != nil {
-		cfg.Saved = n.saved()
+		cfg.Saved = n.loadSnapshots()
 	}
 	n.nonce = cfg.BootNonce
 	if n.eng, err = core.New(cfg, log); err != nil {
-		panic(fmt.Sprintf("%v at %v, in the world of seed %d: %v", n, w.now, w.seed, err))
+		panic(fmt.Sprintf("%v at %v, seed %d: %v", n, w.now, w.seed, err))
 	}
-	w.lives++
 	w.tracef("%v starts", n)
 	w.After(time.Duration(w.Rng.Int64N(int64(tick))), n.tick)
-	w.list(n.Peer, true)
+	w.setListed(n.Peer, true)
 	for _, o := range w.nodes {
 		if o != n && o.Alive {
 			w.connectLater(n, o)
@@ -164,35 +164,35 @@ func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	return n
 }
 
-func (n *Node) String() string { return fmt.Sprintf("n%d.%d", n.Index, n.Life) }
+func (n *Node) String() string { return fmt.Sprintf("n%d.%d", n.Index, n.Incarnation) }
 
-// clock is the node's own idea of the time.
+// clock returns the engine's clock.
 func (n *Node) clock() time.Duration {
 	return n.base + time.Duration(float64(n.w.now-n.baseAt)*n.rate)
 }
 
-// clocks is what its other clocks show: one that counts from some moment before the node started, and the machine's
-// wall clock, which shows anything.
+// clocks returns the readings for group time: a monotonic clock that started before the node, and the host's skewed
+// wall clock.
 func (n *Node) clocks() clock.Reading {
 	return clock.Reading{Monotonic: n.uptime + n.w.now, Wall: wallStart + clock.Time(n.w.now+n.w.Skews[n.Index])}
 }
 
-// wallStart is the wall-clock time at which worlds begin.
+// wallStart is the wall-clock time at virtual time zero.
 const wallStart = 20000 * clock.Time(24*time.Hour)
 
-// SetRate makes a node's clock run faster or slower than the world's from now on.
+// SetRate sets the rate of the engine's clock relative to virtual time.
 func (n *Node) SetRate(rate float64) {
 	n.base, n.baseAt, n.rate = n.clock(), n.w.now, rate
 	n.w.tracef("%v clock runs at %.2f", n, rate)
 }
 
-// Jump sets the clock forward, as after a pause that nothing in the process noticed.
+// Jump moves the engine's clock forward, as after a pause that the process did not notice.
 func (n *Node) Jump(d time.Duration) {
 	n.base, n.baseAt = n.clock()+d, n.w.now
 	n.w.tracef("%v clock jumps by %v", n, d)
 }
 
-// do lets something happen to the engine, now or once the process runs again.
+// do runs f on the engine immediately, or when the process resumes.
 func (n *Node) do(f func()) {
 	if n.Alive {
 		n.mailbox = append(n.mailbox, f)
@@ -200,22 +200,22 @@ func (n *Node) do(f func()) {
 	}
 }
 
-// soon lets something happen to the engine in a moment, together with what else comes until then.
-func (n *Node) soon(f func()) {
+// doSoon runs f on the engine after a short delay, batched with other events that arrive in the meantime.
+func (n *Node) doSoon(f func()) {
 	if !n.Alive {
 		return
 	}
 	n.mailbox = append(n.mailbox, f)
-	if !n.woken {
-		n.woken = true
+	if !n.drainScheduled {
+		n.drainScheduled = true
 		n.w.After(time.Duration(n.w.Rng.IntN(300))*time.Microsecond, func() {
-			n.woken = false
+			n.drainScheduled = false
 			n.drain()
 		})
 	}
 }
 
-// drain hands the mailbox to the engine.
+// drain passes the events in the mailbox to the engine and flushes it.
 func (n *Node) drain() {
 	if n.paused || n.lagging || !n.Alive || len(n.mailbox) == 0 {
 		return
@@ -223,26 +223,26 @@ func (n *Node) drain() {
 	box := n.mailbox
 	n.mailbox = nil
 	n.eng.SetClocks(n.clocks())
-	if x := n.rest; x != nil {
-		n.rest = nil
+	if x := n.quiescence; x != nil {
+		n.quiescence = nil
 		n.eng.Wake(n.clock(), x)
 	}
 	for _, f := range box {
 		f()
 	}
-	n.takeKept()
+	n.deliverDeferred()
 	n.flush()
 }
 
-// Pause stops the process for a while. Nothing is lost, everything is late.
+// Pause stops the process for d. Its events are delayed, not lost.
 func (n *Node) Pause(d time.Duration) {
 	if n.paused || !n.Alive {
 		return
 	}
 	n.w.tracef("%v pauses for %v", n, d)
 	n.paused = true
-	if d > silence {
-		n.w.After(silence, func() {
+	if d > deadLinkTimeout {
+		n.w.After(deadLinkTimeout, func() {
 			for _, o := range n.w.nodes {
 				if n.paused && o != n {
 					n.w.breakBond(n, o, false)
@@ -260,9 +260,9 @@ func (n *Node) resume() {
 	}
 	n.w.tracef("%v continues", n)
 	n.paused = false
-	if n.wake != nil {
-		n.wake()
-		n.wake = nil
+	if n.endSuspend != nil {
+		n.endSuspend()
+		n.endSuspend = nil
 	}
 	n.drain()
 }
@@ -271,17 +271,17 @@ func (n *Node) tick() {
 	if !n.Alive {
 		return
 	}
-	n.turn++
-	switch x := n.rest; {
+	n.ticks++
+	switch x := n.quiescence; {
 	case n.paused || n.lagging:
 	case x == nil || len(n.mailbox) > 0 || x.Tick():
 		n.do(func() {
-			n.takeKept()
+			n.deliverDeferred()
 			n.eng.Tick(n.clock())
 		})
 	default:
-		n.w.rested++
-		if x.IsLeader && n.turn%x.HeartbeatTicks == 0 {
+		n.w.quiescentTicks++
+		if x.IsLeader && n.ticks%x.HeartbeatTicks == 0 {
 			for _, who := range x.Peers {
 				n.post(core.Envelope{To: who, Message: &wire.Pulse{Member: x.Leader, Term: x.Term}})
 			}
@@ -290,34 +290,34 @@ func (n *Node) tick() {
 	n.w.After(time.Duration(float64(tick)/n.rate), n.tick)
 }
 
-// flush carries out what the engine wants.
+// flush flushes the engine and performs the resulting work.
 func (n *Node) flush() {
 	n.eng.Flush(n.clock(), &n.out)
 	out := &n.out
-	n.rest = out.Quiescence
+	n.quiescence = out.Quiescence
 	n.lease = out.Lease
-	if n.again = out.FlushAt; n.again != 0 {
-		at := n.again
+	if n.flushAt = out.FlushAt; n.flushAt != 0 {
+		at := n.flushAt
 		n.w.After(time.Duration(float64(at-n.clock())/n.rate)+1, func() {
-			if n.again == at {
+			if n.flushAt == at {
 				n.do(func() {})
 			}
 		})
 	}
-	if out.Heartbeats != n.beats {
-		if n.w.Bugs.StaleBeats {
-			n.past = append(n.past, n.beats)
+	if out.Heartbeats != n.heartbeats {
+		if n.w.Bugs.StaleHeartbeats {
+			n.pastHeartbeats = append(n.pastHeartbeats, n.heartbeats)
 		}
-		n.beats = out.Heartbeats
+		n.heartbeats = out.Heartbeats
 	}
 	for _, e := range out.Send {
 		n.post(e)
 	}
-	var again []core.ReadReady
+	var retryReads []core.ReadReady
 	runs := out.Apply
 	for _, run := range runs {
 		if run.Install != nil && run.Install.Saved != 0 {
-			n.first = n.snapshots[run.Install.Saved] // which may be dropped before it is read
+			n.startSnapshot = n.snapshots[run.Install.Saved] // the snapshot may be dropped before it is installed
 		}
 	}
 	if out.Reset {
@@ -328,27 +328,27 @@ func (n *Node) flush() {
 		runs = runs[out.ResetAfter:]
 		for _, x := range out.Events {
 			if x.Kind == core.EventDivergence && x.State {
-				n.Kept = append(n.Kept, n.Log)
+				n.SurfacedStates = append(n.SurfacedStates, n.Log)
 			}
 		}
 		if len(n.Log) > 0 {
-			n.w.GivenUp++
+			n.w.Resets++
 			n.w.tracef("%v gives up a state of %d calls", n, len(n.Log))
 		}
 		n.epoch++
-		n.State, n.Log, n.applyQ = Machine{}, nil, nil
-		again, n.waiting = n.waiting, nil
+		n.State, n.Log, n.applyQ = StateMachine{}, nil, nil
+		retryReads, n.waiting = n.waiting, nil
 	}
 	n.applyQ = append(n.applyQ, runs...)
-	n.followSnapshots()
+	n.handleSnapshotOutput()
 	for _, x := range out.Events {
 		n.w.tracef("%v news %d: %x -> %x, %d commands %s", n, x.Kind, x.From[:4], x.Into[:4], x.Commands, x.Reason)
-		n.News = append(n.News, x)
+		n.Events = append(n.Events, x)
 	}
 	for _, a := range out.Responses {
 		a.Request.Host.(func(core.Response))(a)
 	}
-	term := uint64(0) // of the leader whose acknowledgements came, unless another one was heard with them
+	term := uint64(0) // term of the acknowledging leader, unless the leader changed in the same flush
 	if n.Status != nil {
 		term = n.Status.Term
 	}
@@ -372,23 +372,23 @@ func (n *Node) flush() {
 	if out.Fatal != nil {
 		n.Fatal = out.Fatal
 	}
-	news := out.Status != nil || out.Fatal != nil || out.Left
-	if news && n.w.Notice != nil {
-		n.w.Notice(n)
+	ev := out.Status != nil || out.Fatal != nil || out.Left
+	if ev && n.w.OnStatus != nil {
+		n.w.OnStatus(n)
 	}
-	n.serve()
+	n.serveReads()
 	n.apply()
-	for _, r := range again {
+	for _, r := range retryReads {
 		n.do(func() { n.eng.Read(n.clock(), r.Read) })
 	}
 }
 
-// post sends a message over the bond, through its encoding.
+// post sends a message over a bond. The message is encoded and decoded on the way.
 func (n *Node) post(e core.Envelope) {
 	w := n.w
 	to := int(e.To[0]) - 1
 	b := n.bonds[to]
-	if b == nil || w.cut[[2]int{n.Index, to}] || w.Rng.Float64() < w.Net.Loss {
+	if b == nil || w.blocked[[2]int{n.Index, to}] || w.Rng.Float64() < w.Net.Loss {
 		return
 	}
 	bytes := wire.Append(nil, e.Message)
@@ -397,7 +397,7 @@ func (n *Node) post(e core.Envelope) {
 		w.After(at-w.now, func() {
 			x := w.nodes[to]
 			back := x.bonds[n.Index]
-			if !x.Alive || back == nil || back.epoch != epoch || w.cut[[2]int{n.Index, to}] {
+			if !x.Alive || back == nil || back.epoch != epoch || w.blocked[[2]int{n.Index, to}] {
 				return
 			}
 			m, err := wire.Decode(bytes)
@@ -407,12 +407,12 @@ func (n *Node) post(e core.Envelope) {
 			if w.Filter != nil && !w.Filter(n, x, m) {
 				return
 			}
-			w.mix(bytes, n.Index, to)
+			w.addToDigest(bytes, n.Index, to)
 			w.tracef("%v -> %v %v", n, x, describe{m})
-			if x.beat(n, m) {
+			if x.handleHeartbeat(n, m) {
 				return
 			}
-			x.soon(func() {
+			x.doSoon(func() {
 				if m := w.Bugs.receive(x, n, m); m != nil {
 					x.eng.Receive(x.clock(), n.Peer, m)
 				}
@@ -430,14 +430,14 @@ func (n *Node) post(e core.Envelope) {
 	}
 }
 
-// apply applies what waits, one run at a time.
+// apply applies the queued batches one at a time.
 func (n *Node) apply() {
-	if n.busy || len(n.applyQ) == 0 || !n.Alive {
+	if n.applying || len(n.applyQ) == 0 || !n.Alive {
 		return
 	}
-	n.busy = true
-	n.w.After(n.Slow, func() {
-		n.busy = false
+	n.applying = true
+	n.w.After(n.ApplyDelay, func() {
+		n.applying = false
 		n.do(func() {
 			if len(n.applyQ) == 0 {
 				return
@@ -445,7 +445,7 @@ func (n *Node) apply() {
 			run := n.applyQ[0]
 			n.applyQ = n.applyQ[1:]
 			n.applyRun(&run)
-			n.raftAt = run.RaftIndex
+			n.appliedIndex = run.RaftIndex
 			n.eng.Applied(n.clock(), run.RaftIndex)
 		})
 	})
@@ -456,31 +456,31 @@ func (n *Node) applyRun(run *core.Apply) {
 		n.install(run.Install)
 	}
 	for _, it := range n.w.Bugs.apply(n, run.Items) {
-		cmd := n.read(&it)
+		cmd := n.decode(&it)
 		result := n.State.Apply(cmd)
 		n.Log = append(n.Log, Entry{it.First, run.Term, it.Time, cmd})
-		n.w.mix(it.Payload, n.Index, int(it.First))
-		if n.w.Applied != nil {
-			n.w.Applied(n, n.Log[len(n.Log)-1])
+		n.w.addToDigest(it.Payload, n.Index, int(it.First))
+		if n.w.OnApply != nil {
+			n.w.OnApply(n, n.Log[len(n.Log)-1])
 		}
 		if it.Call != nil {
 			o := it.Call.Host.(*Op)
 			if !o.Done && n.Status != nil {
-				o.In = n.Status.HistoryID
+				o.HistoryID = n.Status.HistoryID
 			}
 			o.applied(it.First, result)
 		}
 	}
 	if run.Marker != nil {
-		n.takeView(run.Marker)
+		n.takeSnapshot(run.Marker)
 	}
 }
 
-// serve answers reads whose index is applied.
-func (n *Node) serve() {
+// serveReads completes the reads whose index has been applied.
+func (n *Node) serveReads() {
 	kept := n.waiting[:0]
 	for _, r := range n.waiting {
-		if r.OK && r.RaftIndex > n.raftAt {
+		if r.OK && r.RaftIndex > n.appliedIndex {
 			kept = append(kept, r)
 			continue
 		}
@@ -489,8 +489,8 @@ func (n *Node) serve() {
 	n.waiting = kept
 }
 
-// Crash ends a node's life: its memory is gone, and what its disk had not synced. Others see the connection close, or
-// notice its silence seconds later.
+// Crash kills a node, which loses its memory and may lose its unsynced writes. Peers see the connection close, or, if
+// silent is set, notice the failure after deadLinkTimeout.
 func (w *World) Crash(n *Node, silent bool) {
 	if !n.Alive {
 		return
@@ -521,7 +521,7 @@ func (w *World) Crash(n *Node, silent bool) {
 			}
 		}
 		if silent {
-			w.After(silence, notice)
+			w.After(deadLinkTimeout, notice)
 		} else {
 			w.After(time.Millisecond, notice)
 		}
@@ -529,7 +529,7 @@ func (w *World) Crash(n *Node, silent bool) {
 	clear(n.bonds)
 	w.After(20*time.Second, func() {
 		if w.nodes[n.Index] == n {
-			w.list(n.Peer, false)
+			w.setListed(n.Peer, false)
 		}
 	})
 }

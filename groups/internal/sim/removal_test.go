@@ -10,16 +10,17 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// playSilence has one of three voters be silent for some seconds, too short to be removed, and kills another one once
-// it is back: two of three are there, so commands must go on. If the silent one was taken out they cannot.
-func playSilence(t *testing.T, seed uint64, flaws core.InjectedBugs) error {
+// runShortSilence isolates one of three voters for less than the removal timeout, and crashes another voter once the
+// first is back. Two of three voters are then running, so commands must commit. They cannot if the isolated voter was
+// removed.
+func runShortSilence(t *testing.T, seed uint64, injected core.InjectedBugs) error {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
-	w.Bugs.Core = flaws
+	w.Bugs.Core = injected
 	for i := range 3 {
 		w.Start(i, core.Normal, 1)
 	}
-	if !w.Until(20*time.Second, func() bool { return w.Whole() && w.nodes[0].Status.Voters == 3 }) {
+	if !w.Until(20*time.Second, func() bool { return w.Converged() && w.nodes[0].Status.Voters == 3 }) {
 		return errors.New("the group did not form")
 	}
 	lead := leader(w)
@@ -29,8 +30,8 @@ func playSilence(t *testing.T, seed uint64, flaws core.InjectedBugs) error {
 	}
 	for _, n := range w.nodes {
 		if n != silent {
-			w.Cut(n.Index, silent.Index)
-			w.Cut(silent.Index, n.Index)
+			w.Block(n.Index, silent.Index)
+			w.Block(silent.Index, n.Index)
 		}
 	}
 	w.Run(2*time.Second + time.Duration(w.Rng.IntN(6000))*time.Millisecond)
@@ -44,35 +45,35 @@ func playSilence(t *testing.T, seed uint64, flaws core.InjectedBugs) error {
 	if dead != lead && w.Rng.IntN(2) == 0 {
 		caller = lead
 	}
-	o := &Op{ID: 1, Name: "x", Call: "1:a x 1"}
+	o := &Op{ID: 1, Register: "x", Call: "1:a x 1"}
 	w.Submit(caller, o, nil)
 	if !w.Until(8*time.Second, func() bool { return o.Done }) || !o.OK {
-		return fmt.Errorf("two of three voters are there, and no command is committed: %v", (&Scenario{World: w}).describe())
+		return fmt.Errorf("two of three voters are running, but no command is committed: %v", (&Scenario{World: w}).describe())
 	}
 	return nil
 }
 
-// A voter that is silent for a while keeps its vote, and is counted on again when it is back.
-func TestShortSilence(t *testing.T) {
+// A voter that is briefly silent keeps its vote and counts toward the quorum when it returns.
+func TestBrieflySilentVoterIsKept(t *testing.T) {
 	for seed := *first; seed < *first+max(uint64(*seeds), sample(100)); seed++ {
-		if err := playSilence(t, seed, core.InjectedBugs{}); err != nil {
+		if err := runShortSilence(t, seed, core.InjectedBugs{}); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
 }
 
-// TestHastyRemoval makes leaders take voters out as soon as they are silent, and expects that this is seen.
-func TestHastyRemoval(t *testing.T) {
+// TestUnsafeRemovalIsCaught checks that a leader that removes silent voters immediately is detected.
+func TestUnsafeRemovalIsCaught(t *testing.T) {
 	injectsBugs(t)
 	caught := 0
 	const n = 50
 	for seed := range uint64(n) {
-		if playSilence(t, seed, core.InjectedBugs{UnsafeRemoval: true}) != nil {
+		if runShortSilence(t, seed, core.InjectedBugs{UnsafeRemoval: true}) != nil {
 			caught++
 		}
 	}
 	t.Logf("caught in %d of %d seeds", caught, n)
 	if caught < n/4 {
-		t.Errorf("%d of %d seeds found something", caught, n)
+		t.Errorf("detected in only %d of %d seeds", caught, n)
 	}
 }

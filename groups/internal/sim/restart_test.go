@@ -10,34 +10,34 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// Of two members one is killed again and again, and comes back without its memory: that proves its old life dead, so
-// the other continues by itself, with everything that was acknowledged, however unfortunate the moment was. If both run
-// on one host it does so within a second, and does not wait for that.
+// One of two volatile members is repeatedly killed and restarted. The restart proves that its previous incarnation is
+// dead, so the other member continues with every acknowledged command, whenever the crash happened. If both run on one
+// host, the survivor continues within a second, without waiting for the restart.
 func TestOneOfTwoRestarts(t *testing.T) {
 	for seed := *first; seed < *first+max(uint64(*seeds/3), sample(10)); seed++ {
-		if err := playRestarts(t, seed); err != nil {
+		if err := runRestarts(t, seed); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
 }
 
-// Of three to five members any but one are killed and come back without their memory. That may cost what was
-// acknowledged, but the group always continues, reports that, and applies nothing twice. In every second run logs are
-// cut, so that members need the state of others.
+// In a volatile group of three to five members, up to all but one are killed and restarted. Acknowledged commands may
+// be lost, but the group always continues, reports the possible loss, and applies nothing twice. Half of the runs
+// compact their logs, so that members need snapshots.
 func TestManyRestart(t *testing.T) {
 	for seed := *first; seed < *first+max(uint64(*seeds/3), sample(10)); seed++ {
-		if err := playManyRestarts(t, seed); err != nil {
+		if err := runManyRestarts(t, seed); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
 }
 
-func playManyRestarts(t *testing.T, seed uint64) error {
+func runManyRestarts(t *testing.T, seed uint64) error {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
-	r := &rivalRun{w: w, n: 3 + w.Rng.IntN(3), logs: make(map[core.HistoryID]map[core.Index]string)}
+	r := &splitRun{w: w, n: 3 + w.Rng.IntN(3), logs: make(map[core.HistoryID]map[core.Index]string)}
 	if *trace {
-		w.Keep()
+		w.EnableTrace()
 		defer func() {
 			for _, line := range w.Trace() {
 				t.Log(line)
@@ -53,16 +53,16 @@ func playManyRestarts(t *testing.T, seed uint64) error {
 	for i := range r.n {
 		w.Start(i, core.Normal, 1)
 	}
-	if !w.Until(40*time.Second, w.Whole) {
+	if !w.Until(40*time.Second, w.Converged) {
 		return fmt.Errorf("the group did not form: %v", r.describe())
 	}
 	for c := range 3 {
 		r.client(c)
 	}
 	lossy := false
-	note := func() {
+	recordLossy := func() {
 		for _, n := range w.nodes {
-			for _, x := range n.News {
+			for _, x := range n.Events {
 				lossy = lossy || x.Kind == core.EventForked && x.Lossy
 			}
 		}
@@ -81,37 +81,37 @@ func playManyRestarts(t *testing.T, seed uint64) error {
 			down = append(down, i)
 			w.Run(time.Duration(w.Rng.IntN(300)) * time.Millisecond)
 		}
-		if w.OneHost && !r.goesOn(10*time.Second) {
-			return fmt.Errorf("those that are left do not go on: %v", r.describe())
+		if w.OneHost && !r.awaitSurvivorsOnline(10*time.Second) {
+			return fmt.Errorf("the survivors are not online: %v", r.describe())
 		}
 		for _, i := range down {
 			w.Run(time.Duration(w.Rng.IntN(4000)) * time.Millisecond)
 			w.Start(i, core.Normal, 100)
 		}
-		if !w.Until(120*time.Second, w.Whole) {
-			return fmt.Errorf("the group does not go on: %v", r.describe())
+		if !w.Until(120*time.Second, w.Converged) {
+			return fmt.Errorf("the group did not recover: %v", r.describe())
 		}
-		note()
+		recordLossy()
 	}
 	r.stopped = true
-	if !w.Until(60*time.Second, func() bool { return r.broken != nil || r.one() }) {
-		return fmt.Errorf("the group does not settle: %v", r.describe())
+	if !w.Until(60*time.Second, func() bool { return r.err != nil || r.converged() }) {
+		return fmt.Errorf("the group did not converge: %v", r.describe())
 	}
-	if r.broken != nil {
-		return r.broken
+	if r.err != nil {
+		return r.err
 	}
-	if err := r.once(lossy); err != nil {
+	if err := r.checkExactlyOnce(lossy); err != nil {
 		return fmt.Errorf("%w; lossy %v", err, lossy)
 	}
-	if w.GivenUp > 0 {
-		return fmt.Errorf("members gave up their state %d times", w.GivenUp)
+	if w.Resets > 0 {
+		return fmt.Errorf("members reset their state %d times", w.Resets)
 	}
 	return nil
 }
 
-// goesOn waits until all members that live take commands, without those that do not.
-func (r *rivalRun) goesOn(within time.Duration) bool {
-	r.w.Run(10 * time.Millisecond) // until they have heard of it
+// awaitSurvivorsOnline waits until all running members are online and miss no voter.
+func (r *splitRun) awaitSurvivorsOnline(within time.Duration) bool {
+	r.w.Run(10 * time.Millisecond) // let them notice the crash
 	return r.w.Until(within, func() bool {
 		return !slices.ContainsFunc(r.w.nodes, func(n *Node) bool {
 			return n.Alive && (n.Status == nil || !n.Status.Online || len(n.Status.Missing) > 0)
@@ -119,20 +119,20 @@ func (r *rivalRun) goesOn(within time.Duration) bool {
 	})
 }
 
-func playRestarts(t *testing.T, seed uint64) error {
+func runRestarts(t *testing.T, seed uint64) error {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
-	r := &rivalRun{w: w, n: 2, logs: make(map[core.HistoryID]map[core.Index]string)}
+	r := &splitRun{w: w, n: 2, logs: make(map[core.HistoryID]map[core.Index]string)}
 	if *trace {
-		w.Keep()
+		w.EnableTrace()
 		defer func() {
 			for _, line := range w.Trace() {
 				t.Log(line)
 			}
 		}()
 	}
-	w.Applied = r.note
-	w.Notice = func(n *Node) {
+	w.OnApply = r.onApply
+	w.OnStatus = func(n *Node) {
 		if n.Status != nil {
 			r.log(n)
 		}
@@ -141,7 +141,7 @@ func playRestarts(t *testing.T, seed uint64) error {
 	for i := range r.n {
 		w.Start(i, core.Normal, 1)
 	}
-	voting := func() bool { return w.Whole() && w.nodes[0].Status.Voters == 2 && w.nodes[1].Status.Voters == 2 }
+	voting := func() bool { return w.Converged() && w.nodes[0].Status.Voters == 2 && w.nodes[1].Status.Voters == 2 }
 	if !w.Until(40*time.Second, voting) {
 		return fmt.Errorf("the group did not form: %v", r.describe())
 	}
@@ -158,47 +158,47 @@ func playRestarts(t *testing.T, seed uint64) error {
 				o.Abandon()
 			}
 		}
-		if w.OneHost && !r.goesOn(time.Second) {
-			return fmt.Errorf("the one that is left does not go on within a second: %v", r.describe())
+		if w.OneHost && !r.awaitSurvivorsOnline(time.Second) {
+			return fmt.Errorf("the survivor is not online within a second: %v", r.describe())
 		}
 		w.Run(time.Duration(w.Rng.IntN(4000)) * time.Millisecond)
 		w.Start(n.Index, core.Normal, 100)
-		begin := w.Now()
-		if !w.Until(60*time.Second, func() bool { return r.broken != nil || voting() }) {
-			return fmt.Errorf("the group does not go on: %v", r.describe())
+		start := w.Now()
+		if !w.Until(60*time.Second, func() bool { return r.err != nil || voting() }) {
+			return fmt.Errorf("the group did not recover: %v", r.describe())
 		}
-		if took := w.Now() - begin; took > 20*time.Second {
-			return fmt.Errorf("it took %v until both vote again", took)
+		if took := w.Now() - start; took > 20*time.Second {
+			return fmt.Errorf("it took %v until both were voters again", took)
 		}
 	}
 	r.stopped = true
-	if !w.Until(60*time.Second, func() bool { return r.broken != nil || r.one() }) {
-		return fmt.Errorf("the group does not settle: %v", r.describe())
+	if !w.Until(60*time.Second, func() bool { return r.err != nil || r.converged() }) {
+		return fmt.Errorf("the group did not converge: %v", r.describe())
 	}
-	if r.broken != nil {
-		return r.broken
+	if r.err != nil {
+		return r.err
 	}
 	for _, n := range w.nodes {
-		for _, x := range n.News {
+		for _, x := range n.Events {
 			if x.Kind == core.EventForked && x.Lossy {
-				return fmt.Errorf("%v calls a fork lossy that is not", n)
+				return fmt.Errorf("%v reported a lossless fork as lossy", n)
 			}
 		}
 	}
-	return r.once(false)
+	return r.checkExactlyOnce(false)
 }
 
-// Of two voters on one host the one that does not lead is killed. The leader continues within a second, together with a
-// member that never votes and follows it.
-func TestLeaderGoesOnWithObserver(t *testing.T) {
+// Two voters and an observer run on one host, and the voting follower is killed. The leader and the observer continue
+// within a second.
+func TestLeaderContinuesWithObserver(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
 	w := New(1, Network{Delay: time.Millisecond})
 	w.OneHost = true
-	r := &rivalRun{w: w, n: 3, logs: make(map[core.HistoryID]map[core.Index]string)}
+	r := &splitRun{w: w, n: 3, logs: make(map[core.HistoryID]map[core.Index]string)}
 	for i, pref := range []core.Preference{core.Normal, core.Normal, core.Observer} {
 		w.Start(i, pref, 1)
 	}
-	if !w.Until(40*time.Second, func() bool { return w.Whole() && w.nodes[0].Status.Voters == 2 }) {
+	if !w.Until(40*time.Second, func() bool { return w.Converged() && w.nodes[0].Status.Voters == 2 }) {
 		t.Fatalf("the group did not form: %v", r.describe())
 	}
 	w.Run(5 * time.Second)
@@ -207,7 +207,7 @@ func TestLeaderGoesOnWithObserver(t *testing.T) {
 			w.Crash(n, false)
 		}
 	}
-	if !r.goesOn(time.Second) {
-		t.Errorf("those that are left do not go on within a second: %v", r.describe())
+	if !r.awaitSurvivorsOnline(time.Second) {
+		t.Errorf("the survivors are not online within a second: %v", r.describe())
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// newest is the version that all programs have in the end of a rollout.
+// newest is the application version that all nodes run at the end of a rollout.
 const newest = 3
 
-// playRollout plays rival histories of durable members that run different versions of a program, and get new ones
-// while machines, disks and the network fail.
-func playRollout(t *testing.T, seed uint64) (*rivalRun, error) {
-	r := newRivalRun(t, seed, func(c *core.Config) {
+// runRollout runs separate histories of durable members with different application versions, and upgrades the members
+// while hosts, disks and the network fail.
+func runRollout(t *testing.T, seed uint64) (*splitRun, error) {
+	r := newSplitRun(t, seed, func(c *core.Config) {
 		if seed%3 > 0 {
-			cutting(c)
+			compactEagerly(c)
 		}
 		if seed%4 == 0 {
 			c.AvailabilityFirst = 3 * time.Second
@@ -26,17 +26,17 @@ func playRollout(t *testing.T, seed uint64) (*rivalRun, error) {
 	w := r.w
 	w.LeaseError, w.Adaptive = core.MinLeaseError, seed%2 == 1
 	version := func() string { return fmt.Sprint(1 + w.Rng.IntN(newest)) }
-	r.part()
+	r.partition()
 	for i := range r.n {
 		w.Disks[i] = w.newDisk()
 		w.Program = version()
 		w.Start(i, core.Normal, 1)
 	}
-	r.begin()
+	r.start()
 	if w.Rng.IntN(2) == 0 {
 		w.Net.Loss, w.Net.Duplicate = float64(w.Rng.IntN(10))/100, float64(w.Rng.IntN(5))/100
 	}
-	w.After(3*time.Second, r.harm)
+	w.After(3*time.Second, r.injectFaults)
 	restart := func(i int, program string) {
 		w.Crash(w.nodes[i], false)
 		r.past = append(r.past, w.nodes[i])
@@ -47,7 +47,7 @@ func playRollout(t *testing.T, seed uint64) (*rivalRun, error) {
 	for range 1 + w.Rng.IntN(4) {
 		w.Heal()
 		w.Run(time.Duration(200+w.Rng.IntN(4000)) * time.Millisecond)
-		r.part()
+		r.partition()
 		w.Run(time.Duration(500+w.Rng.IntN(10000)) * time.Millisecond)
 		if i := w.Rng.IntN(r.n); w.Rng.IntN(2) == 0 {
 			restart(i, max(w.nodes[i].program, version()))
@@ -64,23 +64,23 @@ func playRollout(t *testing.T, seed uint64) (*rivalRun, error) {
 	r.stopped = true
 	w.Net.Loss, w.Net.Duplicate = 0, 0
 	for _, n := range w.nodes {
-		n.Slow = 0
+		n.ApplyDelay = 0
 		n.resume()
 	}
-	if !w.Until(180*time.Second, func() bool { return r.broken != nil || r.one() }) {
-		return r, fmt.Errorf("no single history: %v", r.describe())
+	if !w.Until(180*time.Second, func() bool { return r.err != nil || r.converged() }) {
+		return r, fmt.Errorf("the histories did not merge: %v", r.describe())
 	}
-	if r.broken != nil {
-		return r, r.broken
+	if r.err != nil {
+		return r, r.err
 	}
-	if err := r.once(false); err != nil {
+	if err := r.checkExactlyOnce(false); err != nil {
 		return r, err
 	}
 	return r, r.linearizable()
 }
 
-// harm does something to a machine, its disk, its connections or its leadership, again and again.
-func (r *rivalRun) harm() {
+// injectFaults repeatedly disturbs a random node, its disk, its connections or the leadership.
+func (r *splitRun) injectFaults() {
 	w := r.w
 	if r.stopped {
 		return
@@ -94,9 +94,9 @@ func (r *rivalRun) harm() {
 	case 2:
 		n.Lag(d)
 	case 3:
-		n.Slow = d / 8
+		n.ApplyDelay = d / 8
 	case 4:
-		w.Hang(n.Index, 2*d)
+		w.HangDisk(n.Index, 2*d)
 	case 5:
 		if n != other {
 			w.breakBond(n, other, w.Rng.IntN(2) == 0)
@@ -105,15 +105,15 @@ func (r *rivalRun) harm() {
 		q := &core.Request{Kind: core.RequestTransfer, Peer: other.Peer, Host: func(core.Response) {}}
 		n.do(func() { n.eng.HandleRequest(n.clock(), q) })
 	}
-	w.After(time.Duration(w.Rng.IntN(4000))*time.Millisecond, r.harm)
+	w.After(time.Duration(w.Rng.IntN(4000))*time.Millisecond, r.injectFaults)
 }
 
-// TestRollouts plays groups whose members get new programs while their histories part and merge: in the end there is one
-// history with every acknowledged command in it exactly once, or handed to the application.
+// TestRollouts upgrades members while their histories fork and merge. In the end there is one history, and every
+// acknowledged command is in it exactly once or was passed to the application.
 func TestRollouts(t *testing.T) {
 	done := 0
 	for seed := *first; seed < *first+uint64(*seeds); seed++ {
-		r, err := playRollout(t, seed)
+		r, err := runRollout(t, seed)
 		for _, o := range r.history {
 			if o.OK {
 				done++
@@ -129,15 +129,15 @@ func TestRollouts(t *testing.T) {
 	t.Logf("%d seeds: %d operations", *seeds, done)
 }
 
-// untypedRun is two histories of durable members whose logs have commands without types, as earlier versions wrote.
-type untypedRun struct{ *rivalRun }
+// untypedRun has two durable histories whose logs contain untyped commands, as earlier releases wrote them.
+type untypedRun struct{ *splitRun }
 
 func newUntypedRun(t *testing.T, seed uint64) untypedRun {
-	r := untypedRun{newRivalRun(t, seed, func(c *core.Config) {
+	r := untypedRun{newSplitRun(t, seed, func(c *core.Config) {
 		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 5, 1000, 1<<10
 	})}
 	r.n = 2
-	r.w.isolate(func(i int) int { return i }, r.n)
+	r.w.partition(func(i int) int { return i }, r.n)
 	for i := range r.n {
 		r.w.Disks[i] = r.w.newDisk()
 		r.w.Start(i, core.Normal, 1)
@@ -151,13 +151,13 @@ func newUntypedRun(t *testing.T, seed uint64) untypedRun {
 
 func (r untypedRun) call(i int) {
 	r.seq++
-	o := &Op{ID: r.seq, Name: "x", Call: fmt.Sprintf("%d:w x %d", r.seq, r.seq)}
+	o := &Op{ID: r.seq, Register: "x", Call: fmt.Sprintf("%d:w x %d", r.seq, r.seq)}
 	r.history = append(r.history, o)
 	r.w.Submit(r.w.nodes[i], o, nil)
 	r.w.Run(time.Second)
 }
 
-// restart has all machines start with a program that names the types of its commands.
+// restart restarts all nodes with an application version that declares its command type.
 func (r untypedRun) restart() {
 	for i, n := range r.w.nodes {
 		r.w.Crash(n, false)
@@ -167,18 +167,18 @@ func (r untypedRun) restart() {
 	}
 }
 
-// merge checks that one history comes to have all commands.
+// merge checks that the histories merge and keep all commands.
 func (r untypedRun) merge(t *testing.T) {
 	t.Helper()
-	if !r.w.Until(60*time.Second, r.one) {
-		t.Fatalf("no single history: %v", r.describe())
+	if !r.w.Until(60*time.Second, r.converged) {
+		t.Fatalf("the histories did not merge: %v", r.describe())
 	}
-	if err := r.once(false); err != nil {
+	if err := r.checkExactlyOnce(false); err != nil {
 		t.Error(err)
 	}
 }
 
-// Commands without a type are merged as what they are, also by a member that has started from a later snapshot.
+// Untyped commands are merged as untyped commands, even by a member that started from a later snapshot.
 func TestMergeOfUntypedCommands(t *testing.T) {
 	r := newUntypedRun(t, 1)
 	r.restart()
@@ -195,7 +195,7 @@ func TestMergeOfUntypedCommands(t *testing.T) {
 	r.merge(t)
 }
 
-// The same goes for histories that meet before their logs name a type.
+// Untyped commands are also merged if the histories meet before their logs record a type.
 func TestMergeRightAfterUpgrade(t *testing.T) {
 	for seed := range sample(10) {
 		r := newUntypedRun(t, seed)

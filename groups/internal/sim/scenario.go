@@ -11,50 +11,62 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// Scenario is a run with clients and faults, all drawn from a seed.
+// Scenario is a simulation with clients and faults, all derived from a seed.
 type Scenario struct {
-	Seed       uint64
-	Bugs       Bugs
-	Length     time.Duration // of the part with faults, in virtual time
-	Check      time.Duration // limit for checking the history, in real time
-	Disks      Disks
-	Expels     bool // members want others taken out that they do not see
-	Configures bool // members change the policy of the group
+	Seed          uint64
+	Bugs          Bugs
+	Length        time.Duration // virtual time during which faults are injected
+	CheckTimeout  time.Duration // real-time limit for the linearizability check
+	Disks         Disks
+	Removals      bool // members ask to remove peers that they cannot reach
+	PolicyChanges bool // members change the group's policy
 
-	World   *World
-	History []*Op
+	World   *World // created by Run if nil
+	History []*Op  // all client operations, in start order
 	Stats   Stats
 
-	eyes    *observer
-	most    int // nodes at a time
-	calls   int
-	changes int // of the policy
-	clients int
-	names   []string
-	lull    time.Duration // clients do nothing before
-	ambush  bool
-	stopped bool
+	checker         *checker
+	maxNodes        int // maximum number of nodes
+	calls           int // number of the latest call
+	changes         int // number of policy changes requested
+	clients         int
+	registers       []string
+	idleUntil       time.Duration // clients are idle until this time
+	isolateAfterAck bool          // the leader is isolated after its next acknowledgment
+	stopped         bool          // faults and clients have stopped
 }
 
-// Stats counts what happened in a scenario.
+// Stats counts the events of a scenario.
 type Stats struct {
-	Done, Unknown, Refused, Crashes, Leaves, Joins, Leaders, Lost, Installed int
-	Forks                                                                    int // the group saved itself from the loss of most voters
-	Wiped, Blackouts, Closes, Hangs                                          int // with disks
-	Witnessed                                                                int // histories that were too hard for porcupine
-	Rested                                                                   int // ticks of engines at rest
-	Answered                                                                 int // heartbeats that were answered without the engine
-	Leased                                                                   int // reads, likewise
-	Direct                                                                   int // reads that were confirmed without the engine
-	Expelled                                                                 int // members that were taken out on request
-	Configured                                                               int // changes of the policy
+	// Operations, by outcome.
+	Done, Unknown, Rejected int
+	// Node events.
+	Crashes, Leaves, Joins int
+	// Leaders counts the terms that had a leader.
+	Leaders int
+	// Lost counts groups that lost their quorum permanently, or lost commands in a fork.
+	Lost int
+	// Installed counts installed snapshots.
+	Installed int
+	// Forks counts groups that recovered from permanent quorum loss.
+	Forks int
+	// Faults that need disks: lost disks, crashes of all nodes, graceful shutdowns, and hung disks.
+	Wiped, Blackouts, Closes, Hangs int
+	// Witnessed counts histories that were too hard for porcupine and were decided by checkWitness.
+	Witnessed        int
+	QuiescentTicks   int // ticks of quiescent engines
+	DriverHeartbeats int // heartbeats handled without the engine
+	Leased           int // reads served under a lease
+	Direct           int // reads confirmed without the engine
+	Expelled         int // members removed on request
+	Configured       int // successful policy changes
 }
 
-// Add sums up.
+// Add adds o to s.
 func (s *Stats) Add(o Stats) {
 	s.Done += o.Done
 	s.Unknown += o.Unknown
-	s.Refused += o.Refused
+	s.Rejected += o.Rejected
 	s.Crashes += o.Crashes
 	s.Leaves += o.Leaves
 	s.Joins += o.Joins
@@ -67,15 +79,15 @@ func (s *Stats) Add(o Stats) {
 	s.Blackouts += o.Blackouts
 	s.Closes += o.Closes
 	s.Hangs += o.Hangs
-	s.Rested += o.Rested
-	s.Answered += o.Answered
+	s.QuiescentTicks += o.QuiescentTicks
+	s.DriverHeartbeats += o.DriverHeartbeats
 	s.Leased += o.Leased
 	s.Direct += o.Direct
 	s.Expelled += o.Expelled
 	s.Configured += o.Configured
 }
 
-// Run plays a scenario to its end and returns the first violation of what a group promises.
+// Run runs the scenario and returns the first violation of the group's guarantees.
 func (s *Scenario) Run() error {
 	w := s.World
 	if w == nil {
@@ -83,16 +95,16 @@ func (s *Scenario) Run() error {
 		s.World = w
 	}
 	w.Bugs = s.Bugs
-	s.eyes = newObserver()
-	w.Notice, w.Ended = s.eyes.notice, s.ended
+	s.checker = newChecker()
+	w.OnStatus, w.OnOpDone = s.checker.checkStatus, s.onOpDone
 	n := 3 + w.Rng.IntN(3)
-	s.most = n + w.Rng.IntN(3)
+	s.maxNodes = n + w.Rng.IntN(3)
 	w.Net = Network{Delay: time.Millisecond, Jitter: time.Duration(1+w.Rng.IntN(20)) * time.Millisecond}
 	w.Adaptive = s.Seed%2 == 1
-	s.names = []string{"x", "y", "z"}[:1+w.Rng.IntN(3)]
+	s.registers = []string{"x", "y", "z"}[:1+w.Rng.IntN(3)]
 	s.tune()
 	skews := rand.New(rand.NewPCG(s.Seed, 0xc10c))
-	for i := range s.most {
+	for i := range s.maxNodes {
 		w.Skews[i] = time.Duration(skews.Int64N(int64(20*time.Minute))) - 10*time.Minute
 	}
 	expect := 1 + w.Rng.IntN(n)
@@ -103,10 +115,10 @@ func (s *Scenario) Run() error {
 		} else if w.Rng.IntN(8) == 0 {
 			pref = core.Reluctant
 		}
-		s.equip(i)
+		s.assignDisk(i)
 		w.Start(i, pref, expect)
 	}
-	if !w.Until(40*time.Second, s.settled) {
+	if !w.Until(40*time.Second, s.converged) {
 		return fmt.Errorf("the group did not form: %v", s.describe())
 	}
 	if w.LeaseError > 0 {
@@ -123,75 +135,76 @@ func (s *Scenario) Run() error {
 		w.Net.Loss = float64(w.Rng.IntN(5)) / 100
 		w.Net.Duplicate = float64(w.Rng.IntN(5)) / 100
 	}
-	s.faultLater()
-	if s.Expels {
-		s.expelLater()
-		v := newSpared()
-		w.Notice = func(n *Node) {
-			s.eyes.notice(n)
-			if err := v.look(n); err != nil {
-				s.eyes.fail("%w", err)
+	s.scheduleFault()
+	if s.Removals {
+		s.scheduleRemovals()
+		v := newRemovalChecker()
+		w.OnStatus = func(n *Node) {
+			s.checker.checkStatus(n)
+			if err := v.check(n); err != nil {
+				s.checker.fail("%w", err)
 			}
 		}
 	}
-	if s.Configures {
-		s.configureLater()
+	if s.PolicyChanges {
+		s.schedulePolicyChange()
 	}
 	if s.Seed%3 == 0 {
-		s.lulls()
+		s.scheduleIdlePeriod()
 	}
 	s.watch()
-	w.Until(s.Length, func() bool { return s.eyes.broken != nil })
+	w.Until(s.Length, func() bool { return s.checker.err != nil })
 
-	// After the faults everything must work again.
+	// Once the faults stop, the group must recover.
 	s.stopped = true
 	w.Net.Loss, w.Net.Duplicate = 0, 0
 	w.Heal()
 	for _, n := range w.nodes {
-		n.Slow = 0
+		n.ApplyDelay = 0
 		n.resume()
-		s.replace(n)
+		s.restart(n)
 	}
-	well := func() bool { return s.eyes.broken != nil || s.settled() && s.quiet() }
-	recovered := w.Until(120*time.Second, well)
-	for range 3 { // a member may just be leaving
-		if recovered && s.eyes.broken == nil {
+	finished := func() bool { return s.checker.err != nil || s.converged() && s.idle() }
+	recovered := w.Until(120*time.Second, finished)
+	for range 3 { // a member may still be leaving
+		if recovered && s.checker.err == nil {
 			w.Run(2 * time.Second)
-			recovered = w.Until(60*time.Second, well)
+			recovered = w.Until(60*time.Second, finished)
 		}
 	}
 	s.count()
-	s.eyes.compare(w.nodes)
+	s.checker.compareLogs(w.nodes)
 	switch {
-	case s.eyes.broken != nil:
-		return s.eyes.broken
-	case !recovered && s.majorityLost():
+	case s.checker.err != nil:
+		return s.checker.err
+	case !recovered && s.quorumLost():
 		s.Stats.Lost++
 	case !recovered:
-		return fmt.Errorf("the group does not recover: %v", s.describe())
+		return fmt.Errorf("the group did not recover: %v", s.describe())
 	default:
 		forked := w.nodes[0].Status.HistoryID != history
 		if forked {
 			s.Stats.Forks++
 		}
-		switch err := outcomes(s.History, w.nodes); {
+		switch err := checkOutcomes(s.History, w.nodes); {
 		case err != nil && forked:
 			s.Stats.Lost++
 		case err != nil:
 			return err
 		}
 		var differ error
-		w.Until(10*time.Second, func() bool { differ = sameMembers(w.nodes); return differ == nil }) // a promotion may be on its way
+		// a promotion may be in flight
+		w.Until(10*time.Second, func() bool { differ = sameMembers(w.nodes); return differ == nil })
 		if differ != nil {
 			return differ
 		}
-		if err := s.eyes.end(w.nodes); err != nil {
+		if err := s.checker.checkFinalPolicies(w.nodes); err != nil {
 			return err
 		}
 	}
-	verdict := Linearizable(s.History, s.Check)
+	verdict := Linearizable(s.History, s.CheckTimeout)
 	if verdict != porcupine.Illegal && recovered && s.Stats.Lost == 0 {
-		if err := witness(s.History, w.nodes[0].Log); err != nil {
+		if err := checkWitness(s.History, w.nodes[0].Log); err != nil {
 			return err
 		}
 		if verdict == porcupine.Unknown {
@@ -202,7 +215,7 @@ func (s *Scenario) Run() error {
 	switch verdict {
 	case porcupine.Ok:
 		if s.Stats.Lost > 0 {
-			return fmt.Errorf("%w: %v", errMajorityLost, s.describe())
+			return fmt.Errorf("%w: %v", errQuorumLost, s.describe())
 		}
 		return nil
 	case porcupine.Illegal:
@@ -212,7 +225,7 @@ func (s *Scenario) Run() error {
 	}
 }
 
-// tune draws limits of the engine, small ones too, so that they matter.
+// tune draws random engine limits, including limits that are small enough to be reached.
 func (s *Scenario) tune() {
 	rng := s.World.Rng
 	inflight, voters, entry := 1+rng.IntN(4), 3+2*rng.IntN(2), 1<<20
@@ -220,24 +233,23 @@ func (s *Scenario) tune() {
 		entry = 48
 	}
 	keep := 5 + rng.IntN(20)
-	most := keep * (1 + rng.IntN(3))
+	limit := keep * (1 + rng.IntN(3))
 	snapshots := rng.IntN(3) > 0
 	s.World.Tune = func(c *core.Config) {
 		c.MaxInflight, c.MaxVoters, c.MaxEntryBytes, c.VoteInMemory = inflight, voters, entry, s.Seed%4 == 0
-		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = snapshots, 1<<10, keep, most, 1<<20
+		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = snapshots, 1<<10, keep, limit, 1<<20
 	}
 }
 
-// errMajorityLost reports that the scenario destroyed the group: it took a node's memory away at a moment when that node
-// looked dispensable, and a change of voters that was under way then came to be agreed on all the same. Groups without
-// disks cannot survive that. It must be rare.
-var errMajorityLost = errors.New("most of the voters lost their memory")
+// errQuorumLost reports that the scenario itself destroyed the group. It erased a node that looked dispensable, but a
+// membership change that was in flight then committed anyway. A volatile group cannot survive that, so it must be rare.
+var errQuorumLost = errors.New("a majority of the voters lost their state")
 
-// errUnchecked reports a history that the checker did not get through in time.
-var errUnchecked = errors.New("the history was not checked within the limit")
+// errUnchecked reports that the linearizability check timed out.
+var errUnchecked = errors.New("linearizability check timed out")
 
-// majorityLost reports whether most of the voters that were agreed on last do not exist any more.
-func (s *Scenario) majorityLost() bool {
+// quorumLost reports whether too few of the last committed voters still exist to form a quorum.
+func (s *Scenario) quorumLost() bool {
 	var last *core.Status
 	for _, n := range s.World.nodes {
 		if st := n.Status; st != nil && (last == nil || st.RaftIndex > last.RaftIndex) {
@@ -257,11 +269,11 @@ func (s *Scenario) majorityLost() bool {
 	return voters > 0 && lost > (voters-1)/2
 }
 
-// settled reports whether every machine is online in one group of all.
-func (s *Scenario) settled() bool { return s.World.Whole() }
+// converged reports whether the world has converged.
+func (s *Scenario) converged() bool { return s.World.Converged() }
 
-// Whole reports whether all nodes live and are online in one group of all.
-func (w *World) Whole() bool {
+// Converged reports whether all nodes are running and online in one history that has no other members.
+func (w *World) Converged() bool {
 	for _, n := range w.nodes {
 		if !n.Alive || n.Left || n.Status == nil || !n.Status.Online || len(n.Status.Members) != len(w.nodes) ||
 			n.Status.HistoryID != w.nodes[0].Status.HistoryID {
@@ -271,8 +283,8 @@ func (w *World) Whole() bool {
 	return true
 }
 
-// quiet reports whether no operation is under way and all replicas have applied the same.
-func (s *Scenario) quiet() bool {
+// idle reports whether no operation is in flight and all replicas have applied the same number of entries.
+func (s *Scenario) idle() bool {
 	for _, o := range s.History {
 		if !o.Done {
 			return false
@@ -302,7 +314,7 @@ func (s *Scenario) describe() []string {
 	}
 	for _, o := range s.History {
 		if !o.Done {
-			out = append(out, fmt.Sprintf("%v waits since %v", o, o.Begin))
+			out = append(out, fmt.Sprintf("%v is pending since %v", o, o.Start))
 		}
 	}
 	return out
@@ -314,25 +326,25 @@ func (s *Scenario) count() {
 		switch {
 		case o.OK || o.Acked:
 			st.Done++
-		case o.Maybe || !o.Done:
+		case o.Unknown || !o.Done:
 			st.Unknown++
 		default:
-			st.Refused++
+			st.Rejected++
 		}
 	}
-	st.Leaders = len(s.eyes.leaders)
+	st.Leaders = len(s.checker.leaders)
 	st.Installed = s.World.Installed
-	st.Rested, st.Answered, st.Leased, st.Direct = s.World.rested, s.World.answered, s.World.leased, s.World.direct
+	st.QuiescentTicks, st.DriverHeartbeats, st.Leased, st.Direct = s.World.quiescentTicks, s.World.driverHeartbeats, s.World.leaseReads, s.World.directReads
 }
 
-// client runs one operation after the other, each on any node, and now and then several at once.
+// client runs operations in a loop, each on a random node, and occasionally several at once.
 func (s *Scenario) client(c int) {
 	w := s.World
 	if s.stopped {
 		return
 	}
-	if w.now < s.lull {
-		w.After(s.lull-w.now+time.Duration(w.Rng.IntN(200))*time.Millisecond, func() { s.client(c) })
+	if w.now < s.idleUntil {
+		w.After(s.idleUntil-w.now+time.Duration(w.Rng.IntN(200))*time.Millisecond, func() { s.client(c) })
 		return
 	}
 	n := w.nodes[w.Rng.IntN(len(w.nodes))]
@@ -346,23 +358,23 @@ func (s *Scenario) client(c int) {
 		}
 	}
 	for range left {
-		s.operation(c, n, then)
+		s.startOp(c, n, then)
 	}
 }
 
-// lulls has all clients do nothing for some seconds, again and again, so that groups come to rest.
-func (s *Scenario) lulls() {
+// scheduleIdlePeriod repeatedly idles all clients for a few seconds, so that the group becomes quiescent.
+func (s *Scenario) scheduleIdlePeriod() {
 	w := s.World
 	w.After(time.Duration(2000+w.Rng.IntN(8000))*time.Millisecond, func() {
-		s.lull = w.now + time.Duration(2000+w.Rng.IntN(6000))*time.Millisecond
-		w.After(s.lull-w.now, s.lulls)
+		s.idleUntil = w.now + time.Duration(2000+w.Rng.IntN(6000))*time.Millisecond
+		w.After(s.idleUntil-w.now, s.scheduleIdlePeriod)
 	})
 }
 
-// operation begins one operation.
-func (s *Scenario) operation(c int, n *Node, then func()) {
+// startOp starts a random operation.
+func (s *Scenario) startOp(c int, n *Node, then func()) {
 	w := s.World
-	o := &Op{Client: c, Name: s.names[w.Rng.IntN(len(s.names))]}
+	o := &Op{Client: c, Register: s.registers[w.Rng.IntN(len(s.registers))]}
 	s.History = append(s.History, o)
 	if w.Rng.IntN(4) == 0 {
 		w.Read(n, o, then)
@@ -375,9 +387,9 @@ func (s *Scenario) operation(c int, n *Node, then func()) {
 				o.Call += ";"
 			}
 			if w.Rng.IntN(3) == 0 {
-				o.Call += fmt.Sprintf("w %s %d", o.Name, 1000*w.Rng.IntN(1000))
+				o.Call += fmt.Sprintf("w %s %d", o.Register, 1000*w.Rng.IntN(1000))
 			} else {
-				o.Call += fmt.Sprintf("a %s %d", o.Name, 1+w.Rng.IntN(9))
+				o.Call += fmt.Sprintf("a %s %d", o.Register, 1+w.Rng.IntN(9))
 			}
 		}
 		o.Feed = w.Rng.IntN(8) == 0
@@ -386,17 +398,17 @@ func (s *Scenario) operation(c int, n *Node, then func()) {
 	if o.Done {
 		return
 	}
-	w.Mourn(o)
-	if w.Rng.IntN(10) == 0 { // an impatient caller
+	w.AbandonOnCrash(o)
+	if w.Rng.IntN(10) == 0 { // a caller with a timeout
 		w.After(time.Duration(w.Rng.IntN(3000))*time.Millisecond, func() { w.Cancel(o) })
 	}
 }
 
-// watch compares the replicas again and again.
+// watch periodically compares the replicas.
 func (s *Scenario) watch() {
 	s.World.After(500*time.Millisecond, func() {
-		s.eyes.compare(s.World.nodes)
-		if s.eyes.broken == nil && !s.stopped {
+		s.checker.compareLogs(s.World.nodes)
+		if s.checker.err == nil && !s.stopped {
 			s.watch()
 		}
 	})

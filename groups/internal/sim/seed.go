@@ -8,30 +8,30 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Beginning is a state that a group begins with.
-type Beginning struct {
-	ID    id.ID // names the state
-	State Machine
+// InitialState is the state with which a seeded group starts.
+type InitialState struct {
+	ID    id.ID // identifies the state
+	State StateMachine
 	Log   []Entry
 }
 
-// time returns that of the last command.
-func (b *Beginning) time() clock.Time {
+// time returns the group time of the last command, or zero.
+func (b *InitialState) time() clock.Time {
 	if len(b.Log) == 0 {
 		return 0
 	}
 	return b.Log[len(b.Log)-1].Time
 }
 
-// seed writes the snapshot that the engine wants to begin a history with, as soon as the state is there.
-func (n *Node) seed(m *core.Marker) {
+// writeSeed writes the snapshot from which the engine will start a history, as soon as the initial state is available.
+func (n *Node) writeSeed(m *core.Marker) {
 	w := n.w
 	n.seeding = m.ID
-	w.Begin(n, func(b *Beginning) {
+	w.LoadInitialState(n, func(b *InitialState) {
 		w.After(time.Duration(w.Rng.Int64N(int64(500*time.Millisecond))), func() {
 			n.do(func() {
 				if n.seeding != m.ID {
-					return // the engine has given it up
+					return // the engine has dropped the marker
 				}
 				n.seeding = 0
 				if b == nil || w.Rng.IntN(20) == 0 {
@@ -50,7 +50,7 @@ func (n *Node) seed(m *core.Marker) {
 				s := (&snapshot{state: b.State, log: b.Log, engine: state}).clone()
 				s.root = s.hash()
 				n.snapshots[m.ID] = s
-				n.keep(m.ID, s)
+				n.saveSnapshot(m.ID, s)
 				w.tracef("%v has the state to begin with: %d commands", n, last)
 				n.eng.SeedWritten(n.clock(), m.ID, state, s.root)
 			})

@@ -11,30 +11,29 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// seededStage is a stage whose groups begin with a state.
-func seededStage(t *testing.T, seed uint64) *stage {
-	s := emptyStage(t, seed)
-	s.Begin = func(_ *Node, done func(*Beginning)) {
-		done(&Beginning{ID: id.Of("backup"), State: Machine{"x": "5"}, Log: []Entry{{Index: 1, Term: 1, Cmd: "0:a x 5"}}})
+// seededFixture returns an empty fixture whose groups start from an initial state.
+func seededFixture(t *testing.T, seed uint64) *fixture {
+	s := emptyFixture(t, seed)
+	s.LoadInitialState = func(_ *Node, done func(*InitialState)) {
+		done(&InitialState{ID: id.Of("backup"), State: StateMachine{"x": "5"}, Log: []Entry{{Index: 1, Term: 1, Cmd: "0:a x 5"}}})
 	}
 	return s
 }
 
-// A group that begins with a state takes no command before as many members have begun with it as found any other group.
-// One that is in the leader's list and has not heard of that does not count: it may found another group with the
-// others.
-func TestFledglingCountsWhoHasBegun(t *testing.T) {
+// A seeded group accepts no commands until a bootstrap quorum has entered its history. A member that the leader has
+// added but that does not know this yet does not count, because it could still bootstrap another history.
+func TestSeededGroupWaitsForQuorum(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ members, voters int }{{3, 1}, {3, 5}, {5, 1}, {5, 3}, {7, 3}, {7, 5}} {
 		t.Run(fmt.Sprintf("%d members, at most %d vote", c.members, c.voters), func(t *testing.T) {
 			t.Parallel()
-			s := seededStage(t, 1)
+			s := seededFixture(t, 1)
 			s.Tune = func(cfg *core.Config) {
 				cfg.MaxVoters = c.voters
 				cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 			}
 			need := c.members/2 + 1
-			begun := make(map[*Node]bool) // beside the founder
+			begun := make(map[*Node]bool) // members other than the bootstrapping member
 			s.Filter = func(_, to *Node, m wire.Message) bool {
 				if _, ok := m.(*wire.Admitted); ok && len(begun) < need-2 {
 					begun[to] = true
@@ -51,14 +50,14 @@ func TestFledglingCountsWhoHasBegun(t *testing.T) {
 				return l != nil && len(l.Status.Members) >= need
 			})
 			s.Run(10 * time.Second)
-			o := &Op{ID: 1, Name: "x", Call: "1:a x 1"}
+			o := &Op{ID: 1, Register: "x", Call: "1:a x 1"}
 			s.Submit(s.leader(), o, nil)
-			read := &Op{Name: "x"}
+			read := &Op{Register: "x"}
 			s.Read(s.leader(), read, nil)
 			s.leader().do(func() { s.leader().eng.Fence(s.leader().clock()) })
 			s.Run(5 * time.Second)
 			if o.OK || read.OK || s.leader().Status.Fenced {
-				t.Errorf("while %d of %d members are in no group: command ok=%v, read ok=%v, fenced=%v",
+				t.Errorf("while %d of %d members are unjoined: command ok=%v, read ok=%v, fenced=%v",
 					c.members-need+1, c.members, o.OK, read.OK, s.leader().Status.Fenced)
 			}
 			s.Filter = nil
@@ -72,20 +71,20 @@ func TestFledglingCountsWhoHasBegun(t *testing.T) {
 	}
 }
 
-// A founder loses its power between its request for votes and its own: the others have voted for a history that no
-// member can begin, since the state went with the founder's vote. They found another one.
-func TestFounderLosesItsState(t *testing.T) {
+// The bootstrapping member crashes after it requests votes but before it persists its own vote and its seed. The other
+// members have voted for a history that can never start, so they bootstrap another history.
+func TestBootstrapAfterSeedIsLost(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= sample(20); seed++ {
-		s := seededStage(t, seed)
+		s := seededFixture(t, seed)
 		s.Tune = func(cfg *core.Config) {
 			cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 		}
-		var founder *Node
+		var bootstrapper *Node
 		s.Filter = func(from, _ *Node, m wire.Message) bool {
-			if _, ok := m.(*wire.Accept); ok && founder == nil {
-				founder = from
-				s.After(0, func() { s.Crash(founder, false) })
+			if _, ok := m.(*wire.Accept); ok && bootstrapper == nil {
+				bootstrapper = from
+				s.After(0, func() { s.Crash(bootstrapper, false) })
 			}
 			return true
 		}
@@ -93,17 +92,17 @@ func TestFounderLosesItsState(t *testing.T) {
 			s.Disks[i] = s.newDisk()
 			s.Start(i, core.Normal, 3)
 		}
-		s.within(20*time.Second, "vote", func() bool { return founder != nil && !founder.Alive })
-		s.Start(founder.Index, core.Normal, 3)
-		s.within(30*time.Second, "whole group", s.Whole)
+		s.within(20*time.Second, "vote", func() bool { return bootstrapper != nil && !bootstrapper.Alive })
+		s.Start(bootstrapper.Index, core.Normal, 3)
+		s.within(30*time.Second, "convergence", s.Converged)
 	}
 }
 
-// Two groups that began with one state and have no members but their founders meet, and become one. That has one member
-// more at most, so it takes no command either.
-func TestFledglingsMerge(t *testing.T) {
+// Two seeded histories with the same state and one member each meet and merge. The result has at most two members,
+// fewer than a bootstrap quorum, so it accepts no commands either.
+func TestMergedSeededGroupsWaitForQuorum(t *testing.T) {
 	t.Parallel()
-	s := seededStage(t, 1)
+	s := seededFixture(t, 1)
 	s.Tune = func(cfg *core.Config) {
 		cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 	}
@@ -111,24 +110,24 @@ func TestFledglingsMerge(t *testing.T) {
 		_, admitted := m.(*wire.Admitted)
 		return !admitted
 	}
-	s.isolate(func(i int) int { return i / 3 }, 6)
+	s.partition(func(i int) int { return i / 3 }, 6)
 	for i := range 6 {
 		s.Start(i, core.Normal, 5)
 	}
 	leads := func(n *Node) bool { return n.Status != nil && n.Status.Role == core.RoleLeader }
 	s.within(20*time.Second, "two histories", func() bool { return slices.ContainsFunc(s.nodes[:3], leads) && slices.ContainsFunc(s.nodes[3:], leads) })
 	s.Heal()
-	taker := -1
+	winner := -1
 	s.within(20*time.Second, "merge", func() bool {
-		taker = slices.IndexFunc(s.nodes, func(n *Node) bool { return leads(n) && len(n.Status.Absorbed) > 0 })
-		return taker >= 0
+		winner = slices.IndexFunc(s.nodes, func(n *Node) bool { return leads(n) && len(n.Status.Absorbed) > 0 })
+		return winner >= 0
 	})
-	o := &Op{ID: 1, Name: "x", Call: "1:a x 1"}
-	s.Submit(s.nodes[taker], o, nil)
+	o := &Op{ID: 1, Register: "x", Call: "1:a x 1"}
+	s.Submit(s.nodes[winner], o, nil)
 	s.Run(5 * time.Second)
 	if o.OK {
-		t.Error("a command was acknowledged while enough members to found another group are in none")
+		t.Error("a command was acknowledged while enough members are unjoined to bootstrap another history")
 	}
 	s.Filter = nil
-	s.within(30*time.Second, "whole group", func() bool { return s.Whole() && o.OK })
+	s.within(30*time.Second, "convergence", func() bool { return s.Converged() && o.OK })
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// snapshot is a copy of a node's state machine, or what was fetched of one. What was applied is part of the state, so
-// that replicas can be compared whether they applied it or fetched it.
+// snapshot is a local or fetched copy of a state machine. It includes the applied entries, so that replicas can be
+// compared whether they applied those entries or fetched them.
 type snapshot struct {
 	root   core.Root
-	state  Machine
+	state  StateMachine
 	log    []Entry
 	engine []byte
 }
 
-// hash names the state.
+// hash returns the root that identifies the snapshot.
 func (s *snapshot) hash() core.Root {
 	var b strings.Builder
 	b.Write(s.engine)
@@ -37,8 +37,8 @@ func (s *snapshot) clone() *snapshot {
 	return &snapshot{root: s.root, state: maps.Clone(s.state), log: slices.Clone(s.log), engine: s.engine}
 }
 
-// takeView copies the machine as it is now, which takes a while and may fail.
-func (n *Node) takeView(m *core.Marker) {
+// takeSnapshot copies the current state. Writing the snapshot takes a random time and may fail.
+func (n *Node) takeSnapshot(m *core.Marker) {
 	w := n.w
 	s := (&snapshot{state: n.State, log: n.Log, engine: w.Bugs.engineState(m.State)}).clone()
 	w.After(time.Duration(w.Rng.Int64N(int64(500*time.Millisecond))), func() {
@@ -48,27 +48,27 @@ func (n *Node) takeView(m *core.Marker) {
 				return
 			}
 			s.root = s.hash()
-			if w.Bugs.OddSnapshots && n.Index == 1 {
+			if w.Bugs.DivergentSnapshots && n.Index == 1 {
 				s.root = s.root.Derive([]byte("odd"))
 			}
 			n.snapshots[m.ID] = s
-			n.keep(m.ID, s)
+			n.saveSnapshot(m.ID, s)
 			n.eng.SnapshotWritten(n.clock(), m.ID, s.root)
 		})
 	})
 }
 
-// followSnapshots does what the engine wants to be done about snapshots.
-func (n *Node) followSnapshots() {
+// handleSnapshotOutput performs the snapshot work that the engine has requested.
+func (n *Node) handleSnapshotOutput() {
 	for _, marker := range n.out.Drop {
 		delete(n.snapshots, marker)
-		n.forget(marker)
+		n.deleteSnapshot(marker)
 		if marker == n.seeding {
 			n.seeding = 0
 		}
 	}
 	if n.out.Seed != nil {
-		n.seed(n.out.Seed)
+		n.writeSeed(n.out.Seed)
 	}
 	for _, d := range n.out.Diverged {
 		n.w.tracef("%v diverged: %+v", n, d)
@@ -79,15 +79,16 @@ func (n *Node) followSnapshots() {
 	}
 	n.fetch = *n.out.Fetch
 	if n.fetch.ID != 0 {
-		n.fetchLater(n.w.now)
+		n.scheduleFetch(n.w.now)
 	}
 }
 
-// fetchLater looks for a member to fetch from, in a moment, and again for a few seconds after the given time.
-func (n *Node) fetchLater(since time.Duration) {
+// scheduleFetch tries to fetch the snapshot from a random member after a short delay. It gives up if no member has
+// served the snapshot within five seconds of since.
+func (n *Node) scheduleFetch(since time.Duration) {
 	w, f := n.w, n.fetch
-	soon := func(most time.Duration, what func()) {
-		w.After(time.Duration(w.Rng.Int64N(int64(most))), func() {
+	after := func(limit time.Duration, what func()) {
+		w.After(time.Duration(w.Rng.Int64N(int64(limit))), func() {
 			n.do(func() {
 				if n.fetch.ID == f.ID {
 					what()
@@ -95,11 +96,11 @@ func (n *Node) fetchLater(since time.Duration) {
 			})
 		})
 	}
-	soon(300*time.Millisecond, func() {
+	after(300*time.Millisecond, func() {
 		from := w.nodes[w.Rng.IntN(len(w.nodes))]
 		reachable := func() bool {
 			return from.Alive && !from.paused && n.bonds[from.Index] != nil && from.bonds[n.Index] != nil &&
-				!w.cut[[2]int{n.Index, from.Index}] && !w.cut[[2]int{from.Index, n.Index}]
+				!w.blocked[[2]int{n.Index, from.Index}] && !w.blocked[[2]int{from.Index, n.Index}]
 		}
 		marker, s := from.snapshotOf(f.Root)
 		switch {
@@ -107,29 +108,30 @@ func (n *Node) fetchLater(since time.Duration) {
 			n.eng.Fetched(n.clock(), f.ID, nil, errors.New("no member has it"))
 			return
 		case from == n || !reachable() || s == nil:
-			n.fetchLater(since)
+			n.scheduleFetch(since)
 			return
 		}
 		from.do(func() { from.eng.SnapshotUsed(from.clock(), marker) })
-		soon(2*time.Second, func() {
+		after(2*time.Second, func() {
 			if _, still := from.snapshotOf(f.Root); still == nil || !reachable() || w.Rng.IntN(4) == 0 {
-				n.eng.FetchProgress(n.clock(), f.ID, w.Rng.Int64N(1000), 1000) // a part, and the rest from another member
-				n.fetchLater(w.now)
+				// partial transfer; another member sends the rest
+				n.eng.FetchProgress(n.clock(), f.ID, w.Rng.Int64N(1000), 1000)
+				n.scheduleFetch(w.now)
 				return
 			}
-			n.ready, n.readyAt = s.clone(), f.Index
+			n.fetched, n.fetchedIndex = s.clone(), f.Index
 			if n.disk != nil {
-				n.disk.snapshots[f.Index] = n.ready.clone() // before it takes the place of the log
+				n.disk.snapshots[f.Index] = n.fetched.clone() // persisted before it replaces the log
 			}
 			if w.Bugs.UncheckedState {
-				n.ready.state["x"] = "1"
+				n.fetched.state["x"] = "1"
 			}
 			n.eng.Fetched(n.clock(), f.ID, s.engine, nil)
 		})
 	})
 }
 
-// snapshotOf returns the snapshot with a root, of the lowest marker if there are more.
+// snapshotOf returns the snapshot with the given root and its marker. If there are several, it picks the lowest marker.
 func (n *Node) snapshotOf(root core.Root) (uint64, *snapshot) {
 	for _, marker := range slices.Sorted(maps.Keys(n.snapshots)) {
 		if n.snapshots[marker].root == root {
@@ -139,24 +141,24 @@ func (n *Node) snapshotOf(root core.Root) (uint64, *snapshot) {
 	return 0, nil
 }
 
-// install replaces the machine by the one that was fetched.
+// install replaces the state machine with a fetched or saved snapshot.
 func (n *Node) install(i *core.Install) {
 	n.w.tracef("%v installs a snapshot of %d commands", n, i.UserIndex)
 	n.w.Installed++
 	if i.Saved != 0 {
-		n.ready = n.first.clone()
+		n.fetched = n.startSnapshot.clone()
 	} else if i.Marker != 0 {
-		n.snapshots[i.Marker] = n.disk.snapshots[n.readyAt]
-		n.at[i.Marker] = n.readyAt
+		n.snapshots[i.Marker] = n.disk.snapshots[n.fetchedIndex]
+		n.diskNames[i.Marker] = n.fetchedIndex
 	}
-	n.State, n.Log, n.ready = n.ready.state, n.ready.log, nil
-	n.w.mix(nil, n.Index, int(i.UserIndex))
-	if n.w.Loaded != nil {
-		n.w.Loaded(n)
+	n.State, n.Log, n.fetched = n.fetched.state, n.fetched.log, nil
+	n.w.addToDigest(nil, n.Index, int(i.UserIndex))
+	if n.w.OnSnapshotLoad != nil {
+		n.w.OnSnapshotLoad(n)
 	}
 }
 
-// engineState is what a buggy engine would put into a snapshot.
+// engineState returns the engine state that a buggy engine would store in a snapshot.
 func (b *Bugs) engineState(raw []byte) []byte {
 	if !b.SnapshotIndex && !b.SnapshotSessions && !b.SnapshotVotes {
 		return raw

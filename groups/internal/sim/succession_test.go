@@ -14,31 +14,31 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// succession is a group that takes over from another one on the same machines, as with groups.Predecessor. The two
-// groups have a world each, and the same faults. Machines are restarted with the new program one after the other;
-// clients of a machine call the group of its program.
+// succession simulates a group that replaces another group on the same hosts, as with groups.Predecessor. Each group
+// has its own World, and both worlds suffer the same faults. The hosts are upgraded one at a time, and clients use the
+// group of their host's current version.
 type succession struct {
-	old, new *World
-	n        int // machines
-	expect   int
-	upgraded []bool
-	down     []bool
-	history  []*Op
-	stopped  bool
-	seq      int
-	crashes  int
-	rage     int        // one of so many steps of a founding is disturbed
-	backup   *Beginning // there is no earlier group: the new one begins with this
-	memory   bool       // the machines have no disks: a memory is lost only when all is well
-	frail    bool       // one was lost since
-	broken   error
+	old, new  *World
+	n         int // number of hosts
+	expect    int
+	upgraded  []bool
+	down      []bool
+	history   []*Op
+	stopped   bool
+	seq       int
+	crashes   int
+	faultOdds int           // one in this many bootstrap messages triggers a fault
+	backup    *InitialState // if not nil, the new group starts from this state and has no predecessor
+	volatile  bool          // the hosts have no disks, so a host crashes only while the groups are healthy
+	degraded  bool          // a volatile host has crashed since the groups were last healthy
+	err       error
 
-	founded map[core.HistoryID]bool // histories of the new group
+	histories map[core.HistoryID]bool // histories of the new group
 }
 
 func newSuccession(seed uint64) *succession {
 	net := Network{Delay: time.Millisecond, Jitter: 10 * time.Millisecond}
-	s := &succession{old: New(seed, net), new: New(seed+1<<32, net), founded: make(map[core.HistoryID]bool)}
+	s := &succession{old: New(seed, net), new: New(seed+1<<32, net), histories: make(map[core.HistoryID]bool)}
 	s.n = 3 + s.old.Rng.IntN(5)
 	s.expect = s.n
 	s.upgraded, s.down = make([]bool, s.n), make([]bool, s.n)
@@ -48,34 +48,34 @@ func newSuccession(seed uint64) *succession {
 			c.MaxVoters = voters
 			c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 		}
-		w.Notice = s.notice
+		w.OnStatus = s.onStatus
 		for i := range s.n {
 			w.Disks[i] = w.newDisk()
 		}
 	}
-	s.new.Begin, s.new.Filter = s.begin, s.ambush
+	s.new.LoadInitialState, s.new.Filter = s.loadInitialState, s.disturb
 	s.old.Filter = func(from, to *Node, m wire.Message) bool {
 		_, ends := m.(*wire.Fence)
-		return !ends || s.ambush(from, to, m)
+		return !ends || s.disturb(from, to, m)
 	}
-	s.rage = 2 + s.old.Rng.IntN(6)
+	s.faultOdds = 2 + s.old.Rng.IntN(6)
 	return s
 }
 
-// ambush does harm while the earlier group is ended and the new one founded: to the member that asked, one that
-// answered, or any other.
-func (s *succession) ambush(from, to *Node, m wire.Message) bool {
+// disturb injects faults while the old group is fenced and the new group is bootstrapped. They target the sender or the
+// receiver of a message, or partition all hosts.
+func (s *succession) disturb(from, to *Node, m wire.Message) bool {
 	switch m.(type) {
 	case *wire.Fence, *wire.Promise, *wire.Accepted, *wire.Founded, *wire.Admitted:
-		if rng := s.old.Rng; !s.stopped && rng.IntN(s.rage) == 0 {
+		if rng := s.old.Rng; !s.stopped && rng.IntN(s.faultOdds) == 0 {
 			x := []*Node{from, to}[rng.IntN(2)]
 			s.old.After(time.Duration(rng.IntN(60))*time.Millisecond, func() {
-				if s.stopped || s.frail {
+				if s.stopped || s.degraded {
 					return
 				}
 				switch rng.IntN(4) {
 				case 0:
-					if s.memory {
+					if s.volatile {
 						return
 					}
 					s.crash(x.Index, false)
@@ -93,12 +93,12 @@ func (s *succession) ambush(from, to *Node, m wire.Message) bool {
 
 func (s *succession) worlds() []*World { return []*World{s.old, s.new} }
 
-// run lets both worlds pass the same time.
+// run advances both worlds by d.
 func (s *succession) run(d time.Duration) { s.until(d, func() bool { return false }) }
 
 func (s *succession) until(d time.Duration, cond func() bool) bool {
 	for end := s.old.Now() + d; s.old.Now() < end; {
-		if s.broken != nil || cond() {
+		if s.err != nil || cond() {
 			return true
 		}
 		s.old.Run(time.Millisecond)
@@ -107,16 +107,16 @@ func (s *succession) until(d time.Duration, cond func() bool) bool {
 	return cond()
 }
 
-func (s *succession) notice(n *Node) {
+func (s *succession) onStatus(n *Node) {
 	if n.w == s.new && n.Status != nil && !n.Status.HistoryID.IsZero() {
-		s.founded[n.Status.HistoryID] = true
+		s.histories[n.Status.HistoryID] = true
 	}
-	if n.Fatal != nil && s.broken == nil {
-		s.broken = fmt.Errorf("%v gave up: %w", n, n.Fatal)
+	if n.Fatal != nil && s.err == nil {
+		s.err = fmt.Errorf("%v failed: %w", n, n.Fatal)
 	}
 }
 
-// start starts the program of a machine. The new one takes part in the earlier group unless it has the new one already.
+// start starts a host's application. An upgraded host also joins the old group, unless it is already in the new group.
 func (s *succession) start(i int) {
 	s.down[i] = false
 	if s.backup != nil {
@@ -134,7 +134,7 @@ func (s *succession) crash(i int, silent bool) {
 		return
 	}
 	s.crashes++
-	s.down[i], s.frail = true, s.memory
+	s.down[i], s.degraded = true, s.volatile
 	for _, w := range s.worlds() {
 		if i < len(w.nodes) {
 			w.Crash(w.nodes[i], silent)
@@ -150,15 +150,15 @@ func (s *succession) restart(i int, after time.Duration) {
 	})
 }
 
-// cut separates machines of different parts, in both worlds.
-func (s *succession) cut(part func(int) int) {
+// partition separates the hosts into the given sides, in both worlds.
+func (s *succession) partition(part func(int) int) {
 	for _, w := range s.worlds() {
-		w.isolate(part, s.n)
+		w.partition(part, s.n)
 	}
 }
 
 func (s *succession) isolate(i int) {
-	s.cut(func(j int) int {
+	s.partition(func(j int) int {
 		if j == i {
 			return 1
 		}
@@ -166,13 +166,13 @@ func (s *succession) isolate(i int) {
 	})
 }
 
-// split makes two parts.
+// split partitions the hosts into two random sides.
 func (s *succession) split() {
 	of := make([]int, s.n)
 	for j := range of {
 		of[j] = s.old.Rng.IntN(2)
 	}
-	s.cut(func(j int) int { return of[j] })
+	s.partition(func(j int) int { return of[j] })
 }
 
 func (s *succession) heal() {
@@ -180,8 +180,8 @@ func (s *succession) heal() {
 	s.new.Heal()
 }
 
-// begin ends the earlier group on a node for commands, and gives its state to the new one.
-func (s *succession) begin(n *Node, done func(*Beginning)) {
+// loadInitialState fences the old group on a node and passes its state to the new group.
+func (s *succession) loadInitialState(n *Node, done func(*InitialState)) {
 	if s.backup != nil {
 		done(s.backup)
 		return
@@ -197,7 +197,7 @@ func (s *succession) begin(n *Node, done func(*Beginning)) {
 			s.new.After(20*time.Millisecond, wait)
 			return
 		}
-		read := &Op{Name: "x"}
+		read := &Op{Register: "x"}
 		s.old.Read(o, read, func() {
 			switch {
 			case !o.Alive || !n.Alive:
@@ -205,7 +205,7 @@ func (s *succession) begin(n *Node, done func(*Beginning)) {
 				s.new.After(time.Second, func() { done(nil) })
 			default:
 				g := o.Status.HistoryID
-				b := &Beginning{ID: GroupID.Derive(g[:], binary.BigEndian.AppendUint64(nil, uint64(len(o.Log)))), State: o.State, Log: o.Log}
+				b := &InitialState{ID: GroupID.Derive(g[:], binary.BigEndian.AppendUint64(nil, uint64(len(o.Log)))), State: o.State, Log: o.Log}
 				c := (&snapshot{state: b.State, log: b.Log}).clone()
 				b.State, b.Log = c.state, c.log
 				s.new.After(time.Millisecond, func() { done(b) })
@@ -215,7 +215,7 @@ func (s *succession) begin(n *Node, done func(*Beginning)) {
 	wait()
 }
 
-// client runs one operation after the other, each on any machine.
+// client runs operations in a loop, each on a random host.
 func (s *succession) client(c int) {
 	if s.stopped {
 		return
@@ -231,11 +231,11 @@ func (s *succession) client(c int) {
 		next()
 		return
 	}
-	o := &Op{Client: c, Name: []string{"x", "y"}[rng.IntN(2)]}
+	o := &Op{Client: c, Register: []string{"x", "y"}[rng.IntN(2)]}
 	s.history = append(s.history, o)
 	then := func() {
 		if n := o.Node; o.Call == "" && w == s.old && n.Status != nil && n.Status.Fenced {
-			o.OK = false // as groups.ErrReplaced says
+			o.OK = false // corresponds to groups.ErrReplaced
 		}
 		next()
 	}
@@ -243,16 +243,16 @@ func (s *succession) client(c int) {
 		w.Read(w.nodes[i], o, then)
 	} else {
 		s.seq++
-		o.ID, o.Call = s.seq, fmt.Sprintf("%d:a %s %d", s.seq, o.Name, 1+rng.IntN(9))
+		o.ID, o.Call = s.seq, fmt.Sprintf("%d:a %s %d", s.seq, o.Register, 1+rng.IntN(9))
 		w.Submit(w.nodes[i], o, then)
 	}
-	w.Mourn(o)
+	w.AbandonOnCrash(o)
 }
 
-// well reports whether machines without disks can spare one: all are in the groups that they should be in, which have
+// healthy reports whether the volatile groups can tolerate a crash: all hosts are in their groups, and each group has
 // three voters.
-func (s *succession) well() bool {
-	if slices.Contains(s.down, true) || len(s.old.cut) > 0 {
+func (s *succession) healthy() bool {
+	if slices.Contains(s.down, true) || len(s.old.blocked) > 0 {
 		return false
 	}
 	for _, w := range s.worlds() {
@@ -266,14 +266,14 @@ func (s *succession) well() bool {
 			}
 		}
 	}
-	s.frail = false
+	s.degraded = false
 	return true
 }
 
-// fault does harm to machines. Of those with disks any number may lose their power at any time.
+// fault injects a random fault. Any number of durable hosts may lose power at any time.
 func (s *succession) fault() {
 	rng := s.old.Rng
-	if s.memory && !s.well() {
+	if s.volatile && !s.healthy() {
 		s.heal()
 		return
 	}
@@ -282,15 +282,15 @@ func (s *succession) fault() {
 	case 0, 1:
 		s.crash(i, rng.IntN(3) == 0)
 		s.restart(i, time.Duration(50+rng.IntN(15000))*time.Millisecond)
-	case 2: // power loss: some come back much later
-		if s.memory {
+	case 2: // power loss; some hosts return much later
+		if s.volatile {
 			return
 		}
 		for j := range s.n {
 			s.crash(j, false)
 			s.restart(j, time.Duration(50+rng.IntN(2)*rng.IntN(25000))*time.Millisecond)
 		}
-	case 3: // one against the rest
+	case 3: // isolate one host
 		s.isolate(i)
 	case 4:
 		s.split()
@@ -306,9 +306,9 @@ func (s *succession) fault() {
 	}
 }
 
-// whole reports whether all machines are in one new group and have applied the same.
-func (s *succession) whole() bool {
-	if len(s.new.nodes) < s.n || !s.new.Whole() {
+// converged reports whether all hosts are in one new history and have applied the same number of entries.
+func (s *succession) converged() bool {
+	if len(s.new.nodes) < s.n || !s.new.Converged() {
 		return false
 	}
 	for _, o := range s.history {
@@ -324,24 +324,24 @@ func (s *succession) whole() bool {
 	return true
 }
 
-func (s *succession) play() error {
+func (s *succession) runScenario() error {
 	rng := s.old.Rng
 	for i := range s.n {
 		s.upgraded[i] = s.backup != nil
 		s.start(i)
 	}
-	if s.backup == nil && !s.until(40*time.Second, s.old.Whole) {
-		return fmt.Errorf("the earlier group did not form: %v", s.describe())
+	if s.backup == nil && !s.until(40*time.Second, s.old.Converged) {
+		return fmt.Errorf("the old group did not form: %v", s.describe())
 	}
 	for c := range 3 {
 		s.client(c)
 	}
 	s.run(time.Duration(rng.IntN(5000)) * time.Millisecond)
 	for i := 0; i < s.n && s.backup == nil; i++ {
-		if s.memory {
+		if s.volatile {
 			s.heal()
-			if !s.until(120*time.Second, s.well) {
-				return fmt.Errorf("not well: %v", s.describe())
+			if !s.until(120*time.Second, s.healthy) {
+				return fmt.Errorf("the groups are not healthy: %v", s.describe())
 			}
 		}
 		s.crash(i, rng.IntN(3) == 0)
@@ -366,34 +366,34 @@ func (s *succession) play() error {
 			s.start(i)
 		}
 	}
-	if !s.until(180*time.Second, s.whole) {
-		return fmt.Errorf("no whole group: %v", s.describe())
+	if !s.until(180*time.Second, s.converged) {
+		return fmt.Errorf("the new group did not converge: %v", s.describe())
 	}
-	if s.broken != nil {
-		return s.broken
+	if s.err != nil {
+		return s.err
 	}
-	if err := outcomes(s.history, s.new.nodes); err != nil {
+	if err := checkOutcomes(s.history, s.new.nodes); err != nil {
 		return err
 	}
-	return witness(s.history, s.new.nodes[0].Log)
+	return checkWitness(s.history, s.new.nodes[0].Log)
 }
 
 func (s *succession) describe() string {
 	old, now := Scenario{World: s.old}, Scenario{World: s.new, History: s.history}
-	return "earlier:\n" + strings.Join(old.describe(), "\n") + "\nnew:\n" + strings.Join(now.describe(), "\n")
+	return "old:\n" + strings.Join(old.describe(), "\n") + "\nnew:\n" + strings.Join(now.describe(), "\n")
 }
 
-// TestSuccession replaces the machine of a group whose members have disks, with faults at any time. The new group has
-// all that either has acknowledged, once, and the two together are linearizable.
+// TestSuccession replaces the state machine of a durable group under faults. The new group contains every command that
+// either group acknowledged exactly once, and the combined history is linearizable.
 func TestSuccession(t *testing.T) {
 	testSuccession(t, func(*succession) {})
 }
 
-// TestSuccessionInMemory is the same without disks: one machine at a time loses its memory.
+// TestSuccessionInMemory is like TestSuccession, but without disks. Only one host at a time loses its state.
 func TestSuccessionInMemory(t *testing.T) { testSuccession(t, (*succession).withoutDisks) }
 
 func (s *succession) withoutDisks() {
-	s.memory = true
+	s.volatile = true
 	one := s.old.Rng.IntN(2) == 0
 	for _, w := range s.worlds() {
 		clear(w.Disks)
@@ -406,11 +406,11 @@ func (s *succession) withoutDisks() {
 	}
 }
 
-// TestBeginnings has members found groups that begin with a state, with faults at any time.
-func TestBeginnings(t *testing.T) { testSuccession(t, (*succession).withBackup) }
+// TestSeededBootstrap bootstraps groups from a backup under faults.
+func TestSeededBootstrap(t *testing.T) { testSuccession(t, (*succession).withBackup) }
 
-// TestBeginningsInMemory is the same without disks.
-func TestBeginningsInMemory(t *testing.T) {
+// TestSeededBootstrapInMemory is like TestSeededBootstrap, but without disks.
+func TestSeededBootstrapInMemory(t *testing.T) {
 	testSuccession(t, func(s *succession) {
 		s.withBackup()
 		s.withoutDisks()
@@ -418,9 +418,9 @@ func TestBeginningsInMemory(t *testing.T) {
 }
 
 func (s *succession) withBackup() {
-	first := &Op{ID: 0, Name: "x", Call: "0:a x 5", Done: true, OK: true, Out: "5", Index: 1, Node: new(Node)}
+	first := &Op{ID: 0, Register: "x", Call: "0:a x 5", Done: true, OK: true, Result: "5", Index: 1, Node: new(Node)}
 	s.history = append(s.history, first)
-	s.backup = &Beginning{ID: id.Of("backup"), State: Machine{"x": "5"}, Log: []Entry{{Index: 1, Term: 1, Cmd: first.Call}}}
+	s.backup = &InitialState{ID: id.Of("backup"), State: StateMachine{"x": "5"}, Log: []Entry{{Index: 1, Term: 1, Cmd: first.Call}}}
 }
 
 func testSuccession(t *testing.T, with func(*succession)) {
@@ -430,17 +430,17 @@ func testSuccession(t *testing.T, with func(*succession)) {
 		s := newSuccession(seed)
 		with(s)
 		if *trace {
-			s.old.Keep()
-			s.new.Keep()
+			s.old.EnableTrace()
+			s.new.EnableTrace()
 		}
-		err := s.play()
+		err := s.runScenario()
 		crashes += s.crashes
 		for _, o := range s.history {
 			if o.OK {
 				done++
 			}
 		}
-		if len(s.founded) > 1 {
+		if len(s.histories) > 1 {
 			twice++
 		}
 		if *trace {
@@ -456,7 +456,7 @@ func testSuccession(t *testing.T, with func(*succession)) {
 			t.Fatalf("seed %d: %.6000v\nrun again: go test ./groups/internal/sim -run %s -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, t.Name(), seed)
 		}
 	}
-	t.Logf("%d seeds: %d operations, %d crashes, %d times more than one history began", n, done, crashes, twice)
+	t.Logf("%d seeds: %d operations, %d crashes, %d runs with more than one history", n, done, crashes, twice)
 	if manySeeds() && (done < 4*n || crashes < n/2) {
 		t.Errorf("%d operations, %d crashes", done, crashes)
 	}

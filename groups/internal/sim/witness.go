@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// witness checks a history against the log in which it ended up: the calls in the order of the log, with each read put
-// at the first place that fits, must be an order that explains all answers, and in which nothing comes before what had
-// ended when it began. If so the history is linearizable. This takes no search, so it decides where porcupine runs out
-// of time.
-func witness(history []*Op, log []Entry) error {
+// checkWitness proves a history linearizable by using the final log as the witness. It orders the calls as in the log
+// and places each read at the earliest possible position. That order must explain all results, and no operation may
+// precede an operation that completed before it started. The check needs no search, so it decides histories on which
+// porcupine times out.
+func checkWitness(history []*Op, log []Entry) error {
 	byID := make(map[int]*Op)
 	for _, o := range history {
 		if o.Call != "" {
 			byID[o.ID] = o
 		}
 	}
-	at := make(map[*Op]int)             // place of a call, from one
-	values := make(map[string][]string) // by register: values
-	places := make(map[string][]int)    // and the places at which it took them
-	m := Machine{}
+	at := make(map[*Op]int)             // position of each call, starting at 1
+	values := make(map[string][]string) // successive values of each register
+	positions := make(map[string][]int) // positions at which those values were written
+	m := StateMachine{}
 	for i, e := range log {
 		number, _, _ := strings.Cut(e.Cmd, ":")
 		id, err := strconv.Atoi(number)
@@ -29,12 +29,12 @@ func witness(history []*Op, log []Entry) error {
 		if err != nil || o == nil {
 			return fmt.Errorf("%q in the log was never called", e.Cmd)
 		}
-		answer := m.Apply(e.Cmd)
-		if o.OK && !o.Mute && o.Out != answer {
-			return fmt.Errorf("%v was answered %q, the log says %q", o, o.Out, answer)
+		result := m.Apply(e.Cmd)
+		if o.OK && !o.NoResult && o.Result != result {
+			return fmt.Errorf("%v returned %q, but the log yields %q", o, o.Result, result)
 		}
 		at[o] = i + 1
-		values[o.Name], places[o.Name] = append(values[o.Name], m[o.Name]), append(places[o.Name], i+1)
+		values[o.Register], positions[o.Register] = append(values[o.Register], m[o.Register]), append(positions[o.Register], i+1)
 	}
 	var done, reads []*Op
 	for _, o := range history {
@@ -42,20 +42,20 @@ func witness(history []*Op, log []Entry) error {
 		case o.Call == "" && o.OK:
 			reads = append(reads, o)
 		case o.Call != "" && o.OK && at[o] == 0:
-			return fmt.Errorf("%v happened, and is not in the log", o)
+			return fmt.Errorf("%v succeeded but is not in the log", o)
 		case at[o] != 0:
 			done = append(done, o)
 		}
 	}
-	// bounds returns the places between which an operation is: behind all that had ended before, before all that began
-	// later.
+	// bounds returns the range of valid positions for an operation: after all calls that completed before it started,
+	// and before all calls that started after it completed.
 	bounds := func(o *Op) (low, high int) {
 		high = len(log)
 		for _, x := range done {
-			if x.OK && x.End < o.Begin {
+			if x.OK && x.End < o.Start {
 				low = max(low, at[x])
 			}
-			if x.Begin > o.End {
+			if x.Start > o.End {
 				high = min(high, at[x]-1)
 			}
 		}
@@ -63,40 +63,40 @@ func witness(history []*Op, log []Entry) error {
 	}
 	for _, o := range done {
 		if low, _ := bounds(o); low >= at[o] {
-			return fmt.Errorf("%v is at %d, after one at %d had ended", o, at[o], low)
+			return fmt.Errorf("%v is at %d, but started after the call at %d completed", o, at[o], low)
 		}
 	}
-	slices.SortStableFunc(reads, func(a, b *Op) int { return int(a.Begin - b.Begin) })
+	slices.SortStableFunc(reads, func(a, b *Op) int { return int(a.Start - b.Start) })
 	placed := make([]int, len(reads))
 	for i, o := range reads {
 		low, high := bounds(o)
 		for j, x := range reads[:i] {
-			if x.End < o.Begin {
+			if x.End < o.Start {
 				low = max(low, placed[j])
 			}
 		}
-		// The value at a place is that of the last change up to there.
+		// The value at a position is the result of the last write up to that position.
 		k, fits := 0, false
-		for k < len(places[o.Name]) && places[o.Name][k] <= low {
+		for k < len(positions[o.Register]) && positions[o.Register][k] <= low {
 			k++
 		}
-		for place := low; place <= high && !fits; {
+		for pos := low; pos <= high && !fits; {
 			value := ""
 			if k > 0 {
-				value = values[o.Name][k-1]
+				value = values[o.Register][k-1]
 			}
-			if fits = value == o.Out; fits {
-				placed[i] = place
+			if fits = value == o.Result; fits {
+				placed[i] = pos
 				break
 			}
-			if k == len(places[o.Name]) {
+			if k == len(positions[o.Register]) {
 				break
 			}
-			place = places[o.Name][k]
+			pos = positions[o.Register][k]
 			k++
 		}
 		if !fits {
-			return fmt.Errorf("%v from %v to %v saw %q, which the register was not between places %d and %d of the log", o, o.Begin, o.End, o.Out, low, high)
+			return fmt.Errorf("%v from %v to %v saw %q, which the register did not hold between positions %d and %d of the log", o, o.Start, o.End, o.Result, low, high)
 		}
 	}
 	return nil

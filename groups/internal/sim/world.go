@@ -1,6 +1,8 @@
-// Package sim runs engines under a virtual clock and a hostile network, all from one seed: the same seed gives the same
-// run, message for message. Tests drive clients against it, compare the replicas with each other, and check what the
-// clients saw for linearizability.
+// Package sim is a deterministic simulator for the group engine. It runs engines on a virtual clock, with an unreliable
+// network and simulated disks. A seed determines the whole run, so every failure replays exactly. Tests run clients
+// against the group, compare the replicas, and check the clients' history for linearizability.
+//
+// A World and its nodes must be used from a single goroutine.
 package sim
 
 import (
@@ -17,82 +19,88 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Network says how messages travel. Bonds keep order while they last, as streams do; a message that is lost is lost
-// because its bond broke, or, with Loss, because a full queue dropped it.
+// Network configures message delivery. Like a stream, a bond preserves the order of messages. Messages are lost if the
+// bond breaks or, with probability Loss, as if a full queue had dropped them.
 type Network struct {
 	Delay, Jitter time.Duration
-	Loss          float64 // probability that a message is dropped by itself
-	Duplicate     float64 // probability that one arrives twice, the second time out of order
+	Loss          float64 // probability that a message is dropped
+	Duplicate     float64 // probability that a message arrives a second time, out of order
 }
 
-// World is a group of engines and everything around them.
+// World is a simulated group: its nodes, network, disks and virtual clock.
 type World struct {
 	Net   Network
 	Bugs  Bugs
 	Rng   *rand.Rand
-	Disks map[int]*disk      // of the machines that have one
-	Tune  func(*core.Config) // changes the configuration of engines that start, may be nil
+	Disks map[int]*disk      // disks by node index; nodes without a disk are volatile
+	Tune  func(*core.Config) // if not nil, adjusts the configuration of each engine that starts
 
-	Program string // version of the program on machines that start, such as "1"; it reads the commands of earlier ones. Empty: commands have no types
+	// Program is the application version of nodes that start, such as "1". A version decodes the commands of earlier
+	// versions. If it is empty, commands are untyped.
+	Program string
 
-	// Begin, if not nil, gets the state that a new group begins with. It calls done with nil if there is none to be had.
-	Begin func(n *Node, done func(*Beginning))
+	// LoadInitialState, if not nil, provides the state with which a new group starts. It calls done with nil if the
+	// state is unavailable.
+	LoadInitialState func(n *Node, done func(*InitialState))
 
-	LeaseError time.Duration // leaders hold leases, and clocks may differ by so much in how long one lasts; zero: none do
+	// LeaseError is the maximum clock error over the duration of a lease. Zero disables leases.
+	LeaseError time.Duration
 
-	Adaptive bool // members know round-trip times, and give up a silent leader before the election timeout
+	// Adaptive lets members know their round-trip times, so that they suspect a silent leader before the election
+	// timeout.
+	Adaptive bool
 
-	OneHost bool // the nodes run as processes of one host, so that each hears of the end of another
+	// OneHost runs all nodes as processes on one host, so that each is notified when another exits.
+	OneHost bool
 
-	Skews map[int]time.Duration // by which the wall clocks of machines are wrong
+	Skews map[int]time.Duration // wall clock offsets by node index
 
-	Installed int // snapshots
-	Diverged  int // snapshots that differed from what the group agreed on
-	GivenUp   int // states with commands that machines put back to their beginning
+	Installed int // number of installed snapshots
+	Diverged  int // number of snapshots that differed from the agreed snapshot
+	Resets    int // number of resets of a non-empty state machine
 
-	// Filter, if not nil, says which messages arrive.
+	// Filter, if not nil, is called for each message, and drops it by returning false.
 	Filter func(from, to *Node, m wire.Message) bool
 
-	// Notice, if not nil, is told whenever a node has something new to show.
-	Notice func(*Node)
+	// OnStatus, if not nil, is called when a node's status changes, or when the node fails or leaves.
+	OnStatus func(*Node)
 
-	// Ended, if not nil, is told of every operation that ends.
-	Ended func(*Op)
-	// Applied, if not nil, is told of everything that is applied.
-	Applied func(*Node, Entry)
-	// Loaded, if not nil, is told when a node has its state from a snapshot.
-	Loaded func(*Node)
+	// OnOpDone, if not nil, is called when an operation completes.
+	OnOpDone func(*Op)
+	// OnApply, if not nil, is called for each applied entry.
+	OnApply func(*Node, Entry)
+	// OnSnapshotLoad, if not nil, is called when a node has installed a snapshot.
+	OnSnapshotLoad func(*Node)
 
-	now      time.Duration
-	events   events
-	seq      uint64
-	nodes    []*Node
-	cut      map[[2]int]bool // direction that silently loses everything
-	catalog  []id.PeerID     // what discovery lists
-	lives    int
-	rested   int // ticks that no engine was told of
-	answered int // heartbeats that no engine answered
-	direct   int // reads that a node has confirmed without its engine
-	leased   int // reads that no engine was told of
-	tracing  bool
-	trace    []string
-	hash     uint64
-	seed     uint64
+	now              time.Duration // virtual time
+	events           events
+	seq              uint64
+	nodes            []*Node
+	blocked          map[[2]int]bool // directed links that silently drop all messages
+	catalog          []id.PeerID     // peers that discovery lists
+	quiescentTicks   int             // ticks that bypassed the engine
+	driverHeartbeats int             // heartbeats handled without the engine
+	directReads      int             // reads confirmed without the engine
+	leaseReads       int             // reads served under a lease
+	tracing          bool
+	trace            []string
+	hash             uint64 // see Digest
+	seed             uint64
 
-	pausedUntil time.Duration // when the latest pause of a process or an engine ends
+	pausedUntil time.Duration // end of the latest pause of a process or an engine
 }
 
-// silence is how long it takes until a dead link is noticed that was not closed.
-const silence = 6 * time.Second
+// deadLinkTimeout is how long it takes to detect a link that failed without being closed.
+const deadLinkTimeout = 6 * time.Second
 
 // New returns an empty world.
 func New(seed uint64, net Network) *World {
 	return &World{
-		Net:  net,
-		Rng:  rand.New(rand.NewPCG(seed, 0x5eed)),
-		cut:  make(map[[2]int]bool),
-		hash: seed,
-		seed: seed,
+		Net:     net,
+		Rng:     rand.New(rand.NewPCG(seed, 0x5eed)),
+		blocked: make(map[[2]int]bool),
+		hash:    seed,
+		seed:    seed,
 
 		Disks: make(map[int]*disk),
 		Skews: make(map[int]time.Duration),
@@ -102,27 +110,27 @@ func New(seed uint64, net Network) *World {
 // Now returns the virtual time.
 func (w *World) Now() time.Duration { return w.now }
 
-// Nodes returns all machines, each in its latest life, dead ones too.
+// Nodes returns the latest incarnation of every node, including crashed nodes.
 func (w *World) Nodes() []*Node { return w.nodes }
 
-// Digest is a hash over everything that happened so far. Two runs that have the same are the same.
+// Digest returns a hash of all events so far. Runs with equal digests are identical.
 func (w *World) Digest() uint64 { return w.hash }
 
-// Keep makes the world remember what happens, for [World.Trace].
-func (w *World) Keep() { w.tracing = true }
+// EnableTrace makes the world record its events for [World.Trace].
+func (w *World) EnableTrace() { w.tracing = true }
 
-// Trace returns what happened, if the world was told to remember it.
+// Trace returns the events recorded since [World.EnableTrace].
 func (w *World) Trace() []string { return w.trace }
 
-// tracef notes something that happened.
+// tracef records an event if tracing is enabled.
 func (w *World) tracef(format string, args ...any) {
 	if w.tracing {
 		w.trace = append(w.trace, fmt.Sprintf("%10.4f ", w.now.Seconds())+fmt.Sprintf(format, args...))
 	}
 }
 
-// mix adds something that happened to the digest.
-func (w *World) mix(what []byte, numbers ...int) {
+// addToDigest adds an event to the digest.
+func (w *World) addToDigest(what []byte, numbers ...int) {
 	h := fnv.New64a()
 	var b [8]byte
 	add := func(v uint64) { binary.LittleEndian.PutUint64(b[:], v); h.Write(b[:]) }
@@ -135,7 +143,7 @@ func (w *World) mix(what []byte, numbers ...int) {
 	w.hash = h.Sum64()
 }
 
-// event is something to do at a time; equal times keep the order in which they were planned.
+// event is a scheduled function. Events with equal times run in the order in which they were scheduled.
 type event struct {
 	at  time.Duration
 	seq uint64
@@ -158,16 +166,16 @@ func (e *events) Pop() any {
 	return x
 }
 
-// After plans something.
+// After schedules do to run after d of virtual time.
 func (w *World) After(d time.Duration, do func()) {
 	w.seq++
 	heap.Push(&w.events, event{w.now + d, w.seq, do})
 }
 
-// Run lets virtual time pass.
+// Run advances virtual time by d.
 func (w *World) Run(d time.Duration) { w.Until(d, func() bool { return false }) }
 
-// Until lets virtual time pass until cond holds, for at most d. It reports whether it does.
+// Until advances virtual time until cond is true, by at most d. It reports whether cond is true.
 func (w *World) Until(d time.Duration, cond func() bool) bool {
 	end := w.now + d
 	for !cond() {
@@ -182,8 +190,8 @@ func (w *World) Until(d time.Duration, cond func() bool) bool {
 	return true
 }
 
-// list puts a node on the catalog that discovery would have, or takes it off, and tells everybody.
-func (w *World) list(who id.PeerID, on bool) {
+// setListed adds a peer to the catalog or removes it, and notifies all nodes.
+func (w *World) setListed(who id.PeerID, on bool) {
 	w.catalog = slices.DeleteFunc(w.catalog, func(p id.PeerID) bool { return p == who })
 	if on {
 		w.catalog = append(w.catalog, who)
@@ -193,13 +201,13 @@ func (w *World) list(who id.PeerID, on bool) {
 	}
 }
 
-// connectLater brings up a bond after a moment, and tries again while the two cannot reach each other.
+// connectLater establishes a bond after a short delay, and retries while the nodes cannot reach each other.
 func (w *World) connectLater(a, b *Node) {
 	w.After(10*time.Millisecond+time.Duration(w.Rng.Int64N(int64(20*time.Millisecond))), func() {
 		if !a.Alive || !b.Alive || w.nodes[a.Index] != a || w.nodes[b.Index] != b || a.bonds[b.Index] != nil {
 			return
 		}
-		if w.cut[[2]int{a.Index, b.Index}] || w.cut[[2]int{b.Index, a.Index}] || a.paused || b.paused {
+		if w.blocked[[2]int{a.Index, b.Index}] || w.blocked[[2]int{b.Index, a.Index}] || a.paused || b.paused {
 			w.After(200*time.Millisecond, func() { w.connectLater(a, b) })
 			return
 		}
@@ -214,7 +222,8 @@ func (w *World) connectLater(a, b *Node) {
 	})
 }
 
-// breakBond ends a bond on both sides. Silence is noticed late, a closed connection at once.
+// breakBond breaks a bond on both sides. closed reports to the engines that the connection was closed and did not time
+// out.
 func (w *World) breakBond(a, b *Node, closed bool) {
 	if a.bonds[b.Index] == nil {
 		return
@@ -230,24 +239,23 @@ func (w *World) breakBond(a, b *Node, closed bool) {
 	}
 }
 
-// Cut makes everything in one direction vanish, without a report to any node. The bond breaks when the silence is
-// noticed.
-func (w *World) Cut(from, to int) {
+// Block silently drops all messages in one direction. The bond breaks after deadLinkTimeout.
+func (w *World) Block(from, to int) {
 	w.tracef("cut n%d -> n%d", from, to)
-	w.cut[[2]int{from, to}] = true
-	w.After(silence, func() {
-		if w.cut[[2]int{from, to}] && max(from, to) < len(w.nodes) {
+	w.blocked[[2]int{from, to}] = true
+	w.After(deadLinkTimeout, func() {
+		if w.blocked[[2]int{from, to}] && max(from, to) < len(w.nodes) {
 			w.breakBond(w.nodes[from], w.nodes[to], false)
 		}
 	})
 }
 
-// isolate cuts all links between machines of different parts.
-func (w *World) isolate(part func(i int) int, n int) {
+// partition blocks all links among the first n nodes that connect different sides, and closes their bonds.
+func (w *World) partition(side func(i int) int, n int) {
 	for i := range n {
 		for j := range n {
-			if part(i) != part(j) {
-				w.Cut(i, j)
+			if side(i) != side(j) {
+				w.Block(i, j)
 				if i < len(w.nodes) && j < len(w.nodes) {
 					w.breakBond(w.nodes[i], w.nodes[j], true)
 				}
@@ -256,11 +264,11 @@ func (w *World) isolate(part func(i int) int, n int) {
 	}
 }
 
-// Heal ends all cuts.
+// Heal unblocks all links.
 func (w *World) Heal() {
 	w.tracef("heal")
-	clear(w.cut)
-	// What was lost on a stream cannot be missing in its middle: bonds that lost something start anew.
+	clear(w.blocked)
+	// A stream cannot lose messages in the middle, so all bonds are reestablished.
 	for i, a := range w.nodes {
 		for _, b := range w.nodes[i+1:] {
 			if a.Alive && b.Alive {

@@ -6,45 +6,46 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Ancestry says how a history began. All members of the history know it, in the same words.
+// Ancestry describes the origin of a history. It is identical on all members of the history.
 type Ancestry struct {
 	HistoryID HistoryID
-	Founders  []Member // its first voters
-	Policy    Policy   // with which its log begins
-	Forced    uint64   // forks that were forced on the way here
-	Parents   []Parent // histories it was forked off from, the nearest first; empty if it was founded
+	Founders  []Member // initial voters
+	Policy    Policy   // initial policy
+	Forced    uint64   // number of forced forks that led to this history
+	Parents   []Parent // histories that this history was forked from, nearest first; empty if it was bootstrapped
 }
 
-// Parent is a history that another one was forked off from.
+// Parent is a history from which another history was forked.
 type Parent struct {
 	HistoryID HistoryID
-	Raft      uint64 // raft index up to which both have the same log for sure
-	Last      uint64 // raft index of the last entry that was taken over, and its term
-	Term      uint64
+	Raft      uint64 // raft index up to which both logs are known to be identical
+	Last      uint64 // raft index of the last entry that the fork inherited
+	Term      uint64 // term of that entry
 	Commands  uint64 // user index at the fork
-	Reason    Reason // of the fork
-	Lossy     bool   // commands that were acknowledged in the parent may be missing
+	Reason    Reason // reason for the fork
+	Lossy     bool   // commands that the parent acknowledged may be missing from the fork
 }
 
-// Reason is why a history was forked off.
+// Reason is the reason for a fork.
 type Reason uint8
 
 const (
-	Proven       Reason = iota + 1 // the voters that are missing were proven never to come back
-	Ordered                        // an operator wanted it
-	Availability                   // the group prefers to continue, see the group's settings
-	Restored                       // none: the history began with a state that was given to it, and this names that
+	Proven       Reason = iota + 1 // the missing voters are proven to be dead
+	Ordered                        // an operator requested the fork
+	Availability                   // the group's policy prefers availability to consistency
+	Restored                       // not a fork: the history was seeded with a state, which the Parent identifies
 )
 
-// Seeded reports whether a history begins with a state that its founder was given.
+// Seeded reports whether the history started from a state that was given to its bootstrapping member.
 func (o *Ancestry) Seeded() bool { return len(o.Parents) > 0 && o.Parents[0].Reason == Restored }
 
-// MaxParents bounds the parents in an Ancestry; the farthest are dropped.
+// MaxParents limits the number of parents in an Ancestry. The most distant parents are dropped.
 const MaxParents = 64
 
-// Fork returns the ancestry of a history that the founder forks off from o.
-func (o *Ancestry) Fork(g HistoryID, founder Member, p Parent) Ancestry {
-	child := Ancestry{HistoryID: g, Founders: []Member{founder}, Policy: o.Policy, Forced: o.Forced} // the log has the changes
+// Fork returns the ancestry of the history g, which is forked from o and has voter as its only initial voter.
+func (o *Ancestry) Fork(g HistoryID, voter Member, p Parent) Ancestry {
+	// The inherited log contains all later policy changes.
+	child := Ancestry{HistoryID: g, Founders: []Member{voter}, Policy: o.Policy, Forced: o.Forced}
 	if p.Reason != Proven {
 		child.Forced++
 	}
@@ -56,11 +57,11 @@ func (o *Ancestry) Fork(g HistoryID, founder Member, p Parent) Ancestry {
 	return child
 }
 
-// Common returns the raft index up to which two histories have the same log, zero if they have nothing in common.
+// CommonPrefix returns the raft index up to which two histories have the same log, or zero if they are unrelated.
 func CommonPrefix(a, b *Ancestry) uint64 {
 	common := uint64(0)
 	const end = ^uint64(0)
-	reach := end // how far the log of a is that of the history at hand
+	reach := end // index up to which a's log equals the log of the current ancestor
 	for i := -1; i < len(a.Parents); i++ {
 		g := a.HistoryID
 		if i >= 0 {
@@ -80,28 +81,28 @@ func CommonPrefix(a, b *Ancestry) uint64 {
 	return common
 }
 
-// Least sizes of what is counted in messages.
+// Minimum encoded sizes of list elements in bytes. They bound the list length that a decoder accepts.
 const (
-	memberMin = 1 + 32 + 1 + 1
-	parentMin = 16 + 1 + 1 + 1 + 1 + 1 + 1
-	goneMin   = 16 + 16 + 1 + 1
+	minMemberSize = 1 + 32 + 1 + 1
+	minParentSize = 16 + 1 + 1 + 1 + 1 + 1 + 1
+	minGoneSize   = 16 + 16 + 1 + 1
 )
 
 // Fields implements [wirefmt.Message].
 func (o *Ancestry) Fields(c *wirefmt.Cursor) {
-	o.founding(c)
+	o.bootstrapFields(c)
 	o.Policy.Fields(c)
 	parents(c, &o.Parents)
 }
 
-func (o *Ancestry) founding(c *wirefmt.Cursor) {
+func (o *Ancestry) bootstrapFields(c *wirefmt.Cursor) {
 	c.Array(o.HistoryID[:])
 	wirefmt.Uint(c, &o.Forced)
-	wirefmt.List(c, &o.Founders, math.MaxInt, memberMin, (*Member).Fields)
+	wirefmt.List(c, &o.Founders, math.MaxInt, minMemberSize, (*Member).Fields)
 }
 
 func parents(c *wirefmt.Cursor, list *[]Parent) {
-	wirefmt.List(c, list, MaxParents, parentMin, (*Parent).Fields)
+	wirefmt.List(c, list, MaxParents, minParentSize, (*Parent).Fields)
 }
 
 // Fields implements [wirefmt.Message].
@@ -115,17 +116,17 @@ func (p *Parent) Fields(c *wirefmt.Cursor) {
 	c.Bool(&p.Lossy)
 }
 
-func gone(c *wirefmt.Cursor, list *[]Gone) {
-	wirefmt.List(c, list, math.MaxInt, goneMin, (*Gone).Fields)
+func goneList(c *wirefmt.Cursor, list *[]Gone) {
+	wirefmt.List(c, list, math.MaxInt, minGoneSize, (*Gone).Fields)
 }
 
 // Fields implements [wirefmt.Message].
 func (g *Gone) Fields(c *wirefmt.Cursor) {
-	g.ending(c)
+	g.fieldsV1(c)
 	c.Bool(&g.Surfaced)
 }
 
-func (g *Gone) ending(c *wirefmt.Cursor) {
+func (g *Gone) fieldsV1(c *wirefmt.Cursor) {
 	c.Array(g.From[:])
 	c.Array(g.Into[:])
 	wirefmt.Uint(c, &g.Round)

@@ -9,18 +9,18 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// ErrMalformed reports bytes that are no message.
+// ErrMalformed is returned for bytes that are not a valid message.
 var ErrMalformed = wirefmt.ErrMalformed
 
 // Append appends the encoded message to dst.
 func Append(dst []byte, m Message) []byte { return wirefmt.Append(append(dst, m.kind()), m) }
 
-// Decode reads a message. It keeps nothing of src. The error wraps [ErrMalformed].
+// Decode decodes a message. The result does not alias src. All errors wrap [ErrMalformed].
 func Decode(src []byte) (Message, error) {
 	if len(src) == 0 {
 		return nil, fmt.Errorf("%w: empty", ErrMalformed)
 	}
-	m := fresh(src[0])
+	m := newMessage(src[0])
 	if m == nil {
 		return nil, fmt.Errorf("%w: unknown kind %d", ErrMalformed, src[0])
 	}
@@ -30,8 +30,8 @@ func Decode(src []byte) (Message, error) {
 	return m, nil
 }
 
-// fresh returns an empty message, nil if there is no such kind.
-func fresh(kind byte) Message {
+// newMessage returns an empty message of the given kind, or nil if the kind is unknown.
+func newMessage(kind byte) Message {
 	switch kind {
 	case kindHello:
 		return new(Hello)
@@ -117,7 +117,7 @@ func fresh(kind byte) Message {
 	return nil
 }
 
-// Fields implements [wirefmt.Message]. A hello with a condition is of a kind of its own, and never has an empty one.
+// Fields implements [wirefmt.Message]. A hello with a condition has a separate kind, and its condition is never zero.
 func (m *Hello) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.Seq)
 	wirefmt.Uint(c, &m.Heard)
@@ -126,7 +126,7 @@ func (m *Hello) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.Nonce)
 	wirefmt.Uint(c, &m.Member)
 	preference(c, &m.Preference)
-	members(c, &m.Expect)
+	memberCount(c, &m.Expect)
 	duration(c, &m.Heartbeat, MaxHeartbeat)
 	c.Bool(&m.Leaving)
 	c.Bool(&m.Joining)
@@ -136,14 +136,14 @@ func (m *Hello) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.Cut)
 	parents(c, &m.Parents)
 	c.Bool(&m.Frozen)
-	gone(c, &m.Gone)
+	goneList(c, &m.Gone)
 	wirefmt.Uint(c, &m.Committed)
 	wirefmt.Uint(c, &m.CommittedTerm)
-	moment(c, &m.Time)
+	groupTime(c, &m.Time)
 	types(c, &m.Types)
 	if m.Condition != 0 {
 		if wirefmt.Uint(c, &m.Condition); m.Condition == 0 {
-			c.Fail("a hello without its condition")
+			c.Fail("hello has a zero condition")
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (m *Forward) Fields(c *wirefmt.Cursor) {
 // Fields implements [wirefmt.Message].
 func (x *Item) Fields(c *wirefmt.Cursor) {
 	if wirefmt.Uint(c, &x.Count); x.Count == 0 {
-		c.Fail("a call without commands")
+		c.Fail("call has no commands")
 	}
 	c.Part(&x.Payload)
 }
@@ -237,17 +237,17 @@ func (m *Member) Fields(c *wirefmt.Cursor) {
 
 func preference(c *wirefmt.Cursor, v *uint8) {
 	if wirefmt.Byte(c, v); *v > MaxPreference {
-		c.Fail("preference %d", *v)
+		c.Fail("invalid preference %d", *v)
 	}
 }
 
-// members is a number of members.
-func members(c *wirefmt.Cursor, v *int) { wirefmt.Int(c, v, MaxMembers) }
+// memberCount encodes or decodes a number of members.
+func memberCount(c *wirefmt.Cursor, v *int) { wirefmt.Int(c, v, MaxMembers) }
 
-func duration(c *wirefmt.Cursor, v *time.Duration, most time.Duration) { wirefmt.Int(c, v, most) }
+func duration(c *wirefmt.Cursor, v *time.Duration, limit time.Duration) { wirefmt.Int(c, v, limit) }
 
-// moment is a time of the group.
-func moment(c *wirefmt.Cursor, v *clock.Time) { wirefmt.Int(c, v, clock.MaxTime) }
+// groupTime encodes or decodes a group time.
+func groupTime(c *wirefmt.Cursor, v *clock.Time) { wirefmt.Int(c, v, clock.MaxTime) }
 
 func uints(c *wirefmt.Cursor, list *[]uint64) {
 	wirefmt.List(c, list, math.MaxInt, 1, func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) })

@@ -2,10 +2,9 @@ package wire
 
 import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
-// kindFence is apart from the others, which are numbered.
 const kindFence byte = 60
 
-// Fence asks the leader to end the history for commands.
+// Fence asks the leader to fence the history, which then rejects all commands permanently.
 type Fence struct{ HistoryID HistoryID }
 
 func (*Fence) kind() byte           { return kindFence }

@@ -6,13 +6,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Ancestry1 is [Ancestry.Fields] in format 1, see package core: there is no [Policy].
+// AncestryV1 is [Ancestry.Fields] for storage format 1, which has no [Policy]. Package core defines the formats.
 func AncestryV1(c *wirefmt.Cursor, o *Ancestry) {
-	o.founding(c)
+	o.bootstrapFields(c)
 	parents(c, &o.Parents)
 }
 
-// Histories1 is [Histories] in format 1: there is no Surfaced.
+// GoneListV1 is [GoneList] for storage format 1, which has no Surfaced field.
 func GoneListV1(c *wirefmt.Cursor, list *[]Gone) {
-	wirefmt.List(c, list, math.MaxInt, goneMin-1, (*Gone).ending)
+	wirefmt.List(c, list, math.MaxInt, minGoneSize-1, (*Gone).fieldsV1)
 }

@@ -1,6 +1,6 @@
 package wire
 
-// InHistory is a message between members of one history. Members of another one, or of none, ignore it.
+// InHistory is a message between members of the same history. All other receivers ignore it.
 type InHistory interface {
 	Message
 	History() HistoryID

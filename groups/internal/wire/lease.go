@@ -7,18 +7,18 @@ const (
 	kindLeased byte = 28
 )
 
-// Lease asks a member to promise that it will vote for no other leader for the time of a lease.
+// Lease asks a member to promise not to vote for another leader for the duration of a lease.
 type Lease struct {
 	HistoryID HistoryID
-	Term      uint64 // of the leader that asks
-	At        uint64 // the leader's clock when it asked; it means something to the leader only
+	Term      uint64 // term of the requesting leader
+	At        uint64 // the leader's clock at the time of the request; opaque to the receiver
 }
 
-// Leased says that the member has promised what a Lease asked for.
+// Leased is the response to a Lease. It confirms the promise.
 type Leased struct {
 	HistoryID HistoryID
 	Term      uint64
-	At        uint64 // as it was asked
+	At        uint64 // copied from the Lease
 }
 
 func (*Lease) kind() byte            { return kindLease }

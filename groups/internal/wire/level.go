@@ -1,22 +1,23 @@
 package wire
 
-// Level says how much of the messages a program understands. Members tell each other theirs when they connect, so that a
-// group can have members of several releases. Level 0 is that of programs that tell none.
+// Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
+// have members of several releases. A release that sends no level has level 0.
 const Level = 2
 
-// Condition is what a Hello says of its sender from level 1 on. A program ignores the bits that it does not know.
+// Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
+// bits.
 type Condition uint64
 
 const (
-	ConditionPresent Condition = 1 << iota // set in each condition
-	Closing                                // the sender's process ends, and its membership stays
-	Stalled                                // the sender's disk confirms no writes
-	WantsVote                              // the sender wants a vote, although it has no durable log
-	DetectsConflicts                       // the sender's release sets Protected and reads MergeOrder
+	ConditionPresent Condition = 1 << iota // always set, so that a condition is never zero
+	Closing                                // the sender is shutting down but remains a member
+	Stalled                                // the sender's disk does not confirm writes
+	WantsVote                              // the sender wants to vote although its log is volatile
+	DetectsConflicts                       // the sender's release sets Protected and understands MergeOrder
 	Protected                              // the sender's history is on disk and was bootstrapped by a quorum
 )
 
-// For returns a message as a program of the given level reads it.
+// ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
 	if h, is := m.(*Hello); is && level < 1 && h.Condition != 0 {
 		old := *h

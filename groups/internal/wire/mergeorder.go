@@ -4,10 +4,10 @@ import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const kindMergeOrder byte = 62
 
-// MergeOrder tells the members of two conflicting histories that an operator wants them to merge. It is sent only to
-// peers whose condition has [DetectsConflicts].
+// MergeOrder notifies the members of two conflicting histories that an operator wants them to merge. It is sent only to
+// peers whose condition includes [DetectsConflicts].
 type MergeOrder struct {
-	Own   HistoryID // of the sender
+	Own   HistoryID // the sender's history
 	Other HistoryID
 }
 

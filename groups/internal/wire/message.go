@@ -1,7 +1,10 @@
-// Package wire holds the messages that the engines of a group's members exchange, and their encoding.
+// Package wire defines the messages that the engines of a group's members exchange, and their encoding.
 //
-// A message is one byte for its kind, and its fields as package fields writes them. A message has one encoding: what is
-// longer than it needs to be is refused. Hostile bytes cost a bounded multiple of their own size.
+// A message consists of one byte for its kind, followed by its fields in the format of package wirefmt. The encoding is
+// canonical: the decoder rejects any encoding that is longer than necessary. The memory that decoding allocates is
+// bounded by a constant multiple of the input size.
+//
+// A raft index counts log entries, and a user index counts commands. Package core explains the protocols.
 package wire
 
 import (
@@ -14,19 +17,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// HistoryID names one history of a group: 16 random bytes. The zero value is no history.
+// HistoryID identifies a history of a group. It consists of 16 random bytes. The zero value means no history.
 type HistoryID [16]byte
 
-// IsZero reports whether g names no history.
+// IsZero reports whether g is the zero value.
 func (g HistoryID) IsZero() bool { return g == HistoryID{} }
 
-// Message is one message between two members' engines.
+// Message is a message between the engines of two members.
 type Message interface {
 	wirefmt.Message
 	kind() byte
 }
 
-// Kinds of messages, their first byte. The numbers are part of the protocol.
+// The kind of a message is its first byte. The values are part of the protocol.
 const (
 	kindHello byte = iota + 1
 	kindJoin
@@ -42,9 +45,9 @@ const (
 	kindRaft
 )
 
-const kindHelloCondition byte = 29 // a hello with its condition at the end
+const kindHelloCondition byte = 29 // a Hello followed by its condition
 
-// Kinds of founding, merging and forking.
+// Message kinds for bootstrap, merge, recovery and administrative requests.
 const (
 	kindPrepare byte = iota + 30
 	kindPromise
@@ -65,57 +68,58 @@ const (
 	kindSetPolicy
 )
 
-// MaxPreference is the highest value of a preference: the members' wish to lead, as core.Preference counts it.
+// MaxPreference is the highest valid leadership preference; see core.Preference.
 const MaxPreference = 2
 
-// Member is one row of the member table.
+// Member is a row of the member table.
 type Member struct {
-	ID         uint64
+	ID         uint64 // raft ID; unique within a history
 	Peer       id.PeerID
-	Nonce      uint64 // of the engine's life, or of the lives of one with a durable log
-	Preference uint8
-	Durable    bool // has a durable log, so it comes back as itself
+	Nonce      uint64 // identifies an incarnation of the engine; a durable member keeps it across restarts
+	Preference uint8  // see core.Preference
+	Durable    bool   // the member has a durable log, so it keeps its ID across restarts
 }
 
-// Hello says where a member stands. It is sent when a bond comes up and whenever it changes in a way that others act on,
-// and again until the receiver is known to have heard the latest version.
+// Hello announces the state of a member. It is sent when a bond is established and whenever the state changes in a way
+// that matters to peers. It is resent until the receiver has acknowledged the latest version.
 type Hello struct {
-	Seq        uint64    // version, from one; a lower one than heard before is out of date
-	Heard      uint64    // latest version of the receiver's hello that came to the sender, zero if none
-	Ask        bool      // the sender wants an answer
-	HistoryID  HistoryID // zero: the member has no history yet
-	Nonce      uint64    // of the engine's life
-	Member     uint64    // the sender's id in that history, or the one it asks to join with
+	Seq        uint64    // version of this hello, starting at 1; receivers ignore older versions
+	Heard      uint64    // latest version of the receiver's hello that the sender has seen; zero if none
+	Ask        bool      // the sender requests a response
+	HistoryID  HistoryID // the sender's history; zero if the sender is unjoined
+	Nonce      uint64    // identifies the incarnation of the sender's engine
+	Member     uint64    // the sender's member ID, or the ID with which it wants to join
 	Preference uint8
-	Expect     int           // members that the sender counts on at a founding
-	Heartbeat  time.Duration // of the sender, when it leads
-	Leaving    bool          // the sender is about to go for good
-	Joining    bool          // the sender has not come as far in the log as to find itself there
-	Leader     id.PeerID     // zero: unknown
-	Commands   uint64        // user index committed
-	Forced     uint64        // forks that were forced, among those that led to the history
-	Cut        uint64        // raft index up to which the sender's log was cut
-	Parents    []Parent      // of the history
-	Frozen     bool          // the history takes no commands, since it is about to merge into another
-	Gone       []Gone        // histories that the sender knows to be over, the latest last
-	Types      Types         // of commands in the history; told to members of other ones, and of none
+	Expect     int           // number of members that the sender expects for a bootstrap
+	Heartbeat  time.Duration // heartbeat interval that the sender uses as leader
+	Leaving    bool          // the sender is about to leave permanently
+	Joining    bool          // the sender has not yet reached the log entry that adds it
+	Leader     id.PeerID     // the sender's leader; zero if unknown
+	Commands   uint64        // committed user index
+	Forced     uint64        // number of forced forks that led to the history
+	Cut        uint64        // raft index up to which the sender's log is compacted
+	Parents    []Parent      // ancestors of the history
+	Frozen     bool          // the history rejects commands because it is about to merge into another history
+	Gone       []Gone        // histories that the sender knows to have ended, oldest first
+	Types      Types         // command types of the history; sent only to peers outside the history
 
-	Committed, CommittedTerm uint64 // raft index and term of the last entry that the sender knows to be committed
+	// Committed and CommittedTerm are the raft index and term of the last entry that the sender knows to be committed.
+	Committed, CommittedTerm uint64
 
-	Time clock.Time // of the group, zero unless the sender can tell it
+	Time clock.Time // group time; zero if the sender does not know it
 
-	Condition Condition // of the sender; zero: not told
+	Condition Condition // flags that describe the sender; zero if they were not sent
 }
 
-// Gone says that a history is over, and which one its members went to.
+// Gone records that the history From has ended and that its members have moved to the history Into.
 type Gone struct {
 	From, Into HistoryID
-	Round      uint64 // of the recovery after which a survivor forked Into off; zero if From agreed on its end
-	Lost       bool   // Into has not taken over what From held
-	Surfaced   bool   // Into has not taken over the commands of From as they were, by the merge policy of From
+	Round      uint64 // recovery round in which a survivor forked Into; zero if From dissolved by consensus
+	Lost       bool   // Into does not contain the data of From
+	Surfaced   bool   // the merge policy of From passed its commands to the application instead of reproposing them
 }
 
-// Join asks the leader to be taken in as the given member.
+// Join asks the leader to add the sender as the given member.
 type Join struct {
 	HistoryID  HistoryID
 	Member     uint64
@@ -124,84 +128,85 @@ type Join struct {
 	Durable    bool
 }
 
-// Admitted tells a joiner that it is a member, and how the history began.
+// Admitted notifies a joining peer that it has been added, and carries the ancestry of the history.
 type Admitted struct {
 	Ancestry Ancestry
 	Member   uint64
 }
 
-// Removed tells a member that it was taken out of the group.
+// Removed notifies a member that it has been removed from the group.
 type Removed struct {
 	HistoryID HistoryID
 	Member    uint64
 }
 
-// Leave asks the leader to be taken out.
+// Leave asks the leader to remove the sender.
 type Leave struct {
 	HistoryID HistoryID
 	Member    uint64
 }
 
-// Left tells others that a member is gone for good, whether or not the group has agreed yet. From the leader to the one
-// that leaves it is the acknowledgement of Leave.
+// Left announces that a member has left permanently, even if its removal is not committed yet. When the leader sends it
+// to the departing member, it acknowledges a Leave.
 type Left struct {
 	HistoryID HistoryID
 	Member    uint64
 }
 
-// Item is the commands of one call.
+// Item holds the commands of one call.
 type Item struct {
-	Count   uint32
+	Count   uint32 // number of commands in Payload; at least 1
 	Payload []byte
-	Trace   *Trace // nil: the call is not traced
+	Trace   *Trace // nil if the call is not traced
 }
 
-// Forward hands calls to the leader. They have consecutive numbers in the session, which is the caller's wherever it is a
-// member.
+// Forward passes calls to the leader. The calls have consecutive sequence numbers in the sender's session. The sender
+// keeps its session when it moves to another history.
 type Forward struct {
 	HistoryID HistoryID
 	Member    uint64
 	Session   uint64
-	First     uint64 // number of the first item
-	Attempt   uint64 // grows whenever the sender goes back to calls that it has sent before
-	Ack       bool   // an Ack is wanted once they are in the log
-	Items     []Item // none: the sender only asks whether all calls before First have arrived
-	Traced    bool   // an item has a Trace
+	First     uint64 // sequence number of the first item
+	Attempt   uint64 // incremented whenever the sender retransmits calls
+	Ack       bool   // the sender requests an Ack once the calls are in the log
+	Items     []Item // if empty, the sender only probes whether all calls before First have arrived
+	Traced    bool   // at least one item has a Trace
 }
 
-// Ack says at which user index the calls from First on, Calls of them, start in the leader's log.
+// Ack confirms that the leader has appended a range of calls to its log.
 type Ack struct {
 	HistoryID HistoryID
-	First     uint64
-	Calls     uint64
-	Index     uint64
+	First     uint64 // sequence number of the first call
+	Calls     uint64 // number of calls
+	Index     uint64 // user index of the first command
 }
 
-// Expect asks for calls from the given number on: what came did not follow on what the log holds.
+// Expect asks for the retransmission of calls, starting at sequence number Next. The leader sends it if a Forward would
+// leave a gap.
 type Expect struct {
 	HistoryID HistoryID
 	Next      uint64
-	Attempt   uint64 // of the Forward that did not follow
+	Attempt   uint64 // copied from the Forward that was out of sequence
 }
 
-// Read asks the leader for an index that serves a linearizable read.
+// Read asks the leader for the index at which a linearizable read can be served.
 type Read struct {
 	HistoryID HistoryID
 	ID        uint64
 }
 
-// ReadIndex answers a Read.
+// ReadIndex is the response to a Read.
 type ReadIndex struct {
 	HistoryID HistoryID
 	ID        uint64
 	Index     uint64 // raft index
 }
 
-// Raft carries a message of the raft library. The library's message belongs to its holder.
+// Raft carries a message of the raft library. The holder of a Raft owns Msg.
 type Raft struct {
 	HistoryID HistoryID
-	Time      clock.Time // of the group, with what leaders and voters say; zero if the sender cannot tell it
-	TimeTerm  uint64     // with votes: of the leader whose time it is; zero if the sender does not know
+	Time      clock.Time // group time, in messages from leaders and in votes; zero if unknown
+	TimeTerm  uint64     // in votes, the term of the leader that Time came from; zero if unknown
 	Msg       *raftpb.Message
 }
 

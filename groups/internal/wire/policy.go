@@ -6,43 +6,43 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Policy is the settings that all members of a history have in common. They are part of its log: the founder writes them,
-// and a change takes effect at one place of the log.
+// Policy holds the settings that all members of a history share. The bootstrapping member sets the initial policy. Each
+// change is a log entry and takes effect at its index.
 type Policy struct {
-	Expect    int // members that a founding counts on
-	MaxVoters int
+	Expect    int // number of members that a bootstrap expects
+	MaxVoters int // maximum number of voters
 	Merge     MergePolicy
-	Available time.Duration // without a majority for so long members continue without it; zero: never
-	Types     Types         // of commands
+	Available time.Duration // duration of quorum loss after which the survivors fork; zero means never
+	Types     Types         // command types
 
-	Revision uint64 // how many changes there were
-	Change   uint64 // names the last one
+	Revision uint64 // number of changes so far
+	Change   uint64 // identifies the latest change
 }
 
-// MergePolicy says what happens to the commands of a history that merges into another one.
+// MergePolicy determines what happens to the commands of a history that merges into another history.
 type MergePolicy uint8
 
 const (
-	MergeRepropose MergePolicy = iota // they are proposed there again, each exactly once
-	MergeSurface                      // they are handed to the application
-	MergeResolve                      // the application says what is proposed in their place
+	MergeRepropose MergePolicy = iota // each command is proposed exactly once in the winning history
+	MergeSurface                      // the commands are passed to the application
+	MergeResolve                      // the application chooses the commands to propose instead
 )
 
-// Limits of a policy.
+// Upper limits of settings.
 const (
-	MaxMembers   = 1 << 20 // of Expect and MaxVoters
+	MaxMembers   = 1 << 20 // limits Expect and MaxVoters
 	MaxAvailable = 24 * time.Hour
-	MaxHeartbeat = 24 * time.Hour // of a Hello
+	MaxHeartbeat = 24 * time.Hour // limits Hello.Heartbeat
 )
 
-// Valid reports whether a history can have the policy.
+// Valid reports whether all settings are within their limits.
 func (p *Policy) Valid() bool {
 	return p.Expect >= 1 && p.Expect <= MaxMembers && p.MaxVoters >= 1 && p.MaxVoters <= MaxMembers && p.Merge <= MergeResolve &&
 		p.Available >= 0 && p.Available <= MaxAvailable && p.Types.valid()
 }
 
-// SetPolicy asks the leader to put a new policy into the log. It has an effect only if its revision follows on the one in
-// force.
+// SetPolicy asks the leader to append a new policy to the log. The policy takes effect only if its revision directly
+// follows the current revision.
 type SetPolicy struct {
 	HistoryID HistoryID
 	Policy    Policy
@@ -56,30 +56,31 @@ func (m *SetPolicy) Fields(c *wirefmt.Cursor) {
 	m.Policy.Fields(c)
 }
 
-// withTypes is added to the merge policy if the types of commands follow at the end.
+// withTypes is a flag in the encoded merge policy. It is set if the command types follow the other fields.
 const withTypes = 0x80
 
-// Fields implements [wirefmt.Message]. A policy is valid, or the zero value, which an ancestry has that is none.
+// Fields implements [wirefmt.Message]. The decoder accepts valid policies and the zero value, which is the policy of an
+// empty Ancestry.
 func (p *Policy) Fields(c *wirefmt.Cursor) {
 	merge := byte(p.Merge)
 	if p.Types != "" {
 		merge |= withTypes
 	}
-	members(c, &p.Expect)
-	members(c, &p.MaxVoters)
+	memberCount(c, &p.Expect)
+	memberCount(c, &p.MaxVoters)
 	wirefmt.Byte(c, &merge)
 	duration(c, &p.Available, MaxAvailable)
 	wirefmt.Uint(c, &p.Revision)
 	wirefmt.Uint(c, &p.Change)
 	if merge&withTypes != 0 {
 		if types(c, &p.Types); p.Types == "" {
-			c.Fail("a policy without the types that it announces")
+			c.Fail("policy has the types flag but no types")
 		}
 	}
 	if c.Writes() {
 		return
 	}
 	if p.Merge = MergePolicy(merge &^ withTypes); *p != (Policy{}) && !p.Valid() {
-		c.Fail("a policy that no history can have")
+		c.Fail("invalid policy")
 	}
 }

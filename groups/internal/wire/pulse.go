@@ -7,14 +7,14 @@ const (
 	kindPulsed byte = 25
 )
 
-// Pulse is the heartbeat of a leader that has nothing to tell: no entry, commit or read goes with it. Drivers carry the
-// pulses of many groups in one frame.
+// Pulse is the heartbeat of a quiescent leader. It carries no entries, commit index or read context. Drivers coalesce
+// the pulses of many groups into one frame.
 type Pulse struct {
-	Member uint64 // the leader
+	Member uint64 // the leader's member ID
 	Term   uint64
 }
 
-// Pulsed answers a Pulse of the term.
+// Pulsed is the response to a Pulse of the given term.
 type Pulsed struct{ Term uint64 }
 
 func (*Pulse) kind() byte  { return kindPulse }

@@ -8,10 +8,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// The library's messages have a protobuf encoding of their own. This one is smaller and decodes into a few blocks of
-// memory instead of one piece for each field; messages that members never exchange have no place in it.
+// This file replaces the protobuf encoding of raft messages. The custom encoding is smaller, and decoding it takes a
+// few allocations instead of one per field. It cannot represent messages that members never exchange.
 
-// Bits of a raft message's flags.
+// Flags of an encoded raft message.
 const (
 	flagReject byte = 1 << iota
 	flagEntries
@@ -20,8 +20,8 @@ const (
 	flagTime
 )
 
-// Exchanged says which types of raft messages members exchange. Everything else is local to a node, or is not used
-// here: proposals and reads travel in messages of our own.
+// IsPeerMessage reports whether members exchange raft messages of type t. All other types are local to a node or
+// unused: proposals travel as [Forward], and reads as [Read].
 func IsPeerMessage(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
@@ -34,7 +34,7 @@ func IsPeerMessage(t raftpb.MessageType) bool {
 
 func isVote(t raftpb.MessageType) bool { return t == raftpb.MsgVoteResp || t == raftpb.MsgPreVoteResp }
 
-// header is what a message has before its context, entries and snapshot.
+// header holds the fields of a raft message that precede its context, entries and snapshot.
 type header struct {
 	typ                                          raftpb.MessageType
 	flags                                        byte
@@ -49,7 +49,7 @@ func headerOf(x *Raft) header {
 	}
 	for i, is := range [...]bool{m.GetReject(), len(m.Entries) > 0, len(m.Context) > 0, m.Snapshot != nil, x.Time != 0} {
 		if is {
-			h.flags |= 1 << i // as the constants above
+			h.flags |= 1 << i // in the order of the flag constants
 		}
 	}
 	return h
@@ -61,7 +61,7 @@ func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
 	wirefmt.Byte(c, &h.flags)
 	h.typ = raftpb.MessageType(typ)
 	if !IsPeerMessage(h.typ) || h.flags >= flagTime<<1 || (h.typ == raftpb.MsgSnap) != (h.flags&flagSnapshot != 0) {
-		c.Fail("a raft message of type %d with the flags %x", typ, h.flags)
+		c.Fail("invalid raft message: type %d, flags %x", typ, h.flags)
 		return
 	}
 	wirefmt.Uint(c, &h.to)
@@ -71,8 +71,8 @@ func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
 	wirefmt.Uint(c, &h.index)
 	wirefmt.Uint(c, &h.commit)
 	if h.flags&flagTime != 0 {
-		if moment(c, &x.Time); x.Time == 0 {
-			c.Fail("a message without the time that it announces")
+		if groupTime(c, &x.Time); x.Time == 0 {
+			c.Fail("message has the time flag but no time")
 		}
 		if isVote(h.typ) {
 			wirefmt.Uint(c, &x.TimeTerm)
@@ -83,8 +83,8 @@ func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
 	}
 }
 
-// rafted is a message of the library with what it points to.
-type rafted struct {
+// decodedMessage holds a raft message and the targets of its pointer fields in one allocation.
+type decodedMessage struct {
 	header
 	msg    raftpb.Message
 	reject bool
@@ -99,7 +99,7 @@ func (x *Raft) Fields(c *wirefmt.Cursor) {
 		h.fields(c, x)
 		flags = h.flags
 	} else {
-		r := new(rafted)
+		r := new(decodedMessage)
 		r.fields(c, x)
 		flags = r.flags
 		m := &r.msg
@@ -112,7 +112,7 @@ func (x *Raft) Fields(c *wirefmt.Cursor) {
 	}
 	if flags&flagContext != 0 {
 		if c.Bytes(&x.Msg.Context, math.MaxInt); len(x.Msg.Context) == 0 {
-			c.Fail("a message without the context that it announces")
+			c.Fail("message has the context flag but no context")
 		}
 	}
 	if flags&flagEntries != 0 {
@@ -123,58 +123,58 @@ func (x *Raft) Fields(c *wirefmt.Cursor) {
 	}
 }
 
-// entried is an entry with what it points to.
-type entried struct {
+// decodedEntry holds a log entry and the targets of its pointer fields in one allocation.
+type decodedEntry struct {
 	entry       raftpb.Entry
 	typ         raftpb.EntryType
 	term, index uint64
 }
 
-func (e *entried) fields(c *wirefmt.Cursor) {
+func (e *decodedEntry) fields(c *wirefmt.Cursor) {
 	typ := byte(e.typ)
 	wirefmt.Byte(c, &typ)
 	wirefmt.Uint(c, &e.term)
 	c.Part(&e.entry.Data)
 	if e.typ = raftpb.EntryType(typ); e.typ != raftpb.EntryNormal && e.typ != raftpb.EntryConfChangeV2 {
-		c.Fail("an entry of type %d", typ)
+		c.Fail("invalid entry type %d", typ)
 	}
 }
 
-// entryOne is the one entry of a message, which most that have any have.
-type entryOne struct {
-	entry [1]entried
+// singleEntry saves an allocation in the common case of a message with exactly one entry.
+type singleEntry struct {
+	entry [1]decodedEntry
 	list  [1]*raftpb.Entry
 }
 
-// entryMin is the least that an encoded entry takes, and entriesMost how many entries a message may hold. Entries with
-// commands take some twenty bytes at least, so this is more than the library puts into one of its messages (one MiB).
+// minEntrySize is the minimum size of an encoded entry in bytes, and maxEntries limits the entries in a message. An
+// entry with commands takes at least about 20 bytes, so the raft library reaches its message size limit of 1 MiB first.
 const (
-	entryMin    = 3
-	entriesMost = 1 << 16
+	minEntrySize = 3
+	maxEntries   = 1 << 16
 )
 
-// entries are those of a message, which follow on its index.
+// entries encodes or decodes the entries of m. Their indexes are implicit and start at the index of m plus one.
 func entries(c *wirefmt.Cursor, m *raftpb.Message) {
-	n := c.Length(len(m.Entries), entriesMost, entryMin)
+	n := c.Length(len(m.Entries), maxEntries, minEntrySize)
 	if c.Writes() {
 		for _, e := range m.Entries {
-			x := entried{typ: e.GetType(), term: e.GetTerm()}
+			x := decodedEntry{typ: e.GetType(), term: e.GetTerm()}
 			x.entry.Data = e.Data
 			x.fields(c)
 		}
 		return
 	}
 	if n == 0 || m.GetIndex() > math.MaxUint64-uint64(n) {
-		c.Fail("%d entries after %d", n, m.GetIndex())
+		c.Fail("invalid range of %d entries after index %d", n, m.GetIndex())
 		return
 	}
 	c.Own()
-	var block []entried
+	var block []decodedEntry
 	if n == 1 {
-		one := new(entryOne)
+		one := new(singleEntry)
 		block, m.Entries = one.entry[:], one.list[:]
 	} else {
-		block, m.Entries = make([]entried, n), make([]*raftpb.Entry, n)
+		block, m.Entries = make([]decodedEntry, n), make([]*raftpb.Entry, n)
 	}
 	for i := range block {
 		e := &block[i]

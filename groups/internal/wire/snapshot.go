@@ -6,19 +6,17 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Kinds of messages about snapshots. State itself does not travel in messages but on streams of its own, see package
-// snap.
 const kindFetching byte = 20
 
-// Fetching tells the leader how far a member is with fetching the state of a snapshot: now and then while it does, and
-// once when it cannot.
+// Fetching reports to the leader the progress of a snapshot transfer. A member sends it periodically during the
+// transfer, and once if the transfer fails. The state itself travels on separate streams; see package snap.
 type Fetching struct {
 	HistoryID HistoryID
 	Member    uint64
 	Index     uint64 // raft index of the snapshot
-	Done      uint64 // bytes
-	Total     uint64 // bytes, zero while unknown; once all are there the machine reads them in
-	Failed    bool   // it was given up; the leader may send the snapshot again
+	Done      uint64 // bytes received
+	Total     uint64 // size in bytes, or zero if unknown; once Done equals Total, the state machine restores it
+	Failed    bool   // the transfer was abandoned, and the leader may send the snapshot again
 }
 
 func (*Fetching) kind() byte { return kindFetching }
@@ -33,29 +31,30 @@ func (m *Fetching) Fields(c *wirefmt.Cursor) {
 	c.Bool(&m.Failed)
 }
 
-// A snapshot in a raft message is its position, the configuration there, and a reference to the state:
+// A snapshot in a raft message consists of its log position, the configuration at that position, and a reference to the
+// state:
 //
-//	index, term, voters, learners, outgoing voters, next learners, leave by itself, reference
+//	index, term, voters, learners, outgoing voters, next learners, auto-leave flag, reference
 //
-// where each list has its length in front.
+// Each list is prefixed with its length.
 
-// referenceMost bounds the reference, which stands for the state and does not contain it.
-const referenceMost = 256
+// maxReferenceSize limits the size in bytes of the reference, which identifies the state but does not contain it.
+const maxReferenceSize = 256
 
-// snapshot is that of a raft message.
+// snapshot encodes or decodes the snapshot of a raft message.
 func snapshot(c *wirefmt.Cursor, s **raftpb.Snapshot) {
 	meta := (*s).GetMetadata()
 	index, term, votes, data := meta.GetIndex(), meta.GetTerm(), conf{meta.GetConfState()}, (*s).GetData()
 	wirefmt.Uint(c, &index)
 	wirefmt.Uint(c, &term)
 	votes.Fields(c)
-	c.Bytes(&data, referenceMost)
+	c.Bytes(&data, maxReferenceSize)
 	if !c.Writes() {
 		*s = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: votes.ConfState}, Data: data}
 	}
 }
 
-// conf is a configuration of voters and learners. Equal ones have equal encodings.
+// conf is a raft configuration. Equal configurations have equal encodings.
 type conf struct{ *raftpb.ConfState }
 
 // Fields implements [wirefmt.Message].

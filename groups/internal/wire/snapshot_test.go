@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Snapshot messages survive encoding, and nothing shorter or longer is taken for one.
+// Snapshot messages survive a round trip, and truncated or extended encodings are rejected.
 func TestSnapshotMessages(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -21,7 +21,7 @@ func TestSnapshotMessages(t *testing.T) {
 		in := &Raft{HistoryID: HistoryID{1}, Msg: &raftpb.Message{
 			Type: raftpb.MsgSnap.Enum(), To: &to, From: &from, Term: &at,
 			Snapshot: &raftpb.Snapshot{
-				Data: rapid.SliceOfN(rapid.Byte(), 0, referenceMost).Draw(t, "data"),
+				Data: rapid.SliceOfN(rapid.Byte(), 0, maxReferenceSize).Draw(t, "data"),
 				Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{
 					Voters: list.Draw(t, "voters"), Learners: list.Draw(t, "learners"),
 					VotersOutgoing: list.Draw(t, "outgoing"), LearnersNext: list.Draw(t, "next"), AutoLeave: &auto,
@@ -38,25 +38,25 @@ func TestSnapshotMessages(t *testing.T) {
 			t.Fatalf("got %v, want %v", got, in.Msg.Snapshot)
 		}
 		if !bytes.Equal(Append(nil, m), raw) {
-			t.Fatal("encodes into something else")
+			t.Fatal("encoding changed after a round trip")
 		}
 		if _, err := Decode(raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("a part of it: %v", err)
+			t.Fatalf("truncated message: %v", err)
 		}
 		if _, err := Decode(append(raw, 0)); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("a byte too many: %v", err)
+			t.Fatalf("trailing byte: %v", err)
 		}
 	})
 }
 
-// State does not travel in messages, and no other message has a snapshot.
+// A snapshot reference is too small to hold a state. Every MsgSnap has a snapshot, and no other message does.
 func TestSnapshotMessageBounds(t *testing.T) {
 	t.Parallel()
-	snap := &raftpb.Snapshot{Data: make([]byte, referenceMost+1), Metadata: &raftpb.SnapshotMetadata{ConfState: new(raftpb.ConfState)}}
+	snap := &raftpb.Snapshot{Data: make([]byte, maxReferenceSize+1), Metadata: &raftpb.SnapshotMetadata{ConfState: new(raftpb.ConfState)}}
 	for name, msg := range map[string]*raftpb.Message{
-		"a reference that is too long": {Type: raftpb.MsgSnap.Enum(), Snapshot: snap},
-		"a snapshot in an append":      {Type: raftpb.MsgApp.Enum(), Snapshot: &raftpb.Snapshot{Metadata: snap.Metadata}},
-		"a snapshot without one":       {Type: raftpb.MsgSnap.Enum()},
+		"oversized reference":        {Type: raftpb.MsgSnap.Enum(), Snapshot: snap},
+		"MsgApp with a snapshot":     {Type: raftpb.MsgApp.Enum(), Snapshot: &raftpb.Snapshot{Metadata: snap.Metadata}},
+		"MsgSnap without a snapshot": {Type: raftpb.MsgSnap.Enum()},
 	} {
 		if _, err := Decode(Append(nil, &Raft{HistoryID: HistoryID{1}, Msg: msg})); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)

@@ -4,10 +4,11 @@ import "github.com/mosaik-go/mosaik/internal/wirefmt"
 
 const kindSnapshotError byte = 21
 
-// MaxSnapshotError bounds the text of a SnapshotError, in bytes.
+// MaxSnapshotError limits the size of SnapshotError.Text in bytes.
 const MaxSnapshotError = 256
 
-// SnapshotError says why the sender could not write out its state, which a member needs. Drivers send it, engines do not.
+// SnapshotError reports why the sender could not write a snapshot that the receiver needs. The driver sends it, not the
+// engine.
 type SnapshotError struct{ Text string }
 
 func (*SnapshotError) kind() byte { return kindSnapshotError }

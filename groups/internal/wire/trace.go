@@ -7,36 +7,37 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// kindForwardTraced is a Forward that says of some items which span they are part of. Programs of level 2 know it.
+// kindForwardTraced is a Forward that carries the span context of some items. It was added in level 2.
 const kindForwardTraced byte = 61
 
-// Trace follows a call that is traced on one member. The caller's member has one for the whole call, and the leader another
-// one from when the call comes. Only Parent is in messages, and nothing of it in the log.
+// Trace records the progress of a traced call on one member. The caller's member has a Trace for the whole call, and
+// the leader has another from the time it receives the call. Only Parent is sent in messages, and nothing is stored in
+// the log.
 type Trace struct {
 	tracing.Parent
 
-	// Index is the user index of the first command, from when the leader has proposed the call. The leader's loop alone
-	// uses it.
+	// Index is the user index of the first command. It is set when the leader proposes the call, and only the leader's
+	// event loop uses it.
 	Index uint64
 
-	// At the leader.
+	// Received and Proposed are set on the leader.
 	Received, Proposed tracing.Mark
 
-	// At the caller's member, which may be the leader.
-	Sent              tracing.Mark // to the leader
-	Resent            tracing.Mark // likewise, since the leader has changed or lacked it
+	// The remaining marks are set on the caller's member, which may be the leader.
+	Sent              tracing.Mark // first sent to the leader
+	Resent            tracing.Mark // sent again, because the leader changed or did not receive the call
 	Committed         tracing.Mark
-	Completed         tracing.Mark // for its caller
-	Applying, Applied tracing.Mark // the commands that were applied at once with those of the call
+	Completed         tracing.Mark // completed for the caller
+	Applying, Applied tracing.Mark // start and end of applying the batch that contains the call
 }
 
-// traced is an item of a Forward that has a Trace.
-type traced struct {
+// tracedItem is the position and Trace of a traced item in a Forward.
+type tracedItem struct {
 	item uint64
 	*Trace
 }
 
-func (x *traced) Fields(c *wirefmt.Cursor) {
+func (x *tracedItem) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.item)
 	if !c.Writes() {
 		x.Trace = new(Trace)
@@ -44,23 +45,23 @@ func (x *traced) Fields(c *wirefmt.Cursor) {
 	x.Parent.Fields(c)
 }
 
-// traces are those of the items.
+// traces encodes or decodes the traces of the items.
 func (m *Forward) traces(c *wirefmt.Cursor) {
-	var list []traced
+	var list []tracedItem
 	if c.Writes() {
 		for i := range m.Items {
 			if t := m.Items[i].Trace; t != nil {
-				list = append(list, traced{uint64(i), t})
+				list = append(list, tracedItem{uint64(i), t})
 			}
 		}
 	}
-	wirefmt.List(c, &list, len(m.Items), 1+tracing.ParentMin, (*traced).Fields)
-	wirefmt.Ascending(c, list, func(a, b traced) int { return cmp.Compare(a.item, b.item) })
+	wirefmt.List(c, &list, len(m.Items), 1+tracing.ParentMin, (*tracedItem).Fields)
+	wirefmt.Ascending(c, list, func(a, b tracedItem) int { return cmp.Compare(a.item, b.item) })
 	if c.Err() != nil {
-		return // the list may not be in order
+		return // the list may be unsorted
 	}
 	if n := len(list); n == 0 || list[n-1].item >= uint64(len(m.Items)) {
-		c.Fail("calls that are traced are missing")
+		c.Fail("trace list is empty or refers to a missing call")
 		return
 	}
 	for _, x := range list {

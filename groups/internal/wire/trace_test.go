@@ -8,28 +8,28 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A program that does not know which span a call is part of gets the message as it was before there were any.
+// A peer at level 1 receives a traced Forward without its traces, and a peer at level 2 receives the traces.
 func TestForwardTraced(t *testing.T) {
 	t.Parallel()
 	plain := Forward{Session: 1, First: 5, Items: []Item{{Count: 1, Payload: []byte("a")}, {Count: 2, Payload: []byte("b")}}}
-	of := new(Trace)
-	of.SpanContext = trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}, TraceFlags: trace.FlagsSampled})
+	spanTrace := new(Trace)
+	spanTrace.SpanContext = trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}, TraceFlags: trace.FlagsSampled})
 	traced := plain
-	traced.Items = []Item{plain.Items[0], {Count: 2, Payload: []byte("b"), Trace: of}}
+	traced.Items = []Item{plain.Items[0], {Count: 2, Payload: []byte("b"), Trace: spanTrace}}
 	traced.Traced = true
 	want := Append(nil, &plain)
 	if got := Append(nil, ForLevel(1, &traced)); !bytes.Equal(got, want) {
-		t.Errorf("for an earlier program it is %x, want %x", got, want)
+		t.Errorf("encoding for level 1 is %x, want %x", got, want)
 	}
 	body := Append(nil, ForLevel(2, &traced))
 	m, err := Decode(body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f := m.(*Forward); f.Items[0].Trace != nil || f.Items[1].Trace == nil || f.Items[1].Trace.SpanID() != of.SpanID() {
-		t.Errorf("read as %+v", f)
+	if f := m.(*Forward); f.Items[0].Trace != nil || f.Items[1].Trace == nil || f.Items[1].Trace.SpanID() != spanTrace.SpanID() {
+		t.Errorf("decoded as %+v", f)
 	}
-	at := len(want) + 1 // behind the number of traces: which item the only one is of
+	at := len(want) + 1 // offset of the item number of the only trace, after the trace count
 	for _, item := range []byte{2, 200} {
 		bad := bytes.Clone(body)
 		bad[at] = item
@@ -38,7 +38,7 @@ func TestForwardTraced(t *testing.T) {
 		}
 	}
 	both := traced
-	both.Items = []Item{{Count: 1, Payload: []byte("a"), Trace: of}, traced.Items[1]}
+	both.Items = []Item{{Count: 1, Payload: []byte("a"), Trace: spanTrace}, traced.Items[1]}
 	bad := Append(nil, &both)
 	bad[at] = 200
 	if _, err := Decode(bad); !errors.Is(err, ErrMalformed) {

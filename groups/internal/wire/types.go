@@ -8,27 +8,29 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Types is the types that the commands of a history were or are encoded as: their descriptions, each with its length
-// ahead, the oldest first. The last one is in force: the group takes the commands that have a place in it, and all
-// members read it. Where the list is empty payloads are commands and nothing else. Otherwise each begins with the type
-// that it was encoded as:
+// Types lists the past and current command types of a history. It is a sequence of length-prefixed type descriptions,
+// oldest first. The last type is current: the group accepts the commands that are compatible with it, and all members
+// can decode it.
 //
-//	mark:4                           the first bytes of the hash of a description in the list, never zero
+// If the list is empty, a payload contains only commands. Otherwise each payload starts with a head that identifies the
+// type with which it was encoded:
+//
+//	mark:4                           a type in the list: a prefix of its hash, never zero
 //	0:4 length:uvarint description   any other type
 type Types string
 
-// Bounds of a list.
+// Limits of a list of types.
 const (
-	MaxTypes     = 16
-	MaxTypesSize = 64 << 10 // bytes of a list
+	MaxTypes     = 16       // number of types
+	MaxTypesSize = 64 << 10 // encoded size in bytes
 )
 
-// MaxTypeHeadSize is how many bytes of a payload name its type, at most.
+// MaxTypeHeadSize is the maximum size of a payload's head in bytes.
 const MaxTypeHeadSize = markSize + binary.MaxVarintLen32 + MaxTypesSize
 
 const markSize = 4
 
-// next splits the oldest description off.
+// next splits the list into the oldest description and the rest.
 func (t Types) next() (description string, rest Types, ok bool) {
 	size, n := binary.Uvarint([]byte(t[:min(len(t), binary.MaxVarintLen32)]))
 	if n <= 0 || size > uint64(len(t)-n) {
@@ -50,17 +52,17 @@ func (t Types) valid() bool {
 
 func types(c *wirefmt.Cursor, t *Types) {
 	if c.Text((*string)(t), MaxTypesSize); !t.valid() {
-		c.Fail("a list of types that is none")
+		c.Fail("invalid list of types")
 	}
 }
 
-// First returns the oldest type, empty if there is none.
+// First returns the oldest type, or an empty string if the list is empty.
 func (t Types) First() string {
 	first, _, _ := t.next()
 	return first
 }
 
-// Last returns the type in force, empty if there is none.
+// Last returns the current type, or an empty string if the list is empty.
 func (t Types) Last() (last string) {
 	for ok := true; ok && t != ""; {
 		last, t, ok = t.next()
@@ -68,13 +70,14 @@ func (t Types) Last() (last string) {
 	return last
 }
 
-// Has reports whether the list has a type.
+// Has reports whether the list contains the given type.
 func (t Types) Has(description string) bool {
 	found, ok := t.find(markOf(description))
 	return ok && found == description
 }
 
-// Add returns the list with another type in force. The oldest ones are left out if there are too many.
+// Add returns the list with the given type appended as the current type. It drops the oldest types to stay within the
+// limits.
 func (t Types) Add(description string) Types {
 	var b strings.Builder
 	b.Write(binary.AppendUvarint(nil, uint64(len(description))))
@@ -94,8 +97,8 @@ func markOf(description string) (mark [markSize]byte) {
 	return mark
 }
 
-// find returns the oldest type with a mark. Another one with the same mark is not found, so payloads have its
-// description.
+// find returns the oldest type with the given mark. A later type with the same mark is never found, so its payloads
+// carry the full description.
 func (t Types) find(mark [markSize]byte) (description string, ok bool) {
 	for t != "" {
 		if description, t, ok = t.next(); !ok {
@@ -108,7 +111,7 @@ func (t Types) find(mark [markSize]byte) (description string, ok bool) {
 	return "", false
 }
 
-// Head returns what a payload begins with whose commands are of a type.
+// Head returns the head for a payload whose commands have the given type.
 func (t Types) Head(description string) []byte {
 	if t.Has(description) {
 		mark := markOf(description)
@@ -118,8 +121,7 @@ func (t Types) Head(description string) []byte {
 	return append(head, description...)
 }
 
-// CutHead splits a payload into the head that names the type and the commands. It returns nil for both if there is no
-// head.
+// CutHead splits a payload into its head and its commands. Both results are nil if the payload has no valid head.
 func CutHead(payload []byte) (head, commands []byte) {
 	if len(payload) < markSize {
 		return nil, nil
@@ -135,7 +137,7 @@ func CutHead(payload []byte) (head, commands []byte) {
 	return payload[:end], payload[end:]
 }
 
-// TypeOf returns the type that a head names, and false if the list does not have it.
+// TypeOf returns the type that a head identifies. It returns false if the head has a mark that is not in the list.
 func (t Types) TypeOf(head []byte) (description string, ok bool) {
 	mark := [markSize]byte(head)
 	if mark != ([markSize]byte{}) {
@@ -145,7 +147,8 @@ func (t Types) TypeOf(head []byte) (description string, ok bool) {
 	return string(head[markSize+n:]), true
 }
 
-// Whole returns a payload that can be read with any list, given one that is read with this one.
+// SelfDescribing replaces the mark in a payload's head with the full description, so that the payload can be decoded
+// with any list.
 func (t Types) SelfDescribing(payload []byte) []byte {
 	head, commands := CutHead(payload)
 	if t == "" || len(head) != markSize {
@@ -153,7 +156,7 @@ func (t Types) SelfDescribing(payload []byte) []byte {
 	}
 	description, ok := t.TypeOf(head)
 	if !ok {
-		return payload // which no member has applied
+		return payload // no member has applied such a payload
 	}
 	return append(Types("").Head(description), commands...)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// A payload names its type in four bytes if the list has that, and can be read with the list, and with any other once
-// it is whole.
-func TestTypesOfPayloads(t *testing.T) {
+// The head of a payload takes four bytes if its type is in the list. A self-describing payload can be decoded with any
+// list.
+func TestPayloadHeadIdentifiesType(t *testing.T) {
 	t.Parallel()
 	list := Types("").Add("{A u8}").Add("{A u8, B u8}")
 	if list.Last() != "{A u8, B u8}" || !list.Has("{A u8}") || list.Has("{B u8}") || !list.valid() {
@@ -30,7 +30,7 @@ func TestTypesOfPayloads(t *testing.T) {
 		for in, p := range map[Types][]byte{list: payload, "": list.SelfDescribing(payload), Types("").Add("other"): list.SelfDescribing(payload)} {
 			head, commands := CutHead(p)
 			if got, ok := in.TypeOf(head); !ok || got != x.written || !bytes.Equal(commands, []byte{1, 2, 3}) {
-				t.Errorf("%s came back as %q, %v with %v", x.written, got, ok, commands)
+				t.Errorf("%s decoded as %q, %v with %v", x.written, got, ok, commands)
 			}
 		}
 	}
@@ -44,7 +44,7 @@ func TestTypesOfPayloads(t *testing.T) {
 	}
 }
 
-// A list stays within its bounds: the oldest types go.
+// A list drops its oldest types to stay within its limits.
 func TestTypesAreBounded(t *testing.T) {
 	t.Parallel()
 	var list Types
@@ -52,7 +52,7 @@ func TestTypesAreBounded(t *testing.T) {
 		list = list.Add(fmt.Sprint("type ", i))
 		p := Policy{Expect: 1, MaxVoters: 1, Merge: MergeResolve, Revision: 3, Types: list}
 		if back, rest, err := DecodePolicy(AppendPolicy(nil, &p)); err != nil || back != p || len(rest) > 0 || !p.Valid() {
-			t.Fatalf("%+v came back as %+v, %v", p, back, err)
+			t.Fatalf("%+v decoded as %+v, %v", p, back, err)
 		}
 	}
 	if list.Has("type 0") || !list.Has(fmt.Sprint("type ", 2*MaxTypes)) || list.Last() != fmt.Sprint("type ", 3*MaxTypes-1) {
@@ -60,7 +60,7 @@ func TestTypesAreBounded(t *testing.T) {
 	}
 	long := strings.Repeat("x", MaxTypesSize/2)
 	if list = list.Add(long).Add(long + "y"); !list.valid() || list.Last() != long+"y" {
-		t.Error("the list is too long")
+		t.Error("the list is too large")
 	}
 	for _, bad := range []Types{"\x05abc", "\xff", Types(strings.Repeat("\x01a", MaxTypes+1))} {
 		if p := (Policy{Expect: 1, MaxVoters: 1, Types: bad}); p.Valid() {
@@ -69,7 +69,7 @@ func TestTypesAreBounded(t *testing.T) {
 	}
 }
 
-// Any bytes may arrive as a list of types, as a payload, or as a type.
+// FuzzTypes uses arbitrary bytes as a list of types, a payload and a type description.
 func FuzzTypes(f *testing.F) {
 	list := Types("").Add("{A u8}").Add("{A u8, B u8}")
 	f.Add([]byte(list), append(list.Head("{A u8}"), 1, 2), "{B u8}")
@@ -82,7 +82,7 @@ func FuzzTypes(f *testing.F) {
 			return
 		}
 		if list != Types(encoded) || c.Left() > 0 || list != "" && !list.Has(list.Last()) {
-			t.Fatalf("%q came back as %q, with %q in force", encoded, list, list.Last())
+			t.Fatalf("%q decoded as %q, with current type %q", encoded, list, list.Last())
 		}
 		head, commands := CutHead(payload)
 		if head == nil {
@@ -92,7 +92,7 @@ func FuzzTypes(f *testing.F) {
 		} else if written, ok := list.TypeOf(head); ok {
 			whole, left := CutHead(list.SelfDescribing(payload))
 			if got, ok := Types("").TypeOf(whole); list != "" && (!ok || got != written || !bytes.Equal(left, commands)) {
-				t.Fatalf("%q with %q: of type %q, %v, and as a whole %q", payload, list, written, ok, got)
+				t.Fatalf("%q with %q: type %q, %v; self-describing type %q", payload, list, written, ok, got)
 			}
 		}
 		if len(description) > MaxTypesSize/2 {
@@ -100,7 +100,7 @@ func FuzzTypes(f *testing.F) {
 		}
 		next := list.Add(description)
 		if head, _ := CutHead(next.Head(description)); !next.valid() || next.Last() != description || len(head) != markSize {
-			t.Fatalf("%q and %q are %q", list, description, next)
+			t.Fatalf("%q.Add(%q) = %q", list, description, next)
 		}
 	})
 }

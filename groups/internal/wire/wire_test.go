@@ -43,7 +43,7 @@ func drawItems(t *rapid.T) (items []Item) {
 	return items
 }
 
-// drawRaft draws a message of the library as it would make one: fields that it leaves out are zero.
+// drawRaft draws a message as the raft library would create it, with unused fields left at zero.
 func drawRaft(t *rapid.T) *raftpb.Message {
 	var types []raftpb.MessageType
 	for v := range raftpb.MessageType_name {
@@ -84,20 +84,20 @@ func drawTypes(t *rapid.T) (list Types) {
 	return list
 }
 
-// drawMessage draws a message of those that every member sends.
+// drawMessage draws a message of normal operation. lifecycleMessages covers the remaining kinds.
 func drawMessage(t *rapid.T) Message {
 	g, number := drawHistoryID(t), rapid.Uint64()
 	n := func(what string) uint64 { return number.Draw(t, what) }
-	yes := func(what string) bool { return rapid.Bool().Draw(t, what) }
+	flag := func(what string) bool { return rapid.Bool().Draw(t, what) }
 	preference := rapid.Uint8Range(0, MaxPreference).Draw(t, "preference")
 	switch rapid.IntRange(0, 16).Draw(t, "kind") {
 	case 0:
-		return &Hello{Seq: n("seq"), Heard: n("heard"), Ask: yes("ask"), HistoryID: g, Nonce: n("nonce"), Member: n("member"), Preference: preference,
-			Leaving: yes("leaving"), Joining: yes("joining"), Leader: drawPeer(t), Commands: n("commands"), Forced: n("forced"), Cut: n("cut"), Frozen: yes("frozen"),
+		return &Hello{Seq: n("seq"), Heard: n("heard"), Ask: flag("ask"), HistoryID: g, Nonce: n("nonce"), Member: n("member"), Preference: preference,
+			Leaving: flag("leaving"), Joining: flag("joining"), Leader: drawPeer(t), Commands: n("commands"), Forced: n("forced"), Cut: n("cut"), Frozen: flag("frozen"),
 			Committed: n("committed"), CommittedTerm: n("its term"), Time: drawTime(t), Types: drawTypes(t),
 			Condition: Condition(rapid.SampledFrom([]uint64{0, 1, 5, math.MaxUint64}).Draw(t, "condition"))}
 	case 1:
-		return &Join{HistoryID: g, Member: n("member"), Nonce: n("nonce"), Preference: preference, Durable: yes("durable")}
+		return &Join{HistoryID: g, Member: n("member"), Nonce: n("nonce"), Preference: preference, Durable: flag("durable")}
 	case 2:
 		return &Removed{HistoryID: g, Member: n("member")}
 	case 3:
@@ -105,9 +105,9 @@ func drawMessage(t *rapid.T) Message {
 	case 4:
 		return &Left{HistoryID: g, Member: n("member")}
 	case 5:
-		m := &Forward{HistoryID: g, Member: n("member"), Session: n("session"), First: n("first"), Attempt: n("attempt"), Ack: yes("ack"), Items: drawItems(t)}
+		m := &Forward{HistoryID: g, Member: n("member"), Session: n("session"), First: n("first"), Attempt: n("attempt"), Ack: flag("ack"), Items: drawItems(t)}
 		for i := range m.Items {
-			if yes("traced") {
+			if flag("traced") {
 				m.Items[i].Trace, m.Traced = new(Trace), true
 				m.Items[i].Trace.SpanContext = trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{byte(i + 1)}, TraceFlags: trace.FlagsSampled, Remote: true})
 			}
@@ -126,10 +126,10 @@ func drawMessage(t *rapid.T) Message {
 	case 11:
 		return &Pulsed{Term: n("term")}
 	case 12:
-		if yes("no majority") {
-			m := &NoMajority{Voters: n("voters"), Here: n("here"), Next: NextStep(rapid.Uint8Range(0, uint8(outlooks)-1).Draw(t, "next"))}
+		if flag("no majority") {
+			m := &NoMajority{Voters: n("voters"), Here: n("here"), Next: NextStep(rapid.Uint8Range(0, uint8(numNextSteps)-1).Draw(t, "next"))}
 			for range rapid.IntRange(0, MaxAbsent).Draw(t, "absent") {
-				m.Absent = append(m.Absent, Absent{Peer: drawPeer(t), Silent: n("silent"), Dead: yes("dead"), Durable: yes("durable")})
+				m.Absent = append(m.Absent, Absent{Peer: drawPeer(t), Silent: n("silent"), Dead: flag("dead"), Durable: flag("durable")})
 			}
 			return m
 		}
@@ -147,7 +147,7 @@ func drawMessage(t *rapid.T) Message {
 	}
 }
 
-func same(a, b Message) bool {
+func equalMessages(a, b Message) bool {
 	x, isRaft := a.(*Raft)
 	y, too := b.(*Raft)
 	if isRaft && too {
@@ -156,9 +156,8 @@ func same(a, b Message) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// Every message comes back as it was, keeps nothing of the bytes it came from, and its bytes are no message when they are
-// cut anywhere or followed by more.
-func TestMessages(t *testing.T) {
+// Every message survives a round trip and does not alias its input. Truncated or extended encodings are rejected.
+func TestMessagesRoundTrip(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := drawMessage(t)
@@ -166,7 +165,7 @@ func TestMessages(t *testing.T) {
 		src := bytes.Clone(b)
 		got, err := Decode(src)
 		clear(src)
-		if err != nil || !same(got, m) {
+		if err != nil || !equalMessages(got, m) {
 			t.Fatalf("%+v, %v, want %+v", got, err, m)
 		}
 		if again := Append(nil, got); !bytes.Equal(again, b) {
@@ -174,16 +173,16 @@ func TestMessages(t *testing.T) {
 		}
 		for n := range b {
 			if _, err := Decode(b[:n]); !errors.Is(err, ErrMalformed) {
-				t.Fatalf("cut to %d bytes: %v", n, err)
+				t.Fatalf("truncated to %d bytes: %v", n, err)
 			}
 		}
 		if _, err := Decode(append(b, 0)); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("with a byte too many: %v", err)
+			t.Fatalf("with a trailing byte: %v", err)
 		}
 	})
 }
 
-// The bytes of messages, so that a change of the protocol is seen as one.
+// TestGoldenBytes pins the encodings, so that any change to the protocol fails a test.
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	g := HistoryID{1, 2}
@@ -216,38 +215,38 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// What no engine sends is refused.
-func TestRefused(t *testing.T) {
+// The decoder rejects messages that no engine sends.
+func TestDecodeRejectsInvalidMessages(t *testing.T) {
 	t.Parallel()
 	g := make([]byte, 16)
 	join := func(rest ...byte) []byte { return append(append([]byte{kindJoin}, g...), rest...) }
 	raft := func(rest ...byte) []byte { return append(append([]byte{kindRaft}, g...), rest...) }
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}
 	for name, b := range map[string][]byte{
-		"nothing":                           {},
-		"an unknown kind":                   {255},
-		"kind zero":                         make([]byte, 40),
-		"a preference that is none":         join(1, 1, 3, 0),
-		"a number longer than it needs":     join(0x81, 0x00, 1, 0, 0),
-		"a number beyond 64 bits":           join(append(bytes.Repeat([]byte{0xff}, 10), 1, 1, 0, 0)...),
-		"a flag that is neither":            append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 2, 0),
-		"an item without commands":          append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 0, 1, 0, 0),
-		"more items than bytes":             append(append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 0), huge...),
-		"an item longer than it is":         append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 0, 1, 1, 9, 'x'),
-		"a proposal of the library":         raft(byte(raftpb.MsgProp), 0, 1, 2, 3, 0, 0, 0),
-		"a local message of the library":    raft(byte(raftpb.MsgHup), 0, 1, 2, 3, 0, 0, 0),
-		"a read request of the library":     raft(byte(raftpb.MsgReadIndex), 0, 1, 2, 3, 0, 0, 0),
-		"flags that mean nothing":           raft(byte(raftpb.MsgApp), 0x80, 1, 2, 3, 0, 0, 0),
-		"a time flag without time":          raft(byte(raftpb.MsgHeartbeat), flagTime, 1, 2, 3, 0, 0, 0, 0),
-		"a time beyond all":                 raft(append([]byte{byte(raftpb.MsgHeartbeat), flagTime, 1, 2, 3, 0, 0, 0}, huge...)...),
-		"a context flag without context":    raft(byte(raftpb.MsgHeartbeat), flagContext, 1, 2, 3, 0, 0, 0, 0),
-		"an entry flag without entries":     raft(byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0, 0),
-		"an entry of another type":          raft(byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0, 1, byte(raftpb.EntryConfChange), 1, 0),
-		"entries at the end of numbers":     raft(append(append([]byte{byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0}, huge...), 0, 1, 0, 1, 0)...),
-		"more absent voters than may be":    Append(nil, &NoMajority{Absent: make([]Absent, MaxAbsent+1)}),
-		"an outlook that means nothing":     Append(nil, &NoMajority{Next: outlooks}),
-		"a snapshot error that is too long": Append(nil, &SnapshotError{Text: string(make([]byte, MaxSnapshotError+1))}),
-		"more entries than bytes":           raft(append([]byte{byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0}, huge...)...),
+		"empty input":                  {},
+		"unknown kind":                 {255},
+		"kind zero":                    make([]byte, 40),
+		"invalid preference":           join(1, 1, 3, 0),
+		"non-minimal varint":           join(0x81, 0x00, 1, 0, 0),
+		"varint overflow":              join(append(bytes.Repeat([]byte{0xff}, 10), 1, 1, 0, 0)...),
+		"invalid boolean":              append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 2, 0),
+		"item without commands":        append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 0, 1, 0, 0),
+		"more items than bytes":        append(append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 0), huge...),
+		"truncated item":               append(append([]byte{kindForward}, g...), 1, 1, 1, 1, 0, 1, 1, 9, 'x'),
+		"raft proposal":                raft(byte(raftpb.MsgProp), 0, 1, 2, 3, 0, 0, 0),
+		"local raft message":           raft(byte(raftpb.MsgHup), 0, 1, 2, 3, 0, 0, 0),
+		"raft read request":            raft(byte(raftpb.MsgReadIndex), 0, 1, 2, 3, 0, 0, 0),
+		"unknown flags":                raft(byte(raftpb.MsgApp), 0x80, 1, 2, 3, 0, 0, 0),
+		"time flag without time":       raft(byte(raftpb.MsgHeartbeat), flagTime, 1, 2, 3, 0, 0, 0, 0),
+		"time out of range":            raft(append([]byte{byte(raftpb.MsgHeartbeat), flagTime, 1, 2, 3, 0, 0, 0}, huge...)...),
+		"context flag without context": raft(byte(raftpb.MsgHeartbeat), flagContext, 1, 2, 3, 0, 0, 0, 0),
+		"entry flag without entries":   raft(byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0, 0),
+		"unsupported entry type":       raft(byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0, 1, byte(raftpb.EntryConfChange), 1, 0),
+		"entry index overflow":         raft(append(append([]byte{byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0}, huge...), 0, 1, 0, 1, 0)...),
+		"too many absent voters":       Append(nil, &NoMajority{Absent: make([]Absent, MaxAbsent+1)}),
+		"invalid next step":            Append(nil, &NoMajority{Next: numNextSteps}),
+		"oversized snapshot error":     Append(nil, &SnapshotError{Text: string(make([]byte, MaxSnapshotError+1))}),
+		"more entries than bytes":      raft(append([]byte{byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0}, huge...)...),
 	} {
 		if m, err := Decode(b); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %+v, %v", name, m, err)
@@ -255,9 +254,9 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// Hostile bytes cost a bounded multiple of themselves: the number of entries is limited, since each is a structure of
-// more than a hundred bytes, whatever it holds.
-func TestMemoryOfHostileMessages(t *testing.T) {
+// Decoding allocates at most a constant multiple of the input size. This requires a limit on the number of entries,
+// because even an empty entry takes more than 100 bytes in memory.
+func TestDecodeAllocationIsBounded(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	head := append(append([]byte{kindRaft}, make([]byte, 16)...), byte(raftpb.MsgApp), flagEntries, 1, 2, 3, 0, 0, 0)
@@ -265,8 +264,8 @@ func TestMemoryOfHostileMessages(t *testing.T) {
 		b := binary.AppendUvarint(bytes.Clone(head), uint64(n))
 		return append(b, make([]byte, 3*n)...)
 	}
-	if _, err := Decode(entries(entriesMost)); err != nil {
-		t.Errorf("%d entries: %v", entriesMost, err)
+	if _, err := Decode(entries(maxEntries)); err != nil {
+		t.Errorf("%d entries: %v", maxEntries, err)
 	}
 	big := entries(2 << 20)
 	allocated := testing.Benchmark(func(b *testing.B) {
@@ -278,15 +277,14 @@ func TestMemoryOfHostileMessages(t *testing.T) {
 		}
 	}).AllocedBytesPerOp()
 	if allocated > int64(2*len(big)) {
-		t.Errorf("%d bytes cost %d", len(big), allocated)
+		t.Errorf("decoding %d bytes allocated %d bytes", len(big), allocated)
 	}
 }
 
-// FuzzDecode checks that whatever is taken for a message has exactly the bytes that it came from, and that its memory is
-// bounded by them.
+// FuzzDecode checks that the encoding is canonical: every accepted input encodes back to the same bytes.
 func FuzzDecode(f *testing.F) {
 	g := HistoryID{1}
-	for _, m := range append(rivals,
+	for _, m := range append(lifecycleMessages,
 		&Join{HistoryID: g, Member: 7, Nonce: 300, Preference: 1}, &Removed{HistoryID: g, Member: 7}, &Leave{HistoryID: g, Member: 7},
 		&Left{HistoryID: g, Member: 7}, &Ack{HistoryID: g, First: 5, Calls: 2, Index: 9}, &Expect{HistoryID: g, Next: 5, Attempt: 3}, &Read{HistoryID: g, ID: 11},
 		&ReadIndex{HistoryID: g, ID: 11, Index: 12},
@@ -305,7 +303,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if again := Append(nil, m); !bytes.Equal(again, b) {
-			t.Fatalf("%+v came from %x and is %x", m, b, again)
+			t.Fatalf("%+v was decoded from %x but encodes to %x", m, b, again)
 		}
 	})
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// rivalRun is a group whose members found histories apart from each other, and go on through partitions that come and
-// go. No member loses its memory, so nothing that was acknowledged anywhere may be missing in the end.
-type rivalRun struct {
+// splitRun is a run in which members bootstrap separate histories and keep working through changing partitions. No
+// member loses its state, so every acknowledged command must survive.
+type splitRun struct {
 	w       *World
 	n       int
 	history []*Op
-	past    []*Node // earlier lives
+	past    []*Node // previous incarnations
 	logs    map[core.HistoryID]map[core.Index]string
-	broken  error
+	err     error
 	stopped bool
 	seq     int
 }
 
-func (r *rivalRun) client(c int) {
+func (r *splitRun) client(c int) {
 	w := r.w
 	if r.stopped {
 		return
@@ -34,7 +34,7 @@ func (r *rivalRun) client(c int) {
 		w.After(time.Duration(50+w.Rng.IntN(400))*time.Millisecond, func() { r.client(c) })
 	}
 	var o *Op
-	if o = (&Op{Client: c, Name: "x"}); w.Rng.IntN(3) == 0 {
+	if o = (&Op{Client: c, Register: "x"}); w.Rng.IntN(3) == 0 {
 		w.Read(n, o, next)
 	} else {
 		r.seq++
@@ -42,14 +42,14 @@ func (r *rivalRun) client(c int) {
 		w.Submit(n, o, next)
 	}
 	r.history = append(r.history, o)
-	w.Mourn(o)
-	if !o.Done && w.Rng.IntN(4) == 0 { // an impatient caller
+	w.AbandonOnCrash(o)
+	if !o.Done && w.Rng.IntN(4) == 0 { // a caller with a timeout
 		w.After(time.Duration(w.Rng.IntN(5000))*time.Millisecond, func() { w.Cancel(o) })
 	}
 }
 
-// log returns the log of the history that a node is part of. One that was forked off begins with what the node has.
-func (r *rivalRun) log(n *Node) map[core.Index]string {
+// log returns the recorded log of a node's history. The log of a fork starts with the node's entries.
+func (r *splitRun) log(n *Node) map[core.Index]string {
 	log := r.logs[n.Status.HistoryID]
 	if log == nil {
 		log = make(map[core.Index]string)
@@ -61,40 +61,41 @@ func (r *rivalRun) log(n *Node) map[core.Index]string {
 	return log
 }
 
-// note keeps the logs of all histories, and sees that replicas agree.
-func (r *rivalRun) note(n *Node, e Entry) {
+// onApply records an applied entry and checks that the replicas agree.
+func (r *splitRun) onApply(n *Node, e Entry) {
 	if n.Status == nil {
-		return // it begins anew before it has said anything
+		return // the node was reset before it reported a status
 	}
 	log := r.log(n)
-	if have, ok := log[e.Index]; ok && have != e.Cmd && r.broken == nil {
-		r.broken = fmt.Errorf("n%d applied %q at index %d of %x, others %q", n.Index, e.Cmd, e.Index, n.Status.HistoryID[:4], have)
+	if have, ok := log[e.Index]; ok && have != e.Cmd && r.err == nil {
+		r.err = fmt.Errorf("n%d applied %q at index %d of %x, others %q", n.Index, e.Cmd, e.Index, n.Status.HistoryID[:4], have)
 	}
-	if e.Index != core.Index(len(n.Log)) && r.broken == nil {
-		r.broken = fmt.Errorf("n%d applied index %d after %d commands", n.Index, e.Index, len(n.Log)-1)
+	if e.Index != core.Index(len(n.Log)) && r.err == nil {
+		r.err = fmt.Errorf("n%d applied index %d after %d commands", n.Index, e.Index, len(n.Log)-1)
 	}
 	log[e.Index] = e.Cmd
 }
 
-// load takes in what a node did not apply itself.
-func (r *rivalRun) load(n *Node) {
+// onSnapshotLoad records the entries that a node received in a snapshot.
+func (r *splitRun) onSnapshotLoad(n *Node) {
 	if n.Status == nil {
 		return
 	}
 	log := r.log(n)
 	for _, e := range n.Log {
-		if have, ok := log[e.Index]; ok && have != e.Cmd && r.broken == nil {
-			r.broken = fmt.Errorf("n%d loads %q at index %d of %x, others have %q", n.Index, e.Cmd, e.Index, n.Status.HistoryID[:4], have)
+		if have, ok := log[e.Index]; ok && have != e.Cmd && r.err == nil {
+			r.err = fmt.Errorf("n%d loads %q at index %d of %x, others have %q", n.Index, e.Cmd, e.Index, n.Status.HistoryID[:4], have)
 		}
 		log[e.Index] = e.Cmd
 	}
 }
 
-// one reports whether all machines are online in one history, and agree.
-func (r *rivalRun) one() bool {
+// converged reports whether all nodes are online in one history with logs of equal length, and all operations have
+// completed.
+func (r *splitRun) converged() bool {
 	for _, n := range r.w.nodes {
 		if n.Fatal != nil {
-			r.broken = fmt.Errorf("n%d gave up: %w", n.Index, n.Fatal)
+			r.err = fmt.Errorf("n%d failed: %w", n.Index, n.Fatal)
 		}
 		if n.Status == nil || !n.Status.Online || n.Status.HistoryID != r.w.nodes[0].Status.HistoryID || len(n.Status.Members) != r.n ||
 			len(n.Log) != len(r.w.nodes[0].Log) {
@@ -109,9 +110,9 @@ func (r *rivalRun) one() bool {
 	return true
 }
 
-// once checks that everything acknowledged is in the final history exactly once, unless it may be lost, and nothing that
-// was refused.
-func (r *rivalRun) once(lossy bool) error {
+// checkExactlyOnce checks that the final history contains no call twice, no rejected call, and, unless lossy is set,
+// every acknowledged call that was not passed to the application.
+func (r *splitRun) checkExactlyOnce(lossy bool) error {
 	count := make(map[string]int)
 	for _, e := range r.w.nodes[0].Log {
 		count[e.Cmd]++
@@ -119,26 +120,26 @@ func (r *rivalRun) once(lossy bool) error {
 			return fmt.Errorf("%q was applied twice", e.Cmd)
 		}
 	}
-	handed := r.handedOver()
+	surfaced := r.surfacedCalls()
 	for _, o := range r.history {
 		if o.Call == "" {
 			continue
 		}
 		switch n := count[o.Call]; {
-		case o.OK && n == 0 && !lossy && !handed[o.Call]:
-			return fmt.Errorf("%q was acknowledged in %x and is lost", o.Call, o.In[:4])
-		case !o.OK && !o.Maybe && n > 0:
-			return fmt.Errorf("%q was refused and applied", o.Call)
+		case o.OK && n == 0 && !lossy && !surfaced[o.Call]:
+			return fmt.Errorf("%q was acknowledged in %x and is lost", o.Call, o.HistoryID[:4])
+		case !o.OK && !o.Unknown && n > 0:
+			return fmt.Errorf("%q was rejected but applied", o.Call)
 		}
 	}
 	return nil
 }
 
-// handedOver returns the calls that the application has got from histories that gave way.
-func (r *rivalRun) handedOver() map[string]bool {
+// surfacedCalls returns the calls that merged histories passed to the application.
+func (r *splitRun) surfacedCalls() map[string]bool {
 	calls := make(map[string]bool)
 	for _, n := range append(r.past, r.w.nodes...) {
-		for _, x := range n.News {
+		for _, x := range n.Events {
 			for _, it := range x.Items {
 				_, call := wire.CutHead(it.Payload)
 				if it.Types == "" {
@@ -147,7 +148,7 @@ func (r *rivalRun) handedOver() map[string]bool {
 				calls[string(call)] = true
 			}
 		}
-		for _, log := range n.Kept {
+		for _, log := range n.SurfacedStates {
 			for _, e := range log {
 				calls[e.Cmd] = true
 			}
@@ -156,13 +157,13 @@ func (r *rivalRun) handedOver() map[string]bool {
 	return calls
 }
 
-// linearizable checks each history by itself, with its log as the witness: calls stand in the log in an order that fits
-// their times, and reads see a state that fits.
-func (r *rivalRun) linearizable() error {
+// linearizable checks each history separately, with its log as the witness. The order of calls in the log must respect
+// real time, and each read must see a state that is consistent with that order.
+func (r *splitRun) linearizable() error {
 	by := make(map[core.HistoryID][]*Op)
 	for _, o := range r.history {
 		if o.OK {
-			by[o.In] = append(by[o.In], o)
+			by[o.HistoryID] = append(by[o.HistoryID], o)
 		}
 	}
 	for g, ops := range by {
@@ -174,10 +175,10 @@ func (r *rivalRun) linearizable() error {
 				if x.Call == "" {
 					continue
 				}
-				if x.End < o.Begin {
+				if x.End < o.Start {
 					low = max(low, x.Index)
 				}
-				if x.Begin > o.End {
+				if x.Start > o.End {
 					high = min(high, x.Index-1)
 				}
 			}
@@ -187,33 +188,33 @@ func (r *rivalRun) linearizable() error {
 				}
 				continue
 			}
-			ok := o.Out == "" && low == 0
+			ok := o.Result == "" && low == 0
 			for i := max(low, 1); i <= high; i++ {
-				ok = ok || strings.HasSuffix(log[i], ":w x "+o.Out)
+				ok = ok || strings.HasSuffix(log[i], ":w x "+o.Result)
 			}
 			if !ok {
-				return fmt.Errorf("a read in %x from %v to %v saw %q, which no state between %d and %d has", g[:4], o.Begin, o.End, o.Out, low, high)
+				return fmt.Errorf("a read in %x from %v to %v saw %q, which no state between %d and %d has", g[:4], o.Start, o.End, o.Result, low, high)
 			}
 		}
 	}
 	return nil
 }
 
-// newRivalRun returns the run of a seed, on a world of two to five machines that are not started yet.
-func newRivalRun(t *testing.T, seed uint64, tune func(*core.Config)) *rivalRun {
+// newSplitRun returns a run with two to five nodes, which are not started yet.
+func newSplitRun(t *testing.T, seed uint64, tune func(*core.Config)) *splitRun {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 10 * time.Millisecond})
 	w.Tune = tune
 	if *trace {
-		w.Keep()
+		w.EnableTrace()
 	}
-	return &rivalRun{w: w, n: 2 + w.Rng.IntN(4), logs: make(map[core.HistoryID]map[core.Index]string)}
+	return &splitRun{w: w, n: 2 + w.Rng.IntN(4), logs: make(map[core.HistoryID]map[core.Index]string)}
 }
 
-// begin has the run watch the machines, and clients call them.
-func (r *rivalRun) begin() {
-	r.w.Applied, r.w.Loaded = r.note, r.load
-	r.w.Notice = func(n *Node) {
+// start installs the checks and starts the clients.
+func (r *splitRun) start() {
+	r.w.OnApply, r.w.OnSnapshotLoad = r.onApply, r.onSnapshotLoad
+	r.w.OnStatus = func(n *Node) {
 		if n.Status != nil {
 			r.log(n)
 		}
@@ -223,8 +224,8 @@ func (r *rivalRun) begin() {
 	}
 }
 
-func playRivals(t *testing.T, seed uint64, tune func(*core.Config)) (*rivalRun, error) {
-	r := newRivalRun(t, seed, tune)
+func runSplitBrain(t *testing.T, seed uint64, tune func(*core.Config)) (*splitRun, error) {
+	r := newSplitRun(t, seed, tune)
 	w := r.w
 	parts := 1 + w.Rng.IntN(r.n)
 	part := func() func(int) int {
@@ -234,7 +235,7 @@ func playRivals(t *testing.T, seed uint64, tune func(*core.Config)) (*rivalRun, 
 		}
 		return func(i int) int { return of[i] }
 	}
-	w.isolate(part(), r.n)
+	w.partition(part(), r.n)
 	for i := range r.n {
 		pref := core.Normal
 		if i > 0 && w.Rng.IntN(6) == 0 {
@@ -242,7 +243,7 @@ func playRivals(t *testing.T, seed uint64, tune func(*core.Config)) (*rivalRun, 
 		}
 		w.Start(i, pref, 1)
 	}
-	r.begin()
+	r.start()
 	if w.Rng.IntN(2) == 0 {
 		w.Net.Loss, w.Net.Duplicate = float64(w.Rng.IntN(10))/100, float64(w.Rng.IntN(5))/100
 	}
@@ -250,7 +251,7 @@ func playRivals(t *testing.T, seed uint64, tune func(*core.Config)) (*rivalRun, 
 	for range 1 + w.Rng.IntN(4) {
 		w.Heal()
 		w.Run(time.Duration(200+w.Rng.IntN(4000)) * time.Millisecond)
-		w.isolate(part(), r.n)
+		w.partition(part(), r.n)
 		w.Run(time.Duration(500+w.Rng.IntN(15000)) * time.Millisecond)
 	}
 	w.Heal()
@@ -259,19 +260,19 @@ func playRivals(t *testing.T, seed uint64, tune func(*core.Config)) (*rivalRun, 
 		w.Run(5 * time.Second)
 	}
 	r.stopped = true
-	if !w.Until(120*time.Second, func() bool { return r.broken != nil || r.one() }) {
-		return r, fmt.Errorf("no single history: %v", r.describe())
+	if !w.Until(120*time.Second, func() bool { return r.err != nil || r.converged() }) {
+		return r, fmt.Errorf("the histories did not merge: %v", r.describe())
 	}
-	if r.broken != nil {
-		return r, r.broken
+	if r.err != nil {
+		return r, r.err
 	}
-	if err := r.once(false); err != nil {
+	if err := r.checkExactlyOnce(false); err != nil {
 		return r, err
 	}
 	return r, r.linearizable()
 }
 
-func (r *rivalRun) describe() []string {
+func (r *splitRun) describe() []string {
 	s := Scenario{World: r.w, History: r.history}
 	out := s.describe()
 	for _, n := range r.w.nodes {
@@ -282,15 +283,15 @@ func (r *rivalRun) describe() []string {
 	return out
 }
 
-// TestAvailability plays the same with groups that go on without a majority: both sides of a partition take commands, and
-// all of them are there in the end.
+// TestAvailability is like TestSplitBrain, but the groups prefer availability. Both sides of a partition accept
+// commands, and all commands are in the final history.
 func TestAvailability(t *testing.T) {
 	forks, done := 0, 0
 	for seed := *first; seed < *first+uint64(*seeds); seed++ {
-		r, err := playRivals(t, seed, func(c *core.Config) { c.AvailabilityFirst = 3 * time.Second })
+		r, err := runSplitBrain(t, seed, func(c *core.Config) { c.AvailabilityFirst = 3 * time.Second })
 		for _, x := range r.w.nodes {
-			for _, news := range x.News {
-				if news.Kind == core.EventForked {
+			for _, ev := range x.Events {
+				if ev.Kind == core.EventForked {
 					forks++
 				}
 			}
@@ -313,16 +314,16 @@ func TestAvailability(t *testing.T) {
 	}
 }
 
-// TestRivals plays groups that were founded apart and partitioned again and again, with clients: in the end there is one
-// history with every acknowledged command in it exactly once, and each history is linearizable by itself.
-func TestRivals(t *testing.T) {
+// TestSplitBrain bootstraps separate histories and partitions them repeatedly under client load. In the end there is
+// one history with every acknowledged command exactly once, and each history is linearizable on its own.
+func TestSplitBrain(t *testing.T) {
 	from, n := *first, *seeds
 	merges, done := 0, 0
 	for seed := from; seed < from+uint64(n); seed++ {
-		r, err := playRivals(t, seed, nil)
+		r, err := runSplitBrain(t, seed, nil)
 		for _, x := range r.w.nodes {
-			for _, news := range x.News {
-				if news.Kind == core.EventMerged {
+			for _, ev := range x.Events {
+				if ev.Kind == core.EventMerged {
 					merges++
 				}
 			}
@@ -336,7 +337,7 @@ func TestRivals(t *testing.T) {
 			t.Log("\n" + strings.Join(r.w.Trace(), "\n"))
 		}
 		if err != nil {
-			t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestRivals -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, seed)
+			t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestSplitBrain -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, seed)
 		}
 	}
 	t.Logf("%d seeds: %d operations, members changed history %d times", n, done, merges)

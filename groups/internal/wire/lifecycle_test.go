@@ -17,7 +17,7 @@ var (
 	}
 )
 
-var rivals = []Message{
+var lifecycleMessages = []Message{
 	&Hello{Seq: 1, Heard: 2, Ask: true, HistoryID: HistoryID{1}, Nonce: 3, Member: 4, Leader: id.PeerID{5}, Commands: 6, Forced: 7, Cut: 8, Parents: []Parent{{HistoryID: HistoryID{9}, Raft: 1, Commands: 1, Reason: Ordered}},
 		Gone: []Gone{{From: HistoryID{8}, Into: HistoryID{9}, Round: 7, Surfaced: true}}, Expect: 3, Heartbeat: 4},
 	&Admitted{Ancestry: someAncestry, Member: 4},
@@ -42,9 +42,9 @@ var rivals = []Message{
 	&Fork{HistoryID: HistoryID{1}, Round: 2, Reason: Ordered, Lossy: true},
 }
 
-func TestRivalMessages(t *testing.T) {
+func TestLifecycleMessagesRoundTrip(t *testing.T) {
 	t.Parallel()
-	for _, m := range rivals {
+	for _, m := range lifecycleMessages {
 		b := Append(nil, m)
 		got, err := Decode(b)
 		if err != nil || !reflect.DeepEqual(got, m) {
@@ -52,17 +52,17 @@ func TestRivalMessages(t *testing.T) {
 		}
 		for n := range b {
 			if _, err := Decode(b[:n]); !errors.Is(err, ErrMalformed) {
-				t.Errorf("%T cut to %d bytes: %v", m, n, err)
+				t.Errorf("%T truncated to %d bytes: %v", m, n, err)
 			}
 		}
 		if _, err := Decode(append(b, 0)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%T with a byte too many: %v", m, err)
+			t.Errorf("%T with a trailing byte: %v", m, err)
 		}
 	}
 }
 
-func FuzzDecodeRivals(f *testing.F) {
-	for _, m := range rivals {
+func FuzzDecodeLifecycle(f *testing.F) {
+	for _, m := range lifecycleMessages {
 		f.Add(Append(nil, m))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -77,8 +77,8 @@ func FuzzDecodeRivals(f *testing.F) {
 	})
 }
 
-// Two histories have the same log up to where the first of them left the common line.
-func TestCommon(t *testing.T) {
+// Two histories have the same log up to the earliest point at which either was forked from their common ancestor.
+func TestCommonPrefix(t *testing.T) {
 	t.Parallel()
 	root := Ancestry{HistoryID: HistoryID{1}}
 	child := root.Fork(HistoryID{2}, someMember, Parent{Raft: 10, Reason: Ordered})

@@ -7,26 +7,27 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 )
 
-// serversVote reports whether the first three machines have all votes.
-func (s *stage) serversVote() bool {
+// serversVote reports whether the first three nodes are the only voters.
+func (s *fixture) serversVote() bool {
 	leader := s.leader()
 	if leader == nil || leader.Status.Voters != 3 {
 		return false
 	}
 	for _, n := range s.nodes[:3] {
-		if !s.votes(n) {
+		if !s.isVoter(n) {
 			return false
 		}
 	}
 	return true
 }
 
-// serversAndWorkers is a group of three machines with disks and four without, which start in an order that the seed draws.
-func serversAndWorkers(t *testing.T, seed uint64, tune func(*core.Config)) *stage {
-	s := emptyStage(t, seed)
+// serversAndWorkers returns a group of three durable servers and four volatile workers. The seed determines their start
+// order.
+func serversAndWorkers(t *testing.T, seed uint64, tune func(*core.Config)) *fixture {
+	s := emptyFixture(t, seed)
 	s.Tune = tune
 	first := int(seed % 7)
-	for i := range 7 { // a machine that is down has to be there before those after it
+	for i := range 7 { // nodes must first be added in index order
 		if i < 3 {
 			s.Disks[i] = s.newDisk()
 		}
@@ -43,17 +44,17 @@ func serversAndWorkers(t *testing.T, seed uint64, tune func(*core.Config)) *stag
 	return s
 }
 
-// Members in memory have no vote beside members on disk, whichever was first. So all of them, and one on disk, may end
-// at once.
+// Volatile members do not vote alongside durable members, whichever started first. The group therefore survives the
+// simultaneous loss of all volatile members and one durable member.
 func TestWorkersDoNotVote(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= sample(21); seed++ {
 		s := serversAndWorkers(t, seed, nil)
-		s.within(40*time.Second, "group in which the servers vote", func() bool { return s.Whole() && s.serversVote() })
+		s.within(40*time.Second, "the servers to be the only voters", func() bool { return s.Converged() && s.serversVote() })
 		s.add(s.nodes[5], time.Second)
 		s.Run(10 * time.Second)
 		if !s.serversVote() {
-			t.Fatalf("seed %d: the votes have moved", seed)
+			t.Fatalf("seed %d: the voters changed", seed)
 		}
 		for _, n := range append(s.nodes[3:], s.nodes[seed%3]) {
 			s.Crash(n, seed%2 == 0)
@@ -66,37 +67,36 @@ func TestWorkersDoNotVote(t *testing.T) {
 	}
 }
 
-// A leader of the first release gives members in memory a vote. A later leader takes it back, and so does the same one when
-// it has the new program.
+// A v0.2 leader promotes volatile members. A newer leader demotes them, and so does the same node after its upgrade.
 func TestWorkersLoseTheirVotes(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= sample(14); seed++ {
 		old := true
 		s := serversAndWorkers(t, seed, func(c *core.Config) { c.Bugs.AllVote = old && c.Self[0] == 1 })
-		s.within(40*time.Second, "group", s.Whole)
+		s.within(40*time.Second, "group", s.Converged)
 		fiveVote := func() bool { return s.leader() == s.nodes[0] && s.leader().Status.Voters == 5 }
-		if s.votes(s.nodes[0]) {
-			s.lead(s.nodes[0])
+		if s.isVoter(s.nodes[0]) {
+			s.transferTo(s.nodes[0])
 			s.within(10*time.Second, "five voters", fiveVote)
 		}
-		if s.votes(s.nodes[1]) {
-			s.lead(s.nodes[1])
-			s.within(10*time.Second, "votes of the servers", s.serversVote)
-			s.lead(s.nodes[0])
+		if s.isVoter(s.nodes[1]) {
+			s.transferTo(s.nodes[1])
+			s.within(10*time.Second, "the servers to be the only voters", s.serversVote)
+			s.transferTo(s.nodes[0])
 			s.within(10*time.Second, "five voters", fiveVote)
 		}
 		old = false
 		s.Crash(s.nodes[0], false)
 		s.Start(0, core.Normal, 1)
-		s.within(40*time.Second, "votes of the servers", func() bool { return s.Whole() && s.serversVote() })
+		s.within(40*time.Second, "the servers to be the only voters", func() bool { return s.Converged() && s.serversVote() })
 		s.add(s.nodes[5], time.Second)
 	}
 }
 
-// lead makes a machine the leader.
-func (s *stage) lead(n *Node) {
+// transferTo makes n the leader.
+func (s *fixture) transferTo(n *Node) {
 	s.t.Helper()
-	s.within(20*time.Second, "leader of that name", func() bool {
+	s.within(20*time.Second, "the leadership transfer", func() bool {
 		if s.leader() == n {
 			return true
 		}

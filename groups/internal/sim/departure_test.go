@@ -12,24 +12,24 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// One of two members on disks leaves for good, and as soon as it is gone the other one crashes. Alone it continues: who
-// leaves is told that it is out only when the other one will remember that.
-func TestLastOfTwo(t *testing.T) {
+// One of two durable members leaves permanently, and the other crashes right afterward. The remaining member continues
+// alone after its restart, because a departure is confirmed only once the remaining member has persisted it.
+func TestLastOfTwoContinuesAfterCrash(t *testing.T) {
 	for seed := *first; seed < *first+max(uint64(*seeds), sample(150)); seed++ {
-		if err := playLastOfTwo(t, seed); err != nil {
+		if err := runLastOfTwo(t, seed); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
 		}
 	}
 }
 
-func playLastOfTwo(t *testing.T, seed uint64) error {
+func runLastOfTwo(t *testing.T, seed uint64) error {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 5 * time.Millisecond})
 	for i := range 2 {
 		w.Disks[i] = w.newDisk()
 		w.Start(i, core.Normal, 1)
 	}
-	if !w.Until(20*time.Second, func() bool { return w.Whole() && w.nodes[0].Status.Voters == 2 && w.nodes[1].Status.Voters == 2 }) {
+	if !w.Until(20*time.Second, func() bool { return w.Converged() && w.nodes[0].Status.Voters == 2 && w.nodes[1].Status.Voters == 2 }) {
 		return fmt.Errorf("no group")
 	}
 	w.Run(time.Duration(w.Rng.IntN(3000)) * time.Millisecond)
@@ -47,25 +47,25 @@ func playLastOfTwo(t *testing.T, seed uint64) error {
 	w.Run(time.Second)
 	n := w.Start(stays.Index, core.Normal, 1)
 	if !w.Until(30*time.Second, func() bool { return n.Status != nil && n.Status.Online }) {
-		return fmt.Errorf("the last one does not go on: %v", n.Status.Reason)
+		return fmt.Errorf("the remaining member is not online: %v", n.Status.Reason)
 	}
 	return nil
 }
 
-// Of two voters one is down when the other leaves for good. A third member, which does not vote and lags, hears the
-// farewell. The voter comes back: all that are left are there, and one of them has the proof, so the group continues.
-func TestFarewellHeardByLaggard(t *testing.T) {
+// One of two voters leaves permanently while the other is down. Only a lagging observer receives the Farewell. When the
+// voter returns, all remaining members are connected and the observer can prove the departure, so the group continues.
+func TestLaggingObserverProvesDeparture(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
-	s := emptyStage(t, 1)
+	s := emptyFixture(t, 1)
 	s.Net.Jitter = 5 * time.Millisecond
 	for i, pref := range []core.Preference{core.Normal, core.Normal, core.Observer} {
 		s.Disks[i] = s.newDisk()
 		s.Start(i, pref, []int{1, joinOnly, joinOnly}[i])
 		s.within(20*time.Second, "a member that is online", func() bool { return s.nodes[i].Status.Online })
 	}
-	s.within(20*time.Second, "a group of all", s.Whole)
+	s.within(20*time.Second, "convergence", s.Converged)
 	s.within(10*time.Second, "two voters", func() bool { return s.nodes[2].Status.Voters == 2 })
-	s.Filter = func(_, to *Node, m wire.Message) bool { // the third gets nothing new
+	s.Filter = func(_, to *Node, m wire.Message) bool { // the observer receives no new entries
 		x, is := m.(*wire.Raft)
 		return to.Index != 2 || !is || x.Msg.GetType() == raftpb.MsgHeartbeat
 	}
@@ -85,7 +85,7 @@ func TestFarewellHeardByLaggard(t *testing.T) {
 	s.Run(time.Second)
 	s.Filter = nil
 	back = s.Start(1, core.Normal, joinOnly)
-	s.within(60*time.Second, "group of those that are left", func() bool { return back.Status.Online && s.nodes[2].Status.Online })
+	s.within(60*time.Second, "the remaining members to be online", func() bool { return back.Status.Online && s.nodes[2].Status.Online })
 	if got := s.read(back); got != "3" {
 		t.Fatalf("reads %s", got)
 	}

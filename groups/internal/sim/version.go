@@ -7,7 +7,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// covers says why a version of the program does not read the commands of another one: it reads those of earlier ones.
+// covers returns an error if the application version reader cannot decode the commands of version writer. A version
+// decodes its own commands and all earlier commands.
 func covers(reader, writer string) error {
 	if reader < writer {
 		return fmt.Errorf("version %s is older than %s", reader, writer)
@@ -15,7 +16,7 @@ func covers(reader, writer string) error {
 	return nil
 }
 
-// submit hands the call of an operation to the engine, written for the types in the log.
+// submit passes an operation's call to the engine, encoded for the given list of types.
 func (n *Node) submit(o *Op, types wire.Types) {
 	payload := []byte(o.Call)
 	if n.program != "" {
@@ -25,8 +26,8 @@ func (n *Node) submit(o *Op, types wire.Types) {
 	n.do(func() { n.eng.Submit(n.clock(), o.call) })
 }
 
-// read returns the call of an item. Each member can read all that is in the log.
-func (n *Node) read(it *core.Item) string {
+// decode returns the call in an item. It panics if the node's version cannot decode it, which must never happen.
+func (n *Node) decode(it *core.Item) string {
 	if it.Types == "" {
 		return string(it.Payload)
 	}

@@ -6,12 +6,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Parts of messages stand in records and snapshots, too. These describe such a part to a cursor.
+// This file exports the encodings that stored records and snapshots share with messages.
 
-// Histories is a list of histories that are over.
-func GoneList(c *wirefmt.Cursor, list *[]Gone) { gone(c, list) }
+// GoneList encodes or decodes a list of histories that have ended.
+func GoneList(c *wirefmt.Cursor, list *[]Gone) { goneList(c, list) }
 
-// Conf is a configuration of voters and learners. Equal configurations have equal encodings.
+// Conf encodes or decodes a raft configuration. Equal configurations have equal encodings.
 func Conf(c *wirefmt.Cursor, s **raftpb.ConfState) {
 	x := conf{*s}
 	x.Fields(c)
@@ -24,7 +24,7 @@ func AppendConf(b []byte, s *raftpb.ConfState) []byte { return wirefmt.Append(b,
 // AppendPolicy appends an encoded policy.
 func AppendPolicy(b []byte, p *Policy) []byte { return wirefmt.Append(b, p) }
 
-// DecodePolicy reads what AppendPolicy wrote and returns what follows it.
+// DecodePolicy decodes the output of AppendPolicy and returns the remaining bytes.
 func DecodePolicy(b []byte) (p Policy, rest []byte, err error) {
 	rest, err = wirefmt.DecodeFirst(b, &p)
 	return p, rest, err

@@ -7,157 +7,157 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Ballot numbers a try to found a history: first by round, then by who tries.
+// Ballot identifies an attempt to bootstrap a history. Ballots are ordered by round and then by proposer.
 type Ballot struct {
 	Round uint64
-	Who   uint64 // of the engine's life
+	Who   uint64 // identifies the incarnation of the proposer
 }
 
-// Less orders ballots.
+// Less reports whether b is lower than o.
 func (b Ballot) Less(o Ballot) bool {
 	return b.Round < o.Round || b.Round == o.Round && b.Who < o.Who
 }
 
-// Prepare asks a member that is in no history to take part in a ballot, and in no lower one.
+// Prepare asks an unjoined member to take part in a ballot and to reject all lower ballots.
 type Prepare struct {
 	Ballot Ballot
-	Expect int  // members that the founding counts on
-	Seeded bool // for a history that begins with a state that the sender was given
+	Expect int  // number of members that the bootstrap expects
+	Seeded bool // the history will start from a state that the sender was given
 }
 
-// Promise answers a Prepare. A refusal carries the higher ballot that stands in the way.
+// Promise is the response to a Prepare.
 type Promise struct {
 	Ballot   Ballot
 	Refused  bool
-	Promised Ballot   // when refused
-	Voter    Member   // as which the member would begin
-	Voted    Ballot   // the last ballot in which it voted, zero if none
-	Value    Ancestry // what for
+	Promised Ballot   // if Refused is set, the higher ballot that the sender has promised
+	Voter    Member   // the row that the sender would have as an initial voter
+	Voted    Ballot   // last ballot in which the sender voted; zero if none
+	Value    Ancestry // the value of that vote
 }
 
-// Accept asks a member that promised to vote for an ancestry.
+// Accept asks a member to vote for an ancestry.
 type Accept struct {
 	Ballot Ballot
 	Expect int // as in Prepare
 	Value  Ancestry
 }
 
-// Accepted is the vote, or the refusal.
+// Accepted is the response to an Accept. Unless Refused is set, it is a vote.
 type Accepted struct {
 	Ballot   Ballot
 	Refused  bool
-	Promised Ballot
+	Promised Ballot // as in Promise
 }
 
-// Founded announces the ancestry that a quorum voted for.
+// Founded announces the ancestry of a new history.
 type Founded struct{ Value Ancestry }
 
-// Absorb asks the leader of another history to take in the sender's, which is frozen.
+// Absorb asks the leader of another history to absorb the sender's history, which is frozen.
 type Absorb struct {
-	HistoryID HistoryID // asked
-	From      HistoryID
+	HistoryID HistoryID // the absorbing history
+	From      HistoryID // the frozen history
 	Attempt   uint64
-	Forced    uint64 // key of From when it froze
+	Forced    uint64 // with Commands, the merge key of From when it was frozen
 	Commands  uint64
-	Done      bool // all commands are taken in: book it
-	Lost      bool // none are: the log that had them was cut
+	Done      bool // all commands are transferred, and the absorbing history should book the merge
+	Lost      bool // no commands are transferred, because the log was compacted
 }
 
-// Verdicts on an Absorb.
+// Values of Verdict.Verdict.
 const (
-	Granted byte = iota + 1
-	Booked
-	Busy  // frozen itself, with the key given
-	Moved // over; Into took its place
+	Granted byte = iota + 1 // the requester may send its commands
+	Booked                  // the log records that all commands have arrived
+	Busy                    // the responding history is itself frozen
+	Moved                   // the responding history has merged into Verdict.Into
 )
 
-// Verdict answers an Absorb.
+// Verdict is the response to an Absorb.
 type Verdict struct {
-	HistoryID HistoryID // that asked
-	Of        HistoryID // that answers
+	HistoryID HistoryID // the requesting history
+	Of        HistoryID // the responding history
 	Attempt   uint64
 	Verdict   byte
-	Forced    uint64 // key when it froze, for Busy
+	Forced    uint64 // for Busy: with Commands, the merge key of the responding history
 	Commands  uint64
 	Into      HistoryID // for Moved
-	Lost      bool      // likewise, as in Gone
-	Surfaced  bool      // likewise
-	Parents   []Parent  // of the history that answers, for Granted
+	Lost      bool      // for Moved; see Gone
+	Surfaced  bool      // for Moved; see Gone
+	Parents   []Parent  // for Granted: the ancestors of the responding history
 }
 
-// Again is one call of another history.
+// ReproposedCall is a call from another history, with its original session and sequence number.
 type ReproposedCall struct {
 	Session uint64
 	Number  uint64
 	Item
 }
 
-// Repropose hands calls of a frozen history to the leader of the one that takes them in.
+// Repropose passes calls from a frozen history to the leader of the absorbing history.
 type Repropose struct {
-	HistoryID HistoryID // that takes them in
+	HistoryID HistoryID // the absorbing history
 	From      HistoryID
 	Attempt   uint64
-	At        uint64 // how many calls came before
+	At        uint64 // number of calls that precede Items
 	Items     []ReproposedCall
 }
 
-// Reproposed says that the calls of a Repropose are committed.
+// Reproposed confirms that the calls of a Repropose are committed.
 type Reproposed struct {
-	HistoryID HistoryID // whose calls they are
-	Of        HistoryID // that took them in
+	HistoryID HistoryID // the frozen history
+	Of        HistoryID // the absorbing history
 	Attempt   uint64
-	At        uint64
+	At        uint64 // as in Repropose
 }
 
-// RecoveryRound asks a member of a history that may have lost its majority to pause writes and report its log, for a
-// fork.
+// RecoveryRound asks a member of a history that may have lost its quorum to pause writes and report its last entry, in
+// preparation for a fork.
 type RecoveryRound struct {
 	HistoryID HistoryID
 	Round     uint64
 	Reason    Reason
-	Peek      bool     // report only
-	Known     uint64   // raft index up to which the one who asks has followed the log
-	Ended     []uint64 // members of which the one who asks knows that they will never act again
+	Peek      bool     // dry run: report without pausing
+	Known     uint64   // raft index up to which the coordinator has delivered entries
+	Ended     []uint64 // IDs of the members that the coordinator knows to be dead
 }
 
-// RecoveryAbort says that a round ended without a fork, so that the members need not stay paused for it.
+// RecoveryAbort announces that a round ended without a fork, so that the members can resume writes.
 type RecoveryAbort struct {
 	HistoryID HistoryID
 	Round     uint64
 }
 
-// LogReport answers a RecoveryRound.
+// LogReport is the response to a RecoveryRound.
 type LogReport struct {
 	HistoryID HistoryID
 	Round     uint64
 	Member    uint64
-	Term      uint64 // of the last entry
-	Last      uint64 // raft index
+	Term      uint64 // term of the last entry
+	Last      uint64 // raft index of the last entry
 	Commands  uint64 // user index at the end of the log
-	Refused   bool   // the member does not see the majority as lost, or recovers the group itself
+	Refused   bool   // the sender sees no quorum loss, or coordinates a recovery itself
 }
 
-// Fork asks a member to fork off a history that others then join.
+// Fork asks a member to fork a new history, which the other members then join.
 type Fork struct {
 	HistoryID HistoryID
 	Round     uint64
 	Reason    Reason
-	Lossy     bool
+	Lossy     bool // as in Parent
 }
 
-// Expel asks the leader to take out a peer that it has no bond with.
+// Expel asks the leader to remove a peer to which it has no bond.
 type Expel struct {
 	HistoryID HistoryID
 	Peer      id.PeerID
 }
 
-// Transfer asks the leader to hand leadership over to a member.
+// Transfer asks the leader to transfer leadership to a member.
 type Transfer struct {
 	HistoryID HistoryID
 	Member    uint64
 }
 
-// Farewell says that a member has ended and will never act again under its id.
+// Farewell announces that a member has stopped and will never act under its ID again.
 type Farewell struct {
 	HistoryID HistoryID
 	Member    uint64
@@ -186,17 +186,17 @@ func (b *Ballot) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &b.Who)
 }
 
-// forkReason is a reason to fork a history off.
+// forkReason encodes or decodes the reason for a fork.
 func forkReason(c *wirefmt.Cursor, v *Reason) {
 	if wirefmt.Byte(c, v); *v < Proven || *v > Availability {
-		c.Fail("reason %d", *v)
+		c.Fail("invalid fork reason %d", *v)
 	}
 }
 
 // Fields implements [wirefmt.Message].
 func (m *Prepare) Fields(c *wirefmt.Cursor) {
 	m.Ballot.Fields(c)
-	members(c, &m.Expect)
+	memberCount(c, &m.Expect)
 	c.Bool(&m.Seeded)
 }
 
@@ -213,7 +213,7 @@ func (m *Promise) Fields(c *wirefmt.Cursor) {
 // Fields implements [wirefmt.Message].
 func (m *Accept) Fields(c *wirefmt.Cursor) {
 	m.Ballot.Fields(c)
-	members(c, &m.Expect)
+	memberCount(c, &m.Expect)
 	m.Value.Fields(c)
 }
 
@@ -269,7 +269,7 @@ func (x *ReproposedCall) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.Session)
 	wirefmt.Uint(c, &x.Number)
 	if x.Session == 0 || x.Number == 0 {
-		c.Fail("a call without its session or number")
+		c.Fail("call has no session or sequence number")
 	}
 	x.Item.Fields(c)
 }

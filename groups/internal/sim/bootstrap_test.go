@@ -11,30 +11,30 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// playFounding has members with disks found a group of which all are expected, and crashes and cuts them off while they
-// do: most of all those that have just promised or voted. There must never be a second history.
-func playFounding(t *testing.T, seed uint64, flaws core.InjectedBugs) (crashes int, err error) {
+// runBootstrap bootstraps a group of durable members that all expect each other, while it crashes and partitions them,
+// especially right after they promise or vote. There must never be a second history.
+func runBootstrap(t *testing.T, seed uint64, injected core.InjectedBugs) (crashes int, err error) {
 	cryptotest.SetGlobalRandom(t, seed)
 	w := New(seed, Network{Delay: time.Millisecond, Jitter: 20 * time.Millisecond})
-	w.Bugs.Core = flaws
+	w.Bugs.Core = injected
 	if *trace {
-		w.Keep()
+		w.EnableTrace()
 		defer func() { t.Log("\n" + strings.Join(w.Trace(), "\n")) }()
 	}
 	n := 3 + w.Rng.IntN(3)
-	var founded core.HistoryID
-	w.Notice = func(x *Node) {
+	var bootstrapped core.HistoryID
+	w.OnStatus = func(x *Node) {
 		if x.Fatal != nil && err == nil {
-			err = fmt.Errorf("%v gave up: %w", x, x.Fatal)
+			err = fmt.Errorf("%v failed: %w", x, x.Fatal)
 		}
 		if x.Status == nil || x.Status.HistoryID.IsZero() {
 			return
 		}
-		if founded.IsZero() {
-			founded = x.Status.HistoryID
+		if bootstrapped.IsZero() {
+			bootstrapped = x.Status.HistoryID
 		}
-		if x.Status.HistoryID != founded && err == nil {
-			err = fmt.Errorf("%v is in history %x, others in %x", x, x.Status.HistoryID[:4], founded[:4])
+		if x.Status.HistoryID != bootstrapped && err == nil {
+			err = fmt.Errorf("%v is in history %x, others in %x", x, x.Status.HistoryID[:4], bootstrapped[:4])
 		}
 	}
 	stopped := false
@@ -55,10 +55,10 @@ func playFounding(t *testing.T, seed uint64, flaws core.InjectedBugs) (crashes i
 		case *wire.Promise, *wire.Accepted:
 			if !stopped && w.Rng.IntN(6) == 0 {
 				w.After(time.Duration(w.Rng.IntN(60))*time.Millisecond, func() { crash(from) })
-				for i := range w.nodes { // and who asked is alone for a while
+				for i := range w.nodes { // isolate the proposer too
 					if i != to.Index {
-						w.Cut(i, to.Index)
-						w.Cut(to.Index, i)
+						w.Block(i, to.Index)
+						w.Block(to.Index, i)
 					}
 				}
 			}
@@ -89,20 +89,20 @@ func playFounding(t *testing.T, seed uint64, flaws core.InjectedBugs) (crashes i
 			w.Start(x.Index, core.Normal, n)
 		}
 	}
-	if !w.Until(120*time.Second, func() bool { return err != nil || w.Whole() }) {
+	if !w.Until(120*time.Second, func() bool { return err != nil || w.Converged() }) {
 		return crashes, fmt.Errorf("the group did not form: %v", (&Scenario{World: w}).describe())
 	}
 	return crashes, err
 }
 
-// TestFounding founds groups with ExpectMembers of members that crash and come back with their disks.
-func TestFounding(t *testing.T) {
+// TestBootstrap bootstraps groups with ExpectMembers while durable members crash and restart.
+func TestBootstrap(t *testing.T) {
 	crashes := 0
 	for seed := *first; seed < *first+uint64(*seeds); seed++ {
-		n, err := playFounding(t, seed, core.InjectedBugs{})
+		n, err := runBootstrap(t, seed, core.InjectedBugs{})
 		crashes += n
 		if err != nil {
-			t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestFounding -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, seed)
+			t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestBootstrap -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, seed)
 		}
 	}
 	t.Logf("%d seeds: %d crashes", *seeds, crashes)
@@ -111,15 +111,15 @@ func TestFounding(t *testing.T) {
 	}
 }
 
-// TestForgottenBallot makes members forget what they promised, and expects that a second history is founded.
-func TestForgottenBallot(t *testing.T) {
+// TestForgottenBallotIsCaught checks that members that forget their promises bootstrap a second history.
+func TestForgottenBallotIsCaught(t *testing.T) {
 	injectsBugs(t)
 	caught, n := 0, uint64(60)
 	if *rates > 0 {
 		n = uint64(*rates)
 	}
 	for seed := uint64(1); seed <= n && (caught == 0 || *rates > 0); seed++ {
-		if _, err := playFounding(t, seed, core.InjectedBugs{ForgetBallot: true}); err != nil && strings.Contains(err.Error(), "others in") {
+		if _, err := runBootstrap(t, seed, core.InjectedBugs{ForgetBallot: true}); err != nil && strings.Contains(err.Error(), "others in") {
 			if caught++; caught == 1 {
 				t.Logf("seed %d: %v", seed, err)
 			}
@@ -127,19 +127,20 @@ func TestForgottenBallot(t *testing.T) {
 	}
 	t.Logf("caught in %d of %d seeds", caught, n)
 	if caught == 0 {
-		t.Errorf("%d seeds found nothing", n)
+		t.Errorf("not detected in %d seeds", n)
 	}
 }
 
-// orphanVote has two members found a history for which the third has voted, and die before any other member knows.
-func orphanVote(t *testing.T, seed uint64) (s *stage, voter int) {
+// orphanVote lets a member vote for a history whose initial voters are the two other members. Both crash before the
+// history starts.
+func orphanVote(t *testing.T, seed uint64) (s *fixture, voter int) {
 	cryptotest.SetGlobalRandom(t, seed)
-	s = emptyStage(t, seed)
+	s = emptyFixture(t, seed)
 	votes := make(map[int]core.HistoryID)
-	var founders []wire.Member
+	var initialVoters []wire.Member
 	s.Filter = func(from, to *Node, m wire.Message) bool {
 		if e, ok := m.(*wire.Accept); ok {
-			votes[to.Index], founders = e.Value.HistoryID, e.Value.Founders
+			votes[to.Index], initialVoters = e.Value.HistoryID, e.Value.Founders
 		}
 		switch m.(type) {
 		case *wire.Accepted, *wire.Founded:
@@ -150,10 +151,10 @@ func orphanVote(t *testing.T, seed uint64) (s *stage, voter int) {
 	for i := range 3 {
 		s.Start(i, core.Normal, 3)
 	}
-	s.within(20*time.Second, "a vote of one that does not found", func() bool {
+	s.within(20*time.Second, "a vote from outside the initial voters", func() bool {
 		for i, v := range votes {
 			mine := v.IsZero()
-			for _, f := range founders {
+			for _, f := range initialVoters {
 				mine = mine || int(f.Peer[0])-1 == i
 			}
 			if !mine {
@@ -173,11 +174,11 @@ func orphanVote(t *testing.T, seed uint64) (s *stage, voter int) {
 	return s, voter
 }
 
-// A member that voted for founders that all came back in another life is not bound by that any more.
+// A vote is released once all initial voters of its history have restarted without their logs.
 func TestVoteIsReleased(t *testing.T) {
 	for seed := uint64(1); seed <= sample(20); seed++ {
 		s, voter := orphanVote(t, seed)
-		// Each of the founders makes a majority of two with the voter, so that it cannot do without it.
+		// Only one initial voter runs at a time, so every quorum needs the member that voted.
 		a, b := (voter+1)%3, (voter+2)%3
 		s.Start(a, core.Normal, 3)
 		s.Run(5 * time.Second)
@@ -187,12 +188,12 @@ func TestVoteIsReleased(t *testing.T) {
 			return s.nodes[b].Status != nil && s.nodes[voter].Status.Online && s.nodes[b].Status.Online && s.nodes[b].Status.HistoryID == s.nodes[voter].Status.HistoryID
 		})
 		s.Start(a, core.Normal, 3)
-		s.within(30*time.Second, "whole group", s.Whole)
+		s.within(30*time.Second, "convergence", s.Converged)
 	}
 }
 
-// While a founder is merely silent the vote stays, and the status says what to do about it.
-func TestVoteBindsWhileAFounderIsSilent(t *testing.T) {
+// A vote stays binding while an initial voter is merely silent, and the status explains the remedy.
+func TestVoteBindsWhileInitialVoterIsSilent(t *testing.T) {
 	for seed := uint64(1); seed <= sample(20); seed++ {
 		s, voter := orphanVote(t, seed)
 		a, b := (voter+1)%3, (voter+2)%3
@@ -202,9 +203,10 @@ func TestVoteBindsWhileAFounderIsSilent(t *testing.T) {
 		if !st.HistoryID.IsZero() || !strings.Contains(st.Reason, s.nodes[b].Peer.Short()) || !strings.Contains(st.Reason, "join it again") {
 			t.Fatalf("in history %x, reason %q", st.HistoryID[:4], st.Reason)
 		}
-		// The other one is bound as well by now, and reports that. Once neither is they found another history.
+		// By now the second member is bound too and reports the same reason. After both leave and rejoin, they
+		// bootstrap a new history.
 		if other := s.nodes[a].Status.Reason; other != st.Reason {
-			t.Fatalf("the other says %q, this one %q", other, st.Reason)
+			t.Fatalf("reasons differ: %q and %q", other, st.Reason)
 		}
 		s.leave(s.nodes[voter])
 		s.leave(s.nodes[a])

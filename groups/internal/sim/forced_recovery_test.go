@@ -11,13 +11,13 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// stoppedLog is the log on a disk whose machine is down. What is submitted is synced.
+// stoppedLog is the log on the disk of a stopped node. It syncs every write immediately.
 type stoppedLog struct {
 	logstore.Log
 	disk *disk
 }
 
-func (l stoppedLog) Images() logstore.Images { return lasting{l.Log.Images()} }
+func (l stoppedLog) Images() logstore.Images { return durableImages{l.Log.Images()} }
 
 func (l stoppedLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	l.disk.ops = append(l.disk.ops, func(m logstore.Log) { m.Submit(b) })
@@ -26,9 +26,9 @@ func (l stoppedLog) Submit(b logstore.Batch) (seq uint64, safe bool, err error) 
 	return 0, true, err
 }
 
-// order recovers the group on a machine that is down, as an operator does who takes all others for lost. It reports
-// whether there was anything to recover.
-func (r *rivalRun) order(n *Node) (bool, error) {
+// forceRecovery recovers the group on a stopped node, like an operator who believes that all other members are lost. It
+// reports whether a recovery was needed.
+func (r *splitRun) forceRecovery(n *Node) (bool, error) {
 	mem, err := logstore.Memory().Open(GroupID, nil)
 	if err != nil {
 		return false, err
@@ -36,7 +36,7 @@ func (r *rivalRun) order(n *Node) (bool, error) {
 	for _, op := range n.disk.ops {
 		op(mem)
 	}
-	o, err := core.OpenOffline(stoppedLog{mem, n.disk}, n.saved(), r.w.Rng.Uint64(), nil)
+	o, err := core.OpenOffline(stoppedLog{mem, n.disk}, n.loadSnapshots(), r.w.Rng.Uint64(), nil)
 	if err != nil {
 		return false, fmt.Errorf("n%d: %w", n.Index, err)
 	}
@@ -50,17 +50,17 @@ func (r *rivalRun) order(n *Node) (bool, error) {
 	return true, nil
 }
 
-// orderRun says what playOrders plays.
-type orderRun struct {
+// recoveryOptions configures runForcedRecovery.
+type recoveryOptions struct {
 	tune func(*core.Config)
-	// rough has members be cut off from each other as well. Some have no disk, and these never go down; one may not vote.
+	// rough adds partitions, volatile members that never crash, and possibly an observer.
 	rough bool
 }
 
-// playOrders plays a durable group whose machines crash and come back, alone or together, while an operator who knows
-// nothing recovers the group on some of those that are down. orders counts how often.
-func playOrders(t *testing.T, seed uint64, x orderRun) (r *rivalRun, orders int, err error) {
-	r = newRivalRun(t, seed, x.tune)
+// runForcedRecovery runs a durable group whose nodes crash and restart, alone or together, while an uninformed operator
+// forces recoveries on some of the stopped nodes. recoveries is the number of forced recoveries.
+func runForcedRecovery(t *testing.T, seed uint64, x recoveryOptions) (r *splitRun, recoveries int, err error) {
+	r = newSplitRun(t, seed, x.tune)
 	w := r.w
 	for i := range r.n {
 		pref := core.Normal
@@ -72,7 +72,7 @@ func playOrders(t *testing.T, seed uint64, x orderRun) (r *rivalRun, orders int,
 		}
 		w.Start(i, pref, r.n)
 	}
-	r.begin()
+	r.start()
 	w.Run(time.Duration(4+w.Rng.IntN(8)) * time.Second)
 	for range 2 + w.Rng.IntN(5) {
 		for range 1 + w.Rng.IntN(r.n) {
@@ -82,18 +82,18 @@ func playOrders(t *testing.T, seed uint64, x orderRun) (r *rivalRun, orders int,
 			w.Run(time.Duration(w.Rng.IntN(3000)) * time.Millisecond)
 		}
 		if x.rough && w.Rng.IntN(2) == 0 {
-			r.part()
+			r.partition()
 		}
 		w.Run(time.Duration(w.Rng.IntN(8000)) * time.Millisecond)
 		for _, i := range w.Rng.Perm(r.n) {
 			if n := w.nodes[i]; !n.Alive && w.Rng.IntN(2) == 0 {
 				if w.Rng.IntN(2) == 0 {
-					done, err := r.order(n)
+					done, err := r.forceRecovery(n)
 					if err != nil {
-						return r, orders, err
+						return r, recoveries, err
 					}
 					if done {
-						orders++
+						recoveries++
 					}
 				}
 				r.past = append(r.past, n)
@@ -113,34 +113,34 @@ func playOrders(t *testing.T, seed uint64, x orderRun) (r *rivalRun, orders int,
 		}
 	}
 	r.stopped = true
-	for range 2 { // what stands in the logs may be committed only by what follows
-		if !w.Until(180*time.Second, func() bool { return r.broken != nil || r.one() }) {
-			return r, orders, fmt.Errorf("no single history: %v", r.describe())
+	for range 2 { // some entries are committed only by later entries
+		if !w.Until(180*time.Second, func() bool { return r.err != nil || r.converged() }) {
+			return r, recoveries, fmt.Errorf("the histories did not merge: %v", r.describe())
 		}
 		w.Run(3 * time.Second)
 	}
-	return r, orders, errors.Join(r.broken, r.once(false), r.linearizable())
+	return r, recoveries, errors.Join(r.err, r.checkExactlyOnce(false), r.linearizable())
 }
 
-// part cuts the machines into up to three parts, and ends the bonds between them.
-func (r *rivalRun) part() {
+// partition splits the nodes into up to three sides and closes the bonds between them.
+func (r *splitRun) partition() {
 	of := make([]int, r.n)
 	for i := range of {
 		of[i] = r.w.Rng.IntN(3)
 	}
-	r.w.isolate(func(i int) int { return of[i] }, r.n)
+	r.w.partition(func(i int) int { return of[i] }, r.n)
 }
 
-// TestOrders plays durable groups that are recovered by order, on any member, with or without need, once or on several:
-// in the end there is one history with every acknowledged command in it exactly once, or handed to the application.
-func TestOrders(t *testing.T) {
-	for name, x := range map[string]orderRun{
-		"whole logs": {}, "cut logs": {tune: cutting}, "rough": {rough: true}, "rough cut": {tune: cutting, rough: true},
+// TestForcedRecovery forces recoveries on arbitrary members of durable groups, whether or not they are needed. In the
+// end there is one history, and every acknowledged command is in it exactly once or was passed to the application.
+func TestForcedRecovery(t *testing.T) {
+	for name, x := range map[string]recoveryOptions{
+		"whole logs": {}, "compacted logs": {tune: compactEagerly}, "rough": {rough: true}, "rough compacted": {tune: compactEagerly, rough: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			orders, done, followed := 0, 0, 0
 			for seed := *first; seed < *first+uint64(*seeds); seed++ {
-				r, ordered, err := playOrders(t, seed, x)
+				r, ordered, err := runForcedRecovery(t, seed, x)
 				orders += ordered
 				for _, o := range r.history {
 					if o.OK {
@@ -148,8 +148,8 @@ func TestOrders(t *testing.T) {
 					}
 				}
 				for _, n := range append(r.past, r.w.nodes...) {
-					for _, news := range n.News {
-						if news.Kind == core.EventFollowed {
+					for _, ev := range n.Events {
+						if ev.Kind == core.EventFollowed {
 							followed++
 						}
 					}
@@ -158,12 +158,12 @@ func TestOrders(t *testing.T) {
 					t.Log("\n" + strings.Join(r.w.Trace(), "\n"))
 				}
 				if err != nil {
-					t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run 'TestOrders/%s' -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, name, seed)
+					t.Fatalf("seed %d: %v\nrun again: go test ./groups/internal/sim -run 'TestForcedRecovery/%s' -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, name, seed)
 				}
 			}
-			t.Logf("%d seeds: %d operations, %d recoveries by order, %d members followed one", *seeds, done, orders, followed)
+			t.Logf("%d seeds: %d operations, %d forced recoveries, %d members followed one", *seeds, done, orders, followed)
 			if manySeeds() && (orders < *seeds || followed == 0) {
-				t.Error("not enough of all has happened")
+				t.Error("too few recoveries were forced or followed")
 			}
 		})
 	}

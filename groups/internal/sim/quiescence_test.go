@@ -1,0 +1,172 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+)
+
+// quiescentFixture returns a quiescent group of n members that has executed the given number of commands.
+func quiescentFixture(t *testing.T, seed uint64, n, commands int) *fixture {
+	s := newFixture(t, seed, n)
+	for i := range commands {
+		s.add(s.nodes[i%n], time.Second)
+	}
+	s.within(5*time.Second, "quiescence", s.quiescent)
+	return s
+}
+
+func (s *fixture) quiescent() bool {
+	for _, n := range s.nodes {
+		if n.Alive && n.quiescence == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// An idle group exchanges only pulses and never calls its engines.
+func TestQuiescentGroupSendsOnlyPulses(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{2, 3, 5} {
+		s := quiescentFixture(t, uint64(nodes), nodes, 3)
+		pulses, others := 0, 0
+		s.Filter = func(_, _ *Node, m wire.Message) bool {
+			switch m.(type) {
+			case *wire.Pulse, *wire.Pulsed:
+				pulses++
+			default:
+				others++
+			}
+			return true
+		}
+		term, before := s.leader().Status.Term, s.quiescentTicks
+		const span = 10 * time.Minute
+		s.Run(span)
+		if got, want := s.quiescentTicks-before, nodes*int(span/tick); got < want-nodes || got > want+nodes {
+			t.Errorf("%d members were quiescent for %d ticks in total, want %d", nodes, got, want)
+		}
+		if want := 2 * (nodes - 1) * int(span/(5*tick)); pulses < want-4*nodes || pulses > want+4*nodes {
+			t.Errorf("%d members sent %d pulses and responses, want %d", nodes, pulses, want)
+		}
+		if others > 0 || !s.quiescent() || s.leader().Status.Term != term {
+			t.Errorf("%d members: %d other messages, term %d after %d", nodes, others, s.leader().Status.Term, term)
+		}
+		s.Filter = nil
+		s.add(s.other(s.leader()), 100*time.Millisecond)
+		if got := s.read(s.nodes[0]); got != "4" {
+			t.Errorf("the group reads %s after quiescence", got)
+		}
+		s.within(5*time.Second, "quiescence", s.quiescent)
+	}
+}
+
+// A read on a quiescent leader completes even if the first heartbeats that would confirm it are lost.
+func TestReadOnQuiescentLeader(t *testing.T) {
+	t.Parallel()
+	s := quiescentFixture(t, 1, 3, 2)
+	until := s.now + time.Second
+	s.Filter = func(_, _ *Node, m wire.Message) bool {
+		x, is := m.(*wire.Raft)
+		return !is || x.Msg.GetType() != raftpb.MsgHeartbeat || s.now > until
+	}
+	if got := s.read(s.leader()); got != "2" {
+		t.Errorf("read %s, want 2", got)
+	}
+}
+
+// maxElectionTime is the longest time to replace a silent leader: two election timeouts, a tick, and a few messages.
+const maxElectionTime = 2*20*tick + 2*tick
+
+// The leader of a quiescent group goes silent, stops receiving messages, or closes its connections. Failover is as fast
+// as without quiescence.
+func TestFailoverWhileQuiescent(t *testing.T) {
+	t.Parallel()
+	var fastest, slowest time.Duration
+	for seed := uint64(1); seed <= sample(40); seed++ {
+		s := quiescentFixture(t, seed, 3, 1)
+		s.Run(time.Duration(seed) * 130 * time.Millisecond)
+		old := s.leader()
+		last := s.Now()
+		s.Filter = func(from, _ *Node, _ wire.Message) bool {
+			if from == old {
+				last = s.Now()
+			}
+			return true
+		}
+		s.Run(500 * time.Millisecond)
+		s.Crash(old, true)
+		s.within(maxElectionTime, "a successor to the silent leader", func() bool { n := s.leader(); return n != nil && n != old && n.Status.Online })
+		took := s.Now() - last
+		if took < 20*tick-tick {
+			t.Errorf("seed %d: elected %v after the leader was last heard, before the election timeout", seed, took)
+		}
+		if fastest == 0 || took < fastest {
+			fastest = took
+		}
+		slowest = max(slowest, took)
+		s.Filter = nil
+		s.add(s.leader(), time.Second)
+
+		s = quiescentFixture(t, seed, 3, 1)
+		old = s.leader()
+		s.Crash(old, false)
+		s.within(4*tick, "a successor to the disconnected leader", func() bool { n := s.leader(); return n != nil && n != old && n.Status.Online })
+
+		s = quiescentFixture(t, seed, 3, 1)
+		s.Run(time.Duration(seed) * 130 * time.Millisecond)
+		unreachable := s.leader()
+		for _, n := range s.nodes {
+			if n != unreachable {
+				s.Block(n.Index, unreachable.Index)
+			}
+		}
+		s.within(maxElectionTime, "the unreachable leader to step down", func() bool { return unreachable.Status.Role != core.RoleLeader })
+		s.within(2*maxElectionTime, "a successor to the unreachable leader", func() bool { n := s.leader(); return n != nil && n != unreachable && n.Status.Online })
+	}
+	t.Logf("silent leaders were replaced %v to %v after they were last heard", fastest, slowest)
+}
+
+// A follower that misses the leader's last messages catches up before the group becomes quiescent.
+func TestFollowerCatchesUpBeforeQuiescence(t *testing.T) {
+	t.Parallel()
+	for seed := uint64(1); seed <= sample(40); seed++ {
+		s := newFixture(t, seed, 3)
+		behind := s.other(s.leader())
+		s.Net.Loss = 0.3
+		for range 5 {
+			s.add(s.leader(), 30*time.Second)
+		}
+		s.Net.Loss = 0
+		s.within(10*time.Second, "quiescence", s.quiescent)
+		if len(behind.Log) != 5 {
+			t.Fatalf("seed %d: %v is quiescent with %d of 5 commands", seed, behind, len(behind.Log))
+		}
+	}
+}
+
+// Strong reads on the leader do not wake the followers' engines.
+func TestReadsDoNotWakeFollowers(t *testing.T) {
+	t.Parallel()
+	s := quiescentFixture(t, 1, 3, 2)
+	s.Run(time.Second)
+	lead, before := s.leader(), s.driverHeartbeats
+	for i := range 100 {
+		if got := s.read(lead); got != "2" {
+			t.Fatalf("read %d returned %s", i, got)
+		}
+		s.Run(30 * time.Millisecond)
+		for _, n := range s.nodes {
+			if n != lead && n.quiescence == nil {
+				t.Fatalf("read %d woke %v", i, n)
+			}
+		}
+	}
+	if got := s.driverHeartbeats - before; got < 100 { // a read needs one response; see core/direct.go
+		t.Errorf("only %d heartbeats were handled without the engine", got)
+	}
+}
