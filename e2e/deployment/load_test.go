@@ -11,43 +11,43 @@ import (
 	"time"
 )
 
-// callers is how many calls the client of a host makes at the same time.
+// callers is the number of concurrent calls per client.
 const callers = 3
 
-// load is a client for each host, which sends quotes to the service that runs there.
+// load runs a client for each host, which sends quotes to the service on that host.
 type load struct {
 	t       *testing.T
 	clients []*client
 	last    atomic.Uint64
 	stop    context.CancelFunc
-	ended   sync.WaitGroup
+	wg      sync.WaitGroup
 }
 
-// client sends quotes to the present service of a host.
+// client sends quotes to the current service of a host.
 type client struct {
 	mu           sync.Mutex
-	service      *service // nil while the host is out of the rotation of its load balancer
+	service      *service // nil while the host is out of the load balancer's rotation
 	acknowledged []uint64
-	failed       int // while the service was being stopped
+	failed       int // number of failed calls, which are allowed during a shutdown
 	slowest      time.Duration
 }
 
-// apply starts the load on all hosts.
-func (d *deployment) apply(services ...*service) *load {
+// startLoad starts a client for each service.
+func (d *deployment) startLoad(services ...*service) *load {
 	ctx, cancel := context.WithCancel(d.t.Context())
 	l := &load{t: d.t, stop: cancel}
 	for _, s := range services {
 		c := &client{service: s}
 		l.clients = append(l.clients, c)
 		for range callers {
-			l.ended.Go(func() { l.run(ctx, c) })
+			l.wg.Go(func() { l.run(ctx, c) })
 		}
 	}
-	d.t.Cleanup(func() { cancel(); l.ended.Wait() })
+	d.t.Cleanup(func() { cancel(); l.wg.Wait() })
 	return l
 }
 
-// route sends the client of a host to another process, or to none.
+// route directs a host's client to s, or pauses the client if s is nil.
 func (l *load) route(host int, s *service) {
 	c := l.clients[host]
 	c.mu.Lock()
@@ -68,9 +68,9 @@ func (l *load) run(ctx context.Context, c *client) {
 			continue
 		}
 		id := l.last.Add(1)
-		began := time.Now()
+		start := time.Now()
 		err := s.quote(context.WithoutCancel(ctx), id)
-		took := time.Since(began)
+		took := time.Since(start)
 		c.mu.Lock()
 		stopped := c.service != s
 		if err == nil {
@@ -80,25 +80,25 @@ func (l *load) run(ctx context.Context, c *client) {
 			c.failed++
 		}
 		c.mu.Unlock()
-		if refused, ok := errors.AsType[errRefused](err); err != nil && (!stopped || ok && !refused.Closed) {
+		if failure, ok := errors.AsType[serviceError](err); err != nil && (!stopped || ok && !failure.Closed) {
 			l.t.Errorf("host %d: quote %d failed after %v: %v", s.host, id, took, err)
 		}
 	}
 }
 
-// check ends the load and compares the books of services with what the clients were told: every acknowledged quote was
-// applied once, and no other more than once.
+// check stops the load and compares the services' books with the clients' results. Every acknowledged quote must have
+// been applied, and no quote more than once.
 func (l *load) check(services ...*service) {
 	l.t.Helper()
 	l.stop()
-	l.ended.Wait()
+	l.wg.Wait()
 	for _, s := range services {
 		l.compare(s.book())
 	}
 	all := 0
 	for i, c := range l.clients {
 		all += len(c.acknowledged)
-		l.t.Logf("host %d: %d quotes acknowledged, the slowest after %v; %d ended with the service", i, len(c.acknowledged), c.slowest, c.failed)
+		l.t.Logf("host %d: %d quotes acknowledged, the slowest after %v; %d failed during a shutdown", i, len(c.acknowledged), c.slowest, c.failed)
 	}
 	if all < 100 {
 		l.t.Errorf("only %d quotes were acknowledged", all)

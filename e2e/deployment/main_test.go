@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
-// serviceEnv makes the test binary the service.
+// serviceEnv is the environment variable that makes the test binary run as the service.
 const serviceEnv = "MOSAIK_DEPLOYMENT_SERVICE"
 
 func TestMain(m *testing.M) {

@@ -21,22 +21,22 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// This file is the service: a replicated price book with an HTTP interface, as a user of mosaik writes it.
+// This file implements the service, a replicated price book with an HTTP interface, as a user of mosaik would write it.
 
 // quote is a command.
 type quote struct {
-	ID     uint64 // of the order that the client sent
+	ID     uint64 // order ID chosen by the client
 	Symbol string
 	Cents  int64
 }
 
-// book is the state, and the answer to a query.
+// book is the replicated state and the result of a query.
 type book struct {
 	Prices  map[string]int64
-	Applied map[uint64]int // how often each quote was applied: once, if all is well
+	Applied map[uint64]int // number of times each quote was applied; should be 1
 }
 
-// priceBook is the machine.
+// priceBook is the state machine.
 type priceBook struct{ book }
 
 func newPriceBook() *priceBook {
@@ -62,25 +62,25 @@ func (b *priceBook) Snapshot() (groups.View, error) {
 
 func (b *priceBook) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&b.book) }
 
-// answer is what a request for a quote is answered with.
-type answer struct {
+// response is the response to a write, or to a failed request.
+type response struct {
 	Err    string `json:",omitempty"`
-	Closed bool   `json:",omitempty"` // because the service is being stopped
+	Closed bool   `json:",omitempty"` // the service is stopping
 }
 
 // serve runs the service until it gets SIGTERM.
 func serve(args []string) error {
 	flags := flag.NewFlagSet("prices", flag.ExitOnError)
-	name := flags.String("name", "", "`name` of this node; default: of the host and the program")
+	name := flags.String("name", "", "`name` of this node; default: derived from the host and program names")
 	listen := flags.String("listen", "", "`address` for other nodes; default: only this host")
 	web := flags.String("http", "", "`address` for clients")
 	data := flags.String("data", "", "`directory` for the state; default: in memory")
 	secret := flags.String("secret", "", "the network's secret")
-	expect := flags.Int("expect", 0, "how many members the group has")
-	voters := flags.Int("voters", 0, "how many members vote")
+	expect := flags.Int("expect", 0, "expected number of members")
+	voters := flags.Int("voters", 0, "maximum number of voters")
 	election := flags.Duration("election", 0, "election timeout")
-	ticking := flags.Bool("ticks", false, "send ticks to the others, and count theirs")
-	alone := flags.Bool("alone", false, "found the group though others may exist")
+	ticking := flags.Bool("ticks", false, "exchange ticks with the peers")
+	alone := flags.Bool("alone", false, "bootstrap the group even if other members may exist")
 	flags.Parse(args)
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -123,26 +123,26 @@ func serve(args []string) error {
 
 	mux := http.NewServeMux()
 	if *ticking {
-		c, err := newClock(ctx, net)
+		c, err := newTicker(ctx, net)
 		if err != nil {
 			return err
 		}
-		mux.HandleFunc("GET /ticks", func(w http.ResponseWriter, r *http.Request) { reply(w, nil, c.heard()) })
+		mux.HandleFunc("GET /ticks", func(w http.ResponseWriter, r *http.Request) { reply(w, nil, c.stats()) })
 	}
 	mux.HandleFunc("POST /quotes/{id}", func(w http.ResponseWriter, r *http.Request) {
 		q := quote{Symbol: r.FormValue("symbol")}
 		q.ID, _ = strconv.ParseUint(r.PathValue("id"), 10, 64)
 		q.Cents, _ = strconv.ParseInt(r.FormValue("cents"), 10, 64)
 		_, err := prices.Execute(r.Context(), q)
-		reply(w, err, answer{})
+		reply(w, err, response{})
 	})
 	mux.HandleFunc("GET /book", func(w http.ResponseWriter, r *http.Request) {
 		all, err := prices.Query(r.Context(), struct{}{}, groups.Strong)
 		reply(w, err, all.Value)
 	})
 	mux.HandleFunc("POST /voters/{most}", func(w http.ResponseWriter, r *http.Request) {
-		most, _ := strconv.Atoi(r.PathValue("most"))
-		reply(w, prices.Configure(r.Context(), groups.WithConsensus(groups.Consensus{MaxVoters: most})), answer{})
+		maxVoters, _ := strconv.Atoi(r.PathValue("most"))
+		reply(w, prices.Configure(r.Context(), groups.WithConsensus(groups.Consensus{MaxVoters: maxVoters})), response{})
 	})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		reply(w, nil, net.Status())
@@ -155,14 +155,14 @@ func serve(args []string) error {
 		return err
 	case <-ctx.Done():
 	}
-	err = net.Close() // ends the calls under way
+	err = net.Close() // fails the calls in flight
 	return errors.Join(err, server.Close())
 }
 
 func reply(w http.ResponseWriter, err error, body any) {
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
-		body = answer{Err: err.Error(), Closed: errors.Is(err, groups.ErrClosed)}
+		body = response{Err: err.Error(), Closed: errors.Is(err, groups.ErrClosed)}
 	}
 	json.NewEncoder(w).Encode(body)
 }

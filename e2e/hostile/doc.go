@@ -1,5 +1,5 @@
-// Package hostile has no code of its own. Its tests run real nodes on loopback beside peers that want in without a right to:
-// they repeat and relay the proofs of others, carry tickets of others, use a stolen key, sign two entries as one version, and
-// dial without end. The tests check that all of them are refused, and that honest nodes lose little throughput meanwhile.
-// See docs/fault-tests.md.
+// Package hostile contains only tests. They run real nodes on loopback alongside unauthorized peers. These peers replay
+// and relay the proofs of other nodes, present other nodes' tickets, use a stolen key, sign two peer entries with the
+// same version, and flood the nodes with connections. The tests check that all of them are rejected and that the honest
+// nodes lose little throughput. See docs/fault-tests.md.
 package hostile

@@ -20,44 +20,45 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// peersEnv makes the test binary the process of the hostile peers.
+// peersEnv is the environment variable that makes the test binary run as the hostile peers.
 const peersEnv = "MOSAIK_HOSTILE_PEERS"
 
-// briefing is what the hostile peers know of a network. They read it from standard input, and answer with the address of
-// their relay. Then each line starts or ends their work, and is answered with a report.
-type briefing struct {
+// peersConfig describes the test network to the hostile peers. They read it from standard input and respond with the
+// address of their relay. Each further input line starts or stops them, and they respond with a report.
+type peersConfig struct {
 	Network string
-	ID      id.ID // of the network
+	ID      id.ID // network ID
 	Secret  string
-	Nodes   []id.PeerAddr // the honest ones
-	Rate    int           // connections of strangers a second
+	Nodes   []id.PeerAddr // the honest nodes
+	Rate    int           // connection attempts per second
 	Stolen  []byte        // private key of a node whose ticket is revoked
 
-	// Two thieves know the secret: one carries the ticket of an honest node, and the other has the stolen key and its ticket.
+	// Tickets holds the tickets of two thieves that know the secret. The first thief presents an honest node's ticket,
+	// and the second uses the stolen key with its revoked ticket.
 	Tickets [2]tickets.Ticket
-	Keys    json.RawMessage // that verify tickets
+	Keys    json.RawMessage // keys that verify tickets
 }
 
-// report is what the hostile peers have done since they were started.
+// report counts what the hostile peers have done since they were last started.
 type report struct {
-	Refused map[string]int // connections of strangers, by the reason that they were told
-	Closed  int            // those that were told none
-	Relayed int            // proofs
-	Twins   int            // entries signed twice
-	Gained  []string       // what hostile peers got to and should not
+	Rejected      map[string]int // rejected connections, by reason
+	Closed        int            // connections that failed without a reason
+	Relayed       int            // relayed proofs
+	Equivocations int            // peer entries signed twice
+	Gained        []string       // resources that were accessed without authorization
 }
 
-// peers is the process of the hostile peers.
+// peers is the state of the hostile process.
 type peers struct {
-	briefing
+	peersConfig
 	sockets   []string
 	strangers []*stranger
 	relay     *relay
-	valid     tickets.Validator
+	validator tickets.Validator
 
 	mu sync.Mutex // guards all following fields
 	report
-	hello, proof []byte // of an honest node
+	hello, proof []byte // captured from an honest node
 }
 
 func peersMain() error {
@@ -65,9 +66,9 @@ func peersMain() error {
 	in.Buffer(nil, 1<<20)
 	p := new(peers)
 	if !in.Scan() {
-		return errors.New("no briefing")
+		return errors.New("no configuration on standard input")
 	}
-	if err := json.Unmarshal(in.Bytes(), &p.briefing); err != nil {
+	if err := json.Unmarshal(in.Bytes(), &p.peersConfig); err != nil {
 		return err
 	}
 	for _, n := range p.Nodes {
@@ -86,7 +87,7 @@ func peersMain() error {
 	}
 	key, err := jwt.ParseKey(p.Keys)
 	if err == nil {
-		p.valid, err = jwt.NewValidator(jwt.Keys(key))
+		p.validator, err = jwt.NewValidator(jwt.Keys(key))
 	}
 	if err == nil {
 		p.relay, err = newRelay(p.sockets[len(p.sockets)-1])
@@ -100,8 +101,8 @@ func peersMain() error {
 	}
 	for in.Scan() { // start
 		ctx, stop := context.WithCancel(context.Background())
-		p.report = report{Refused: make(map[string]int)}
-		end, err := p.start(ctx)
+		p.report = report{Rejected: make(map[string]int)}
+		wait, err := p.start(ctx)
 		if err == nil {
 			p.mu.Lock()
 			err = out.Encode(p.report)
@@ -109,7 +110,7 @@ func peersMain() error {
 		}
 		stopped := in.Scan()
 		stop()
-		if err := errors.Join(err, end()); err != nil || !stopped {
+		if err := errors.Join(err, wait()); err != nil || !stopped {
 			return err
 		}
 		if err := out.Encode(p.report); err != nil {
@@ -119,11 +120,11 @@ func peersMain() error {
 	return nil
 }
 
-// start has all hostile peers begin. The returned function waits until they have ended with ctx.
-func (p *peers) start(ctx context.Context) (end func() error, err error) {
+// start starts all hostile peers, which run until ctx is done. The returned function waits for them to stop.
+func (p *peers) start(ctx context.Context) (wait func() error, err error) {
 	var wg sync.WaitGroup
 	var nodes []*mosaik.Network
-	end = func() error {
+	wait = func() error {
 		wg.Wait()
 		var errs []error
 		for _, n := range nodes {
@@ -133,54 +134,54 @@ func (p *peers) start(ctx context.Context) (end func() error, err error) {
 	}
 	_, fresh, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return end, err
+		return wait, err
 	}
 	for i, key := range []ed25519.PrivateKey{fresh, p.Stolen} {
 		n, err := mosaik.New(ctx, p.Network, mosaik.WithPrivateKey(key), mosaik.WithSecret(p.Secret), mosaik.WithBootstrap(p.Nodes...),
 			mosaik.WithListen("127.0.0.1:0"), mosaik.WithReach(mosaik.Host), mosaik.WithoutRegistry(), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
 		if err != nil {
-			return end, err
+			return wait, err
 		}
 		nodes = append(nodes, n)
 		if err := n.Discovery().AddTicket(p.Tickets[i]); err != nil {
-			return end, err
+			return wait, err
 		}
-		m, err := newMember(n, p.valid)
+		m, err := newMember(n, p.validator)
 		if err != nil {
-			return end, err
+			return wait, err
 		}
-		wg.Go(func() { every(ctx, 100*time.Millisecond, func() { p.steal(ctx, m) }) })
+		wg.Go(func() { every(ctx, 100*time.Millisecond, func() { p.tryServices(ctx, m) }) })
 	}
-	wg.Go(func() { every(ctx, 100*time.Millisecond, func() { p.lie(nodes, fresh) }) })
+	wg.Go(func() { every(ctx, 100*time.Millisecond, func() { p.equivocate(nodes, fresh) }) })
 	wg.Go(func() {
 		for {
 			select {
-			case h := <-p.relay.heard:
-				p.listen(h)
+			case h := <-p.relay.captures:
+				p.recordCapture(h)
 			case <-ctx.Done():
 				return
 			}
 		}
 	})
 	p.flood(ctx, &wg)
-	return end, nil
+	return wait, nil
 }
 
-// flood has strangers try to connect at the given rate.
+// flood makes strangers connect at the configured rate.
 func (p *peers) flood(ctx context.Context, wg *sync.WaitGroup) {
 	n := 0
 	wg.Go(func() {
 		every(ctx, time.Second/time.Duration(p.Rate), func() {
 			n++
 			i := n
-			wg.Go(func() { p.knock(ctx, p.strangers[i%len(p.strangers)], i) })
+			wg.Go(func() { p.tryConnect(ctx, p.strangers[i%len(p.strangers)], i) })
 		})
 	})
 }
 
-// every calls do in even intervals, and makes up for those that were missed, until ctx ends.
-func every(ctx context.Context, pause time.Duration, do func()) {
-	for next := time.Now(); ; next = next.Add(pause) {
+// every calls do at the given interval until ctx is done. It catches up on missed calls.
+func every(ctx context.Context, interval time.Duration, do func()) {
+	for next := time.Now(); ; next = next.Add(interval) {
 		select {
 		case <-time.After(time.Until(next)):
 			do()
@@ -190,13 +191,13 @@ func every(ctx context.Context, pause time.Duration, do func()) {
 	}
 }
 
-// knock has a stranger try to connect to a node, with a proof that it made up or heard.
-func (p *peers) knock(ctx context.Context, s *stranger, n int) {
+// tryConnect makes a stranger connect to a node with a forged or replayed proof.
+func (p *peers) tryConnect(ctx context.Context, s *stranger, n int) {
 	p.mu.Lock()
 	hello, proof := p.hello, p.proof
 	p.mu.Unlock()
 	if n%2 == 0 || hello == nil {
-		hello, proof = helloTo(p.ID), noProof()
+		hello, proof = helloTo(p.ID), randomProof()
 	}
 	code, err := s.attempt(ctx, p.sockets[n%len(p.sockets)], hello, proof)
 	p.mu.Lock()
@@ -207,12 +208,12 @@ func (p *peers) knock(ctx context.Context, s *stranger, n int) {
 	case code == link.CodeSuccess:
 		p.Gained = append(p.Gained, "the network")
 	default:
-		p.Refused[code.String()]++
+		p.Rejected[code.String()]++
 	}
 }
 
-// listen keeps what an honest node said to the relay.
-func (p *peers) listen(h heard) {
+// recordCapture records the handshake that an honest node sent to the relay.
+func (p *peers) recordCapture(h capture) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if h.err == nil && h.code == link.CodeSuccess {
@@ -220,22 +221,22 @@ func (p *peers) listen(h heard) {
 		return
 	}
 	p.Relayed++
-	if len(h.proof) > 0 { // else the other node has rejected the connection
+	if len(h.proof) > 0 { // otherwise the second node rejected the hello
 		p.hello, p.proof = h.hello, h.proof
 	}
 }
 
-// steal has a thief try to use everything.
-func (p *peers) steal(ctx context.Context, m *member) {
-	got := m.served(ctx)
+// tryServices makes a thief try to use the group, the stream and the function.
+func (p *peers) tryServices(ctx context.Context, m *member) {
+	got := m.accessible(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Gained = append(p.Gained, got...)
 }
 
-// lie signs a second entry of the first node, and has the other one pass it on.
-func (p *peers) lie(nodes []*mosaik.Network, key ed25519.PrivateKey) {
-	const text, other = "said to all", "said to one"
+// equivocate signs a second peer entry for the first node, and lets the second node gossip it.
+func (p *peers) equivocate(nodes []*mosaik.Network, key ed25519.PrivateKey) {
+	const text, other = "version all", "version one"
 	d := nodes[0].Discovery()
 	if err := d.RemoveTicketsOf(id.Of("opinion")); err != nil {
 		return
@@ -244,10 +245,10 @@ func (p *peers) lie(nodes []*mosaik.Network, key ed25519.PrivateKey) {
 		return
 	}
 	e := node.Of(nodes[0]).Agent.MarshalEntry()
-	twin, err := twinOf(e, nodes[0].NetworkID(), key, text, other)
+	conflicting, err := conflictingEntry(e, nodes[0].NetworkID(), key, text, other)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err == nil && node.Of(nodes[1]).Agent.ApplyEntry(twin) == nil {
-		p.Twins++
+	if err == nil && node.Of(nodes[1]).Agent.ApplyEntry(conflicting) == nil {
+		p.Equivocations++
 	}
 }

@@ -8,9 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A proof of the network's secret is of no use to others: neither to a stranger that passes it on while the node that made
-// it waits, nor later.
-func TestProofsOfOthers(t *testing.T) {
+// A proof of the network secret is useless to a stranger, whether it is relayed immediately or replayed later.
+func TestRelayedAndReplayedProofsAreRejected(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 2, testnet.Nodes(mosaik.WithSecret("secret")))
 	var sockets []string
@@ -27,27 +26,28 @@ func TestProofsOfOthers(t *testing.T) {
 	}
 	defer r.close()
 	if err := net.Node(0).Discovery().SyncWith(t.Context(), r.addr()); link.CodeOf(err) != link.CodeBadProof {
-		t.Errorf("the node that dialled the stranger got %v", err)
+		t.Errorf("the node that dialed the stranger got %v", err)
 	}
-	h := <-r.heard
+	h := <-r.captures
 	if h.err != nil || h.code != link.CodeBadProof {
 		t.Fatalf("relayed: %v, %v", h.code, h.err)
 	}
-	refused := func(socket string, hello, proof []byte) {
+	rejected := func(socket string, hello, proof []byte) {
 		t.Helper()
-		net.WaitUntil("the stranger is told why it is refused", func() error { // if it is slow, the connection is closed first
+		// a slow attempt is closed before the rejection arrives
+		net.WaitUntil("the stranger receives a rejection", func() error {
 			code, err := r.attempt(t.Context(), socket, hello, proof)
 			if err == nil && code != link.CodeBadProof {
-				t.Fatalf("refused with %v", code)
+				t.Fatalf("rejected with %v", code)
 			}
 			return err
 		})
 	}
 	for i, s := range sockets {
 		for range 3 {
-			refused(s, h.hello, h.proof)
+			rejected(s, h.hello, h.proof)
 		}
-		refused(s, helloTo(net.Node(i).NetworkID()), noProof())
+		rejected(s, helloTo(net.Node(i).NetworkID()), randomProof())
 	}
 	net.DiscoverAll(t.Context())
 }

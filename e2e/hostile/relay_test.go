@@ -16,21 +16,20 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// relay is a stranger that honest nodes dial. It passes on to another node all that they say to prove that they know the
-// secret of the network, and keeps a copy.
+// relay is a man in the middle that honest nodes dial. It forwards their handshake to a second node and keeps a copy.
 type relay struct {
 	*stranger
-	to     string // the other node
-	listen net.Listener
-	heard  chan heard
-	stop   context.CancelFunc
-	wg     sync.WaitGroup
+	to       string // address of the second node
+	listener net.Listener
+	captures chan capture
+	stop     context.CancelFunc
+	wg       sync.WaitGroup
 }
 
-// heard is what a node said to a relay.
-type heard struct {
+// capture is a handshake that a node sent to the relay.
+type capture struct {
 	hello, proof []byte
-	code         link.Code // with which the other node refused the relay
+	code         link.Code // result of the handshake with the second node
 	err          error
 }
 
@@ -44,7 +43,7 @@ func newRelay(to string) (*relay, error) {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	r := &relay{stranger: s, to: to, listen: l, heard: make(chan heard, 1), stop: stop}
+	r := &relay{stranger: s, to: to, listener: l, captures: make(chan capture, 1), stop: stop}
 	r.wg.Go(func() {
 		for {
 			c, err := l.Accept()
@@ -55,7 +54,7 @@ func newRelay(to string) (*relay, error) {
 				defer c.Close()
 				defer context.AfterFunc(ctx, func() { c.Close() })()
 				select {
-				case r.heard <- r.pass(ctx, c):
+				case r.captures <- r.forward(ctx, c):
 				default:
 				}
 			})
@@ -66,59 +65,59 @@ func newRelay(to string) (*relay, error) {
 
 func (r *relay) close() {
 	r.stop()
-	r.listen.Close()
+	r.listener.Close()
 	r.wg.Wait()
 }
 
-// addr is where nodes find the relay.
+// addr returns the relay's address.
 func (r *relay) addr() id.PeerAddr {
-	return id.PeerAddr{ID: r.id, Addrs: []string{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", r.listen.Addr().(*net.TCPAddr).Port)}}
+	return id.PeerAddr{ID: r.id, Addrs: []string{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", r.listener.Addr().(*net.TCPAddr).Port)}}
 }
 
-// pass relays one exchange.
-func (r *relay) pass(ctx context.Context, c net.Conn) (h heard) {
-	c.SetDeadline(time.Now().Add(helloTime))
-	var x exchange
+// forward relays one handshake.
+func (r *relay) forward(ctx context.Context, c net.Conn) (h capture) {
+	c.SetDeadline(time.Now().Add(handshakeTimeout))
+	var x controlStream
 	secured, err := r.secure(ctx, c, tls.Server)
 	if err == nil {
-		x.session, err = yamux.Server(secured, quiet(), nil)
+		x.session, err = yamux.Server(secured, yamuxConfig(), nil)
 	}
 	if err == nil {
 		x.stream, err = x.session.AcceptStream()
 	}
 	if err != nil {
-		return heard{err: err}
+		return capture{err: err}
 	}
 	defer x.session.Close()
 	if _, h.err = io.ReadFull(x.stream, make([]byte, len(control))); h.err != nil {
 		return h
 	}
-	x.in = link.NewReader(x.stream, maxControl)
+	x.in = link.NewReader(x.stream, maxControlFrame)
 	other, err := r.dial(ctx, r.to)
 	if err != nil {
-		return heard{err: err}
+		return capture{err: err}
 	}
 	defer other.close()
 	for _, frame := range []*[]byte{&h.hello, &h.proof} {
-		if *frame, h.err = x.hear(); h.err != nil {
+		if *frame, h.err = x.readFrame(); h.err != nil {
 			return h
 		}
-		if h.err = other.say(*frame); h.err != nil {
+		if h.err = other.writeFrame(*frame); h.err != nil {
 			return h
 		}
-		answer, err := other.hear()
-		refusal, refused := errors.AsType[*link.CloseError](err)
-		if refused {
-			h.code = refusal.Code
+		resp, err := other.readFrame()
+		rejection, rejected := errors.AsType[*link.CloseError](err)
+		if rejected {
+			h.code = rejection.Code
 		} else if err != nil {
 			h.err = err
 			return h
 		}
-		if h.err = x.say(answer); h.err != nil {
+		if h.err = x.writeFrame(resp); h.err != nil {
 			return h
 		}
-		if refused {
-			io.Copy(io.Discard, x.stream) // The node closes the connection when it has read the refusal.
+		if rejected {
+			io.Copy(io.Discard, x.stream) // The node closes the connection after it has read the rejection.
 			return h
 		}
 	}

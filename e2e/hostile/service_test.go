@@ -18,55 +18,55 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// office issues tickets, and can revoke them. It is the list of those that are revoked.
-type office struct {
+// issuer issues and revokes tickets. It also serves as the revocation list.
+type issuer struct {
 	*jwt.Signer
-	valid tickets.Validator
+	validator tickets.Validator
 
 	mu      sync.Mutex // guards all following fields
 	revoked map[string]bool
 	changes int
 }
 
-func newOffice() (*office, error) {
+func newIssuer() (*issuer, error) {
 	key, err := jwt.GenerateKey("EdDSA")
 	if err != nil {
 		return nil, err
 	}
-	return officeOf(key)
+	return issuerWithKey(key)
 }
 
-func officeOf(key jwt.Key) (o *office, err error) {
-	o = &office{revoked: make(map[string]bool)}
+func issuerWithKey(key jwt.Key) (o *issuer, err error) {
+	o = &issuer{revoked: make(map[string]bool)}
 	if o.Signer, err = jwt.NewIssuer(key); err == nil {
-		o.valid, err = jwt.NewValidator(jwt.Keys(key), jwt.Revoked(o))
+		o.validator, err = jwt.NewValidator(jwt.Keys(key), jwt.Revoked(o))
 	}
 	return o, err
 }
 
 // Has implements jwt.List.
-func (o *office) Has(tokenID string) bool {
+func (o *issuer) Has(tokenID string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.revoked[tokenID]
 }
 
 // Version implements jwt.List.
-func (o *office) Version() int {
+func (o *issuer) Version() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.changes
 }
 
-func (o *office) revoke(tokenID string) {
+func (o *issuer) revoke(tokenID string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.revoked[tokenID] = true
 	o.changes++
 }
 
-// give issues a ticket for a node, and puts it on the node.
-func (o *office) give(n *mosaik.Network, tokenID string) error {
+// grant issues a ticket for a node and adds it to the node.
+func (o *issuer) grant(n *mosaik.Network, tokenID string) error {
 	ticket, err := o.Issue(n.ID(), time.Hour, jwt.TokenID(tokenID))
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func (*sum) Signature() id.ID                         { return id.Of("sum") }
 func (s *sum) Apply(_ groups.ApplyContext, n int) int { s.n += n; return s.n }
 func (s *sum) Query(struct{}) int                     { return s.n }
 
-// member is a node that takes part in a group, reads a stream and calls a function, all of which require a ticket.
+// member is a node that joins a group, consumes a stream and calls a function. All three require a ticket.
 type member struct {
 	node  *mosaik.Network
 	group *groups.Group[int, struct{}, int]
@@ -89,34 +89,34 @@ type member struct {
 	calls *functions.Caller[int, int]
 }
 
-func newMember(n *mosaik.Network, valid tickets.Validator) (m *member, err error) {
+func newMember(n *mosaik.Network, validator tickets.Validator) (m *member, err error) {
 	var errs [3]error
 	m = &member{node: n}
-	m.group, errs[0] = groups.Join(n, groups.KeyFrom("sum"), newSum, groups.RequireTicket(valid))
+	m.group, errs[0] = groups.Join(n, groups.KeyFrom("sum"), newSum, groups.RequireTicket(validator))
 	m.in, errs[1] = streams.Consume[int](n, streams.Named("numbers"))
 	m.calls, errs[2] = functions.NewCaller[int, int](n, "double")
 	return m, errors.Join(errs[:]...)
 }
 
-// server is the member that has the stream and the function.
+// server is the member that produces the stream and serves the function.
 type server struct {
 	*member
 	out     *streams.Producer[int]
 	handler *functions.Handler
 }
 
-func newServer(n *mosaik.Network, valid tickets.Validator) (s *server, err error) {
+func newServer(n *mosaik.Network, validator tickets.Validator) (s *server, err error) {
 	s = new(server)
 	var errs [3]error
-	s.out, errs[0] = streams.Produce[int](n, streams.Named("numbers"), streams.RequireTicket(valid))
+	s.out, errs[0] = streams.Produce[int](n, streams.Named("numbers"), streams.RequireTicket(validator))
 	double := func(_ context.Context, n int) (int, error) { return 2 * n, nil }
-	s.handler, errs[1] = functions.Serve(n, "double", double, functions.RequireCallerTicket(valid))
-	s.member, errs[2] = newMember(n, valid)
+	s.handler, errs[1] = functions.Serve(n, "double", double, functions.RequireCallerTicket(validator))
+	s.member, errs[2] = newMember(n, validator)
 	return s, errors.Join(errs[:]...)
 }
 
-// served says what a member gets to, in the order of their names.
-func (m *member) served(ctx context.Context) (all []string) {
+// accessible returns the sorted names of the services that the member can use.
+func (m *member) accessible(ctx context.Context) (all []string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if _, err := m.calls.Call(ctx, 1); err == nil {
@@ -131,19 +131,19 @@ func (m *member) served(ctx context.Context) (all []string) {
 	return all
 }
 
-var everything = []string{"function", "group", "stream"}
+var allServices = []string{"function", "group", "stream"}
 
-// wantServed returns an error unless the member is served all or nothing.
-func (m *member) wantServed(ctx context.Context, want []string) error {
-	if got := m.served(ctx); !slices.Equal(got, want) {
-		return fmt.Errorf("it is served %q, want %q", got, want)
+// wantAccess returns an error unless the member can use exactly the given services.
+func (m *member) wantAccess(ctx context.Context, want []string) error {
+	if got := m.accessible(ctx); !slices.Equal(got, want) {
+		return fmt.Errorf("member has access to %q, want %q", got, want)
 	}
 	return nil
 }
 
-// refuses returns an error unless a member is served nothing, and all parts of the server say why.
-func (s *server) refuses(ctx context.Context, m *member, reason string) error {
-	if err := m.wantServed(ctx, nil); err != nil {
+// wantRejected returns an error unless m can use no service and every service reports the given reason.
+func (s *server) wantRejected(ctx context.Context, m *member, reason string) error {
+	if err := m.wantAccess(ctx, nil); err != nil {
 		return err
 	}
 	var group string
@@ -154,7 +154,7 @@ func (s *server) refuses(ctx context.Context, m *member, reason string) error {
 	}
 	for part, text := range map[string]string{"group": group, "stream": s.out.Status().String(), "function": fmt.Sprint(s.handler.Status().Refused)} {
 		if !strings.Contains(text, reason) {
-			return fmt.Errorf("the %s does not say %q: %s", part, reason, text)
+			return fmt.Errorf("the %s does not report %q: %s", part, reason, text)
 		}
 	}
 	return nil

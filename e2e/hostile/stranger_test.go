@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	negotiation = "\x13/multistream/1.0.0\n\x0b/tls/1.0.0\n" // before TLS, from both sides
-	control     = "\x07hello/1"                              // begins the control stream
-	maxControl  = 4 << 10                                    // bytes of a frame on it
-	goodbye     = 5                                          // first byte of the frame that refuses a peer; a code follows
-	helloTime   = 10 * time.Second                           // for a whole exchange
+	negotiation      = "\x13/multistream/1.0.0\n\x0b/tls/1.0.0\n" // sent by both sides before TLS
+	control          = "\x07hello/1"                              // header of the control stream
+	maxControlFrame  = 4 << 10                                    // maximum size of a control frame in bytes
+	frameReject      = 5                                          // first byte of a rejection frame, followed by a code
+	handshakeTimeout = 10 * time.Second                           // limits the whole handshake
 )
 
-// stranger has an identity, and speaks to nodes on loopback through bare connections.
+// stranger is a peer that does not know the network secret. It connects to nodes on loopback over raw TCP.
 type stranger struct {
 	id  id.PeerID
 	tls *libp2ptls.Identity
@@ -49,7 +49,7 @@ func newStranger() (*stranger, error) {
 	return &stranger{id.PeerID(key), identity}, err
 }
 
-// secure does what both sides of a TCP connection do before the first stream.
+// secure negotiates the protocol and performs the TLS handshake as the given side.
 func (s *stranger) secure(ctx context.Context, c net.Conn, side func(net.Conn, *tls.Config) *tls.Conn) (*tls.Conn, error) {
 	if _, err := io.WriteString(c, negotiation); err != nil {
 		return nil, err
@@ -63,14 +63,14 @@ func (s *stranger) secure(ctx context.Context, c net.Conn, side func(net.Conn, *
 	return secured, secured.HandshakeContext(ctx)
 }
 
-func quiet() *yamux.Config {
+func yamuxConfig() *yamux.Config {
 	c := yamux.DefaultConfig()
 	c.LogOutput, c.EnableKeepAlive = io.Discard, false
 	return c
 }
 
-// exchange is a control stream.
-type exchange struct {
+// controlStream is the control stream of a connection.
+type controlStream struct {
 	conn    net.Conn
 	session *yamux.Session
 	stream  *yamux.Stream
@@ -78,16 +78,16 @@ type exchange struct {
 }
 
 // dial opens a control stream to a node.
-func (s *stranger) dial(ctx context.Context, addr string) (*exchange, error) {
+func (s *stranger) dial(ctx context.Context, addr string) (*controlStream, error) {
 	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	raw.SetDeadline(time.Now().Add(helloTime))
-	x := &exchange{conn: raw}
+	raw.SetDeadline(time.Now().Add(handshakeTimeout))
+	x := &controlStream{conn: raw}
 	secured, err := s.secure(ctx, raw, tls.Client)
 	if err == nil {
-		x.session, err = yamux.Client(secured, quiet(), nil)
+		x.session, err = yamux.Client(secured, yamuxConfig(), nil)
 	}
 	if err == nil {
 		x.stream, err = x.session.OpenStream(ctx)
@@ -99,32 +99,32 @@ func (s *stranger) dial(ctx context.Context, addr string) (*exchange, error) {
 		x.close()
 		return nil, err
 	}
-	x.in = link.NewReader(x.stream, maxControl)
+	x.in = link.NewReader(x.stream, maxControlFrame)
 	return x, nil
 }
 
-func (x *exchange) close() {
+func (x *controlStream) close() {
 	if x.session != nil {
 		x.session.Close()
 	}
 	x.conn.Close()
 }
 
-func (x *exchange) say(frame []byte) error {
+func (x *controlStream) writeFrame(frame []byte) error {
 	_, err := x.stream.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 	return err
 }
 
-// hear returns a copy of the next frame. A refusal is an error with its code.
-func (x *exchange) hear() ([]byte, error) {
+// readFrame returns a copy of the next frame. For a rejection, it also returns a *link.CloseError.
+func (x *controlStream) readFrame() ([]byte, error) {
 	b, err := x.in.Next()
-	if err == nil && len(b) >= 5 && b[0] == goodbye {
+	if err == nil && len(b) >= 5 && b[0] == frameReject {
 		err = &link.CloseError{Code: link.Code(binary.BigEndian.Uint32(b[1:])), Remote: true}
 	}
 	return append([]byte(nil), b...), err
 }
 
-// attempt says a hello and a proof to a node, and returns the code with which it is refused; success if it is let in.
+// attempt sends a hello and a proof to a node. It returns the rejection code, or CodeSuccess if the node accepts them.
 func (s *stranger) attempt(ctx context.Context, addr string, hello, proof []byte) (link.Code, error) {
 	x, err := s.dial(ctx, addr)
 	if err != nil {
@@ -132,12 +132,12 @@ func (s *stranger) attempt(ctx context.Context, addr string, hello, proof []byte
 	}
 	defer x.close()
 	for _, frame := range [][]byte{hello, proof} {
-		if err := x.say(frame); err != nil {
+		if err := x.writeFrame(frame); err != nil {
 			return 0, err
 		}
-		if _, err := x.hear(); err != nil {
-			if refusal, ok := errors.AsType[*link.CloseError](err); ok {
-				return refusal.Code, nil
+		if _, err := x.readFrame(); err != nil {
+			if rejection, ok := errors.AsType[*link.CloseError](err); ok {
+				return rejection.Code, nil
 			}
 			return 0, err
 		}
@@ -145,19 +145,19 @@ func (s *stranger) attempt(ctx context.Context, addr string, hello, proof []byte
 	return link.CodeSuccess, nil
 }
 
-// helloTo returns a hello as the network expects it.
+// helloTo returns a valid hello for the network.
 func helloTo(network id.ID) []byte {
 	b := append([]byte{1}, network[:]...)
 	b = append(b, transport.Spoken.Min, transport.Spoken.Max)
-	b = binary.BigEndian.AppendUint64(b, uint64(time.Now().UnixMilli())) // the incarnation
-	b = binary.BigEndian.AppendUint64(b, 1)                              // the order of connections
-	return append(b, noise(32)...)
+	b = binary.BigEndian.AppendUint64(b, uint64(time.Now().UnixMilli())) // incarnation
+	b = binary.BigEndian.AppendUint64(b, 1)                              // connection sequence number
+	return append(b, randomBytes(32)...)
 }
 
-// noProof returns a proof of no secret.
-func noProof() []byte { return append([]byte{2}, noise(32)...) }
+// randomProof returns a well-formed proof with random content.
+func randomProof() []byte { return append([]byte{2}, randomBytes(32)...) }
 
-func noise(n int) []byte {
+func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	rand.Read(b)
 	return b

@@ -26,15 +26,15 @@ import (
 )
 
 var (
-	lasts = flag.Duration("hostile.for", 10*time.Second, "how long TestThroughput lasts")
-	turn  = flag.Duration("hostile.turn", time.Second, "how long it measures before the hostile peers start or stop")
-	rate  = flag.Int("hostile.rate", 200, "connections of strangers a second")
-	alone = flag.Bool("hostile.apart", false, "honest nodes have one processor, and hostile peers another")
-	keep  = flag.Int("hostile.keep", 25, "percentage of their throughput that honest nodes must keep")
+	duration     = flag.Duration("hostile.for", 10*time.Second, "duration of TestThroughput")
+	sampleTime   = flag.Duration("hostile.turn", time.Second, "duration of each measurement")
+	rate         = flag.Int("hostile.rate", 200, "hostile connection attempts per second")
+	separateCPUs = flag.Bool("hostile.apart", false, "pin honest nodes and hostile peers to separate CPUs")
+	minPercent   = flag.Int("hostile.keep", 25, "percentage of their throughput that honest nodes must keep")
 )
 
-// settle is a pause before each measurement. In it, strangers use up what they can cost a node at once.
-const settle = time.Second
+// warmup is the delay before each measurement. It lets the strangers use up the nodes' burst allowance.
+const warmup = time.Second
 
 // hostileProcess is the process of the hostile peers.
 type hostileProcess struct {
@@ -42,31 +42,31 @@ type hostileProcess struct {
 	*proctest.Process
 }
 
-func startHostile(t *testing.T, b briefing) (p *hostileProcess, relay id.PeerAddr) {
+func startHostile(t *testing.T, b peersConfig) (p *hostileProcess, relay id.PeerAddr) {
 	t.Helper()
 	var opts []proctest.Option
-	if *alone {
-		opts = append(opts, proctest.Via(apart))
+	if *separateCPUs {
+		opts = append(opts, proctest.Via(onSeparateCPU))
 	}
 	p = &hostileProcess{t, proctest.Start(t, proctest.Self(peersEnv+"=1"), opts...)}
 	t.Cleanup(func() {
 		p.CloseInput()
 		p.Finish()
 	})
-	p.ask(b, &relay)
+	p.request(b, &relay)
 	return p, relay
 }
 
-func (p *hostileProcess) ask(line, answer any) {
+func (p *hostileProcess) request(line, resp any) {
 	p.t.Helper()
 	must(p.t, json.NewEncoder(p).Encode(line))
-	must(p.t, json.Unmarshal([]byte(p.Next()), answer))
+	must(p.t, json.Unmarshal([]byte(p.Next()), resp))
 }
 
 // load counts the commands that honest nodes execute.
 type load struct{ done atomic.Int64 }
 
-// run has many callers on each member until ctx ends.
+// run runs 32 callers per member until ctx is done.
 func (l *load) run(ctx context.Context, members []*member) error {
 	errs := make([]error, 32*len(members))
 	var wg sync.WaitGroup
@@ -89,21 +89,21 @@ func (l *load) run(ctx context.Context, members []*member) error {
 	return errors.Join(errs...)
 }
 
-// rates are how many commands are executed in a second, and in a second of the processor time that the honest nodes use.
-type rates struct{ wall, processor []float64 }
+// rates holds throughput samples, in commands per second of wall time and per second of the honest nodes' CPU time.
+type rates struct{ wall, cpu []float64 }
 
-// measure adds what is done now, once things have settled.
+// measure adds a sample to r after the warmup.
 func (l *load) measure(r *rates) {
-	time.Sleep(settle)
-	began, used, before := time.Now(), processorTime(), l.done.Load()
-	time.Sleep(*turn)
+	time.Sleep(warmup)
+	start, used, before := time.Now(), cpuTime(), l.done.Load()
+	time.Sleep(*sampleTime)
 	done := float64(l.done.Load() - before)
-	r.wall = append(r.wall, done/time.Since(began).Seconds())
-	r.processor = append(r.processor, done/(processorTime()-used).Seconds())
+	r.wall = append(r.wall, done/time.Since(start).Seconds())
+	r.cpu = append(r.cpu, done/(cpuTime()-used).Seconds())
 }
 
-// processorTime returns what this process has used.
-func processorTime() time.Duration {
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		panic(err)
@@ -116,18 +116,18 @@ func median(all []float64) float64 {
 	return all[len(all)/2]
 }
 
-// attack is a network with hostile peers, which can be started and stopped.
+// attack controls the hostile peers of a test network.
 type attack struct {
 	*hostileProcess
-	relay id.PeerAddr
-	fool  *mosaik.Network // an honest node that has the address of the relay
+	relay  id.PeerAddr
+	dialer *mosaik.Network // an honest node that dials the relay
 }
 
-func newAttack(t *testing.T, o *office, verify jwt.Key, net *testnet.Net, secret string) *attack {
+func newAttack(t *testing.T, o *issuer, verify jwt.Key, net *testnet.Net, secret string) *attack {
 	t.Helper()
 	_, stolen, err := ed25519.GenerateKey(rand.Reader)
 	must(t, err)
-	b := briefing{Network: net.Name(), ID: net.Node(0).NetworkID(), Secret: secret, Rate: *rate, Stolen: stolen}
+	b := peersConfig{Network: net.Name(), ID: net.Node(0).NetworkID(), Secret: secret, Rate: *rate, Stolen: stolen}
 	for _, n := range net.Nodes() {
 		b.Nodes = append(b.Nodes, n.Addr())
 	}
@@ -137,29 +137,29 @@ func newAttack(t *testing.T, o *office, verify jwt.Key, net *testnet.Net, secret
 	b.Tickets[1], err = o.Issue(id.PeerIDOf(stolen), time.Hour, jwt.TokenID("stolen"))
 	must(t, err)
 	o.revoke("stolen")
-	a := &attack{fool: net.Node(1)}
+	a := &attack{dialer: net.Node(1)}
 	a.hostileProcess, a.relay = startHostile(t, b)
 	return a
 }
 
-// during runs do while the hostile peers are at work, and returns what they report.
+// during runs do while the hostile peers are active, and returns their report.
 func (a *attack) during(do func()) (r report) {
 	a.t.Helper()
 	ctx, stop := context.WithCancel(a.t.Context())
-	a.ask("start", &r)
+	a.request("start", &r)
 	var dials sync.WaitGroup
 	dials.Go(func() {
-		every(ctx, 200*time.Millisecond, func() { _ = a.fool.Discovery().SyncWith(ctx, a.relay) })
+		every(ctx, 200*time.Millisecond, func() { _ = a.dialer.Discovery().SyncWith(ctx, a.relay) })
 	})
 	do()
 	stop()
 	dials.Wait()
-	a.ask("stop", &r)
+	a.request("stop", &r)
 	return r
 }
 
-// Honest nodes keep their throughput while hostile peers do all that the other tests of this package have one by one.
-// Unless the two are apart, what counts is the throughput in a second of processor time.
+// Honest nodes keep their throughput while hostile peers do everything that the other tests cover individually. Without
+// -hostile.apart, throughput is measured per second of CPU time.
 func TestThroughput(t *testing.T) {
 	tier.Need(t, tier.Long, "it measures throughput")
 	const secret = "secret"
@@ -167,9 +167,9 @@ func TestThroughput(t *testing.T) {
 	must(t, err)
 	public, err := key.Public()
 	must(t, err)
-	o, err := officeOf(key)
+	o, err := issuerWithKey(key)
 	must(t, err)
-	net, s, members := honest(t, o, 3, testnet.Nodes(mosaik.WithSecret(secret)))
+	net, s, members := startHonestNodes(t, o, 3, testnet.Nodes(mosaik.WithSecret(secret)))
 	a := newAttack(t, o, public, net, secret)
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -178,17 +178,17 @@ func TestThroughput(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- l.run(ctx, append(members, s.member)) }()
 	var without, with rates
-	total := report{Refused: make(map[string]int)}
-	for begin := time.Now(); time.Since(begin) < *lasts; {
+	total := report{Rejected: make(map[string]int)}
+	for start := time.Now(); time.Since(start) < *duration; {
 		l.measure(&without)
 		r := a.during(func() { l.measure(&with); l.measure(&with) })
 		l.measure(&without)
-		for reason, n := range r.Refused {
-			total.Refused[reason] += n
+		for reason, n := range r.Rejected {
+			total.Rejected[reason] += n
 		}
 		total.Closed += r.Closed
 		total.Relayed += r.Relayed
-		total.Twins += r.Twins
+		total.Equivocations += r.Equivocations
 		total.Gained = append(total.Gained, r.Gained...)
 	}
 	stop()
@@ -196,18 +196,19 @@ func TestThroughput(t *testing.T) {
 		t.Error(err)
 	}
 	t.Logf("hostile peers: %+v", total)
-	if len(total.Gained) > 0 || total.Refused[link.CodeBadProof.String()] == 0 { // a busy machine may not get to the rest
-		t.Error("hostile peers got in, or were not there")
+	// on a busy host, the other counts may be zero
+	if len(total.Gained) > 0 || total.Rejected[link.CodeBadProof.String()] == 0 {
+		t.Error("hostile peers gained access, or made no attempt")
 	}
-	t.Logf("commands a second: %.0f, with hostile peers %.0f", median(without.wall), median(with.wall))
-	before, during := median(without.processor), median(with.processor)
-	if *alone {
+	t.Logf("commands per second: %.0f, with hostile peers %.0f", median(without.wall), median(with.wall))
+	before, during := median(without.cpu), median(with.cpu)
+	if *separateCPUs {
 		before, during = median(without.wall), median(with.wall)
 	} else {
-		t.Logf("in a second of processor time: %.0f, with hostile peers %.0f", before, during)
+		t.Logf("commands per CPU second: %.0f, with hostile peers %.0f", before, during)
 	}
 	t.Logf("honest nodes keep %.0f %%", 100*during/before)
-	if during < before*float64(*keep)/100 {
-		t.Errorf("honest nodes keep less than %d %% of their throughput", *keep)
+	if during < before*float64(*minPercent)/100 {
+		t.Errorf("honest nodes keep less than %d %% of their throughput", *minPercent)
 	}
 }

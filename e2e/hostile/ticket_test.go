@@ -16,55 +16,55 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// honest returns a network of a server and members that have tickets, and are served.
-func honest(t *testing.T, o *office, n int, opts ...testnet.Option) (*testnet.Net, *server, []*member) {
+// startHonestNodes starts a server and n-1 members with valid tickets, and waits until the members have access.
+func startHonestNodes(t *testing.T, o *issuer, n int, opts ...testnet.Option) (*testnet.Net, *server, []*member) {
 	t.Helper()
 	net := testnet.Loopback(t, n, opts...)
 	net.DiscoverAll(t.Context())
 	var s *server
 	var members []*member
 	for i, node := range net.Nodes() {
-		must(t, o.give(node, ""))
+		must(t, o.grant(node, ""))
 		if i == 0 {
 			var err error
-			s, err = newServer(node, o.valid)
+			s, err = newServer(node, o.validator)
 			must(t, err)
 			continue
 		}
-		m, err := newMember(node, o.valid)
+		m, err := newMember(node, o.validator)
 		must(t, err)
 		members = append(members, m)
 	}
 	for _, m := range members {
-		net.WaitUntil("the honest members are served", func() error { return m.wantServed(t.Context(), everything) })
+		net.WaitUntil("the honest members are served", func() error { return m.wantAccess(t.Context(), allServices) })
 	}
-	_, err := s.group.Execute(t.Context(), 1) // founds it
+	_, err := s.group.Execute(t.Context(), 1) // waits for the bootstrap
 	must(t, err)
 	return net, s, members
 }
 
-// A node that carries the ticket of another one is refused, and the status says why.
-func TestTicketOfAnother(t *testing.T) {
+// A node that presents another node's ticket is rejected, and the status reports why.
+func TestCopiedTicketIsRejected(t *testing.T) {
 	t.Parallel()
-	o, err := newOffice()
+	o, err := newIssuer()
 	must(t, err)
-	net, s, members := honest(t, o, 3)
+	net, s, members := startHonestNodes(t, o, 3)
 	thief := net.Add(mosaik.WithBootstrap(s.node.Addr()))
 	for _, ticket := range members[0].node.Discovery().Me().Tickets() {
 		must(t, thief.Discovery().AddTicket(ticket))
 	}
-	m, err := newMember(thief, o.valid)
+	m, err := newMember(thief, o.validator)
 	must(t, err)
-	net.WaitUntil("the thief is refused", func() error { return s.refuses(t.Context(), m, "the token is bound to another peer") })
+	net.WaitUntil("the thief is rejected", func() error { return s.wantRejected(t.Context(), m, "the token is bound to another peer") })
 }
 
-// A stolen key is of use until the tickets of its node are revoked. Then the thief is disconnected, and not served after a
-// restart. The owner is served under a new key.
+// A stolen key works until the tickets of its node are revoked. The thief is then disconnected, and is still rejected
+// after a restart. The owner regains access with a new key.
 func TestStolenKey(t *testing.T) {
 	t.Parallel()
-	o, err := newOffice()
+	o, err := newIssuer()
 	must(t, err)
-	net, s, _ := honest(t, o, 3)
+	net, s, _ := startHonestNodes(t, o, 3)
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	must(t, err)
 	start := func(opts ...mosaik.Option) (int, *member) {
@@ -74,14 +74,14 @@ func TestStolenKey(t *testing.T) {
 	}
 	join := func(m *member) *member {
 		t.Helper()
-		m, err := newMember(m.node, o.valid)
+		m, err := newMember(m.node, o.validator)
 		must(t, err)
 		return m
 	}
 	owner, m := start(mosaik.WithPrivateKey(key))
-	must(t, o.give(m.node, "stolen"))
+	must(t, o.grant(m.node, "stolen"))
 	m = join(m)
-	net.WaitUntil("the owner is served", func() error { return m.wantServed(t.Context(), everything) })
+	net.WaitUntil("the owner is served", func() error { return m.wantAccess(t.Context(), allServices) })
 	stolen := m.node.Discovery().Me().Tickets()
 	net.Close(owner)
 
@@ -92,15 +92,15 @@ func TestStolenKey(t *testing.T) {
 		}
 		m = join(m)
 		if !revoked {
-			net.WaitUntil("the thief is served", func() error { return m.wantServed(t.Context(), everything) })
+			net.WaitUntil("the thief is served", func() error { return m.wantAccess(t.Context(), allServices) })
 			o.revoke("stolen")
 		}
-		net.WaitUntil("the thief is refused", func() error { return s.refuses(t.Context(), m, "the token is revoked") })
+		net.WaitUntil("the thief is rejected", func() error { return s.wantRejected(t.Context(), m, "the token is revoked") })
 		net.Close(thief)
 	}
 
 	_, m = start()
-	must(t, o.give(m.node, "new"))
+	must(t, o.grant(m.node, "new"))
 	m = join(m)
-	net.WaitUntil("the owner is served under a new key", func() error { return m.wantServed(t.Context(), everything) })
+	net.WaitUntil("the owner is served under a new key", func() error { return m.wantAccess(t.Context(), allServices) })
 }

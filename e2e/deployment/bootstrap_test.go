@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// bootstrapDelay is how long a member looks for a group before it founds one.
+// bootstrapDelay is how long a member looks for an existing group before it bootstraps a new group.
 const bootstrapDelay = 3 * time.Second
 
-// staysOffline waits until a service gives a reason for being offline that has all these parts, and watches that it
-// founds nothing, for longer than it would take.
+// staysOffline waits until the service's offline reason contains all parts. It then checks that the service does not
+// bootstrap a group, for longer than the bootstrap delay.
 func (s *service) staysOffline(parts ...string) {
 	s.d.t.Helper()
 	s.await("offline because of "+strings.Join(parts, ", "), func(v view) bool {
@@ -29,48 +29,48 @@ func (s *service) staysOffline(parts ...string) {
 		return true
 	})
 	for until := time.Now().Add(bootstrapDelay + time.Second); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
-		if v := s.now(); v.Online || v.History != "" {
-			s.d.t.Fatalf("host %d has founded a group: %s", s.host, v.node)
+		if v := s.mustView(); v.Online || v.History != "" {
+			s.d.t.Fatalf("host %d bootstrapped a group: %s", s.host, v.node)
 		}
 	}
 	ctx, cancel := context.WithTimeout(s.d.t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := s.quote(ctx, 999); err == nil {
-		s.d.t.Errorf("host %d took a quote", s.host)
+		s.d.t.Errorf("host %d accepted a quote", s.host)
 	}
-	s.d.say("host %d: %s", s.host, s.now().Reason)
+	s.d.logf("host %d: %s", s.host, s.mustView().Reason)
 }
 
-// A lone first host founds the group after the delay, whether its own address is among its peers or not.
-func TestFirstHost(t *testing.T) {
+// A single host bootstraps the group after the delay, whether or not its own address is among its peers.
+func TestSingleHostBootstraps(t *testing.T) {
 	d := deploy(t, 2)
 	for host, peers := range [][]string{nil, {d.addr(1)}} {
-		began := time.Now()
+		start := time.Now()
 		s := d.start(host, peers)
 		s.awaitVoters(1)
-		if took := time.Since(began); took < bootstrapDelay {
-			t.Errorf("host %d founded the group after %v", host, took)
+		if took := time.Since(start); took < bootstrapDelay {
+			t.Errorf("host %d bootstrapped the group after %v", host, took)
 		}
 		s.mustQuote(1)
 	}
 }
 
-// Two of three hosts found the group although the third has never answered: more than half are there. The third joins
-// later.
-func TestLateHost(t *testing.T) {
+// Two of three hosts are a quorum, so they bootstrap the group although the third host has never responded. The third
+// host joins later.
+func TestQuorumBootstrapsWithoutLateHost(t *testing.T) {
 	d := deploy(t, 3)
-	everywhere := []string{d.addr(0), d.addr(1), d.addr(2)}
-	first, second := d.start(0, everywhere, "-expect=3"), d.start(1, everywhere, "-expect=3")
+	allAddrs := []string{d.addr(0), d.addr(1), d.addr(2)}
+	first, second := d.start(0, allAddrs, "-expect=3"), d.start(1, allAddrs, "-expect=3")
 	first.awaitVoters(2)
 	second.mustQuote(1)
-	third := d.start(2, everywhere, "-expect=3")
+	third := d.start(2, allAddrs, "-expect=3")
 	third.awaitVoters(3)
 	if third.book().Applied[1] != 1 {
 		t.Error("the third host lacks the quote")
 	}
 }
 
-// A host with a wrong secret founds nothing, and says who refused it.
+// A host with the wrong secret does not bootstrap a group, and reports which peer rejected it.
 func TestWrongSecret(t *testing.T) {
 	d := deploy(t, 2)
 	first := d.start(0, nil, "-secret=of the network")
@@ -82,8 +82,7 @@ func TestWrongSecret(t *testing.T) {
 	right.awaitVoters(2)
 }
 
-// A host that knows others only by an address at which they are no more founds nothing, and says which address that is,
-// unless it is told to.
+// A host whose only peer address is stale reports that address. It does not bootstrap a group unless FoundAlone is set.
 func TestStaleAddress(t *testing.T) {
 	d := deploy(t, 2)
 	old := d.addr(0)
@@ -96,7 +95,7 @@ func TestStaleAddress(t *testing.T) {
 
 	lost := d.start(1, []string{old})
 	lost.staysOffline(old)
-	if text := lost.printed(); !warns(text, old) {
+	if text := lost.output(); !hasWarning(text, old) {
 		t.Errorf("no warning names %s:\n%s", old, text)
 	}
 	lost.stop()
@@ -106,13 +105,13 @@ func TestStaleAddress(t *testing.T) {
 		t.Error("the host that joined lacks the quote")
 	}
 	joined.stop()
-	first.stop() // it looks for the other where that was
+	first.stop() // it would otherwise dial the second host's address
 	alone := d.start(1, []string{old}, "-alone")
 	alone.awaitVoters(1)
 }
 
-// warns reports whether a log has a warning with all these parts.
-func warns(log string, parts ...string) bool {
+// hasWarning reports whether a log has a warning that contains all parts.
+func hasWarning(log string, parts ...string) bool {
 lines:
 	for line := range strings.Lines(log) {
 		if !strings.Contains(line, "WARN") {
@@ -128,45 +127,44 @@ lines:
 	return false
 }
 
-// Hosts that were started with other times and limits than the first are in its group, and are told what holds in it. The
-// settings that all have in common can be changed while the group runs.
-func TestOtherSettings(t *testing.T) {
+// Hosts with different timeouts and limits join the existing group and report which settings differ. The shared
+// settings can be changed while the group runs.
+func TestHostsWithDifferentSettingsJoin(t *testing.T) {
 	d := deploy(t, 3)
 	first := d.start(0, nil)
 	first.awaitVoters(1)
 	first.mustQuote(1)
-	patient := d.start(1, []string{d.addr(0)}, "-election=5s")
-	patient.awaitVoters(2)
+	slowElection := d.start(1, []string{d.addr(0)}, "-election=5s")
+	slowElection.awaitVoters(2)
 	limited := d.start(2, []string{d.addr(0)}, "-expect=3", "-voters=1")
 	limited.awaitVoters(3)
-	for _, s := range []*service{patient, limited} {
+	for _, s := range []*service{slowElection, limited} {
 		if s.book().Applied[1] != 1 {
 			t.Errorf("host %d lacks the quote", s.host)
 		}
 	}
 
 	for _, setting := range []string{"ExpectMembers", "MaxVoters"} {
-		if v := limited.now(); !strings.Contains(strings.Join(v.Group.Notes, "; "), setting) {
-			t.Errorf("the status does not say that %s is another: %v", setting, v.Group.Notes)
+		if v := limited.mustView(); !strings.Contains(strings.Join(v.Group.Notes, "; "), setting) {
+			t.Errorf("the status does not report that %s differs: %v", setting, v.Group.Notes)
 		}
-		if text := limited.printed(); !warns(text, setting) {
+		if text := limited.output(); !hasWarning(text, setting) {
 			t.Errorf("no warning about %s:\n%s", setting, text)
 		}
 	}
-	if err := limited.call(t.Context(), http.MethodPost, "/voters/1", new(answer)); err != nil {
+	if err := limited.call(t.Context(), http.MethodPost, "/voters/1", new(response)); err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range []*service{first, patient, limited} {
+	for _, s := range []*service{first, slowElection, limited} {
 		s.awaitVoters(1)
 	}
-	if v := limited.now(); strings.Contains(strings.Join(v.Group.Notes, "; "), "MaxVoters") {
-		t.Errorf("MaxVoters is as it was asked for, and the status says %v", v.Group.Notes)
+	if v := limited.mustView(); strings.Contains(strings.Join(v.Group.Notes, "; "), "MaxVoters") {
+		t.Errorf("MaxVoters has the requested value, but the status reports %v", v.Group.Notes)
 	}
 }
 
-// A host with a disk whose group is out of reach does not begin again with an empty one, neither with the settings that
-// it had nor with others.
-func TestAloneWithItsDisk(t *testing.T) {
+// A durable host that cannot reach its group does not bootstrap an empty group, even if its settings have changed.
+func TestDurableHostDoesNotBootstrapAgain(t *testing.T) {
 	d := deploy(t, 2)
 	both := []string{d.addr(0), d.addr(1)}
 	var services [2]*service
@@ -180,12 +178,12 @@ func TestAloneWithItsDisk(t *testing.T) {
 	services[1].kill()
 	for _, flags := range [][]string{{"-expect=2"}, {"-expect=1", "-election=5s"}} {
 		s := d.start(1, []string{d.addr(1)}, append(flags, d.disk(1))...)
-		began := time.Now()
+		start := time.Now()
 		s.await("missing the other host", func(v view) bool {
 			if v.Online {
 				t.Fatalf("online with %v: %s", flags, v.node)
 			}
-			return strings.Contains(v.Reason, "1 of 2 voters") && time.Since(began) > bootstrapDelay+time.Second
+			return strings.Contains(v.Reason, "1 of 2 voters") && time.Since(start) > bootstrapDelay+time.Second
 		})
 		s.stop()
 	}
@@ -195,8 +193,8 @@ func TestAloneWithItsDisk(t *testing.T) {
 	}
 }
 
-// Hosts that lack each other because one was restarted with a wrong secret report that, and do not advise to recover
-// the group.
+// If a host restarts with the wrong secret, both hosts report that as the cause of the quorum loss, and neither advises
+// a recovery.
 func TestRestartWithWrongSecret(t *testing.T) {
 	d := deploy(t, 2)
 	both := []string{d.addr(0), d.addr(1)}
@@ -209,7 +207,7 @@ func TestRestartWithWrongSecret(t *testing.T) {
 	second.stop()
 	second = start(1, "wrong")
 	for _, s := range []*service{first, second} {
-		v := s.await("says why", func(v view) bool {
+		v := s.await("reports the wrong secret", func(v view) bool {
 			return !v.Online && strings.HasPrefix(v.Reason, "1 peer of this network is rejected: another network secret")
 		})
 		if !strings.Contains(v.Reason, "no quorum") || strings.Contains(v.Reason, "Recover") {

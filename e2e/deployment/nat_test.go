@@ -20,27 +20,27 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// tickEvery is the pause between two items of a service's stream.
-const tickEvery = 20 * time.Millisecond
+// tickInterval is the interval between two items of a service's stream.
+const tickInterval = 20 * time.Millisecond
 
-// tick is an item. Each producer counts its own from 1.
+// tick is a stream item. Each producer numbers its ticks from 1.
 type tick uint64
 
-// heard is what a service has of the stream of another.
-type heard struct {
+// tickStats describes the ticks that a service has received from one peer.
+type tickStats struct {
 	Last    tick
-	Gaps    int           // how often an item was not the next one
-	Longest time.Duration // between two
+	Gaps    int           // number of ticks that were out of sequence
+	Longest time.Duration // longest interval between two ticks
 	at      time.Time
 }
 
-// clock is the service's part that sends ticks and counts those of others.
-type clock struct {
+// ticker is the part of the service that sends ticks and records the ticks of its peers.
+type ticker struct {
 	mu  sync.Mutex
-	all map[string]heard // by peer
+	all map[string]tickStats // by peer
 }
 
-func newClock(ctx context.Context, net *mosaik.Network) (*clock, error) {
+func newTicker(ctx context.Context, net *mosaik.Network) (*ticker, error) {
 	stream := streams.Define[tick]("ticks")
 	from, err := stream.Consume(net)
 	if err != nil {
@@ -50,10 +50,10 @@ func newClock(ctx context.Context, net *mosaik.Network) (*clock, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &clock{all: make(map[string]heard)}
+	c := &ticker{all: make(map[string]tickStats)}
 	go func() {
 		for n := tick(1); to.Send(ctx, n) == nil; n++ {
-			time.Sleep(tickEvery)
+			time.Sleep(tickInterval)
 		}
 	}()
 	go func() {
@@ -62,13 +62,13 @@ func newClock(ctx context.Context, net *mosaik.Network) (*clock, error) {
 			if err != nil {
 				return
 			}
-			c.hear(p, n)
+			c.record(p, n)
 		}
 	}()
 	return c, nil
 }
 
-func (c *clock) hear(p id.PeerID, n tick) {
+func (c *ticker) record(p id.PeerID, n tick) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h, now := c.all[p.String()], time.Now()
@@ -82,15 +82,16 @@ func (c *clock) hear(p id.PeerID, n tick) {
 	c.all[p.String()] = h
 }
 
-func (c *clock) heard() map[string]heard {
+func (c *ticker) stats() map[string]tickStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.all)
 }
 
-// dialer returns how tests reach the services of a host: from outside, or, if it is behind a router, from its own network.
+// dialer returns the dial function for a host's services, or nil for the default. A host behind a router is dialed from
+// inside its own namespace.
 func (d *deployment) dialer(host int) func(context.Context, string, string) (net.Conn, error) {
-	if !d.behind[host] {
+	if !d.behindNAT[host] {
 		return nil
 	}
 	return func(ctx context.Context, network, addr string) (c net.Conn, err error) {
@@ -106,8 +107,8 @@ func (d *deployment) dialer(host int) func(context.Context, string, string) (net
 	}
 }
 
-// hide puts a host behind a router.
-func (d *deployment) hide(host int, symmetric bool) {
+// addNAT puts a host behind a NAT router.
+func (d *deployment) addNAT(host int, symmetric bool) {
 	d.t.Helper()
 	err := d.net.Behind(host, symmetric)
 	if errors.Is(err, netlab.ErrNoNAT) {
@@ -115,20 +116,20 @@ func (d *deployment) hide(host int, symmetric bool) {
 	} else if err != nil {
 		d.t.Fatal(err)
 	}
-	if d.behind == nil {
-		d.behind = make(map[int]bool)
+	if d.behindNAT == nil {
+		d.behindNAT = make(map[int]bool)
 	}
-	d.behind[host] = true
+	d.behindNAT[host] = true
 }
 
-// wide starts a service that is to be reached from anywhere, and that knows the address of host 0.
-func (d *deployment) wide(host int, flags ...string) *service {
+// startInternet starts a service with internet reach and host 0 as its bootstrap peer.
+func (d *deployment) startInternet(host int, flags ...string) *service {
 	d.t.Helper()
 	env := []string{"MOSAIK_REACH=internet", "MOSAIK_PEERS=" + d.addr(0)}
 	return d.run(host, env, append(flags, "-ticks", "-name=host-"+string(rune('0'+host)))...)
 }
 
-// path returns how a service reaches another one.
+// path returns the status of the peer to, and whether the service is connected to it.
 func (v *view) path(to *service) (p status.Peer, ok bool) {
 	for _, p := range v.node.Peers {
 		if p.Name == "host-"+string(rune('0'+to.host)) {
@@ -138,29 +139,29 @@ func (v *view) path(to *service) (p status.Peer, ok bool) {
 	return p, false
 }
 
-// Two hosts behind routers that keep ports find a direct way to each other, with the help of a third.
-func TestBehindRouters(t *testing.T) {
+// Two hosts behind port-preserving NATs connect directly by hole punching, with the help of a third host.
+func TestHolePunchingBehindNAT(t *testing.T) {
 	d := deploy(t, 3)
-	d.hide(1, false)
-	d.hide(2, false)
-	d.wide(0)
-	a, b := d.wide(1), d.wide(2)
+	d.addNAT(1, false)
+	d.addNAT(2, false)
+	d.startInternet(0)
+	a, b := d.startInternet(1), d.startInternet(2)
 	b.awaitVoters(3)
 	v := a.await("a direct connection to host 2", func(v view) bool {
 		p, ok := v.path(b)
 		return ok && p.Relay.IsZero()
 	})
-	d.say("host 1: %s", v.node.Reach)
+	d.logf("host 1: %s", v.node.Reach)
 }
 
-// Two hosts behind routers that change ports reach each other through a relay. When that dies, their streams and groups
-// continue through another.
-func TestBehindStrictRouters(t *testing.T) {
+// Two hosts behind symmetric NATs connect through a relay. When the relay is killed, their streams and groups continue
+// through another relay.
+func TestRelayFailoverBehindSymmetricNAT(t *testing.T) {
 	d := deploy(t, 4)
-	d.hide(2, true)
-	d.hide(3, true)
-	relays := map[string]*service{"host-0": d.wide(0), "host-1": d.wide(1)}
-	a, b := d.wide(2), d.wide(3)
+	d.addNAT(2, true)
+	d.addNAT(3, true)
+	relays := map[string]*service{"host-0": d.startInternet(0), "host-1": d.startInternet(1)}
+	a, b := d.startInternet(2), d.startInternet(3)
 	b.await("online with 4 members", func(v view) bool { return v.Online && len(v.Members) == 4 })
 	var through status.Peer
 	v := a.await("a connection to host 3 through a relay, and another relay", func(v view) bool {
@@ -175,42 +176,42 @@ func TestBehindStrictRouters(t *testing.T) {
 		}
 		return through.Name != ""
 	})
-	d.say("host 2: %s", v.node.Reach)
-	d.say("host 2 reaches host 3 through %s", through.Name)
+	d.logf("host 2: %s", v.node.Reach)
+	d.logf("host 2 reaches host 3 through %s", through.Name)
 	a.mustQuote(1)
-	before := map[*service]heard{a: a.ticksOf(b), b: b.ticksOf(a)}
+	before := map[*service]tickStats{a: a.ticksFrom(b), b: b.ticksFrom(a)}
 
 	relays[through.Name].kill()
-	began := time.Now()
+	start := time.Now()
 	b.mustQuote(2)
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("the group took no command for %v", took)
+	if took := time.Since(start); took > 5*time.Second {
+		t.Errorf("the group accepted no command for %v", took)
 	}
 	a.await("a new path", func(v view) bool {
 		p, ok := v.path(b)
 		return ok && !p.Relay.IsZero() && p.Relay != through.ID
 	})
 	for s, to := range map[*service]*service{a: b, b: a} {
-		now := s.ticksOf(to)
-		for deadline := time.Now().Add(limit); now.Last < before[s].Last+50; now = s.ticksOf(to) {
+		now := s.ticksFrom(to)
+		for deadline := time.Now().Add(timeout); now.Last < before[s].Last+50; now = s.ticksFrom(to) {
 			if time.Now().After(deadline) {
-				t.Fatalf("host %d has no new ticks of host %d after %v: %+v", s.host, to.host, limit, now)
+				t.Fatalf("host %d has no new ticks from host %d after %v: %+v", s.host, to.host, timeout, now)
 			}
-			time.Sleep(tickEvery)
+			time.Sleep(tickInterval)
 		}
 		if now.Gaps > 0 || now.Longest > 5*time.Second {
-			t.Errorf("host %d has %d gaps in the ticks of host %d, and waited %v for one", s.host, now.Gaps, to.host, now.Longest)
+			t.Errorf("host %d has %d gaps in the ticks from host %d, and waited %v for a tick", s.host, now.Gaps, to.host, now.Longest)
 		}
-		d.say("host %d waited %v for a tick of host %d", s.host, now.Longest, to.host)
+		d.logf("host %d waited %v for a tick from host %d", s.host, now.Longest, to.host)
 	}
 }
 
-// ticksOf returns what a service has of the stream of another.
-func (s *service) ticksOf(of *service) heard {
+// ticksFrom returns the statistics of the ticks that s has received from peer.
+func (s *service) ticksFrom(peer *service) tickStats {
 	s.d.t.Helper()
-	var all map[string]heard
+	var all map[string]tickStats
 	if err := s.call(s.d.t.Context(), http.MethodGet, "/ticks", &all); err != nil {
 		s.d.t.Fatalf("host %d: %v", s.host, err)
 	}
-	return all[of.now().node.ID.String()]
+	return all[peer.mustView().node.ID.String()]
 }

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// hostsFile is where the machine looks up names. The tests have one of their own.
+// hostsFile is the system's table of host names. The tests mount a private copy over it.
 const hostsFile = "/etc/hosts"
 
-var ownHosts = sync.OnceValue(func() error {
+var mountHostsFile = sync.OnceValue(func() error {
 	own, err := os.CreateTemp("", "hosts")
 	if err != nil {
 		return err
@@ -23,19 +23,19 @@ var ownHosts = sync.OnceValue(func() error {
 	return syscall.Mount(own.Name(), hostsFile, "", syscall.MS_BIND, "")
 })
 
-// publish gives the present address of a host a name, in place of the one that it had.
+// publish makes name resolve to the current address of a host.
 func (d *deployment) publish(name string, host int) {
 	d.t.Helper()
-	if err := ownHosts(); err != nil {
+	if err := mountHostsFile(); err != nil {
 		d.t.Fatal(err)
 	}
 	if err := os.WriteFile(hostsFile, fmt.Appendf(nil, "127.0.0.1 localhost\n%s %s\n", d.net.Addr(host), name), 0o644); err != nil {
 		d.t.Fatal(err)
 	}
-	d.say("%s is %s", name, d.net.Addr(host))
+	d.logf("%s is %s", name, d.net.Addr(host))
 }
 
-// Peers are named by host names. A host that moves is found at what its name stands for now.
+// Peers can be configured by host name. A host that changes its address is found when the name is resolved again.
 func TestHostNames(t *testing.T) {
 	d := deploy(t, 2)
 	const name = "prices-0.test"

@@ -15,11 +15,12 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// twinOf returns another entry with the version of a signed one: in it, the text is replaced by one of equal length.
-func twinOf(b []byte, network id.ID, key ed25519.PrivateKey, text, other string) ([]byte, error) {
+// conflictingEntry returns a signed copy of the peer entry b with the same version, in which text is replaced by other.
+// Both strings must have the same length.
+func conflictingEntry(b []byte, network id.ID, key ed25519.PrivateKey, text, other string) ([]byte, error) {
 	// b holds the length, the entry and the signature.
 	if bytes.Count(b, []byte(text)) != 1 || len(text) != len(other) {
-		return nil, errors.New("the text is not in the entry, or has another length")
+		return nil, errors.New("string does not occur exactly once in the entry, or the replacement differs in length")
 	}
 	b = bytes.Replace(b, []byte(text), []byte(other), 1)
 	signed := b[:len(b)-ed25519.SignatureSize]
@@ -31,8 +32,8 @@ func twinOf(b []byte, network id.ID, key ed25519.PrivateKey, text, other string)
 	return b, nil
 }
 
-// A node that tells its peers two different things as one version of its entry does not keep them apart: all come to
-// believe the same, and none blames another for what it passes on.
+// A node that signs different peer entries with the same version cannot split its peers. All peers converge on one
+// entry, and none penalizes another for gossiping a different entry.
 func TestEntrySignedTwice(t *testing.T) {
 	t.Parallel()
 	net := testnet.Loopback(t, 4)
@@ -41,15 +42,15 @@ func TestEntrySignedTwice(t *testing.T) {
 	must(t, err)
 	liar := net.Add(mosaik.WithPrivateKey(key), mosaik.WithBootstrap(net.Node(0).Addr()))
 	for round := range 5 {
-		said := fmt.Sprintf("said to all %d", round)
-		must(t, liar.Discovery().ReplaceTicket(tickets.Ticket{Class: id.Of("opinion"), Data: []byte(said)}))
+		data := fmt.Sprintf("version all %d", round)
+		must(t, liar.Discovery().ReplaceTicket(tickets.Ticket{Class: id.Of("opinion"), Data: []byte(data)}))
 		e := node.Of(liar).Agent.MarshalEntry()
-		for i, other := range []string{"said to one", "said to two"} {
-			twin, err := twinOf(e, liar.NetworkID(), key, "said to all", other)
+		for i, other := range []string{"version one", "version two"} {
+			conflicting, err := conflictingEntry(e, liar.NetworkID(), key, "version all", other)
 			must(t, err)
-			must(t, node.Of(net.Node(i)).Agent.ApplyEntry(twin))
+			must(t, node.Of(net.Node(i)).Agent.ApplyEntry(conflicting))
 		}
-		net.WaitUntil("all believe the same", func() error {
+		net.WaitUntil("all nodes have the same entry", func() error {
 			var first []byte
 			for i := range 4 {
 				p, known := net.Node(i).Discovery().Catalog().Get(liar.ID())
@@ -61,7 +62,7 @@ func TestEntrySignedTwice(t *testing.T) {
 					first = all[0].Data
 				}
 				if !bytes.Equal(first, all[0].Data) {
-					return fmt.Errorf("node 0 believes %q, and node %d %q", first, i, all[0].Data)
+					return fmt.Errorf("node 0 has %q, but node %d has %q", first, i, all[0].Data)
 				}
 			}
 			return nil
@@ -69,7 +70,7 @@ func TestEntrySignedTwice(t *testing.T) {
 	}
 	for i := range 4 {
 		if r := net.Node(i).Discovery().Status().Refused; r["signature"]+r["violation"]+r["banned"] > 0 {
-			t.Errorf("node %d blames others: %v", i, r)
+			t.Errorf("node %d penalized its peers: %v", i, r)
 		}
 	}
 	net.DiscoverAll(t.Context())

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Two processes in memory on one host, as in two terminals: when one is killed the other takes commands at once.
-func TestTwoTerminals(t *testing.T) {
+// Two volatile processes run on one host, as in two terminals. When one is killed, the other accepts commands
+// immediately.
+func TestSurvivorOnSameHostContinues(t *testing.T) {
 	d := deploy(t, 1)
 	stays := d.run(0, nil)
 	stays.awaitVoters(1)
@@ -23,18 +24,19 @@ func TestTwoTerminals(t *testing.T) {
 		other.kill()
 		stays.mustQuote(uint64(10*round + 3))
 		took := time.Since(killed)
-		d.say("a quote %v after the other process was killed", took)
+		d.logf("quote accepted %v after the other process was killed", took)
 		if took > 3*time.Second {
 			t.Errorf("a quote took %v after the other process was killed", took)
 		}
 	}
 	if b := stays.book(); len(b.Applied) != 9 {
-		t.Errorf("of 9 quotes %d are there", len(b.Applied))
+		t.Errorf("%d of 9 quotes were applied", len(b.Applied))
 	}
 }
 
-// Elsewhere no member knows whether one that is silent will be back. A newcomer is told what the group waits for.
-func TestNewcomerLearnsTheReason(t *testing.T) {
+// With several hosts or with disks, members cannot know whether a silent member will return. A new node reports what
+// the group is waiting for.
+func TestNewNodeReportsQuorumLoss(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		hosts   int
@@ -66,7 +68,7 @@ func TestNewcomerLearnsTheReason(t *testing.T) {
 			const want = "1 of 2 voters reachable, 2 needed"
 			first.await(want, func(v view) bool { return !v.Online && strings.Contains(v.Reason, want) })
 			v := start(2).await(want, func(v view) bool { return !v.Online && strings.Contains(v.Reason, want) })
-			d.say("the newcomer says: %s", v.Reason)
+			d.logf("the new node reports: %s", v.Reason)
 		})
 	}
 }
