@@ -30,14 +30,14 @@ func runLastOfTwo(t *testing.T, seed uint64) error {
 		w.Start(i, core.Normal, 1)
 	}
 	if !w.Until(20*time.Second, func() bool { return w.Converged() && w.nodes[0].Status.Voters == 2 && w.nodes[1].Status.Voters == 2 }) {
-		return fmt.Errorf("no group")
+		return fmt.Errorf("the group did not form")
 	}
 	w.Run(time.Duration(w.Rng.IntN(3000)) * time.Millisecond)
 	at := w.Rng.IntN(2)
 	gone, stays := w.nodes[at], w.nodes[1-at]
 	gone.do(func() { gone.eng.Leave(gone.clock()) })
 	if !w.Until(10*time.Second, func() bool { return gone.Left }) {
-		return fmt.Errorf("no departure")
+		return fmt.Errorf("the member did not leave")
 	}
 	gone.do(func() { gone.eng.Stop(gone.clock()) })
 	w.Run(time.Duration(w.Rng.IntN(10)) * time.Millisecond)
@@ -87,6 +87,6 @@ func TestLaggingObserverProvesDeparture(t *testing.T) {
 	back = s.Start(1, core.Normal, joinOnly)
 	s.within(60*time.Second, "the remaining members to be online", func() bool { return back.Status.Online && s.nodes[2].Status.Online })
 	if got := s.read(back); got != "3" {
-		t.Fatalf("reads %s", got)
+		t.Fatalf("read returned %s", got)
 	}
 }

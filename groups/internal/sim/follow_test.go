@@ -58,7 +58,7 @@ func TestForkIsFollowedOnlyWithLeader(t *testing.T) {
 		s.Start(2, core.Normal, joinOnly)
 		s.within(60*time.Second, "convergence", s.Converged)
 		if got := s.read(last); got != "5" {
-			t.Fatalf("seed %d: reads %s", seed, got)
+			t.Fatalf("seed %d: read returned %s", seed, got)
 		}
 	}
 }

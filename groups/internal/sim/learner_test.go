@@ -50,7 +50,7 @@ func TestVoterLearnsCommitFromLearner(t *testing.T) {
 		}
 		s.within(20*time.Second, "group", online)
 		if got := s.read(voter); got != "1" {
-			t.Fatalf("seed %d: reads %s", seed, got)
+			t.Fatalf("seed %d: read returned %s", seed, got)
 		}
 		if voter.Status.HistoryID != history || observer.Status.HistoryID != history {
 			t.Fatalf("seed %d: the group forked", seed)
@@ -87,7 +87,7 @@ func TestLastVoterPersistsRemoval(t *testing.T) {
 		voter := s.Start(0, core.Normal, joinOnly)
 		s.within(10*time.Second, "leader", func() bool { return voter.Status.Online })
 		if got := s.read(voter); got != "1" || voter.Status.HistoryID != history {
-			t.Fatalf("seed %d: reads %s", seed, got)
+			t.Fatalf("seed %d: read returned %s", seed, got)
 		}
 	}
 }

@@ -31,7 +31,7 @@ type Node struct {
 	out         core.Output
 	bonds       map[int]*bond // by the index of the peer
 
-	// The engine's clock read base at the virtual time baseAt, and advances at the given rate.
+	// base is the value of the engine's clock at the virtual time baseAt, and rate is the speed of that clock.
 	base, baseAt   time.Duration
 	rate           float64
 	uptime         time.Duration // uptime of the host at virtual time zero

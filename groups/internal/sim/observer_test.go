@@ -29,7 +29,7 @@ func TestObserverWithTheLongestLog(t *testing.T) {
 		s.within(60*time.Second, "convergence", s.Converged)
 		s.within(20*time.Second, "the demotion of the observer", func() bool { return s.leader() == s.nodes[0] && s.leader().Status.Voters == 1 })
 		if got := s.read(s.nodes[0]); got != "1" {
-			t.Fatalf("seed %d: reads %s", seed, got)
+			t.Fatalf("seed %d: read returned %s", seed, got)
 		}
 	}
 }

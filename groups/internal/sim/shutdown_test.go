@@ -41,7 +41,7 @@ func TestClosingVotersPassTheirVotes(t *testing.T) {
 		}
 		s.add(s.nodes[3], 5*time.Second)
 		if got := s.read(s.nodes[5]); got != "2" {
-			t.Fatalf("seed %d: reads %s", seed, got)
+			t.Fatalf("seed %d: read returned %s", seed, got)
 		}
 	}
 }

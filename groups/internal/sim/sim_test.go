@@ -250,7 +250,7 @@ func TestRollingRestart(t *testing.T) {
 			s.within(30*time.Second, "convergence", s.Converged)
 			s.within(10*time.Second, "three voters", func() bool { return s.leader().Status.Voters == 3 })
 			if got := s.read(s.nodes[n.Index]); got != fmt.Sprint(sum) {
-				t.Fatalf("seed %d: reads %s, want %d", seed, got, sum)
+				t.Fatalf("seed %d: read returned %s, want %d", seed, got, sum)
 			}
 		}
 	}

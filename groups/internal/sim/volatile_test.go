@@ -62,7 +62,7 @@ func TestWorkersDoNotVote(t *testing.T) {
 		server := s.nodes[(seed+1)%3]
 		s.add(server, 20*time.Second)
 		if got := s.read(server); got != "2" {
-			t.Fatalf("seed %d: reads %s", seed, got)
+			t.Fatalf("seed %d: read returned %s", seed, got)
 		}
 	}
 }
